@@ -15,6 +15,9 @@ func (o *Operator) Key(id string) *OperatorKey {
 	return nil
 }
 
+// HasSubject reports whether the subject, in canonical form, is bound to the operator.
+func (o *Operator) HasSubject(subject string) bool { return slices.Contains(o.GetSubjects(), subject) }
+
 // Zones returns the zones that the operator's grants name, sorted and distinct.
 func (o *Operator) Zones() []string {
 	var zones []string

@@ -1,6 +1,7 @@
 package clusterkeys
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/rand"
 	"slices"
@@ -35,6 +36,11 @@ func AuditSigner(c *api.Cluster) (*audit.Signer, error) {
 
 // CompleteRecord adds to c the keys that its apply version requires and that it lacks.
 func CompleteRecord(c *api.Cluster) error {
+	if len(c.SealedApiCaKey) == 0 {
+		if err := nextAPICA(c); err != nil {
+			return err
+		}
+	}
 	if len(c.SealedAuditKey) > 0 {
 		return nil
 	}
@@ -42,10 +48,11 @@ func CompleteRecord(c *api.Cluster) error {
 }
 
 // NextEpoch begins a new epoch of the audit log in c, with a new key. A recovery needs both: it can
-// lose records that were already signed, and the lost managers know the old key.
+// lose records that were already signed, and the lost managers know the old key. They know the
+// key of the API CA too, so NextEpoch also replaces that CA.
 func NextEpoch(c *api.Cluster) error {
 	c.AuditEpoch++
-	return nextAuditKey(c)
+	return cmp.Or(nextAuditKey(c), nextAPICA(c))
 }
 
 // nextAuditKey gives c a new audit key, sealed with c's keyset. It does nothing below the apply

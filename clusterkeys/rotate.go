@@ -1,6 +1,7 @@
 package clusterkeys
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -38,10 +39,10 @@ func (k *Keys) Resume(ctx context.Context) {
 }
 
 // RotateKeys replaces those keys of an evicted manager that the cluster can replace without an
-// operator. It replaces the issuing CA if the root key is available. It also replaces the audit key
-// and the cluster keyset, and reseals the CA keys and the data key of every secret. Nodes then
-// renew their leaves automatically. done lists the completed steps, and todo the steps that are
-// left to the operator. Call it only on the leader.
+// operator. It replaces the issuing CA if the root key is available. It also replaces the audit
+// key, the API CA and the cluster keyset, and reseals the CA keys and the data key of every secret.
+// Nodes then renew their leaves automatically. done lists the completed steps, and todo the steps
+// that are left to the operator. Call it only on the leader.
 //
 // since is the raft index of the eviction. Keys that were already rotated after that index are not
 // rotated again. This makes the call safe to retry if its answer is lost, which the resulting
@@ -82,6 +83,9 @@ func (k *Keys) RotateKeys(ctx context.Context, actor *api.Actor, since uint64) (
 	}
 	if len(k.cfg.Store.View().Cluster().AuditKeys) > 0 {
 		done = append(done, "replaced the key that signs the audit log; `wardenctl audit key` prints the new key for auditors")
+	}
+	if v := k.cfg.Store.View(); len(v.Cluster().ApiCaCert) > 0 && len(v.Operators()) > 0 { // Only operators use the API CA.
+		done = append(done, "replaced the API CA; each folder for Docker's clients needs the new ca.pem: run `wardenctl context export --docker CONTEXT FOLDER` again")
 	}
 	switch k.cfg.Store.View().Cluster().RootPlace {
 	case api.RootPlace_ROOT_PLACE_STATE:
@@ -125,8 +129,8 @@ func (k *Keys) rotateIssuing(ctx context.Context, actor *api.Actor) error {
 }
 
 // rotateKeyset adds a new primary key to the keyset, reseals everything under that key, and drops
-// the old keys. Its first command also replaces the audit key. It is safe to run again after a
-// crash, because the keyset keeps all old keys until the last step.
+// the old keys. Its first command also replaces the audit key and the API CA. It is safe to run
+// again after a crash, because the keyset keeps all old keys until the last step.
 func (k *Keys) rotateKeyset(ctx context.Context, actor *api.Actor) (versions int, err error) {
 	const op = "rotating the cluster keyset"
 	v := k.cfg.Store.View()
@@ -148,7 +152,7 @@ func (k *Keys) rotateKeyset(ctx context.Context, actor *api.Actor) (versions int
 		if c.Keyset, err = next.Bytes(); err != nil || recovered {
 			return err
 		}
-		return nextAuditKey(c)
+		return cmp.Or(nextAuditKey(c), nextAPICA(c))
 	})
 	if err != nil {
 		return 0, warden.Wrap(op, err)
@@ -224,7 +228,7 @@ func resealCA(c *api.Cluster, old, next *secrets.Keyset) error {
 		sealed  *[]byte
 		purpose string
 	}{{&c.SealedRootKey, purposeRoot}, {&c.SealedIssuingKey, purposeIssuing}, {&c.SealedNextKey, purposeNext}, {&c.SealedRootKms, purposeKMS},
-		{&c.SealedAuditKey, purposeAudit}} {
+		{&c.SealedAuditKey, purposeAudit}, {&c.SealedApiCaKey, purposeAPI}} {
 		if len(*k.sealed) == 0 {
 			continue
 		}

@@ -85,6 +85,9 @@ type Config struct {
 	// OpenExec offers a command to a node, and returns the call once the node has accepted the
 	// command. If the field is nil, Exec is refused.
 	OpenExec func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error)
+	// DockerPort returns where this manager serves Docker's API over TLS, or "". anchor is the
+	// user's own CA that has signed the port's certificate, in DER, or nil. The field may be nil.
+	DockerPort func() (address string, anchor []byte)
 	// Audit may be left empty.
 	Audit AuditConfig
 }

@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"slices"
 
@@ -20,7 +21,8 @@ func needsOperators(v *store.View, op string) error {
 	return upgradeFirst(op, "a cluster can have operators when all managers are upgraded")
 }
 
-// updateOperator changes the grants of an operator, or removes keys and unused invitations.
+// updateOperator changes the grants or subjects of an operator, or removes keys and unused
+// invitations.
 func (s *call) updateOperator(ctx context.Context, r *api.UpdateOperatorRequest) (*api.ChangeReply, error) {
 	op := "changing operator " + warden.Clip(r.Reference)
 	var warnings []string
@@ -40,6 +42,9 @@ func (s *call) updateOperator(ctx context.Context, r *api.UpdateOperatorRequest)
 		} else if err != nil {
 			return c, warden.Wrap(op, err)
 		}
+		if next.Subjects, err = s.changedSubjects(v, now, r.AddSubjects, r.RemoveSubjects); err != nil {
+			return c, warden.Wrap(op, err)
+		}
 		for _, id := range slices.Compact(slices.Sorted(slices.Values(r.RemoveKeys))) {
 			switch t := v.Token(id); {
 			case now.Key(id) != nil:
@@ -52,7 +57,7 @@ func (s *call) updateOperator(ctx context.Context, r *api.UpdateOperatorRequest)
 			}
 		}
 		warnings = grantWarnings(v, now.Grants, next.Grants)
-		if len(c.ops) == 0 && len(next.Keys) == len(now.Keys) && api.SameGrants(now.Grants, next.Grants) {
+		if len(c.ops) == 0 && len(next.Keys) == len(now.Keys) && api.SameGrants(now.Grants, next.Grants) && slices.Equal(now.Subjects, next.Subjects) {
 			c.already = now.Meta
 		}
 		c.ops = append(c.ops, store.Put(next, now.Meta.Version))
@@ -89,24 +94,40 @@ func (s *call) whoAmI(context.Context, *api.WhoAmIRequest) (*api.WhoAmIReply, er
 		o := v.Operator(s.actor.Id)
 		reply.OperatorId, reply.Grants, reply.Key = s.actor.Id, o.GetGrants(), o.Key(s.actor.KeyId)
 	}
+	s.describeDockerPort(v, reply)
 	return reply, nil
 }
+
+// exportedNamedMax limits RenewKeyRequest.Exported.
+const exportedNamedMax = 64
 
 // renewKey takes one step of the renewal of the caller's own key.
 func (s *call) renewKey(ctx context.Context, r *api.RenewKeyRequest) (*api.RenewKeyReply, error) {
 	if s.actor.Kind != policy.KindOperator {
 		return nil, warden.Errorf(warden.CodeInvalid, "renewing the key", "a user at the local socket has no key")
 	}
-	_, err := s.commit(ctx, func(*store.View) (change, error) {
+	if len(r.Exported) > exportedNamedMax || slices.ContainsFunc(r.Exported, func(hash []byte) bool { return len(hash) != sha256.Size }) {
+		return nil, warden.Errorf(warden.CodeInvalid, "renewing the key", "the list of exported keys is too long, or has an entry that is not a hash")
+	}
+	var before *api.Operator
+	_, err := s.commit(ctx, func(v *store.View) (change, error) {
+		before = v.Operator(s.actor.Id)
 		c := change{kind: api.Kind_KIND_OPERATOR, id: s.actor.Id, name: s.actor.Name, action: "renew key"}
 		if len(r.NextHash) > 0 {
 			c.action = "announce key"
 		}
-		c.ops = []*api.Operation{{Of: &api.Operation_RenewKey{RenewKey: &api.RenewKey{NextHash: r.NextHash}}}}
+		c.ops = []*api.Operation{{Of: &api.Operation_RenewKey{RenewKey: &api.RenewKey{NextHash: r.NextHash, Exported: r.Exported}}}}
 		return c, nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &api.RenewKeyReply{Key: s.view().Operator(s.actor.Id).Key(s.actor.KeyId)}, nil
+	after := s.view().Operator(s.actor.Id)
+	reply := &api.RenewKeyReply{Key: after.Key(s.actor.KeyId)}
+	for _, k := range before.GetKeys() {
+		if k.ParentId == s.actor.KeyId && after.Key(k.Id) == nil && k.ExpiresNs > reply.Key.GetIssuedNs() && !slices.ContainsFunc(r.Exported, k.Accepts) {
+			reply.Removed = append(reply.Removed, k)
+		}
+	}
+	return reply, nil
 }

@@ -2,15 +2,139 @@ package control
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"warden"
 	"warden/api"
+	"warden/ca/subject"
+	"warden/policy"
+	"warden/store"
 )
 
-func (s *call) createOperator(context.Context, *api.CreateOperatorRequest) (*api.ChangeReply, error) {
-	return nil, warden.Errorf(warden.CodeUnsupported, "creating an operator", "not available")
+// This file has the calls that give Docker's clients an identity: operators who are known by the
+// subject of a certificate, and exported keys.
+
+// needsDockerTLS refuses such a call while some managers are too old for it.
+func needsDockerTLS(v *store.View, op string) error {
+	if v.ApplyVersion() >= warden.DockerTLSVersion {
+		return nil
+	}
+	return upgradeFirst(op, "a cluster can have subjects and exported keys when all managers are upgraded")
 }
 
-func (s *call) exportKey(context.Context, *api.ExportKeyRequest) (*api.ExportKeyReply, error) {
-	return nil, warden.Errorf(warden.CodeUnsupported, "exporting a key", "not available")
+// createOperator creates an operator who has no key and no invitation.
+func (s *call) createOperator(ctx context.Context, r *api.CreateOperatorRequest) (*api.ChangeReply, error) {
+	op := "creating operator " + warden.Clip(r.Name)
+	if err := warden.CheckName("operator", r.Name); err != nil {
+		return nil, err
+	}
+	var warnings []string
+	reply, err := s.commit(ctx, func(v *store.View) (change, error) {
+		id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_OPERATOR)
+		c := change{kind: api.Kind_KIND_OPERATOR, id: id, action: "create operator", name: r.Name, create: true}
+		if err := needsDockerTLS(v, op); err != nil {
+			return c, err
+		}
+		switch o := v.OperatorByName(r.Name); {
+		case o.GetId() == id: // An earlier run of this call has created the operator.
+			c.already = o.Meta
+			return c, nil
+		case o != nil:
+			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "the operator already exists"),
+				fmt.Sprintf("bind a subject with `wardenctl operator update %s --subject-add SUBJECT`", o.Name))
+		case v.Operator(id) != nil:
+			return c, usedBefore(op)
+		}
+		o, err := s.invited(v, &api.InviteOperatorRequest{Name: r.Name, Grants: r.Grants})
+		if err == nil {
+			o.Subjects, err = s.changedSubjects(v, o, r.Subjects, nil)
+		}
+		if err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		c.ops, warnings = []*api.Operation{store.Put(o, 0)}, grantWarnings(v, nil, o.Grants)
+		return c, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	reply.Warnings = warnings
+	return reply, nil
+}
+
+// subjectsAsked limits the subjects in one list of a request. The apply has a lower limit for the
+// record.
+const subjectsAsked = 64
+
+// changedSubjects returns the operator's subjects after remove and then add are applied.
+func (s *call) changedSubjects(v *store.View, o *api.Operator, add, remove []string) ([]string, error) {
+	if len(add)+len(remove) == 0 {
+		return o.Subjects, nil
+	}
+	if max(len(add), len(remove)) > subjectsAsked {
+		return nil, warden.Errorf(warden.CodeTooLarge, "", "the request has more than %d subjects", subjectsAsked)
+	}
+	if err := needsDockerTLS(v, ""); err != nil {
+		return nil, err
+	}
+	next := slices.Clone(o.Subjects)
+	for _, typed := range remove {
+		text, err := subject.Parse(typed)
+		if err != nil {
+			return nil, err
+		}
+		if !o.HasSubject(text) && s.request.effect(v) == nil {
+			return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "", "the subject %s is not bound to the operator", text),
+				fmt.Sprintf("`wardenctl operator inspect %s` shows the subjects", o.Name))
+		}
+		next = slices.DeleteFunc(next, func(bound string) bool { return bound == text })
+	}
+	for _, typed := range add {
+		text, err := subject.Parse(typed)
+		if err != nil {
+			return nil, err
+		}
+		next = append(next, text)
+	}
+	slices.Sort(next)
+	return slices.Compact(next), nil
+}
+
+// exportKey adds a key for Docker's clients to the caller's own record.
+func (s *call) exportKey(ctx context.Context, r *api.ExportKeyRequest) (*api.ExportKeyReply, error) {
+	const op = "exporting a key"
+	if s.actor.Kind != policy.KindOperator {
+		return nil, warden.Errorf(warden.CodeInvalid, op, "a user at the local socket has no key")
+	}
+	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_OPERATOR)
+	_, err := s.commit(ctx, func(v *store.View) (change, error) {
+		export := &api.ExportKey{Id: id, Hash: r.Hash, TtlNs: r.TtlNs, Replaces: r.Replaces}
+		return change{
+			kind: api.Kind_KIND_OPERATOR, id: s.actor.Id, name: s.actor.Name, action: "export key",
+			ops: []*api.Operation{{Of: &api.Operation_ExportKey{ExportKey: export}}},
+		}, needsDockerTLS(v, op)
+	})
+	if err != nil {
+		return nil, err
+	}
+	key := s.view().Operator(s.actor.Id).Key(id)
+	if !key.Accepts(r.Hash) {
+		return nil, usedBefore(op)
+	}
+	return &api.ExportKeyReply{Key: key}, nil
+}
+
+// describeDockerPort adds to the reply what Docker's clients need to reach this manager.
+func (s *call) describeDockerPort(v *store.View, reply *api.WhoAmIReply) {
+	if cert := v.Whole().Cluster().GetApiCaCert(); len(cert) > 0 {
+		reply.DockerCas = [][]byte{cert}
+	}
+	if s.cfg.DockerPort == nil {
+		return
+	}
+	var anchor []byte
+	if reply.DockerAddress, anchor = s.cfg.DockerPort(); anchor != nil {
+		reply.DockerCas = append(reply.DockerCas, anchor)
+	}
 }

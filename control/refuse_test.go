@@ -168,6 +168,8 @@ func TestRefusals(t *testing.T) {
 		{method: "InviteOperator", req: &api.InviteOperatorRequest{Name: "alice"}, code: warden.CodeInvalid},
 		{method: "UpdateOperator", req: &api.UpdateOperatorRequest{Reference: "alice"}, code: warden.CodeNotFound},
 		{method: "RemoveOperator", req: ref("alice"), code: warden.CodeNotFound},
+		{method: "CreateOperator", req: &api.CreateOperatorRequest{Name: "alice"}, code: warden.CodeInvalid},
+		{method: "ExportKey", req: &api.ExportKeyRequest{}, code: warden.CodeInvalid},
 		{method: "RenewKey", req: &api.RenewKeyRequest{}, code: warden.CodeInvalid},
 		{method: "RemoveZone", req: ref("nobody"), code: warden.CodeNotFound},
 		{method: "RemoveZone", req: ref("default"), code: warden.CodeDenied},

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -30,6 +31,7 @@ import (
 	"warden/api"
 	"warden/autolock"
 	"warden/ca"
+	"warden/dockertls"
 	"warden/executor"
 	"warden/internal/courier"
 	"warden/internal/cpulevel"
@@ -65,6 +67,11 @@ type Config struct {
 	// CRL is the address that serves revocation lists, in the same syntax as Metrics.
 	CRL    string
 	Logger *slog.Logger
+
+	// DockerListen is the host:port at which a manager serves Docker's API over TLS, or empty.
+	DockerListen string
+	// DockerFiles holds the files of the user's own CA for that port, or is nil.
+	DockerFiles *dockertls.Files
 
 	// RegistryMirrors are the mirrors that a manager asks for digests; see image.Mirrors.
 	RegistryMirrors []string
@@ -145,11 +152,18 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer unlock()
-	socket, err := listenSocket(cfg.Socket, cfg.Logger)
+	socket, err := listenSocket(cfg.Socket, "--socket", cfg.Logger)
 	if err != nil {
 		return err
 	}
 	defer socket.Close()
+	var docker net.Listener
+	if cfg.DockerSocket != "" {
+		if docker, err = listenSocket(cfg.DockerSocket, "--docker-socket", cfg.Logger); err != nil {
+			return err
+		}
+		defer docker.Close()
+	}
 	if err := d.load(); err != nil {
 		return err
 	}
@@ -160,12 +174,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer stopShowing()
-	stopDocker, err := d.serveDocker(ctx)
-	if err != nil {
-		d.halt()
-		d.endNetwork(false)
-		return err
-	}
+	stopDocker := d.serveDocker(ctx, docker)
 	d.logger.Info("started", "state", d.state, "state_dir", cfg.StateDir, "socket", cfg.Socket, "version", cfg.Version)
 	server := d.socketServer()
 	served := make(chan error, 1)
@@ -283,6 +292,7 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 		Obstacle: d.obstacle,
 		Logger:   d.logger,
 		Mirrors:  d.cfg.RegistryMirrors,
+		Docker:   manager.DockerConfig{Listen: d.cfg.DockerListen, Files: d.cfg.DockerFiles, Version: d.cfg.Version},
 	}
 }
 

@@ -11,20 +11,15 @@ import (
 	"warden/internal/inproc"
 )
 
-// serveDocker serves Docker's API on the configured socket until stop is called. Each request makes
-// the calls that wardenctl would make on the local socket, in the name of the same user.
-func (d *Daemon) serveDocker(ctx context.Context) (stop func(), err error) {
-	if d.cfg.DockerSocket == "" {
-		return func() {}, nil
-	}
-	logger := d.logger.With("part", "docker")
-	l, err := listenSocket(d.cfg.DockerSocket, logger)
-	if err != nil {
-		return nil, err
+// serveDocker serves Docker's API on the socket l until stop is called. Each request makes the
+// calls that wardenctl would make on the local socket, in the name of the same user. l may be nil.
+func (d *Daemon) serveDocker(ctx context.Context, l net.Listener) (stop func()) {
+	if l == nil {
+		return func() {}
 	}
 	conn := &inproc.Conn{Interceptor: d.decide}
 	d.register(conn)
-	server := dockerapi.NewServer(dockerapi.Config{Logger: logger, Version: d.cfg.Version,
+	server := dockerapi.NewServer(dockerapi.Config{Logger: d.logger.With("part", "docker"), Version: d.cfg.Version,
 		Accept: func(ctx context.Context, c net.Conn) (context.Context, *dockerapi.Caller, error) {
 			_, who, err := peerCredentials{}.ServerHandshake(c)
 			if err != nil {
@@ -41,5 +36,5 @@ func (d *Daemon) serveDocker(ctx context.Context) (stop func(), err error) {
 			d.fail(err)
 		}
 	}()
-	return func() { cancel(); <-done }, nil
+	return func() { cancel(); <-done }
 }

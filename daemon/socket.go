@@ -10,13 +10,13 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
 	"warden"
 	"warden/api"
+	"warden/internal/unixsocket"
 	"warden/policy"
 )
 
@@ -29,26 +29,19 @@ const socketWindow = 1 << 20
 // groupHint is the hint that the daemon logs if socketGroup does not exist.
 const groupHint = "to let other users use it, run `groupadd --system " + socketGroup + "` and `usermod -aG " + socketGroup + " USER`, and restart the daemon"
 
-// listenSocket opens the local socket with mode 0660 and the group socketGroup. It replaces a stale
-// socket that no process listens on.
-func listenSocket(path string, logger *slog.Logger) (net.Listener, error) {
-	op := "opening the socket " + path
+// listenSocket opens a socket with mode 0660 and the group socketGroup. It replaces a stale socket
+// that no process listens on. flag is the flag that has chosen the path. Call listenSocket before
+// the node runs, because it changes the umask for a moment.
+func listenSocket(path, flag string, logger *slog.Logger) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return nil, warden.Recode(warden.CodeInternal, op, err)
+		return nil, warden.Recode(warden.CodeInternal, "opening the socket "+path, err)
 	}
-	if c, err := net.Dial("unix", path); err == nil {
-		c.Close()
-		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "another daemon uses it"), "stop it, or choose another with --socket")
-	} else if fi, serr := os.Lstat(path); serr == nil && errors.Is(err, unix.ECONNREFUSED) && fi.Mode().Type() == os.ModeSocket {
-		// The file type is checked because dialling any other file also gives ECONNREFUSED, and
-		// such a file must stay.
-		os.Remove(path)
-	}
-	old := unix.Umask(0o117)
-	l, err := net.Listen("unix", path)
-	unix.Umask(old)
-	if err != nil {
-		return nil, warden.Recode(warden.CodeInternal, op, err)
+	l, err := unixsocket.Listen(path, 0o660)
+	switch {
+	case warden.CodeOf(err) == warden.CodeInUse:
+		return nil, warden.Hint(err, "stop it, or choose another with "+flag)
+	case err != nil:
+		return nil, warden.Hint(err, "choose another path with "+flag)
 	}
 	g, err := user.LookupGroup(socketGroup)
 	if err != nil {
@@ -73,23 +66,11 @@ type socketCaller struct {
 func (socketCaller) AuthType() string { return "peercred" }
 
 func (peerCredentials) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	u, ok := c.(*net.UnixConn)
-	if !ok {
-		return nil, nil, errors.New("not a Unix socket")
-	}
-	raw, err := u.SyscallConn()
+	uid, err := unixsocket.PeerUID(c)
 	if err != nil {
 		return nil, nil, err
 	}
-	var cred *unix.Ucred
-	var cerr error
-	if err := raw.Control(func(fd uintptr) { cred, cerr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); err != nil {
-		return nil, nil, err
-	}
-	if cerr != nil {
-		return nil, nil, cerr
-	}
-	return c, socketCaller{CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, uid: cred.Uid}, nil
+	return c, socketCaller{CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, uid: uint32(uid)}, nil
 }
 
 func (peerCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {

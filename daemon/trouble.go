@@ -25,9 +25,9 @@ func (d *Daemon) troubles() []error {
 		return nil
 	}
 	_, leaf := i.now()
-	var cannotWrite, connection, expired, disk, lock error
+	var cannotWrite, connection, expired, disk, lock, docker error
 	if m != nil {
-		cannotWrite = d.dir.cannotWrite(m)
+		cannotWrite, docker = d.dir.cannotWrite(m), m.DockerTrouble()
 	}
 	if session, _ := a.Session(); session == "" {
 		connection = d.attempts.refused(leaf, time.Now())
@@ -48,7 +48,7 @@ func (d *Daemon) troubles() []error {
 	if cannotWrite == nil {
 		disk = d.dir.unwritable()
 	}
-	all := append([]error{cannotWrite, connection, expired, disk, lock}, d.dir.auditTroubles(m)...)
+	all := append([]error{cannotWrite, connection, expired, disk, lock, docker}, d.dir.auditTroubles(m)...)
 	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }
 

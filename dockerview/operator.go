@@ -14,10 +14,11 @@ func Operator(o *api.Operator, invitations []*api.Token) Object {
 	}
 	for _, k := range o.GetKeys() {
 		keys = append(keys, Object{{"ID", k.GetId()}, {"Hash", hex.EncodeToString(k.GetHash())}, {"Static", k.GetStatic()},
-			{"IssuedAt", Stamp(k.GetIssuedNs())}, {"ExpiresAt", Stamp(k.GetExpiresNs())}})
+			{"IssuedAt", Stamp(k.GetIssuedNs())}, {"ExpiresAt", Stamp(k.GetExpiresNs())}, {"ExportedBy", k.GetParentId()}})
 	}
 	for _, t := range invitations {
 		invited = append(invited, Object{{"ID", t.GetId()}, {"Static", t.GetStaticNs() != 0}, {"ExpiresAt", Stamp(t.GetExpiresNs())}})
 	}
-	return record(o.GetId(), o.GetMeta(), Member{"Name", o.GetName()}, Member{"Grants", grants}, Member{"Keys", keys}, Member{"Invitations", invited})
+	return record(o.GetId(), o.GetMeta(), Member{"Name", o.GetName()}, Member{"Grants", grants}, Member{"Keys", keys}, Member{"Invitations", invited},
+		Member{"Subjects", List(o.GetSubjects())})
 }

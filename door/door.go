@@ -9,7 +9,8 @@
 // expires. Session resumption is off, because a resumed session would skip the checks.
 //
 // Operators have no leaf. Their door looks up the key of a self-signed certificate (Operators), and
-// keeps a second table of live connections by the same rules.
+// keeps a second table of live connections by the same rules. Docker's clients reach that door
+// through a port of their own (DockerPort).
 //
 // The package leaves all decisions about records to Config.Judge and Config.Operators. It trusts
 // package ca to verify chains, and trusts nothing from a client except its certificate.
@@ -178,7 +179,6 @@ type Server struct {
 	mu   sync.Mutex // guards live and n; never held during I/O or Judge
 	live map[string]map[*Conn]struct{}
 	n    int
-	wg   sync.WaitGroup
 }
 
 // New returns a server. Call Serve to start it.
@@ -192,8 +192,14 @@ func New(cfg Config) *Server {
 // Serve accepts from l until ctx ends, then closes l and every connection and waits for the
 // handlers.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
+	return s.accept(ctx, l, &s.shaking, s.serve)
+}
+
+// accept implements Serve. It adds each connection to shaking, and passes it to serve.
+func (s *Server) accept(ctx context.Context, l net.Listener, shaking *handshakes, serve func(context.Context, *Conn)) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer s.wg.Wait()
+	var serving sync.WaitGroup
+	defer serving.Wait()
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { l.Close() })()
 	for {
@@ -217,9 +223,24 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		}
 		c := &Conn{raw: raw, Remote: addrOf(raw.RemoteAddr()), closed: make(chan struct{})}
 		c.ctx, c.cancel = context.WithCancelCause(ctx)
-		s.shaking.begin(c)
-		s.wg.Go(func() { s.serve(ctx, c) })
+		shaking.begin(c)
+		serving.Go(func() { serve(ctx, c) })
 	}
+}
+
+// handshake runs the TLS handshake of c within the limits of time, bytes and CPU. The deadline and
+// the returned reader go on limiting the connection until the caller lifts them.
+func (s *Server) handshake(c *Conn, cfg *tls.Config) (*bounded, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, warden.HandshakeTimeout)
+	defer cancel()
+	first := &bounded{Conn: c.raw, left: handshakeBytesMax, turn: turn{ctx: ctx, slots: s.slots}}
+	c.Conn = tls.Server(first, cfg)
+	c.raw.SetDeadline(time.Now().Add(warden.HandshakeTimeout))
+	c.turn = &first.turn
+	err := c.Conn.HandshakeContext(ctx)
+	first.turn.end()
+	c.turn, first.turn = nil, turn{}
+	return first, err
 }
 
 // serve handles one connection from its handshake until it closes. ctx is the context of Serve.
@@ -228,9 +249,7 @@ func (s *Server) serve(ctx context.Context, c *Conn) {
 	defer s.shaking.end(c)
 
 	var refusal error
-	hctx, cancel := context.WithTimeout(c.ctx, warden.HandshakeTimeout)
-	first := &bounded{Conn: c.raw, left: handshakeBytesMax, turn: turn{ctx: hctx, slots: s.slots}}
-	c.Conn = tls.Server(first, &tls.Config{
+	first, err := s.handshake(c, &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			cfg, err := s.configFor(c, hello)
@@ -240,12 +259,6 @@ func (s *Server) serve(ctx context.Context, c *Conn) {
 			return cfg, err
 		},
 	})
-	c.raw.SetDeadline(time.Now().Add(warden.HandshakeTimeout))
-	c.turn = &first.turn
-	err := c.Conn.HandshakeContext(hctx)
-	cancel()
-	first.turn.end()
-	c.turn, first.turn = nil, turn{}
 	defer s.remove(c)
 	if err != nil {
 		if refusal == nil {
@@ -257,7 +270,8 @@ func (s *Server) serve(ctx context.Context, c *Conn) {
 		return
 	}
 	if c.Door == warden.DoorControl {
-		s.serveOperator(ctx, c, first)
+		s.serveOperator(ctx, c, first, entrance{shaking: &s.shaking, handle: s.cfg.Handlers[c.Door], refuse: s.cfg.Operators.Refuse,
+			admit: func() (Operator, error) { return s.cfg.Operators.Admit(c.ctx, c.Operator.KeyHash, c.Remote) }})
 		return
 	}
 	if policies[c.Door].certificate {

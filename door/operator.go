@@ -38,6 +38,7 @@ type Operator struct {
 	KeyID    string
 	KeyHash  [32]byte // SHA-256 of the public key (SPKI) that the client has proven
 	Grants   string   // the grants as text, so that Operators.Keep can notice a change
+	Voucher  Voucher  // set instead of KeyHash for a client of a CA at Docker's port
 }
 
 // Operators holds the decisions of the operators' door, warden.DoorControl. No CA signs for
@@ -82,25 +83,35 @@ func readOperatorKey(c *Conn, leaf *x509.Certificate) (err error) {
 	return err
 }
 
+// entrance holds what differs between the ports that lead to the operators' door.
+type entrance struct {
+	shaking        *handshakes
+	admit          func() (Operator, error)
+	handle, refuse func(context.Context, *Conn)
+}
+
 // serveOperator handles a connection at the operators' door from the end of its handshake until it
 // closes. first is the reader that has limited the handshake, and ctx is the context of Serve.
-func (s *Server) serveOperator(ctx context.Context, c *Conn, first *bounded) {
+func (s *Server) serveOperator(ctx context.Context, c *Conn, first *bounded, e entrance) {
 	defer s.operators.remove(c)
-	if c.Refusal = s.enterOperator(c); c.Refusal != nil {
+	if c.Refusal = s.enterOperator(c, e.admit); c.Refusal != nil {
 		s.operators.remove(c)
 		if s.cfg.Refused != nil {
 			s.cfg.Refused(c.Door, c.ID, c.Remote, c.Refusal)
 		}
 		first.left = refusalBytes
 		defer time.AfterFunc(refusalTime, func() { c.Close() }).Stop()
-		s.cfg.Operators.Refuse(c.ctx, c)
+		e.refuse(c.ctx, c)
 		return
 	}
-	s.shaking.end(c)
+	e.shaking.end(c)
 	first.left = -1
 	c.raw.SetDeadline(time.Time{})
 	defer context.AfterFunc(ctx, func() { c.cut(errStops) })()
-	s.wg.Go(func() { // ends with the connection
+	var keeping sync.WaitGroup
+	defer keeping.Wait()
+	defer c.Close()
+	keeping.Go(func() { // ends with the connection
 		for {
 			until, err := s.keep(c)
 			if err != nil || !warden.Sleep(c.ctx, min(time.Until(until), recheckEvery)) {
@@ -108,7 +119,7 @@ func (s *Server) serveOperator(ctx context.Context, c *Conn, first *bounded) {
 			}
 		}
 	})
-	s.cfg.Handlers[c.Door](c.ctx, c)
+	e.handle(c.ctx, c)
 	if c.ctx.Err() != nil {
 		<-c.closed // Open calls have the grace period to send the reason for the cut.
 	}
@@ -116,8 +127,8 @@ func (s *Server) serveOperator(ctx context.Context, c *Conn, first *bounded) {
 
 // enterOperator adds the connection to the table before the last check of the record, so that
 // Rejudge finds the connection if the record changes concurrently.
-func (s *Server) enterOperator(c *Conn) error {
-	o, err := s.cfg.Operators.Admit(c.ctx, c.Operator.KeyHash, c.Remote)
+func (s *Server) enterOperator(c *Conn, admit func() (Operator, error)) error {
+	o, err := admit()
 	if err != nil {
 		return err
 	}

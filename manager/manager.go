@@ -66,6 +66,7 @@ type Config struct {
 	// daemon knows of one. The field may be nil.
 	Obstacle func() error
 	Mirrors  image.Mirrors // asked for the digest of an image before its registry
+	Docker   DockerConfig
 
 	clock func() liveness.Reading // set by tests; nil means the host's clock
 }
@@ -103,6 +104,7 @@ type Manager struct {
 	members    *membership.Members
 	images     *peers.Images
 	logs       *peers.Logs
+	docker     dockerPort
 
 	cancel context.CancelCauseFunc
 	lost   chan struct{} // closed by Demoted
@@ -214,7 +216,7 @@ func Start(cfg Config) (*Manager, error) {
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.peers.Propose, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: cfg.Mirrors.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
 		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, KeepsHistory: m.members.KeepsHistory, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
-		Audit: control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies},
+		Audit: control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies}, DockerPort: m.describeDocker,
 	})
 	ctx, cancel := context.WithCancelCause(context.Background())
 	m.cancel = cancel
@@ -274,6 +276,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	g.Go(func() error { return serveUntil(ctx, peerServer, peerListener) })
 	g.Go(func() error { return serveOperators(ctx, calls.server(), admitted) })
 	g.Go(func() error { return serveUntil(ctx, refusalServer(), refused) })
+	g.Go(func() error { return m.serveDocker(ctx, operators, calls) })
 	g.Go(func() error { return m.dispatcher.Run(ctx) })
 	g.Go(func() error { return m.rejudge(ctx, watch) })
 	g.Go(func() error { m.reporter.Run(ctx); return nil })

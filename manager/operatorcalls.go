@@ -31,6 +31,8 @@ const (
 	// renewalsBurst steps at once, and then one per renewalsEvery.
 	renewalsBurst = 8
 	renewalsEvery = time.Minute
+	// exportsBurst is the same for exported keys. It lets a login refresh all its folders twice.
+	exportsBurst = 16
 )
 
 // finishes lists the calls with which admins can cut their own connection. Such a call runs to its
@@ -46,7 +48,7 @@ type operatorCalls struct {
 	counts  *counts
 	store   *store.Store
 
-	renewals allowance.Allowance // by key ID
+	renewals, exports allowance.Allowance // by key ID
 
 	mu   sync.Mutex     // guards open; held for map access only
 	open map[string]int // calls in progress, by the operator's ID
@@ -55,7 +57,8 @@ type operatorCalls struct {
 func (m *Manager) newOperatorCalls() *operatorCalls {
 	return &operatorCalls{
 		nodeID: m.cfg.NodeID, control: m.control, explain: m.explain, counts: &m.counts, store: m.store,
-		renewals: allowance.Allowance{Burst: renewalsBurst, Period: renewalsEvery}, open: map[string]int{},
+		renewals: allowance.Allowance{Burst: renewalsBurst, Period: renewalsEvery},
+		exports:  allowance.Allowance{Burst: exportsBurst, Period: renewalsEvery}, open: map[string]int{},
 	}
 }
 
@@ -85,6 +88,13 @@ func (o *operatorCalls) server() *grpc.Server {
 			return call.ServerStream.SendMsg(reply) // A success is reported even after a cut.
 		})})
 	}
+	desc.Streams = append(desc.Streams, o.streams()...)
+	s.RegisterService(&desc, nil)
+	return s
+}
+
+// streams returns the streaming calls of the service Control, each with the checks of this door.
+func (o *operatorCalls) streams() (all []grpc.StreamDesc) {
 	for _, m := range api.Control_ServiceDesc.Streams {
 		run := m.Handler
 		m.Handler = o.handler(func(as api.ControlServer, call *operatorCall) error {
@@ -93,56 +103,67 @@ func (o *operatorCalls) server() *grpc.Server {
 			}
 			return context.Cause(call.ctx) // A stream that was cut must not look complete.
 		})
-		desc.Streams = append(desc.Streams, m)
+		all = append(all, m)
 	}
-	s.RegisterService(&desc, nil)
-	return s
+	return all
 }
 
-// handler returns a gRPC handler that runs a call in the name of the connection's operator. If the
-// connection is cut, the call ends with the reason for the cut.
+// handler returns a gRPC handler that passes its call to serve.
 func (o *operatorCalls) handler(run func(api.ControlServer, *operatorCall) error) grpc.StreamHandler {
 	return func(_ any, stream grpc.ServerStream) error {
-		c, err := door.ConnOf(stream.Context())
-		if err == nil {
-			err = c.Check()
-		}
-		if err == nil {
-			method, _ := grpc.MethodFromServerStream(stream)
-			err = o.admit(c.Operator, method)
-		}
-		if err == nil {
-			err = o.begin(c.Operator)
-		}
-		if err != nil {
-			o.counts.refusal(warden.DoorControl, err)
-			return api.Error(err)
-		}
-		defer o.end(c.Operator)
-		ctx, cancel := context.WithCancel(stream.Context())
-		defer cancel()
-		defer context.AfterFunc(c.Context(), cancel)()
-		call := &operatorCall{ServerStream: stream, ctx: ctx, conn: c}
-		if err = run(o.control.As(actorOf(c.Operator, o.nodeID, c.Remote)), call); err == nil {
-			return nil
-		}
-		if cut := context.Cause(c.Context()); cut != nil && !call.finishing {
-			return api.Error(cut)
-		}
-		return api.Error(o.explain(err))
+		method, _ := grpc.MethodFromServerStream(stream)
+		return o.serve(stream.Context(), method, stream, run)
 	}
 }
 
-// admit refuses a call over a connection whose key was replaced, and a flood of renewals. Errors:
-// CodeUnavailable, CodeLimited.
+// serve runs a call in the name of the connection's operator. If the connection is cut, the call
+// ends with the reason for the cut. stream is nil for a call with one reply from Docker's port.
+func (o *operatorCalls) serve(ctx context.Context, method string, stream grpc.ServerStream, run func(api.ControlServer, *operatorCall) error) error {
+	c, err := door.ConnOf(ctx)
+	if err == nil {
+		err = c.Check()
+	}
+	if err == nil {
+		err = o.admit(c.Operator, method)
+	}
+	if err == nil {
+		err = o.begin(c.Operator)
+	}
+	if err != nil {
+		o.counts.refusal(warden.DoorControl, err)
+		return api.Error(err)
+	}
+	defer o.end(c.Operator)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.Context(), cancel)()
+	call := &operatorCall{ServerStream: stream, ctx: ctx, conn: c}
+	if err = run(o.control.As(actorOf(c.Operator, o.nodeID, c.Remote)), call); err == nil {
+		return nil
+	}
+	if cut := context.Cause(c.Context()); cut != nil && !call.finishing {
+		return api.Error(cut)
+	}
+	return api.Error(o.explain(err))
+}
+
+// admit refuses a call over a connection whose key was replaced, and a flood of renewals or
+// exports. Errors: CodeUnavailable, CodeLimited.
 func (o *operatorCalls) admit(who door.Operator, method string) error {
 	now := time.Now()
-	if err := judgeCall(o.store.View(), who, now); err != nil || method != api.Control_RenewKey_FullMethodName {
+	if err := judgeCall(o.store.View(), who, now); err != nil {
 		return err
 	}
-	if ok, _ := o.renewals.Spend(who.KeyID, "", now); !ok {
-		return warden.Hint(warden.Errorf(warden.CodeLimited, "renewing the key", "key %s of operator %s has had too many attempts", who.KeyID, who.Name),
-			"the key stays valid, and a later command will renew it")
+	switch method {
+	case api.Control_RenewKey_FullMethodName:
+		if ok, _ := o.renewals.Spend(who.KeyID, "", now); !ok {
+			return warden.Hint(warden.Errorf(warden.CodeLimited, "renewing the key", "key %s of operator %s has had too many attempts", who.KeyID, who.Name),
+				"the key stays valid, and a later command will renew it")
+		}
+	case api.Control_ExportKey_FullMethodName:
+		if ok, _ := o.exports.Spend(who.KeyID, "", now); !ok {
+			return warden.Hint(warden.Errorf(warden.CodeLimited, "exporting a key", "key %s of operator %s has exported too many keys", who.KeyID, who.Name), "try again in a minute")
+		}
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control"
+	"warden/dockertls"
 	"warden/door"
 	"warden/internal/allowance"
 	"warden/liveness"
@@ -48,6 +49,7 @@ type operatorKeeper struct {
 	control *control.Server             // notes refusals in the audit log
 	// adds this manager's obstacle to an error
 	explain func(error) error
+	files   *dockertls.Files // of the user's own CA, or nil
 	logger  *slog.Logger
 
 	asking chan struct{} // held by the one handshake that asks the leader
@@ -58,7 +60,7 @@ type operatorKeeper struct {
 func (m *Manager) newOperatorKeeper() *operatorKeeper {
 	return &operatorKeeper{
 		nodeID: m.cfg.NodeID, store: m.store, lease: &m.lease, alarms: &m.alarms, report: m.reporter.Ask, catchUp: m.reporter.CatchUp,
-		control: m.control, explain: m.explain, logger: m.logger,
+		control: m.control, explain: m.explain, files: m.cfg.Docker.Files, logger: m.logger,
 		asking: make(chan struct{}, 1), pace: rate.NewLimiter(rate.Every(catchUpEvery), catchUpBurst),
 		logged: allowance.Allowance{Burst: loggedBurst, Period: loggedEvery},
 	}
@@ -69,8 +71,13 @@ func (m *Manager) newOperatorKeeper() *operatorKeeper {
 //
 // Errors: CodeUnavailable if another manager may admit the key; otherwise as for judgeKey.
 func (k *operatorKeeper) admit(ctx context.Context, keyHash [32]byte, remote netip.Addr) (door.Operator, error) {
+	return k.admitBy(ctx, remote, func(v *store.View, now time.Time) (door.Operator, error) { return judgeKey(v, keyHash, now) })
+}
+
+// admitBy admits the client whose key or subject judge looks up.
+func (k *operatorKeeper) admitBy(ctx context.Context, remote netip.Addr, judge func(*store.View, time.Time) (door.Operator, error)) (door.Operator, error) {
 	arrived := time.Now()
-	o, err := judgeKey(k.store.View(), keyHash, arrived)
+	o, err := judge(k.store.View(), arrived)
 	if lost := k.leased(); lost != nil {
 		if err == nil { // A stranger is not told about this host's problems.
 			lost = k.explain(lost)
@@ -81,7 +88,7 @@ func (k *operatorKeeper) admit(ctx context.Context, keyHash [32]byte, remote net
 		if k.awaitLeader(ctx, arrived) != nil {
 			return o, warden.Hint(warden.Errorf(warden.CodeUnavailable, "checking the key", "this manager does not accept the key, but may be out of date, because no leader answers"), leaderlessHint)
 		}
-		o, err = judgeKey(k.store.View(), keyHash, time.Now())
+		o, err = judge(k.store.View(), time.Now())
 	}
 	if err == nil || o.ID == "" {
 		return o, err
@@ -136,6 +143,9 @@ func (k *operatorKeeper) refusedInvitation(actor *api.Actor, login bool, err err
 // keep implements door.Operators.Keep.
 func (k *operatorKeeper) keep(o door.Operator) (time.Time, error) {
 	until, err := judgeConnection(k.store.View(), o, time.Now())
+	if err == nil && o.Voucher.Subject != "" && !k.files.Trusts(o.Voucher) {
+		err = errAnchorRemoved
+	}
 	if err == nil {
 		err = k.explain(k.leased())
 	}
@@ -157,6 +167,8 @@ func (k *operatorKeeper) leased() error {
 	return nil
 }
 
+var errUnknownKey = warden.Errorf(warden.CodeDenied, "checking the key", "no operator of this cluster has the key: the operator or the key may have been removed")
+
 // judgeKey decides whether the holder of a key may connect. It returns the operator whenever the
 // record knows the key, even with an error. Errors: CodeDenied for an unknown key, CodeWrongKey for
 // a replaced one, CodeExpired. Pure.
@@ -164,7 +176,7 @@ func judgeKey(v *store.View, keyHash [32]byte, now time.Time) (door.Operator, er
 	const op = "checking the key"
 	record, key := v.OperatorByKey(keyHash[:])
 	if key == nil {
-		return door.Operator{}, warden.Hint(warden.Errorf(warden.CodeDenied, op, "no operator of this cluster has the key: the operator or the key may have been removed"), inviteHint("NAME"))
+		return door.Operator{}, warden.Hint(errUnknownKey, inviteHint("NAME"))
 	}
 	o := door.Operator{ID: record.Id, Name: record.Name, KeyID: key.Id, KeyHash: keyHash, Grants: api.GrantsText(record.Grants)}
 	if !key.Accepts(keyHash[:]) {
@@ -182,6 +194,9 @@ func judgeKey(v *store.View, keyHash [32]byte, now time.Time) (door.Operator, er
 // because a new connection will be admitted. Pure.
 func judgeConnection(v *store.View, o door.Operator, now time.Time) (until time.Time, err error) {
 	record := v.Operator(o.ID)
+	if o.Voucher.Subject != "" {
+		return o.Voucher.NotAfter, judgeBinding(record, o, now)
+	}
 	key := record.Key(o.KeyID)
 	until = time.Unix(0, key.GetExpiresNs())
 	switch {
@@ -189,12 +204,24 @@ func judgeConnection(v *store.View, o door.Operator, now time.Time) (until time.
 		err = warden.Hint(warden.Errorf(warden.CodeDenied, "", "operator %s was removed", o.Name), inviteHint(o.Name))
 	case key == nil:
 		err = warden.Hint(warden.Errorf(warden.CodeDenied, "", "key %s of operator %s was removed", o.KeyID, o.Name), inviteHint(o.Name))
+	case !now.Before(until) && key.ParentId != "":
+		err = warden.Hint(warden.Errorf(warden.CodeExpired, "", "the exported key of operator %s expired at %s", o.Name, warden.FormatTime(until)), exportHint)
 	case !now.Before(until):
 		err = warden.Hint(warden.Errorf(warden.CodeExpired, "", "the key of operator %s expired at %s", o.Name, warden.FormatTime(until)), inviteHint(o.Name))
-	case api.GrantsText(record.Grants) != o.Grants:
-		err = warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the grants of operator %s have changed", o.Name), "run the command again; `wardenctl whoami` shows the new grants")
+	default:
+		err = judgeGrants(record, o)
 	}
 	return until, err
+}
+
+const exportHint = "run `wardenctl context export --docker CONTEXT FOLDER` again"
+
+// judgeGrants refuses a connection whose operator has other grants than at the handshake.
+func judgeGrants(record *api.Operator, o door.Operator) error {
+	if api.GrantsText(record.Grants) == o.Grants {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the grants of operator %s have changed", o.Name), "run the command again; `wardenctl whoami` shows the new grants")
 }
 
 // judgeCall decides whether a new call may begin on an open connection. A client whose key was

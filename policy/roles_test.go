@@ -43,7 +43,7 @@ func grant(text string) *api.Grant {
 // Each call is listed with the roles that may make it, apart from those that only admins may make.
 func TestWhoMayCallWhat(t *testing.T) {
 	want := map[string]string{
-		"none viewer deployer maintainer auditor admin": "RenewKey WhoAmI",
+		"none viewer deployer maintainer auditor admin": "ExportKey RenewKey WhoAmI",
 		"viewer deployer maintainer auditor admin":      "Browse Events ExplainPlacement Images List Status",
 		"deployer maintainer admin": "CheckPlan CreateConfig CreateNetwork CreateSecret CreateService CreateVolume DiagnoseNetwork Exec LogIn Logs RebalanceService " +
 			"RemoveConfig RemoveNetwork RemoveSecret RemoveService RemoveVolume ResolveImage RollBackService RotateConfig RotateSecret ScaleService UpdateConfig UpdateSecret UpdateService",

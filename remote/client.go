@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -34,6 +35,7 @@ type Client struct {
 	// undecided is when this Client last left a manager with a proof of the key, but without that
 	// manager's verdict.
 	undecided time.Time
+	removed   []*api.OperatorKey // exported keys that a renewal has removed, until Maintain reports them
 }
 
 // Open returns a client for a context, given by name or by the path of an exported file. Open does
@@ -250,7 +252,7 @@ func (c *Client) Close() error {
 // renewal costs two handshakes and two changes. Otherwise a new connection needs no call.
 //
 // A failure leaves the context as usable as before. Maintain therefore returns only a warning for
-// the user, and only if the key expires soon.
+// the user, and only if the key expires soon or a copy of the context has exported keys.
 func (c *Client) Maintain(ctx context.Context) (warning error) {
 	l, done, err := c.use(ctx)
 	if err != nil {
@@ -266,5 +268,9 @@ func (c *Client) Maintain(ctx context.Context) (warning error) {
 	if c.Context().due(time.Now()) {
 		err = c.renew(ctx)
 	}
-	return c.Context().warning(c.reference, err, time.Now())
+	c.mu.Lock()
+	removed := c.removed
+	c.removed = nil
+	c.mu.Unlock()
+	return cmp.Or(strangers(c.reference, removed), c.Context().warning(c.reference, err, time.Now()))
 }

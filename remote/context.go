@@ -67,6 +67,8 @@ type Context struct {
 	NextKey []byte `json:",omitempty"`
 	// Unconfirmed is set while the cluster may still hold Key as the next key.
 	Unconfirmed bool `json:",omitempty"`
+	// Exported has the hashes of the keys that this context has made for Docker's clients.
+	Exported [][]byte `json:",omitempty"`
 
 	Root     []byte    // the newest root that the context knows, in DER
 	Managers List      // the last list that was accepted

@@ -32,6 +32,7 @@ const Default = "default"
 //	contexts/.lock        exclusive for writing "current"
 //	logins/ID             the key of a login that has not succeeded yet
 //	logins/lock           exclusive for a whole login
+//	sockets/NAME.sock     the socket of `wardenctl docker serve`
 type Folder string
 
 // UserFolder returns WARDEN_CONFIG, or else the folder "warden" among the user's settings. It

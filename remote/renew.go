@@ -100,27 +100,30 @@ func (c *Client) takeSteps(ctx context.Context) error {
 	if undecided {
 		return warden.Errorf(warden.CodeUnavailable, "", "a slow manager may still be judging the old key")
 	}
-	key, err := c.renewKey(ctx, &api.RenewKeyRequest{})
+	reply, err := c.renewKey(ctx, &api.RenewKeyRequest{Exported: now.Exported})
 	if err != nil {
 		return err
 	}
+	c.mu.Lock()
+	c.removed = append(c.removed, reply.GetRemoved()...)
+	c.mu.Unlock()
 	_, err = c.update(ctx, func(stored *Context) bool {
 		stored.Unconfirmed, stored.Failed = false, time.Time{}
-		stored.Renewed, stored.Expires = time.Now(), time.Unix(0, key.GetExpiresNs()).UTC()
+		stored.Renewed, stored.Expires = time.Now(), time.Unix(0, reply.GetKey().GetExpiresNs()).UTC()
 		return true
 	})
 	return err
 }
 
 // renewKey makes one call over a new connection, which proves the key that the file has now.
-func (c *Client) renewKey(ctx context.Context, request *api.RenewKeyRequest) (*api.OperatorKey, error) {
+func (c *Client) renewKey(ctx context.Context, request *api.RenewKeyRequest) (*api.RenewKeyReply, error) {
 	l, err := c.dial(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer l.Close()
 	reply, err := api.NewControlClient(l).RenewKey(ctx, request)
-	return reply.GetKey(), api.FromError(err)
+	return reply, api.FromError(err)
 }
 
 // warning returns an error if the key expires soon. cause is the error of the last renewal, or nil.

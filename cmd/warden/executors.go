@@ -95,14 +95,11 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 // node returns where this node keeps volumes, and which host paths are guarded against mounts. Both
 // executors share the volumes, so that a service finds its data whichever executor runs it.
 func (o options) node(tasks string) mounts.Node {
-	engine := strings.TrimPrefix(cmp.Or(os.Getenv("DOCKER_HOST"), docker.DefaultHost), "unix://")
-	guarded := []string{filepath.Dir(tasks), engine}
-	for _, socket := range []string{o.socket, o.dockerSocket} {
-		if abs, err := filepath.Abs(socket); socket != "" && err == nil {
-			guarded = append(guarded, abs)
-		}
+	guarded := []string{filepath.Dir(tasks), placeOf(o.socket), engineSocket()}
+	if o.docker.socket != "" {
+		guarded = append(guarded, placeOf(o.docker.socket))
 	}
-	return mounts.Node{Volumes: filepath.Join(tasks, volumesDir), Guarded: guarded}
+	return mounts.Node{Volumes: filepath.Join(tasks, volumesDir), Guarded: slices.Compact(guarded)}
 }
 
 // RemoveVolume implements executor.Volumes.

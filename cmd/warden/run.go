@@ -23,8 +23,9 @@ import (
 // options holds the flags of `warden run`. Each flag also has an environment variable, such as
 // WARDEN_STATE_DIR for --state-dir.
 type options struct {
-	stateDir, listen, advertise, socket, executor, dockerSocket, hostname, metrics, crl, logLevel, logFormat string
-	engineLabels, generic, mirrors                                                                           []string
+	stateDir, listen, advertise, socket, executor, hostname, metrics, crl, logLevel, logFormat string
+	engineLabels, generic, mirrors                                                             []string
+	docker                                                                                     dockerOptions
 }
 
 func runCommand() *cobra.Command {
@@ -59,7 +60,7 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 	f.StringVar(&o.listen, "listen", "0.0.0.0:2377", "address and port that a manager listens on for nodes; a worker does not listen there")
 	f.StringVar(&o.advertise, "advertise", "", "address at which other nodes reach this manager: an interface, an IP address or a host name, with or without :port (default: detected)")
 	f.StringVar(&o.socket, "socket", warden.DefaultSocket, "path of the local socket")
-	f.StringVar(&o.dockerSocket, "docker-socket", "", "path of a socket that serves Docker's API, with the mode and the rights of the local socket (default: off)")
+	o.docker.add(f)
 	f.StringVar(&o.executor, "executor", "auto", "how to run tasks: process runs programs of this host (image \"host\") and images without a Docker Engine, docker runs images on a Docker Engine, auto uses the engine for images if the node has one, and process otherwise")
 	f.StringVar(&o.hostname, "hostname", "", "name that this node reports (default: the host name, also after it changes)")
 	f.StringArrayVar(&o.generic, "generic-resource", nil, "number of things that tasks of this node can reserve, such as gpu=2")
@@ -87,7 +88,7 @@ func fromEnvironment(flags *pflag.FlagSet) (err error) {
 
 func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 	cfg := daemon.Config{
-		StateDir: o.stateDir, Listen: o.listen, Advertise: o.advertise, Socket: o.socket, DockerSocket: o.dockerSocket, Hostname: o.hostname, Version: version, Metrics: o.metrics, CRL: o.crl,
+		StateDir: o.stateDir, Listen: o.listen, Advertise: o.advertise, Socket: o.socket, Hostname: o.hostname, Version: version, Metrics: o.metrics, CRL: o.crl,
 		EngineLabels: map[string]string{}, GenericResources: map[string]int64{}, RegistryMirrors: o.mirrors,
 	}
 	usage := func(op, format string, args ...any) error {
@@ -134,6 +135,9 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 		return cfg, usage("reading --state-dir", "%v", err)
 	}
 	cfg.StateDir = dir
+	if err := o.configureDocker(&cfg); err != nil {
+		return cfg, err
+	}
 	cfg.Network = func(ctx context.Context) (daemon.Network, error) {
 		return plane.Start(ctx, plane.Config{StateDir: dir, Version: version, Logger: cfg.Logger.With("part", "network")})
 	}

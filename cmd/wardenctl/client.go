@@ -41,6 +41,7 @@ type daemon struct {
 	dialErr atomic.Pointer[error]
 
 	reads    bool          // the command changes nothing, so "self" may be any manager
+	forwards bool          // the calls are those of other programs, so no change belongs to this run
 	patience time.Duration // bounds each wait for an answer; 0: the context alone does
 }
 
@@ -101,7 +102,7 @@ func (d *daemon) unary(ctx context.Context, method string, req, reply any, conn 
 		ctx, cancel = context.WithTimeout(ctx, d.patience)
 		defer cancel()
 	}
-	if !isChange(method) {
+	if !isChange(method) || d.forwards {
 		return call(ctx, method, req, reply, conn, opts...)
 	}
 	if err := d.connectFirst(ctx); err != nil {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -155,15 +156,23 @@ the key expires, or until an admin removes it with "wardenctl operator update --
 }
 
 func contextExportCommand(c *cli) *cobra.Command {
-	return &cobra.Command{
-		Use:   "export CONTEXT [FILE|-]",
-		Short: "Write a context with a static key to a file, for CI",
+	var (
+		docker bool
+		ttl    time.Duration
+	)
+	cmd := &cobra.Command{
+		Use:   "export [flags] CONTEXT [FILE|FOLDER|-]",
+		Short: "Write a context to a file for CI, or to a folder for Docker's clients",
 		Long: `Write a context with a static key to a file, for CI. FILE is CONTEXT.json by default, and "-" is standard output. The file holds the key: whoever
 reads it can act as the operator. To use the file, set WARDEN_CONTEXT to its path.
 
-A static key comes from "wardenctl operator invite --static". Other keys cannot be exported: they are replaced every day, so a copy would stop
-working and raise an alarm.`,
-		Example: "  wardenctl context export ci\n  WARDEN_CONTEXT=./ci.json wardenctl service ls",
+A static key comes from "wardenctl operator invite --static". Other keys cannot be written to a file: they are replaced every day, so a copy would
+stop working and raise an alarm.
+
+With --docker, the command writes ca.pem, cert.pem and key.pem to FOLDER, by default CONTEXT-docker, and prints the variables with which Docker's
+clients reach a manager's --docker-listen. A static key is written as it is. Otherwise the folder gets a key of its own, which lives for up to 30 days
+and ends when the context's key is removed. Repeat the command to refresh the folder, also after a manager was removed.`,
+		Example: "  wardenctl context export ci\n  WARDEN_CONTEXT=./ci.json wardenctl service ls\n  wardenctl context export --docker prod ./prod-docker",
 		Args:    takes(1, 2),
 		ValidArgsFunction: func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(given) == 1 {
@@ -171,9 +180,14 @@ working and raise an alarm.`,
 			}
 			return contextNames(1)(cmd, given, begun)
 		},
-		RunE: func(_ *cobra.Command, args []string) error {
-			if err := remote.CheckName(args[0]); err != nil {
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch err := remote.CheckName(args[0]); {
+			case err != nil && !(docker && remote.IsPath(args[0])):
 				return err
+			case docker:
+				return exportDocker(c, cmd, args, ttl)
+			case ttl != 0:
+				return usage(cmd, "--ttl needs --docker")
 			}
 			data, err := remote.UserFolder().Export(args[0])
 			if err != nil {
@@ -194,6 +208,9 @@ working and raise an alarm.`,
 			return nil
 		},
 	}
+	cmd.Flags().BoolVar(&docker, "docker", false, "write a folder for DOCKER_CERT_PATH")
+	flagOf(cmd.Flags(), &ttl, "ttl", "duration", "lifetime of the folder's key (default: until the context's current key would expire)", parseDuration)
+	return cmd
 }
 
 func contextImportCommand(c *cli) *cobra.Command {

@@ -167,7 +167,11 @@ func (c *cli) maintaining(f action, endless bool) action {
 		go func() { // ends with f and the maintenance that is under way
 			defer close(ended)
 			for again := true; again; again = warden.Sleep(running, time.Hour) {
-				warning = d.maintain(ctx)
+				// A sign of theft cannot wait for the end of the command.
+				if warning = d.maintain(ctx); warden.CodeOf(warning) == warden.CodeWrongKey {
+					c.warn("%v", warning)
+					warning = nil
+				}
 			}
 		}()
 		defer func() { stop(); <-ended }()

@@ -20,7 +20,7 @@ import (
 func operatorCommand(c *cli) *cobra.Command {
 	return group("operator", "Manage the people and programs that use the cluster from their own machines",
 		"  wardenctl operator invite alice --role deployer --zone prod\n  wardenctl operator ls",
-		operatorInviteCommand(c), operatorListCommand(c), operatorInspectCommand(c), operatorUpdateCommand(c), operatorRemoveCommand(c))
+		operatorInviteCommand(c), operatorCreateCommand(c), operatorListCommand(c), operatorInspectCommand(c), operatorUpdateCommand(c), operatorRemoveCommand(c))
 }
 
 const rolesHelp = `Three roles apply to zones. A viewer lists and inspects. A deployer also reads logs, runs commands in tasks, and changes services, secrets, configs,
@@ -144,6 +144,45 @@ An operator's key renews itself. With --static, the key never changes, so "warde
 	return cmd
 }
 
+const subjectsHelp = `A subject names the certificates of your own CA whose holders act as the operator, at managers that run with --docker-listen and --tls-ca.
+Write it as 'CN=alice,O=Acme', or as OpenSSL prints it. A subject has one operator.`
+
+func operatorCreateCommand(c *cli) *cobra.Command {
+	var (
+		role     roleFlags
+		subjects []string
+	)
+	cmd := &cobra.Command{
+		Use:               "create [flags] NAME",
+		Short:             "Create an operator without an invitation, for a certificate of your own CA",
+		Long:              "Create an operator without an invitation. " + subjectsHelp + "\n\n" + rolesHelp,
+		Example:           "  wardenctl operator create jenkins --role deployer --zone test --subject 'CN=jenkins,O=Acme'",
+		Args:              takes(1, 1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			grants, err := role.grants(cmd)
+			if err != nil {
+				return err
+			}
+			return c.with(func(ctx context.Context, d *daemon, args []string) error {
+				if err := d.needs(ctx, warden.DockerTLSVersion, "`wardenctl operator create`"); err != nil {
+					return err
+				}
+				reply, err := d.control.CreateOperator(ctx, &api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects})
+				if err != nil {
+					return err
+				}
+				c.changed(reply)
+				_, err = fmt.Fprintln(c.stdout, args[0])
+				return writeFailed(err)
+			})(cmd, args)
+		},
+	}
+	role.add(cmd.Flags(), "role of the operator")
+	cmd.Flags().StringArrayVar(&subjects, "subject", nil, "bind a certificate's `SUBJECT` to the operator (repeatable)")
+	return cmd
+}
+
 // shellWords returns the addresses as words for a command that is pasted into a shell. An IPv6
 // address is quoted, because a shell takes its brackets for a pattern. An address with any other
 // special character is left out, because managers choose their own addresses.
@@ -169,17 +208,19 @@ func operatorUpdateCommand(c *cli) *cobra.Command {
 	var (
 		role              roleFlags
 		add, remove, keys []string
+		bind, unbind      []string
 	)
 	cmd := &cobra.Command{
 		Use:   "update [flags] OPERATOR",
-		Short: "Change the grants of an operator, or remove a key",
-		Long: `Change the grants of an operator, or remove a key. A grant is a role with its zones, and is written as ROLE or ROLE:ZONE[,ZONE...].
+		Short: "Change the grants or subjects of an operator, or remove a key",
+		Long: `Change the grants or subjects of an operator, or remove a key. A grant is a role with its zones, and is written as ROLE or ROLE:ZONE[,ZONE...].
 A change of the grants ends the operator's open connections on all managers. Removing a key ends the connections that use the key.
 
-` + rolesHelp,
+` + subjectsHelp + "\n\n" + rolesHelp,
 		Example: `  wardenctl operator update alice --role viewer --zone prod
   wardenctl operator update alice --grant-add deployer:test --grant-rm auditor
-  wardenctl operator update alice --key-rm 7kq0d2m4x1zz`,
+  wardenctl operator update alice --key-rm 7kq0d2m4x1zz
+  wardenctl operator update alice --subject-add 'CN=alice,O=Acme'`,
 		Args:              takes(1, 1),
 		ValidArgsFunction: name(c, api.Kind_KIND_OPERATOR, noFiles),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -187,14 +228,21 @@ A change of the grants ends the operator's open connections on all managers. Rem
 			if err != nil {
 				return err
 			}
-			if len(grants)+len(add)+len(remove)+len(keys) == 0 {
-				return usage(cmd, "nothing to change: give --role, --grant-add, --grant-rm or --key-rm")
+			if len(grants)+len(add)+len(remove)+len(keys)+len(bind)+len(unbind) == 0 {
+				return usage(cmd, "nothing to change: give --role, --grant-add, --grant-rm, --key-rm, --subject-add or --subject-rm")
 			}
 			return c.with(func(ctx context.Context, d *daemon, args []string) error {
 				if err := d.needsOperators(ctx); err != nil {
 					return err
 				}
-				reply, err := d.control.UpdateOperator(ctx, &api.UpdateOperatorRequest{Reference: args[0], Grants: grants, Add: parseGrants(add), Remove: parseGrants(remove), RemoveKeys: keys})
+				if len(bind)+len(unbind) > 0 {
+					if err := d.needs(ctx, warden.DockerTLSVersion, "a subject"); err != nil {
+						return err
+					}
+				}
+				reply, err := d.control.UpdateOperator(ctx, &api.UpdateOperatorRequest{
+					Reference: args[0], Grants: grants, Add: parseGrants(add), Remove: parseGrants(remove), RemoveKeys: keys, AddSubjects: bind, RemoveSubjects: unbind,
+				})
 				if err != nil {
 					return err
 				}
@@ -209,6 +257,8 @@ A change of the grants ends the operator's open connections on all managers. Rem
 	flags.StringArrayVar(&add, "grant-add", nil, "add a `GRANT`, such as deployer:prod or auditor (repeatable)")
 	flags.StringArrayVar(&remove, "grant-rm", nil, "remove a `GRANT`; a role without zones is removed in all zones (repeatable)")
 	flags.StringArrayVar(&keys, "key-rm", nil, "remove the key or the invitation with this `ID` (repeatable)")
+	flags.StringArrayVar(&bind, "subject-add", nil, "bind a certificate's `SUBJECT` to the operator (repeatable)")
+	flags.StringArrayVar(&unbind, "subject-rm", nil, "remove a `SUBJECT` from the operator (repeatable)")
 	return cmd
 }
 

@@ -88,6 +88,8 @@ func keysText(o *api.Operator, invited int, now time.Time) string {
 		switch {
 		case k.GetExpiresNs() <= now.UnixNano():
 			counts["expired"]++
+		case k.GetParentId() != "":
+			counts["exported"]++
 		case k.GetStatic():
 			counts["static"]++
 		default:
@@ -95,10 +97,13 @@ func keysText(o *api.Operator, invited int, now time.Time) string {
 		}
 	}
 	var parts []string
-	for _, state := range []string{"renewing", "static", "expired", "invited"} {
+	for _, state := range []string{"renewing", "static", "exported", "expired", "invited"} {
 		if counts[state] > 0 {
 			parts = append(parts, plural(counts[state], state, state))
 		}
+	}
+	if n := len(o.GetSubjects()); n > 0 {
+		parts = append(parts, plural(n, "subject", "subjects"))
 	}
 	return cmp.Or(strings.Join(parts, ", "), "none")
 }

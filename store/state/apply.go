@@ -191,6 +191,11 @@ func (x *tx) run() error {
 				return errUnknownOperation
 			}
 			err = renewKey(x, of.RenewKey)
+		case *api.Operation_ExportKey:
+			if x.version() < warden.DockerTLSVersion {
+				return errUnknownOperation
+			}
+			err = exportKey(x, of.ExportKey)
 		case *api.Operation_Note:
 			if x.version() < warden.AuditVersion {
 				return errUnknownOperation

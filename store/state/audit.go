@@ -163,6 +163,10 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 		return Key{api.Kind_KIND_TOKEN, of.AcceptInvitation.GetTokenId()}, "log in"
 	case *api.Operation_RenewKey:
 		return Key{api.Kind_KIND_OPERATOR, x.cmd.GetActor().GetId()}, "renew key"
+	case *api.Operation_ExportKey:
+		if x.version() >= warden.DockerTLSVersion {
+			return Key{api.Kind_KIND_OPERATOR, x.cmd.GetActor().GetId()}, "export key"
+		}
 	case *api.Operation_ResetTime:
 		return Key{api.Kind_KIND_CLUSTER, x.oldCluster().GetId()}, "reset time"
 	case *api.Operation_PruneAudit:

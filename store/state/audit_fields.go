@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"warden"
 	"warden/api"
 )
 
@@ -242,6 +243,9 @@ func (x *tx) facts(r Record) facts {
 		}
 		f.add("keys", keys...)
 		f.add("next_keys", next...)
+		if x.version() >= warden.DockerTLSVersion {
+			f.add("subjects", r.GetSubjects()...)
+		}
 	}
 	return f
 }
@@ -265,6 +269,9 @@ func (f *facts) cluster(c *api.Cluster) {
 		f.add("audit_key", keys[len(keys)-1].GetVerifier())
 	}
 	f.number("audit_epoch", c.GetAuditEpoch())
+	if c.GetApplyVersion() >= warden.DockerTLSVersion {
+		f.digest("api_ca", c.GetApiCaCert())
+	}
 }
 
 func (f *facts) zone(z *api.Zone) {

@@ -33,6 +33,11 @@ func (v *View) OperatorByKey(hash []byte) (*api.Operator, *api.OperatorKey) {
 	return nil, nil
 }
 
+// OperatorBySubject returns the operator to whom the subject, in canonical form, is bound.
+func (v *View) OperatorBySubject(subject string) *api.Operator {
+	return first[*api.Operator](v.txn(), api.Kind_KIND_OPERATOR, bySubject, subject)
+}
+
 // operatorKeys returns all key hashes of the operator in hexadecimal.
 func operatorKeys(o *api.Operator) []string {
 	var hashes [][]byte

@@ -121,7 +121,7 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 	if next.GetApplyVersion() >= warden.ContainersVersion && !next.GetPlacementStrategy().Known() {
 		return invalid("the placement strategy is unknown")
 	}
-	if err := firstError(ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next)); err != nil {
+	if err := firstError(ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next), ruleAPICA(next)); err != nil {
 		return err
 	}
 	if old == nil {

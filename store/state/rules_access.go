@@ -1,6 +1,8 @@
 package state
 
 import (
+	"strings"
+
 	"github.com/hashicorp/go-memdb"
 
 	"warden"
@@ -14,7 +16,7 @@ import (
 // Whatever the two files do not allow is denied.
 
 // Acting returns the record of the operator who is the actor. The actor's key must still exist, and
-// must not have expired at the time of the state. Errors: CodeDenied.
+// must not have expired at the time of the state. A subject must still be bound. Errors: CodeDenied.
 func (v *View) Acting(a *api.Actor) (*api.Operator, error) {
 	o := first[*api.Operator](v.db.Txn(false), api.Kind_KIND_OPERATOR, byID, a.GetId())
 	return o, checkActing(a, o, v.time)
@@ -109,6 +111,9 @@ func checkActing(a *api.Actor, o *api.Operator, now int64) error {
 	switch key := o.Key(a.GetKeyId()); {
 	case o == nil:
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "", "operator %s was removed", warden.Clip(a.GetName())), hint)
+	case o.HasSubject(a.GetKeyId()): // The manager that received the call has checked the certificate.
+	case key == nil && strings.Contains(a.GetKeyId(), "="):
+		return warden.Errorf(warden.CodeDenied, "", "the certificate's subject is not bound to operator %s", o.GetName())
 	case key == nil:
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "", "this key of operator %s was removed", o.GetName()), hint)
 	case key.GetExpiresNs() <= now:
@@ -137,9 +142,9 @@ func (g *guard) ifLimited(check func(*guard) error) error {
 // that does not exist, or that has another version, passes, because the operation's own rule
 // refuses it.
 func (g *guard) operation(op *api.Operation) error {
-	// Logins and renewals have their own rules about the key. The note of a refusal changes
-	// nothing, and the missing key may be the reason for the refusal.
-	if op.GetAcceptInvitation() != nil || op.GetRenewKey() != nil || op.GetNote().GetCode() != "" {
+	// Logins, renewals and exports have their own rules about the key. The note of a refusal
+	// changes nothing, and the missing key may be the reason for the refusal.
+	if op.GetAcceptInvitation() != nil || op.GetRenewKey() != nil || op.GetExportKey() != nil || op.GetNote().GetCode() != "" {
 		return nil
 	}
 	return g.ifLimited(func(g *guard) error {

@@ -51,7 +51,7 @@ func revokeMinted(x *tx, operatorID string) {
 		if old.GetMinterId() != operatorID || !mayAdmit(old, x.now) {
 			continue
 		}
-		if o.Key(old.GetMinterKeyId()) != nil && (!minter.limited() || minter.token(old) == nil) {
+		if key := old.GetMinterKeyId(); (o.Key(key) != nil || o.HasSubject(key)) && (!minter.limited() || minter.token(old) == nil) {
 			continue
 		}
 		next := api.Clone(old)

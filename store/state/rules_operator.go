@@ -22,8 +22,8 @@ const (
 	renewalInterval = warden.OperatorKeyRenew - time.Hour
 )
 
-// ruleOperator checks an operator's record. A Put can remove keys, but only acceptInvitation and
-// renewKey can add or change one.
+// ruleOperator checks an operator's record. A Put can remove keys, but only acceptInvitation,
+// renewKey and exportKey can add or change one.
 func ruleOperator(x *tx, old, next *api.Operator) error {
 	for i, k := range next.GetKeys() {
 		stored, repeated := old.Key(k.GetId()), next.Key(k.GetId()) != next.Keys[i]
@@ -34,9 +34,20 @@ func ruleOperator(x *tx, old, next *api.Operator) error {
 	if err := checkGrants(x, next.GetGrants()); err != nil {
 		return err
 	}
+	docker := x.version() >= warden.DockerTLSVersion
+	if docker {
+		if err := checkSubjects(x, next); err != nil {
+			return err
+		}
+		dropOrphans(next)
+	}
 	if old != nil {
 		revokeAfterwards(x, old.GetId())
-		return frozen(old, next, func(c *api.Operator) { c.Grants, c.Keys = old.GetGrants(), old.GetKeys() })
+		return frozen(old, next, func(c *api.Operator) {
+			if c.Grants, c.Keys = old.GetGrants(), old.GetKeys(); docker {
+				c.Subjects = old.GetSubjects()
+			}
+		})
 	}
 	return firstError(
 		checkID("the operator's ID", next.GetId()),
@@ -113,8 +124,8 @@ func acceptInvitation(x *tx, a *api.AcceptInvitation) error {
 	}
 	next := api.Clone(old)
 	next.Keys = slices.DeleteFunc(next.Keys, func(k *api.OperatorKey) bool { return k.GetExpiresNs() <= x.now || k.GetId() == token.GetId() })
-	if len(next.Keys) >= warden.OperatorKeysMax {
-		return warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "operator %s already has %d keys, which is the limit", old.GetName(), len(next.Keys)),
+	if logins := countKeys(next, ""); logins >= warden.OperatorKeysMax {
+		return warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "operator %s already has %d keys, which is the limit", old.GetName(), logins),
 			fmt.Sprintf("ask an admin to remove one with `wardenctl operator update %s --key-rm ID`, then log in again", old.GetName()))
 	}
 	key := &api.OperatorKey{Id: token.GetId(), Hash: a.GetKeyHash(), IssuedNs: x.now, ExpiresNs: x.now + int64(warden.OperatorKeyTTL)}
@@ -154,6 +165,9 @@ func renewKey(x *tx, r *api.RenewKey) error {
 		key.Replaced = key.Replaced[max(0, len(key.Replaced)-replacedKept):]
 		key.Hash, key.NextHash = key.NextHash, nil
 		key.IssuedNs, key.ExpiresNs = x.now, x.now+int64(warden.OperatorKeyTTL)
+		dropExported(x, next, key.GetId(), func(hash []byte) bool {
+			return !slices.ContainsFunc(r.GetExported(), func(named []byte) bool { return bytes.Equal(named, hash) })
+		})
 	case !current:
 		return warden.Errorf(warden.CodeWrongKey, op, "only the current key can announce the next key")
 	default:

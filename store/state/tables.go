@@ -25,6 +25,7 @@ const (
 	byName    = "name"
 	byZone    = "zone"
 	byKey     = "key"
+	bySubject = "subject"
 	byNode    = "node"
 	byService = "service"
 	byPresent = "present" // like byService, but without the tasks that are Past
@@ -209,7 +210,8 @@ func schema() *memdb.DBSchema {
 	add(table(api.Kind_KIND_OPERATOR), id(),
 		index(byName, true, one(func(o any) string { return o.(*api.Operator).GetName() })),
 		index(byZone, false, many(func(o any) []string { return o.(*api.Operator).Zones() })),
-		index(byKey, false, many(func(o any) []string { return operatorKeys(o.(*api.Operator)) })))
+		index(byKey, false, many(func(o any) []string { return operatorKeys(o.(*api.Operator)) })),
+		index(bySubject, false, many(func(o any) []string { return o.(*api.Operator).GetSubjects() })))
 	add(requests,
 		&memdb.IndexSchema{Name: byID, Unique: true, Indexer: one(func(o any) string { return o.(*api.StoredResult).GetRequestId() })},
 		&memdb.IndexSchema{Name: bySeq, Unique: true, Indexer: one(func(o any) string { return seq(o.(*api.StoredResult).GetResult().GetIndex()) })})

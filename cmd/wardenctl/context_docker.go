@@ -1,0 +1,69 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden/api"
+)
+
+// exportDocker runs `context export --docker`. args are the context's name, and the folder unless
+// that has the default name.
+func exportDocker(c *cli, cmd *cobra.Command, args []string, ttl time.Duration) error {
+	dir, err := filepath.Abs(append(args, args[0]+"-docker")[1])
+	if err != nil || len(args) > 1 && (args[1] == "-" || args[1] == "") {
+		return usage(cmd, "--docker writes three files, so it needs a folder")
+	}
+	c.context, c.host = args[0], ""
+	return c.with(func(ctx context.Context, d *daemon, _ []string) error {
+		key, err := d.remote.ExportDocker(ctx, dir, ttl)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(c.stderr, "Written to %s. The folder holds key %s, which works until %s: keep it secret.\n", clean(dir), clean(key.GetId()), moment(key.GetExpiresNs()))
+		me, err := d.remote.Connect(ctx)
+		if err != nil {
+			return err
+		}
+		host := dockerHost(me, d.remote.Address())
+		if host == "" {
+			host = "MANAGER:2376"
+			c.warn("manager %s does not serve Docker's API: start a manager with `warden run --docker-listen 0.0.0.0:2376`, or use `wardenctl docker serve`", me.GetHostname())
+		}
+		_, err = fmt.Fprintf(c.stdout, "export DOCKER_HOST=%s DOCKER_CERT_PATH=%s DOCKER_TLS_VERIFY=1\n", shellValue("tcp://"+host), shellValue(dir))
+		return writeFailed(err)
+	})(cmd, args)
+}
+
+// dockerHost returns the HOST:PORT at which the manager that has answered serves Docker's API, or
+// "" if it does not. dialled is the address that has led to the manager. Pure.
+func dockerHost(me *api.WhoAmIReply, dialled string) string {
+	host, port, err := net.SplitHostPort(me.GetDockerAddress())
+	if err != nil {
+		return ""
+	}
+	// The manager's certificate names its own address, but perhaps not the one that was dialled.
+	for _, m := range me.GetManagers().GetManagers() {
+		if m.GetNodeId() == me.GetNodeId() {
+			dialled = m.GetAddress()
+		}
+	}
+	if host == "" {
+		host, _, _ = net.SplitHostPort(dialled)
+	}
+	return net.JoinHostPort(host, port)
+}
+
+// shellValue returns s as the value of an assignment in a POSIX shell.
+func shellValue(s string) string {
+	if s = clean(s); strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./:@+-") == "" {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
