@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/servicespec"
 )
 
 // flagsOfDocker lists the flags of docker/cli 29.10, including those that its help hides from older
@@ -91,9 +92,9 @@ func TestChooseName(t *testing.T) {
 	} {
 		words := strings.Fields(typed)
 		spec := &api.TaskSpec{Image: words[0], Command: words[1:]}
-		got := chooseName(spec, "a")
-		if got != want+"-ca978112" || warden.CheckName("service", got) != nil || got == chooseName(spec, "b") {
-			t.Errorf("chooseName(%s) = %q, want %q and a suffix from the request ID", typed, got, want)
+		got := servicespec.ChooseName(spec, "a")
+		if got != want+"-ca978112" || warden.CheckName("service", got) != nil || got == servicespec.ChooseName(spec, "b") {
+			t.Errorf("ChooseName(%s) = %q, want %q and a suffix from the request ID", typed, got, want)
 		}
 	}
 }

@@ -61,7 +61,7 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 				return err
 			}
 			if spec.Name == "" {
-				spec.Name = chooseName(spec.GetTask(), c.requestID)
+				spec.Name = servicespec.ChooseName(spec.GetTask(), c.requestID)
 			}
 			spec, err := u.complete(c, ctx, d, spec, servicespec.Options{ApplyVersion: version, Nodes: d})
 			if err != nil {

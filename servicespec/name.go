@@ -1,4 +1,4 @@
-package main
+package servicespec
 
 import (
 	"cmp"
@@ -14,9 +14,9 @@ import (
 
 var nameWord = regexp.MustCompile(`[a-z0-9]+`)
 
-// chooseName returns a name for a service that was given none, such as nginx-3fa85f64. The suffix
+// ChooseName returns a name for a service that was given none, such as nginx-3fa85f64. The suffix
 // comes from the request ID, so that a repeated command asks for the same service. Pure.
-func chooseName(t *api.TaskSpec, requestID string) string {
+func ChooseName(t *api.TaskSpec, requestID string) string {
 	const stemMax = 32
 	stem, _, _ := strings.Cut(t.GetImage(), "@")
 	if stem == warden.HostImage && len(t.GetCommand()) > 0 {
