@@ -1,0 +1,102 @@
+package dockerspec
+
+import (
+	"cmp"
+
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/api/types/swarm"
+
+	"warden/api"
+)
+
+// FormatService shows the service of a line, without its ServiceStatus. For defaults, see
+// FormatServiceSpec.
+func FormatService(line *api.Line, defaults bool) swarm.Service {
+	s := line.GetObject().GetService()
+	shown := swarm.Service{ID: s.GetId(), Meta: FormatMeta(s.GetMeta()), Spec: FormatServiceSpec(s.GetSpec(), defaults)}
+	if previous := s.GetPrevious().GetSpec(); previous != nil {
+		shown.PreviousSpec = new(FormatServiceSpec(previous, false))
+	}
+	if e := shown.Spec.EndpointSpec; e != nil {
+		shown.Endpoint.Spec = *e
+	}
+	shown.Endpoint.Spec.Mode = cmp.Or(shown.Endpoint.Spec.Mode, swarm.ResolutionModeVIP)
+	for _, p := range s.GetPorts() {
+		shown.Endpoint.Ports = append(shown.Endpoint.Ports, publishedPort(p))
+	}
+	for _, ip := range s.GetVirtualIps() {
+		shown.Endpoint.VirtualIPs = append(shown.Endpoint.VirtualIPs, swarm.EndpointVirtualIP{NetworkID: ip.GetNetworkId(), Addr: AddressPrefix(ip.GetAddress())})
+	}
+	if s.GetSpec().GetMode().Job() {
+		shown.JobStatus = &swarm.JobStatus{JobIteration: jobIteration(s.GetSpecVersion()), LastExecution: timeOf(cmp.Or(s.GetUpdateStatus().GetStartedNs(), s.GetMeta().GetCreatedNs()))}
+	} else {
+		shown.UpdateStatus = updateStatus(s, line.GetRollout())
+	}
+	return shown
+}
+
+// FormatServiceStatus counts the tasks of a line's service, as Swarm does.
+func FormatServiceStatus(line *api.Line) *swarm.ServiceStatus {
+	spec, r := line.GetObject().GetService().GetSpec(), line.GetRollout()
+	status := &swarm.ServiceStatus{RunningTasks: r.GetRunning(), DesiredTasks: r.GetTotal()}
+	switch spec.GetMode() {
+	case api.ServiceMode_SERVICE_MODE_REPLICATED_JOB:
+		status.CompletedTasks, status.DesiredTasks = r.GetDone(), cmp.Or(spec.GetMaxConcurrent(), spec.GetReplicas())
+	case api.ServiceMode_SERVICE_MODE_GLOBAL_JOB:
+		status.CompletedTasks, status.DesiredTasks = r.GetDone(), r.GetTotal()-min(r.GetTotal(), r.GetDone())
+	}
+	return status
+}
+
+// updateStatus shows the status of the update, or nil where Swarm has none. The docker command
+// stops waiting as soon as it reads "completed", so that state must never describe an earlier
+// change, or tasks that do not run.
+func updateStatus(s *api.Service, rollout *api.Rollout) *swarm.UpdateStatus {
+	st := s.GetUpdateStatus()
+	state := st.GetState()
+	switch {
+	case state.Paused():
+	case st == nil, s.GetSpecVersion() <= 1 && st.GetStartedNs() == s.GetMeta().GetCreatedNs():
+		return nil // Swarm does not count the creation as an update.
+	case !state.Ongoing() && s.GetMeta().GetUpdatedNs() > st.GetEndedNs():
+		return nil // A later change, such as scaling, has replaced no task.
+	case state == api.UpdateState_UPDATE_COMPLETED && !rollout.Complete():
+		state = api.UpdateState_UPDATE_UPDATING // Warden does not wait for tasks without a node.
+	}
+	why := ""
+	if st.GetMessage() != "" {
+		why = " due to failure: " + PlainText(st.GetMessage())
+	}
+	shown := &swarm.UpdateStatus{StartedAt: new(timeOf(st.GetStartedNs()))}
+	switch state {
+	case api.UpdateState_UPDATE_PAUSED:
+		shown.State, shown.Message = swarm.UpdateStatePaused, "update paused"+why
+	case api.UpdateState_UPDATE_COMPLETED:
+		shown.State, shown.Message, shown.CompletedAt = swarm.UpdateStateCompleted, "update completed", new(timeOf(st.GetEndedNs()))
+	case api.UpdateState_UPDATE_ROLLING_BACK:
+		shown.State, shown.Message = swarm.UpdateStateRollbackStarted, "manually requested rollback"
+		if why != "" {
+			shown.Message = "update rolled back" + why
+		}
+	case api.UpdateState_UPDATE_ROLLBACK_PAUSED:
+		shown.State, shown.Message = swarm.UpdateStateRollbackPaused, "rollback paused"+why
+	case api.UpdateState_UPDATE_ROLLED_BACK:
+		shown.State, shown.Message, shown.CompletedAt = swarm.UpdateStateRollbackCompleted, "rollback completed", new(timeOf(st.GetEndedNs()))
+		if why != "" {
+			shown.Message += "; the update was rolled back" + why
+		}
+	default:
+		shown.State, shown.Message = swarm.UpdateStateUpdating, "update in progress"
+	}
+	return shown
+}
+
+// jobIteration numbers the runs of a job from 0.
+func jobIteration(specVersion uint64) swarm.Version {
+	return swarm.Version{Index: max(1, specVersion) - 1}
+}
+
+func publishedPort(p *api.PortConfig) swarm.PortConfig {
+	return swarm.PortConfig{Protocol: network.IPProtocol(p.GetProtocol().Word()), TargetPort: p.GetTarget(), PublishedPort: p.GetPublished(),
+		PublishMode: swarm.PortConfigPublishMode(p.GetMode().Word())}
+}
