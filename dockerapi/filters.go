@@ -32,6 +32,9 @@ func parseFilters(text string, allowed []string) (filters, error) {
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(f)) {
+		if len(f[key]) > filterValuesMax {
+			return nil, dockerError(http.StatusBadRequest, "invalid filter '%s': it has %d values; the limit is %d", warden.Clip(key), len(f[key]), filterValuesMax)
+		}
 		if !slices.Contains(allowed, key) {
 			return nil, dockerError(http.StatusBadRequest, "invalid filter '%s'", warden.Clip(key))
 		}

@@ -79,16 +79,18 @@ func newWorldOf(t testing.TB, version uint32, records ...store.Record) *world {
 	w.config = control.Config{NodeID: w.self, ClusterID: record.Id, Store: w.store, Cluster: w.cluster, Explain: orchestrator.Explain, Logger: logger,
 		Address: func(string, string) (string, error) { return "10.0.0.9:2377", nil }}
 	w.restart()
-	w.server = NewServer(Config{Version: "test", Logger: logger, Accept: func(ctx context.Context, c net.Conn) (context.Context, *Caller, error) {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if caller := w.callers[c.LocalAddr().String()]; caller != nil {
-			return ctx, caller, nil
-		}
-		return nil, nil, warden.Errorf(warden.CodeDenied, "authenticating the client", "it is unknown")
-	}})
+	w.server = NewServer(Config{Version: "test", Logger: logger, Accept: w.accept})
 	w.client = w.as(LocalCaller("uid:0", w.conn))
 	return w
+}
+
+func (w *world) accept(ctx context.Context, c net.Conn) (context.Context, *Caller, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if caller := w.callers[c.LocalAddr().String()]; caller != nil {
+		return ctx, caller, nil
+	}
+	return nil, nil, warden.Errorf(warden.CodeDenied, "authenticating the client", "the client is unknown")
 }
 
 // restart replaces the control.Server with one that has w.config. Call it before operator.

@@ -2,10 +2,11 @@ package dockerapi
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"warden"
 )
@@ -18,16 +19,21 @@ type request struct {
 	*Caller
 	server  *Server
 	ctx     context.Context // ends with the request, or when the caller's connection is cut
-	w       http.ResponseWriter
+	w       *response
 	http    *http.Request
-	version int // the minor number of the API version that the client speaks
+	version int        // the minor number of the API version that the client speaks
+	values  url.Values // the query
+
+	account *account
+	began   time.Time // when the work began, moved forward by the time spent in idle
+	streams bool      // the request counts as a stream
 }
 
 // id returns the {id} of the route's pattern.
 func (r *request) id() string { return r.http.PathValue("id") }
 
 // query returns a parameter of the query.
-func (r *request) query(name string) string { return r.http.URL.Query().Get(name) }
+func (r *request) query(name string) string { return r.values.Get(name) }
 
 // flag reads a boolean parameter as Docker does: every unknown value is true.
 func (r *request) flag(name string) bool {
@@ -50,41 +56,23 @@ func (r *request) objectVersion(noun string) (uint64, error) {
 // zone returns the zone that the request's header asks for, or "".
 func (r *request) zone() string { return strings.TrimSpace(r.http.Header.Get(zoneHeader)) }
 
-// decode reads the request's body into v.
-func (r *request) decode(v any) error {
-	if err := json.NewDecoder(http.MaxBytesReader(r.w, r.http.Body, warden.MessageMax)).Decode(v); err != nil {
-		return dockerError(http.StatusBadRequest, "invalid JSON: %v", err)
-	}
-	return nil
+// idle runs a function that waits for something other than the server, so that the time is not
+// charged to the caller.
+func (r *request) idle(wait func()) {
+	start := time.Now()
+	wait()
+	r.began = r.began.Add(time.Since(start))
 }
 
-// reply sends v as the answer, or only the status if v is nil.
-func (r *request) reply(status int, v any) error {
-	if v == nil {
-		r.w.WriteHeader(status)
-		return nil
+// release gives back what the request holds of its caller's account.
+func (r *request) release() {
+	if r.streams {
+		r.account.give(heldStreams)
+		return
 	}
-	body, err := json.Marshal(v)
-	if err != nil {
-		return err
+	work := max(requestCost, time.Since(r.began))
+	for _, lines := range r.http.Header { // They were parsed before the request began.
+		work += time.Duration(len(lines)) * time.Microsecond
 	}
-	r.w.Header().Set("Content-Type", "application/json")
-	r.w.WriteHeader(status)
-	r.w.Write(append(body, '\n'))
-	return nil
-}
-
-// stream sends the headers of an answer that has no known end, and returns a function that sends
-// one piece of it at once. After stream, a handler's error only ends the answer.
-func (r *request) stream(contentType string) (send func([]byte) error, err error) {
-	if contentType != "" {
-		r.w.Header().Set("Content-Type", contentType)
-	}
-	control := http.NewResponseController(r.w)
-	return func(piece []byte) error {
-		if _, err := r.w.Write(piece); err != nil {
-			return err
-		}
-		return control.Flush()
-	}, control.Flush()
+	r.account.end(work)
 }

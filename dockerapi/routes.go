@@ -3,9 +3,12 @@ package dockerapi
 import (
 	"context"
 	"net/http"
-	"regexp"
+	"runtime/debug"
 	"slices"
 	"strconv"
+	"strings"
+	"sync"
+	"time"
 
 	"warden"
 )
@@ -27,54 +30,104 @@ func routes() []route {
 	return slices.Concat(systemRoutes, swarmRoutes, nodeRoutes, eventRoutes, serviceRoutes, taskRoutes, fileRoutes, networkRoutes)
 }
 
-type requestKey struct{}
-
-func (s *Server) newMux() *http.ServeMux {
+// router matches requests with routes. Its ResponseWriter must be a *routeMatch.
+var router = sync.OnceValue(func() *http.ServeMux {
 	mux := http.NewServeMux()
 	for _, rt := range routes() {
-		mux.HandleFunc(rt.pattern, func(_ http.ResponseWriter, hr *http.Request) {
-			r := hr.Context().Value(requestKey{}).(*request)
-			r.http = hr
-			if r.Control == nil && !rt.readOnly {
-				r.fail(errReadOnly)
-			} else if err := rt.handle(r); err != nil {
-				r.fail(err)
-			}
-		})
+		mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, _ *http.Request) { w.(*routeMatch).route = rt })
 	}
-	mux.HandleFunc("/", func(_ http.ResponseWriter, hr *http.Request) {
-		r := hr.Context().Value(requestKey{}).(*request)
-		if r.Control == nil {
-			r.fail(errReadOnly)
-			return
-		}
-		r.fail(dockerError(http.StatusNotFound, "page not found"))
-	})
 	return mux
-}
+})
 
-var errReadOnly = warden.Hint(warden.Errorf(warden.CodeDenied, "", "this socket is a read-only view of the task's zone"),
-	"use an operator's certificate from `wardenctl context export --docker`")
+// routeMatch receives the route from the router. It drops the router's own answers, because
+// Docker's clients would follow a redirect with a GET, and take the result for that of their change.
+type routeMatch struct{ route route }
 
-var versionPrefix = regexp.MustCompile(`^/v1\.([0-9]{1,4})(/.*)$`)
+func (*routeMatch) Header() http.Header         { return http.Header{} }
+func (*routeMatch) Write(b []byte) (int, error) { return len(b), nil }
+func (*routeMatch) WriteHeader(int)             {}
 
 func (s *Server) serveHTTP(w http.ResponseWriter, hr *http.Request) {
-	w.Header().Set("Api-Version", "1."+strconv.Itoa(versionMax))
-	w.Header().Set("Ostype", "linux")
-	r := &request{server: s, w: w, http: hr, version: versionMax}
-	c, err := hr.Context().Value(acceptedKey{}).(accepted)()
+	header := w.Header()
+	header.Set("Api-Version", "1."+strconv.Itoa(versionMax))
+	header.Set("Docker-Experimental", "false")
+	header.Set("Ostype", "linux")
+	header.Set("Server", "Warden")
+	header.Set("X-Content-Type-Options", "nosniff")
+	c := hr.Context().Value(connectionKey{}).(*connection)
+	r := &request{Caller: c.caller, server: s, account: c.account, ctx: hr.Context(), http: hr, version: versionMax}
+	r.w = &response{ResponseWriter: w, r: r, patience: s.timeouts.write}
+	defer r.w.extend() // The server sends the rest of the answer after this function has returned.
+	err := c.refusal
+	if err == nil {
+		err = context.Cause(c.ctx)
+	}
 	if err != nil {
+		header.Set("Connection", "close")
 		r.fail(err)
 		return
 	}
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	defer context.AfterFunc(hr.Context(), cancel)()
-	r.Caller, r.ctx = c.caller, ctx
-	hr = hr.Clone(context.WithValue(ctx, requestKey{}, r))
-	if m := versionPrefix.FindStringSubmatch(hr.URL.Path); m != nil {
-		r.version, _ = strconv.Atoi(m[1])
-		hr.URL.Path, hr.URL.RawPath = m[2], ""
+	r.ctx = ctx
+	if err = c.account.begin(ctx, s.timeouts.queue); err == nil {
+		r.began = time.Now()
+		defer r.release()
+		err = r.dispatch()
 	}
-	s.mux.ServeHTTP(w, hr)
+	if err != nil {
+		r.fail(err)
+	}
+}
+
+// dispatch runs the request's handler, and turns its panic into an error.
+func (r *request) dispatch() (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			r.server.cfg.Logger.Error("a request to Docker's API failed", "route", r.http.Pattern, "panic", p, "stack", string(debug.Stack()))
+			err = dockerError(http.StatusInternalServerError, "the request hit a bug in Warden; the server's log has the details")
+		}
+	}()
+	var path string
+	if r.version, path, err = splitVersion(r.http.URL.Path); err != nil {
+		return err
+	}
+	target := *r.http.URL
+	target.Path, target.RawPath = path, ""
+	r.http = r.http.WithContext(r.ctx)
+	r.http.URL, r.values = &target, target.Query()
+	var match routeMatch
+	router().ServeHTTP(&match, r.http)
+	switch {
+	case r.Control == nil && !match.route.readOnly:
+		return errReadOnly
+	case match.route.handle == nil:
+		return unknownEndpoint(r.http.Method, path)
+	}
+	return match.route.handle(r)
+}
+
+// splitVersion returns the minor number of the version that a path begins with, and the rest of the
+// path with single slashes. A path without a version asks for the newest one.
+func splitVersion(path string) (minor int, rest string, err error) {
+	for strings.Contains(path, "//") {
+		path = strings.ReplaceAll(path, "//", "/")
+	}
+	prefixed, ok := strings.CutPrefix(path, "/v")
+	version, rest, _ := strings.Cut(prefixed, "/")
+	if !ok || version == "" || strings.Trim(version, "0123456789.") != "" {
+		return versionMax, path, nil
+	}
+	// Atoi gives 0 for an empty number, and the largest int for a huge one.
+	numbers := strings.SplitN(version+".", ".", 3)
+	major, _ := strconv.Atoi(numbers[0])
+	minor, _ = strconv.Atoi(numbers[1])
+	switch {
+	case major > 1 || major == 1 && minor > versionMax:
+		err = dockerError(http.StatusBadRequest, "client version %s is too new. Maximum supported API version is 1.%d", warden.Clip(version), versionMax)
+	case major < 1 || minor < versionMin:
+		err = dockerError(http.StatusBadRequest, "client version %s is too old. Minimum supported API version is 1.%d, please upgrade your client to a newer version", warden.Clip(version), versionMin)
+	}
+	return minor, "/" + rest, err
 }

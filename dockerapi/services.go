@@ -1,3 +1,70 @@
 package dockerapi
 
-var serviceRoutes = []route{}
+import (
+	"net/http"
+
+	"warden/api"
+	"warden/dockerspec"
+)
+
+var serviceRoutes = []route{
+	{pattern: "GET /services", handle: listServices, readOnly: true},
+	{pattern: "GET /services/{id}", handle: inspectService, readOnly: true},
+	{pattern: "POST /services/create", handle: createService},
+	{pattern: "POST /services/{id}/update", handle: updateService},
+	{pattern: "DELETE /services/{id}", handle: removeService},
+	{pattern: "GET /services/{id}/logs", handle: serviceLogs},
+	{pattern: "GET /distribution/{name...}", handle: inspectDistribution},
+	{pattern: "POST /auth", handle: declineLogin},
+}
+
+func listServices(r *request) error {
+	wanted, err := r.filters("id", "name", "label", "mode", "runtime")
+	if err != nil {
+		return err
+	}
+	status := r.version >= 41 && r.flag("status")
+	list := r.list()
+	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE}) {
+		if err != nil {
+			return err
+		}
+		s := line.GetObject().GetService()
+		if !wanted.prefix("id", s.GetId()) || !wanted.prefix("name", s.GetSpec().GetName()) || !wanted.equal("mode", s.GetSpec().GetMode().Word()) || !wanted.equal("runtime", "container") ||
+			len(wanted["label"]) > 0 && !wanted.labels("label", shownLabels(s)) {
+			continue
+		}
+		shown := dockerspec.FormatService(line, false)
+		if status {
+			shown.ServiceStatus = dockerspec.FormatServiceStatus(line)
+		}
+		if err := list.add(forVersion(shown, r.version)); err != nil {
+			return err
+		}
+	}
+	return list.end()
+}
+
+// shownLabels returns the labels that a client sees on a service, among them the one for its zone.
+func shownLabels(s *api.Service) map[string]string {
+	return dockerspec.FormatServiceSpec(s.GetSpec(), false).Labels
+}
+
+func inspectService(r *request) error {
+	line, err := r.find(api.Kind_KIND_SERVICE, r.id())
+	if err != nil {
+		return err
+	}
+	return r.reply(http.StatusOK, forVersion(dockerspec.FormatService(line, r.flag("insertDefaults")), r.version))
+}
+
+func removeService(r *request) error {
+	line, err := r.find(api.Kind_KIND_SERVICE, r.id())
+	if err != nil {
+		return err
+	}
+	if _, err := r.Control.RemoveService(r.ctx, &api.ReferenceRequest{Reference: line.GetObject().GetService().GetId()}); err != nil {
+		return err
+	}
+	return r.reply(http.StatusOK, nil)
+}

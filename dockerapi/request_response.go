@@ -1,0 +1,134 @@
+package dockerapi
+
+import (
+	"encoding/json"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// response writes an answer in pieces, each with its own deadline. A long answer therefore reaches
+// a slow client, but a client that stops reading loses its connection.
+type response struct {
+	http.ResponseWriter
+	r        *request
+	patience time.Duration
+	begun    bool // the status has been chosen
+}
+
+func (w *response) WriteHeader(status int) {
+	w.begun = true
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *response) Write(b []byte) (written int, err error) {
+	w.begun = true
+	w.r.idle(func() {
+		for piece := range slices.Chunk(b, pieceBytes) {
+			var n int
+			w.extend()
+			n, err = w.ResponseWriter.Write(piece)
+			if written += n; err != nil {
+				return
+			}
+		}
+	})
+	return written, err
+}
+
+func (w *response) flush() error {
+	w.begun = true
+	w.extend()
+	return http.NewResponseController(w.ResponseWriter).Flush()
+}
+
+// extend gives the client time to read the next piece. It fails only if the connection is closed,
+// which the write then reports.
+func (w *response) extend() {
+	http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(w.patience))
+}
+
+// reply sends v as the answer, or only the status if v is nil.
+func (r *request) reply(status int, v any) error {
+	if v == nil {
+		r.w.WriteHeader(status)
+		return nil
+	}
+	body, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	// Docker's client compares this header with ==, so it must not name a charset.
+	r.w.Header().Set("Content-Type", "application/json")
+	r.w.WriteHeader(status)
+	r.w.Write(append(body, '\n'))
+	return nil
+}
+
+// stream sends the headers of an answer that has no known end, and returns a function that sends
+// one piece of it at once. After stream, a handler's error breaks the connection. stream fails if
+// the caller has too many streams.
+func (r *request) stream(contentType string) (send func([]byte) error, err error) {
+	if err := r.account.take(heldStreams); err != nil {
+		return nil, err
+	}
+	r.account.charge(streamCost)
+	r.release()
+	r.streams, r.w.patience = true, r.server.timeouts.stream
+	if contentType != "" {
+		r.w.Header().Set("Content-Type", contentType)
+	}
+	return func(piece []byte) error {
+		if _, err := r.w.Write(piece); err != nil {
+			return err
+		}
+		return r.w.flush()
+	}, r.w.flush()
+}
+
+// listWriter sends a JSON array without holding all of it. Nothing is sent until the first piece is
+// full, so an early error still gets its status.
+type listWriter struct {
+	r       *request
+	pending []byte
+	some    bool // the list has an element
+}
+
+func (r *request) list() *listWriter {
+	r.w.Header().Set("Content-Type", "application/json")
+	return &listWriter{r: r, pending: []byte{'['}}
+}
+
+func (l *listWriter) add(v any) error {
+	element, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	l.next()
+	l.pending = append(l.pending, element...)
+	return l.spill()
+}
+
+// next begins an element. The caller appends the element to l.pending, and then calls spill.
+func (l *listWriter) next() {
+	if l.some {
+		l.pending = append(l.pending, ',')
+	}
+	l.some = true
+}
+
+// spill sends the whole pieces of what is pending.
+func (l *listWriter) spill() error {
+	n := len(l.pending) / pieceBytes * pieceBytes
+	if n == 0 {
+		return nil
+	}
+	_, err := l.r.w.Write(l.pending[:n])
+	l.pending = append(l.pending[:0], l.pending[n:]...)
+	return err
+}
+
+func (l *listWriter) end() error {
+	_, err := l.r.w.Write(append(l.pending, "]\n"...))
+	return err
+}

@@ -1,0 +1,102 @@
+package dockerapi
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/registry"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+// inspectDistribution asks an image's registry for its digest and platforms. The manager uses the
+// cluster's login, never the password in the request.
+func inspectDistribution(r *request) error {
+	image, ok := strings.CutSuffix(r.http.PathValue("name"), "/json")
+	if !ok {
+		return errNoPage
+	}
+	if taskspec.Registry(image) == "" || image == warden.HostImage+":latest" || !warden.Printable(image) {
+		return dockerError(http.StatusBadRequest, "invalid reference format: %s is not an image of a registry", warden.Clip(image))
+	}
+	opt, err := r.options()
+	if err != nil {
+		return err
+	}
+	if opt.Zone == "" {
+		opt.Zone = warden.DefaultZone
+	}
+	reply, err := r.Control.ResolveImage(r.ctx, &api.ResolveImageRequest{Image: image, Zone: opt.Zone})
+	if err != nil {
+		return err
+	}
+	_, digest, pinned := strings.Cut(reply.Image, "@")
+	switch {
+	case reply.Warning != "":
+		return dockerError(http.StatusInternalServerError, "looking up image %s: %s", warden.Clip(image), reply.Warning)
+	case !pinned:
+		return dockerError(http.StatusForbidden, "looking up image %s: zone %s does not exist or does not allow the image; name another zone in the header %s", warden.Clip(image), opt.Zone, zoneHeader)
+	}
+	platforms := []ocispec.Platform{}
+	for _, name := range reply.Platforms {
+		var p ocispec.Platform
+		p.OS, name, _ = strings.Cut(name, "/")
+		p.Architecture, p.Variant, _ = strings.Cut(name, "/")
+		platforms = append(platforms, p)
+	}
+	// The manager does not report the manifest's media type and size.
+	return r.reply(http.StatusOK, map[string]any{"Descriptor": map[string]string{"digest": digest}, "Platforms": platforms})
+}
+
+// declineLogin answers `docker login`. It succeeds, because scripts log in before they deploy, and
+// the client prints the status.
+func declineLogin(r *request) error {
+	var posted struct {
+		registry.AuthConfig
+		Email string // Older clients send it.
+	}
+	if err := r.decode(&posted); err != nil {
+		return err
+	}
+	host, err := taskspec.RegistryHost(posted.ServerAddress)
+	if err != nil {
+		return err
+	}
+	return r.reply(http.StatusOK, registry.AuthResponse{Status: "Warden has neither checked nor stored this login. " + loginAdvice(host)})
+}
+
+func loginAdvice(host string) string {
+	return "To let nodes pull private images, run `wardenctl registry login --username USER " + host + "`"
+}
+
+// loginWarnings warns if the request has a password for the registry of a task's image, and the
+// task's zone has no login. The password would otherwise become available to all of the zone's
+// services without anybody having decided so.
+func (r *request) loginWarnings(task *api.TaskSpec) []string {
+	host := taskspec.Registry(task.GetImage())
+	if host == "" || !hasPassword(r.http.Header.Get(registry.AuthHeader)) {
+		return nil
+	}
+	if line, err := r.find(api.Kind_KIND_SECRET, taskspec.LoginName(host)); err == nil {
+		if s := line.GetObject().GetSecret(); s.GetLogin() != nil && (len(s.GetZones()) == 0 || slices.Contains(s.GetZones(), task.GetZone())) {
+			return nil
+		}
+	}
+	return []string{fmt.Sprintf("the password that came with the request is not stored, and zone %s has no login for registry %s. %s", task.GetZone(), host, loginAdvice(host))}
+}
+
+// hasPassword reports whether the value of the header X-Registry-Auth holds a password or a token.
+// Clients also send the header if they have neither.
+func hasPassword(header string) bool {
+	raw, _ := base64.RawURLEncoding.DecodeString(strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(header))
+	defer clear(raw)
+	var auth registry.AuthConfig
+	return json.Unmarshal(raw, &auth) == nil && auth.Password+auth.Auth+auth.IdentityToken+auth.RegistryToken != ""
+}
