@@ -36,7 +36,7 @@ var may = map[string]string{
 	"dockerspec":           ". api taskspec scheduler servicespec",
 	"dockerapi":            ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive",
 	"stack/compose":        ". api dockerspec",
-	"stack":                ". api convergence dockerspec servicespec stack/compose",
+	"stack":                ". api convergence dockerspec servicespec taskspec stack/compose",
 	"autolock":             ". internal/sensitive internal/durable internal/keyset",
 	"secrets":              ". internal/sensitive internal/keyset",
 	"advertise":            ".",

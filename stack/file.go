@@ -43,35 +43,22 @@ func declaredFiles(s *compose.Stack) (all []*fileChange) {
 	return all
 }
 
-func (p *planner) planFiles(ctx context.Context, declared []*fileChange) error {
+// planFiles plans the secrets and configs. Without compare, it takes existing ones for unchanged.
+func (p *planner) planFiles(ctx context.Context, declared []*fileChange, compare bool) error {
 	var comparisons []func() error
-	unread := p.failed() // An empty value may then be that of a file that could not be read.
-	first := map[key]*fileChange{}
 	for _, f := range declared {
 		k := key{f.Kind, f.Name}
 		if f.external {
-			if first[k] == nil {
-				p.external(f.origin, k)
-			}
+			p.external(f.origin, k)
 			continue
 		}
 		p.found(f.origin, f.found)
-		if other := first[k]; other != nil {
-			if !bytes.Equal(other.request.Data, f.request.Data) {
-				p.report(f.origin, "Name", warden.CodeInvalid, fmt.Sprintf("%s %s is declared twice, with different values", f.Noun(), f.Name), "give each its own name")
-			}
-			continue
-		}
-		first[k] = f
 		stored, ours := p.claim(f.origin, k)
-		if len(f.request.Data) == 0 && !unread {
-			p.report(f.origin, "Data", warden.CodeInvalid, "the value is empty", "put a value into the file, or leave the "+f.Noun()+" out")
-		}
-		if !ours || len(f.request.Data) == 0 {
+		if !ours || f.found.Err("") != nil {
 			continue
 		}
-		if len(f.request.Data) > bytesMax(f.Kind) {
-			p.report(f.origin, "Data", warden.CodeTooLarge, fmt.Sprintf("the value has %d bytes; the limit is %d", len(f.request.Data), bytesMax(f.Kind)), "put large files into the image or a volume")
+		if len(f.request.Data) == 0 { // An update would take that for "keep the value".
+			p.report(f.origin, "Data", warden.CodeInvalid, "the value is empty", "give the "+f.Noun()+" a value, or leave it out")
 			continue
 		}
 		p.usable[k], p.files = true, append(p.files, f)
@@ -83,16 +70,11 @@ func (p *planner) planFiles(ctx context.Context, declared []*fileChange) error {
 			continue
 		}
 		f.Action, f.ID, f.Zones = Keep, f.stored.Id, f.stored.Zones
-		comparisons = append(comparisons, func() error { return p.compareFile(ctx, f) })
+		if compare {
+			comparisons = append(comparisons, func() error { return p.compareFile(ctx, f) })
+		}
 	}
 	return cmp.Or(together(comparisons)...)
-}
-
-func bytesMax(kind api.Kind) int {
-	if kind == api.Kind_KIND_CONFIG {
-		return warden.ConfigBytesMax
-	}
-	return warden.SecretBytesMax
 }
 
 // compareFile asks the managers what an update of an existing secret or config would change.

@@ -28,7 +28,7 @@ func (p *planner) planNetworks() {
 		r, found := dockerspec.ParseNetwork(&n.Spec, dockerspec.Options{ApplyVersion: p.now.version})
 		p.found(&n.Origin, found)
 		stored, ours := p.claim(&n.Origin, k)
-		if !ours || p.usable[k] { // Two keys of a file may have the same name.
+		if !ours {
 			continue
 		}
 		p.usable[k] = true

@@ -104,7 +104,8 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 	p.planRemovals(names[api.Kind_KIND_SERVICE])
 	p.parseServices(files)
 	p.planNetworks()
-	if err := p.planFiles(ctx, files); err != nil {
+	// A file that could not be read has a stand-in value, which must not be compared with a secret.
+	if err := p.planFiles(ctx, files, Errors(Problems(ofFiles)) == 0); err != nil {
 		return nil, err
 	}
 	if err := p.completeServices(ctx); err != nil {
@@ -209,7 +210,7 @@ func (p *planner) claim(at *compose.Origin, k key) (record, bool) {
 func (p *planner) external(at *compose.Origin, k key) {
 	_, exists := p.now.records[k]
 	zones := p.users[k]
-	if p.usable[k] = exists; exists || len(zones) == 0 {
+	if p.usable[k] = p.usable[k] || exists; exists || len(zones) == 0 {
 		return
 	}
 	command := "wardenctl " + noun(k.kind) + " create --zone " + strings.Join(zones, " --zone ") + " " + k.name
@@ -223,6 +224,10 @@ func (p *planner) external(at *compose.Origin, k key) {
 // services that use it. An unused object joins the stack's services if they share a zone.
 func (p *planner) zonesFor(at *compose.Origin, k key) []string {
 	if zones := p.users[k]; len(zones) > 0 {
+		if len(zones) > 1 {
+			p.report(at, "", "", fmt.Sprintf("%s %s is open to the zones %s, because services of each use it", noun(k.kind), k.name, strings.Join(zones, ", ")),
+				"if that is intended, list them in its x-warden.zones")
+		}
 		return zones
 	}
 	var zones []string

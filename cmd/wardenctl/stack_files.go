@@ -104,7 +104,7 @@ The output has the values of environment variables, but no value of a secret.`,
 		Args:              takes(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s, problems, err := files.load(c, cmd, append(args, "stack")[0])
+			s, problems, err := files.load(c, cmd, append(args, "")[0])
 			if err != nil {
 				return err
 			}
