@@ -85,7 +85,7 @@ func TestFieldsOfAnUpdate(t *testing.T) {
 	w := newShop(t)
 	for _, c := range []struct{ old, next, want string }{
 		{"replicas: 2", "replicas: 3", "; replicas: 2 -> 3"},
-		{"tier: front", "tier: back", ` (new tasks); labels.tier: "front" -> "back"`}, // The template may use the label.
+		{"tier: front", "tier: back", `; labels.tier: "front" -> "back"`},
 		{"MODE: slow, OLD: x", "MODE: hunter2, NEW: hunter2", " (new tasks); env.MODE: changes; env.NEW: is added; env.OLD: is removed"},
 		{"password=one", "password=hunter2", " (new tasks); command: changes"},
 		{`test: "true", interval: 5s`, "test: hunter2, interval: 1m", " (new tasks); health.test: changes; health.interval: 5s -> 1m0s"},
@@ -339,7 +339,7 @@ remove service app_db
 remove service app_web
 remove config app_site
 remove network app_default
-removing secret app_key: it is in use by service guest`)
+removing secret app_key: it is in use by 1: service guest`)
 	if _, err := w.client.RemoveService(t.Context(), &api.ReferenceRequest{Reference: guest.Id}); err != nil {
 		t.Fatal(err)
 	}
