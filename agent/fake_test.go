@@ -25,13 +25,14 @@ type fakeExecutor struct {
 	hold       chan struct{}
 	fail       error                         // the error that Adopt returns
 	containers map[string]taskspec.Container // the settings of the started tasks, by ID
+	mounts     map[string][]taskspec.Mount   // the mounts of the started tasks, by ID
 	deleted    []string                      // names of the deleted volumes
 }
 
 var _ executor.Executor = (*fakeExecutor)(nil)
 
 func newFakeExecutor() *fakeExecutor {
-	return &fakeExecutor{containers: map[string]taskspec.Container{}, tasks: map[string]*fakeTask{}, secrets: map[string]map[string]string{}, hold: make(chan struct{})}
+	return &fakeExecutor{mounts: map[string][]taskspec.Mount{}, containers: map[string]taskspec.Container{}, tasks: map[string]*fakeTask{}, secrets: map[string]map[string]string{}, hold: make(chan struct{})}
 }
 
 func (e *fakeExecutor) Name() string                                   { return "fake" }
@@ -44,6 +45,7 @@ func (e *fakeExecutor) Ability(string) (a executor.Ability, able bool) { return 
 func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Task, error) {
 	e.mu.Lock()
 	e.started, e.containers[s.TaskID] = append(e.started, s.TaskID), s.Container
+	e.mounts[s.TaskID] = s.Mounts
 	e.mu.Unlock()
 	switch s.Image {
 	case "invalid":

@@ -17,6 +17,7 @@ import (
 	"warden/api"
 	"warden/dispatcher"
 	"warden/internal/sensitive"
+	"warden/readapi"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -34,6 +35,7 @@ type cluster struct {
 	hostForbidden bool          // no task may share the node's network
 	taskPolicy    *api.TaskPolicy
 	offline       agent.Offline
+	readAPI       *readapi.Server
 	offlineLimit  time.Duration // the zone's offline limit
 	version       uint32        // the apply version; 0 means the newest
 
@@ -104,7 +106,7 @@ func newCluster(t *testing.T, seed func(*cluster) []*api.Object) *cluster {
 
 func (c *cluster) newAgent() *agent.Agent {
 	return agent.New(agent.Config{
-		NodeID: c.node.Id, Zone: func() string { c.mu.Lock(); defer c.mu.Unlock(); return c.peer.Zone }, Executor: c.exec, Network: c.network, Offline: c.offline, Logger: slog.New(slog.DiscardHandler),
+		NodeID: c.node.Id, Zone: func() string { c.mu.Lock(); defer c.mu.Unlock(); return c.peer.Zone }, Executor: c.exec, Network: c.network, Offline: c.offline, ReadAPI: c.readAPI, Logger: slog.New(slog.DiscardHandler),
 		Describe: func() *api.NodeDescription { return &api.NodeDescription{Hostname: "n1", NanoCpus: 2e9} },
 		Dial:     c.dial,
 		Renew:    func() ([]byte, error) { return []byte("csr"), nil },

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"warden/api"
+	"warden/policy"
 	"warden/store"
 )
 
@@ -16,7 +17,7 @@ func (m *Manager) leaderStates(ctx context.Context, ids []string) (states []*api
 	if m.store.IsLeader() {
 		return m.members.NodeStates(ids), nil
 	}
-	leader := m.control.As(store.System("views", m.cfg.NodeID))
+	leader := m.control.As(store.System(policy.SystemViews.Name, m.cfg.NodeID))
 	for some := range slices.Chunk(ids, statesAtOnce) {
 		reply, err := leader.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_NODE, References: some, States: true})
 		if err != nil {

@@ -33,6 +33,9 @@ const (
 // Subject is an authenticated caller. Name is never empty (I12).
 type Subject struct{ Kind, Name string }
 
+// SystemViews is the part of a manager that computes the views of zones.
+var SystemViews = Subject{KindSystem, "views"}
+
 // String returns "kind:name".
 func (s Subject) String() string { return s.Kind + ":" + s.Name }
 
@@ -76,10 +79,10 @@ func Decide(s Subject, action, resource string) Decision {
 		return deny("the caller is not identified")
 	case s.Kind == KindUID:
 		return allow("%s may %s%s: it has access to the local socket", s, action, of(resource))
-	case s.Kind == KindSystem && action == control+"RemoveNode":
-		return allow("%s may %s%s: a root rotation expels the nodes that miss its deadline", s, action, of(resource))
-	case s == Subject{KindSystem, "views"} && action == control+"List":
+	case s == SystemViews && action == control+"List":
 		return allow("%s may %s%s: the views of zones say which nodes are up", s, action, of(resource))
+	case s.Kind == KindSystem && s != SystemViews && action == control+"RemoveNode":
+		return allow("%s may %s%s: a root rotation expels the nodes that miss its deadline", s, action, of(resource))
 	case s.Kind == KindNode:
 		return deny("a node may not %s%s: nodes may not use the control API", action, of(resource))
 	case s.Kind == KindOperator:

@@ -70,6 +70,9 @@ func TestWhoMayCallWhat(t *testing.T) {
 		if system := policy.Decide(policy.Subject{Kind: policy.KindSystem, Name: "rotation"}, action, ""); system.Allow != (name == "RemoveNode") {
 			t.Errorf("%s by the system: %+v", name, system)
 		}
+		if views := policy.Decide(policy.Subject{Kind: policy.KindSystem, Name: "views"}, action, ""); views.Allow != (name == "List") {
+			t.Errorf("%s for the views of zones: %+v", name, views)
+		}
 	}
 	if policy.Permit("alice", []*api.Grant{grant("admin")}, "/warden.v1.Control/Destroy", "") == nil {
 		t.Error("an admin may make an unknown call")

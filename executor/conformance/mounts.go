@@ -223,7 +223,7 @@ func testVolumeOwners(t *testing.T, s suite) {
 
 // Mounts runs only the mount cases of Run. It is meant for engines with other settings.
 func Mounts(t *testing.T, e executor.Executor, h Host) {
-	for _, test := range []func(*testing.T, suite){testVolumes, testMountOverSecrets, testVolumeFill, testVolumeOwners, testBindMounts, testTmpfs, testSecretPaths} {
+	for _, test := range []func(*testing.T, suite){testVolumes, testMountOverSecrets, testVolumeFill, testVolumeOwners, testBindMounts, testTmpfs, testSecretPaths, testSocket} {
 		test(t, suite{Host: h, e: e})
 	}
 }
