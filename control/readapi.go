@@ -65,29 +65,31 @@ func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []str
 	was, is := now.GetTaskPolicy(), next.GetTaskPolicy()
 	var raised, toEngine, toAPI, cut, keep []string
 	for _, sv := range v.Services() {
-		switch name, t := sv.GetSpec().GetName(), sv.GetSpec().GetTask(); {
-		case t.GetZone() != next.GetName():
-		case is.GivesEngine(t) && !was.GivesEngine(t) && was.GivesReadAPI(t):
-			raised = append(raised, name)
-		case is.GivesEngine(t) && !was.GivesEngine(t):
-			toEngine = append(toEngine, name)
-		case is.GivesReadAPI(t) && !was.GivesReadAPI(t):
-			toAPI = append(toAPI, name)
-		case was.GivesReadAPI(t) && !is.GivesReadAPI(t):
-			cut = append(cut, name)
-		case is.GivesEngine(t) && is.GetReadApi() && !was.GetReadApi():
-			keep = append(keep, name)
+		for _, t := range specsInUse(sv) {
+			switch name := sv.GetSpec().GetName(); {
+			case t.GetZone() != next.GetName():
+			case is.GivesEngine(t) && !was.GivesEngine(t) && was.GivesReadAPI(t):
+				raised = append(raised, name)
+			case is.GivesEngine(t) && !was.GivesEngine(t):
+				toEngine = append(toEngine, name)
+			case is.GivesReadAPI(t) && !was.GivesReadAPI(t):
+				toAPI = append(toAPI, name)
+			case was.GivesReadAPI(t) && !is.GivesReadAPI(t):
+				cut = append(cut, name)
+			case is.GivesEngine(t) && is.GetReadApi() && !was.GetReadApi():
+				keep = append(keep, name)
+			}
 		}
 	}
 	if len(raised) > 0 {
 		slices.Sort(raised)
-		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "these services have the read-only API, and would get the Docker Engine's own socket, which gives root on the node: %s", some(raised)),
+		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "these services have the read-only API, and would get the Docker Engine's own socket, which gives root on the node: %s", some(slices.Compact(raised))),
 			"allow the socket in another zone. If these services are meant to have it, first run `wardenctl zone update --docker-api off "+next.GetName()+"`")
 	}
 	warn := func(text string, names []string) {
 		if len(names) > 0 {
 			slices.Sort(names)
-			warnings = append(warnings, text+": "+some(names))
+			warnings = append(warnings, text+": "+some(slices.Compact(names)))
 		}
 	}
 	warn("new tasks of these services get the Docker Engine's own socket, which gives root on the node", toEngine)
@@ -104,4 +106,14 @@ func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []str
 		warn("these nodes get no tasks with the read-only API until they are upgraded", old)
 	}
 	return warnings, nil
+}
+
+// specsInUse returns the specs with which a service may start tasks without an operator's order.
+// Until an update has completed, the previous spec is one of them.
+func specsInUse(s *api.Service) []*api.TaskSpec {
+	specs := []*api.TaskSpec{s.GetSpec().GetTask()}
+	if state := s.GetUpdateStatus().GetState(); s.GetPrevious() != nil && (state.Ongoing() || state.Paused()) {
+		specs = append(specs, s.GetPrevious().GetSpec().GetTask())
+	}
+	return specs
 }

@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/storetest"
 )
 
 const engineSocket = "/var/run/docker.sock"
@@ -76,6 +77,16 @@ func TestMovingAServiceToTheEngineSocket(t *testing.T) {
 	made := w.warns(t, "CreateService", ask, "read-only")
 	ask.Spec.Task.Zone = "pci"
 	w.warns(t, "UpdateService", &api.UpdateServiceRequest{Reference: "proxy", Version: made.Version, Spec: ask.Spec}, "gives root on the node")
+}
+
+// A paused update starts tasks with the previous spec.
+func TestPreviousSpecCannotGetTheEngineSocket(t *testing.T) {
+	s := storetest.Service("proxy", "default")
+	s.Previous, s.UpdateStatus = &api.PreviousSpec{Spec: mountingSocket(engineSocket).Spec}, &api.UpdateStatus{State: api.UpdateState_UPDATE_PAUSED}
+	w := newWorld(t, s)
+	w.warns(t, "UpdateZone", &api.UpdateZoneRequest{Reference: "default", ReadApi: new(true)}, "get the read-only API")
+	_, err := call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "default", BindMountsAdd: []string{engineSocket}})
+	wantError(t, "allowing the engine's socket", err, warden.CodeInUse, "proxy")
 }
 
 // Older managers would not serve the API, and they store a refusal with their own words.

@@ -12,7 +12,7 @@ import (
 func TestReadAPINeedsUpgradedNode(t *testing.T) {
 	b := newBed(t)
 	n := b.node("a", b.token, func(n *api.Node) { n.Description.ApplyVersion = warden.ReadAPIVersion - 1 })
-	zone := api.Clone(b.input().View.Zone(warden.DefaultZone))
+	zone := api.Clone(b.s.View().Zone(warden.DefaultZone))
 	zone.TaskPolicy = &api.TaskPolicy{ReadApi: true}
 	b.apply(store.Put(zone, zone.Meta.Version))
 	proxy := b.service("proxy", 1, func(s *api.Service) {
