@@ -91,9 +91,18 @@ func (p *serviceParser) labels(labels map[string]string) {
 	p.spec.Labels = maps.Clone(labels)
 	delete(p.spec.Labels, ZoneLabel)
 	p.checkLabels("Labels", p.spec.Labels)
-	if _, ok := labels[ZonesLabel]; ok {
-		p.warn("Labels."+ZonesLabel, "this label has no effect on a service", "a service runs in one zone, which the label "+ZoneLabel+" names")
+	// If a misspelt label were stored, the service would silently run in another zone.
+	for _, key := range slices.Sorted(maps.Keys(p.spec.Labels)) {
+		if namesZone(key) {
+			p.refuse(keyed("Labels", key), "this label does not choose the zone of a service", "write "+ZoneLabel)
+		}
 	}
+}
+
+// namesZone reports whether a label's key looks as if it chose a zone.
+func namesZone(key string) bool {
+	key = strings.ToLower(strings.TrimSpace(key))
+	return key == ZoneLabel || key == ZonesLabel
 }
 
 // checkLabels reports each label that is out of bounds.

@@ -1,6 +1,7 @@
 package dockerspec
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"net/netip"
@@ -20,58 +21,22 @@ import (
 // listMax bounds the lists whose own limit package taskspec checks later.
 const listMax = 1024
 
-// image keeps the current spelling of an image that has not changed, because Docker's clients
-// respell the image in every update.
-func (p *serviceParser) image(image string) {
-	const path = inContainer + "Image"
-	if now := p.current.GetImage(); now != "" && familiar(now) == familiar(image) {
-		p.task.Image = now
-		return
-	}
-	p.task.Image = image
-	name, _, _ := strings.Cut(image, "@")
-	switch {
-	case image == "":
-		p.refuse(path, "the service has no image", "name the image that its tasks run")
-	case name == warden.HostImage+":latest":
-		p.refuse(path, `Docker's clients send the image "host" as "host:latest", which is an image of Docker Hub and not a program of the node`,
-			"create a service that runs a program of the node with `wardenctl service create host PROGRAM`")
-	default:
-		p.check(path, &api.TaskSpec{Image: image})
-	}
-}
-
-// familiar returns an image as Docker's clients send it: without the default registry, and with the
-// tag "latest" if it has neither a tag nor a digest.
-func familiar(image string) string {
-	for _, registry := range []string{"docker.io/", "index.docker.io/"} {
-		// Without its registry, a path such as "example.com/app" would name another registry.
-		if rest, ok := strings.CutPrefix(image, registry); ok && taskspec.Registry(rest) == taskspec.Registry(image) {
-			image = rest
-			break
-		}
-	}
-	if rest, ok := strings.CutPrefix(image, "library/"); ok && !strings.Contains(rest, "/") {
-		image = rest
-	}
-	if !strings.Contains(image[strings.LastIndexByte(image, '/')+1:], ":") {
-		image += ":latest"
-	}
-	return image
-}
-
 func (p *serviceParser) container(c *swarm.ContainerSpec) {
 	t, k := p.task, p.task.Container
 	t.Labels, t.Command, t.StopGraceNs = maps.Clone(c.Labels), slices.Clone(c.Args), parseWait(c.StopGracePeriod, warden.StopGraceDefault)
 	k.Entrypoint, k.Hostname, k.Workdir, k.User, k.Groups = slices.Clone(c.Command), c.Hostname, c.Dir, c.User, unique(c.Groups, asIs)
-	k.StopSignal, k.Tty, k.ReadOnly, k.Sysctls = taskspec.SignalName(c.StopSignal), c.TTY, c.ReadOnly, maps.Clone(c.Sysctls)
-	k.CapabilityAdd, k.CapabilityDrop = unique(c.CapabilityAdd, taskspec.CapabilityName), unique(c.CapabilityDrop, taskspec.CapabilityName)
+	k.StopSignal, k.Tty, k.ReadOnly, k.Sysctls = p.respell(signalSpelling, c.StopSignal), c.TTY, c.ReadOnly, maps.Clone(c.Sysctls)
+	k.CapabilityAdd, k.CapabilityDrop = p.capabilities(addedSpelling, c.CapabilityAdd), p.capabilities(droppedSpelling, c.CapabilityDrop)
 
 	p.checkLabels(inContainer+"Labels", t.Labels)
+	// In a stack file, `labels` of a service and `labels` below `deploy` are easily confused.
+	if zone, ok := t.Labels[ZoneLabel]; ok && zone != cmp.Or(t.Zone, warden.DefaultZone) && zone != p.current.GetLabels()[ZoneLabel] {
+		p.refuse(inContainer+"Labels."+ZoneLabel, "a label of the container does not choose the zone", "make it a label of the service; in a stack file, put it below `deploy`")
+	}
 	p.checkContainer(inContainer+"Command", &api.Container{Entrypoint: k.Entrypoint})
 	p.check(inContainer+"Args", &api.TaskSpec{Command: t.Command})
-	if !strings.Contains(k.Hostname, "{{") { // Managers check it with the placeholders replaced.
-		p.checkContainer(inContainer+"Hostname", &api.Container{Hostname: k.Hostname})
+	if name, err := p.sampleFacts().Hostname(k.Hostname); p.report(inContainer+"Hostname", err) {
+		p.checkContainer(inContainer+"Hostname", &api.Container{Hostname: name})
 	}
 	p.env(c.Env)
 	p.checkContainer(inContainer+"Dir", &api.Container{Workdir: k.Workdir})
@@ -112,6 +77,11 @@ func (p *serviceParser) checkContainer(path string, part *api.Container) bool {
 	return p.check(path, &api.TaskSpec{Container: part})
 }
 
+// sampleFacts returns the values of the placeholders for one task of the service.
+func (p *serviceParser) sampleFacts() taskspec.Facts {
+	return taskspec.SampleFacts(cmp.Or(p.spec.Name, "service"), p.spec.Labels, 1, p.spec.Mode.Global())
+}
+
 // variableName matches the usual names of variables. Other text may be a value with a typing error,
 // and so a password.
 var variableName = regexp.MustCompile(`^[A-Z][A-Z0-9_]{0,63}$`)
@@ -124,7 +94,11 @@ func (p *serviceParser) env(env []string) {
 	}
 	at := make(map[string]int, len(env))
 	for i, variable := range env {
-		name, _, hasValue := strings.Cut(variable, "=")
+		name, value, hasValue := strings.Cut(variable, "=")
+		if taskspec.HasNearPlaceholder(value) && !slices.Contains(p.current.GetEnv(), variable) {
+			p.refuse(indexed(path, i), "the variable "+quote(name)+" has a template that is not a plain placeholder, and Warden evaluates no templates",
+				"use only placeholders such as {{.Task.Slot}}, which `wardenctl service create --help` lists")
+		}
 		switch j, known := at[name]; {
 		case !hasValue:
 			what := "the variable"
@@ -255,9 +229,9 @@ func (f serviceFormat) container(t *api.TaskSpec) *swarm.ContainerSpec {
 	k := t.GetContainer()
 	c := &swarm.ContainerSpec{
 		Image: t.GetImage(), Labels: t.GetLabels(), Command: k.GetEntrypoint(), Args: t.GetCommand(), Hostname: k.GetHostname(), Env: t.GetEnv(),
-		Dir: k.GetWorkdir(), User: k.GetUser(), Groups: k.GetGroups(), Privileges: f.privileges(k), StopSignal: k.GetStopSignal(), TTY: k.GetTty(),
-		ReadOnly: k.GetReadOnly(), Mounts: f.mounts(t.GetMounts()), Secrets: formatSecrets(t), Configs: formatConfigs(t), Isolation: container.IsolationDefault,
-		Sysctls: k.GetSysctls(), CapabilityAdd: formatCapabilities(k.GetCapabilityAdd()), CapabilityDrop: formatCapabilities(k.GetCapabilityDrop()),
+		Dir: k.GetWorkdir(), User: k.GetUser(), Groups: k.GetGroups(), Privileges: f.privileges(k), StopSignal: f.spell(signalSpelling, k.GetStopSignal()), TTY: k.GetTty(),
+		ReadOnly: k.GetReadOnly(), Mounts: f.mounts(t.GetMounts()), Secrets: f.secrets(t), Configs: f.configs(t), Isolation: container.IsolationDefault,
+		Sysctls: k.GetSysctls(), CapabilityAdd: f.capabilities(addedSpelling, k.GetCapabilityAdd()), CapabilityDrop: f.capabilities(droppedSpelling, k.GetCapabilityDrop()),
 	}
 	if init := hasInit(t); init || f.has(initPath) {
 		c.Init = new(init)
@@ -284,14 +258,4 @@ func (f serviceFormat) container(t *api.TaskSpec) *swarm.ContainerSpec {
 		c.Ulimits = append(c.Ulimits, &container.Ulimit{Name: l.GetName(), Soft: l.GetSoft(), Hard: l.GetHard()})
 	}
 	return c
-}
-
-func formatCapabilities(names []string) (all []string) {
-	for _, name := range names {
-		if name != "ALL" {
-			name = "CAP_" + name
-		}
-		all = append(all, name)
-	}
-	return all
 }

@@ -21,7 +21,6 @@ const fileModeDefault = 0o444
 
 // files reads the references to secrets and configs.
 func (p *serviceParser) files(secrets []*swarm.SecretReference, configs []*swarm.ConfigReference) {
-	const secretsPath, configsPath = inContainer + "Secrets", inContainer + "Configs"
 	t, before := p.task, p.refusals
 	if p.fits(secretsPath, len(secrets), warden.SecretRefsMax) {
 		for i, s := range secrets {
@@ -84,29 +83,38 @@ func (p *serviceParser) file(at string, kind api.Kind, id, name string, f *swarm
 		r.Mode = taskspec.SecretFileMode
 		p.warn(at+".File.Mode", "a file cannot have the mode 0, and gets 0400", "set a mode, such as 0444")
 	}
-	target := func(name string) string {
-		switch text := cmp.Or(f.Name, name); {
-		case text == "":
-			return ""
-		case kind == api.Kind_KIND_CONFIG:
-			return path.Join("/", text)
-		default:
-			return taskspec.SecretTarget(text)
-		}
-	}
+	spelling := targetSpelling(kind)
 	var had *api.SecretReference
 	for _, c := range current {
 		same := name != "" && c.GetSecretName() == name || name == "" && c.GetSecretId() == id
-		if same && (had == nil || c.GetTarget() == target(c.GetSecretName())) {
+		if same && (had == nil || c.GetTarget() == spelling.canonical(cmp.Or(f.Name, c.GetSecretName()))) {
 			had = c
 		}
 	}
 	if had != nil {
-		r.SecretId, r.SecretName = had.SecretId, had.SecretName
+		if id != "" && had.SecretId != "" && id != had.SecretId { // Managers would go by the name.
+			p.refuse(at, "the ID "+quote(id)+" is not the ID of "+quote(name), "give the name that belongs to the ID")
+		}
+		r.SecretId, r.SecretName = cmp.Or(had.SecretId, id), had.SecretName
 		r.Version, r.OnChange, r.Signal, r.Templated = had.Version, had.OnChange, had.Signal, had.Templated
 	}
-	r.Target = target(r.SecretName)
+	r.Target = cmp.Or(p.respell(spelling, f.Name), spelling.canonical(r.SecretName))
 	return r
+}
+
+func targetSpelling(kind api.Kind) spelling {
+	if kind == api.Kind_KIND_CONFIG {
+		return configSpelling
+	}
+	return secretSpelling
+}
+
+// configTarget makes the target of a config absolute. It leaves a missing target empty.
+func configTarget(text string) string {
+	if text == "" {
+		return ""
+	}
+	return path.Join("/", text)
 }
 
 // owner reads the uid or gid of a file.
@@ -118,21 +126,21 @@ func (p *serviceParser) owner(at, text string) uint32 {
 	return uint32(n)
 }
 
-func formatFile(kind api.Kind, r *api.SecretReference, t *api.TaskSpec) *swarm.SecretReferenceFileTarget {
-	return &swarm.SecretReferenceFileTarget{Name: r.GetTarget(), UID: strconv.FormatUint(uint64(r.GetUid()), 10), GID: strconv.FormatUint(uint64(r.GetGid()), 10),
+func (f serviceFormat) file(kind api.Kind, r *api.SecretReference, t *api.TaskSpec) *swarm.SecretReferenceFileTarget {
+	return &swarm.SecretReferenceFileTarget{Name: f.spell(targetSpelling(kind), r.GetTarget()), UID: strconv.FormatUint(uint64(r.GetUid()), 10), GID: strconv.FormatUint(uint64(r.GetGid()), 10),
 		Mode: os.FileMode(cmp.Or(r.GetMode(), servicespec.DefaultFileMode(kind, t)))}
 }
 
-func formatSecrets(t *api.TaskSpec) (all []*swarm.SecretReference) {
+func (f serviceFormat) secrets(t *api.TaskSpec) (all []*swarm.SecretReference) {
 	for _, r := range t.GetSecrets() {
-		all = append(all, &swarm.SecretReference{SecretID: r.GetSecretId(), SecretName: r.GetSecretName(), File: formatFile(api.Kind_KIND_SECRET, r, t)})
+		all = append(all, &swarm.SecretReference{SecretID: r.GetSecretId(), SecretName: r.GetSecretName(), File: f.file(api.Kind_KIND_SECRET, r, t)})
 	}
 	return all
 }
 
-func formatConfigs(t *api.TaskSpec) (all []*swarm.ConfigReference) {
+func (f serviceFormat) configs(t *api.TaskSpec) (all []*swarm.ConfigReference) {
 	for _, r := range t.GetConfigs() {
-		all = append(all, &swarm.ConfigReference{ConfigID: r.GetSecretId(), ConfigName: r.GetSecretName(), File: (*swarm.ConfigReferenceFileTarget)(formatFile(api.Kind_KIND_CONFIG, r, t))})
+		all = append(all, &swarm.ConfigReference{ConfigID: r.GetSecretId(), ConfigName: r.GetSecretName(), File: (*swarm.ConfigReferenceFileTarget)(f.file(api.Kind_KIND_CONFIG, r, t))})
 	}
 	return all
 }

@@ -49,7 +49,7 @@ func (f serviceFormat) task(t *api.TaskSpec, placement *api.Placement) swarm.Tas
 		ContainerSpec: f.container(t),
 		Resources:     f.resources(t.GetResources()),
 		RestartPolicy: f.restartPolicy(t),
-		Placement:     formatPlacement(t, placement),
+		Placement:     f.placement(t, placement),
 		Networks:      formatNetworks(t),
 		LogDriver:     f.logDriver(t.GetLogs()),
 		ForceUpdate:   t.GetForce(),

@@ -30,11 +30,16 @@ func (p *serviceParser) mounts(mounts []mount.Mount) {
 		p.task.Mounts = append(p.task.Mounts, m)
 		sample := api.Shallow(m)
 		if m.Type == api.MountType_MOUNT_TYPE_VOLUME && strings.Contains(m.Source, "{{") {
-			sample.Source = "volume" // Managers check the name with the placeholders replaced.
+			var err error
+			sample.Source, err = p.sampleFacts().VolumeName(m.Source)
+			p.report(at+".Source", err)
 		}
-		if samples = append(samples, sample); p.refusals == was {
-			p.check(at, &api.TaskSpec{Mounts: []*api.Mount{sample}})
+		samples = append(samples, sample)
+		// A refused option must not hide a fault of the paths.
+		if p.refusals != was {
+			sample = &api.Mount{Type: api.MountType_MOUNT_TYPE_TMPFS, Target: m.Target}
 		}
+		p.check(at, &api.TaskSpec{Mounts: []*api.Mount{sample}})
 	}
 	if p.refusals == before && len(samples) > 1 {
 		p.check(mountsPath, &api.TaskSpec{Mounts: samples})
@@ -42,10 +47,10 @@ func (p *serviceParser) mounts(mounts []mount.Mount) {
 }
 
 func (p *serviceParser) mount(at string, d *mount.Mount) *api.Mount {
-	m := &api.Mount{Source: d.Source, Target: cleanPath(d.Target), ReadOnly: d.ReadOnly,
+	m := &api.Mount{Source: d.Source, Target: p.respell(mountPathSpelling, d.Target), ReadOnly: d.ReadOnly,
 		Type: choose(p, at+".Type", d.Type, api.MountType_MOUNT_TYPE_BIND, api.MountType_MOUNT_TYPE_VOLUME, api.MountType_MOUNT_TYPE_TMPFS)}
 	if m.Type == api.MountType_MOUNT_TYPE_BIND {
-		m.Source = cleanPath(m.Source)
+		m.Source = p.respell(mountPathSpelling, m.Source)
 	}
 	switch c := mount.Consistency(strings.ToLower(string(d.Consistency))); c {
 	case "", mount.ConsistencyDefault, mount.ConsistencyFull, mount.ConsistencyCached, mount.ConsistencyDelegated:
@@ -137,9 +142,10 @@ func (f serviceFormat) mounts(mounts []*api.Mount) (all []mount.Mount) {
 			}
 			return f.stored[storedMount(m.GetTarget())+field]
 		}
-		d := mount.Mount{Type: mount.Type(m.GetType().Word()), Source: m.GetSource(), Target: m.GetTarget(), ReadOnly: m.GetReadOnly(), Consistency: mount.Consistency(stored("Consistency"))}
+		d := mount.Mount{Type: mount.Type(m.GetType().Word()), Source: m.GetSource(), Target: f.spell(mountPathSpelling, m.GetTarget()), ReadOnly: m.GetReadOnly(), Consistency: mount.Consistency(stored("Consistency"))}
 		switch m.GetType() {
 		case api.MountType_MOUNT_TYPE_BIND:
+			d.Source = f.spell(mountPathSpelling, d.Source)
 			o := mount.BindOptions{Propagation: mount.Propagation(m.Propagation), NonRecursive: m.NonRecursive, CreateMountpoint: stored("BindOptions.CreateMountpoint") != "",
 				ReadOnlyNonRecursive: m.WritableBelow || (!m.ReadOnly || m.NonRecursive) && stored("BindOptions.ReadOnlyNonRecursive") != ""}
 			o.ReadOnlyForceRecursive = !o.ReadOnlyNonRecursive && stored("BindOptions.ReadOnlyForceRecursive") != ""

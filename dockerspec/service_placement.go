@@ -14,8 +14,6 @@ import (
 	"warden/taskspec"
 )
 
-const placementPath = inTask + "Placement"
-
 func (p *serviceParser) placement(d *swarm.Placement) {
 	if d == nil {
 		return
@@ -23,10 +21,9 @@ func (p *serviceParser) placement(d *swarm.Placement) {
 	t, place := p.task, p.spec.Placement
 	if p.fits(placementPath+".Constraints", len(d.Constraints), warden.ConstraintsMax) {
 		for i, text := range d.Constraints {
-			c, err := scheduler.ParseConstraint(lowerKey(text))
-			if p.report(indexed(placementPath+".Constraints", i), err) {
-				t.Constraints = append(t.Constraints, c.String())
-			}
+			_, err := scheduler.ParseConstraint(lowerKey(text))
+			p.report(indexed(placementPath+".Constraints", i), err)
+			t.Constraints = append(t.Constraints, p.respell(constraintSpelling, text))
 		}
 	}
 	if p.fits(placementPath+".Preferences", len(d.Preferences), listMax) {
@@ -34,7 +31,7 @@ func (p *serviceParser) placement(d *swarm.Placement) {
 			if preference.Spread == nil {
 				continue
 			}
-			key := lowerKey(preference.Spread.SpreadDescriptor)
+			key := p.respell(spreadSpelling, preference.Spread.SpreadDescriptor)
 			if p.report(indexed(placementPath+".Preferences", i)+".Spread.SpreadDescriptor", scheduler.CheckSpread(key)) {
 				place.Spreads = append(place.Spreads, key)
 			}
@@ -44,6 +41,14 @@ func (p *serviceParser) placement(d *swarm.Placement) {
 	}
 	place.ReplicasMaxPerNode = p.count(placementPath+".MaxReplicas", d.MaxReplicas, warden.ReplicasMax)
 	p.platforms(d.Platforms)
+}
+
+// canonicalConstraint leaves a text that is no constraint as it is.
+func canonicalConstraint(text string) string {
+	if c, err := scheduler.ParseConstraint(lowerKey(text)); err == nil {
+		return c.String()
+	}
+	return text
 }
 
 // lowerKey mends the key that a constraint or a placement preference begins with. Swarm ignores the
@@ -90,10 +95,13 @@ func (p *serviceParser) platforms(all []swarm.Platform) {
 	}
 }
 
-func formatPlacement(t *api.TaskSpec, place *api.Placement) *swarm.Placement {
-	d := &swarm.Placement{Constraints: t.GetConstraints(), MaxReplicas: uint64(place.GetReplicasMaxPerNode())}
+func (f serviceFormat) placement(t *api.TaskSpec, place *api.Placement) *swarm.Placement {
+	d := &swarm.Placement{MaxReplicas: uint64(place.GetReplicasMaxPerNode())}
+	for _, c := range t.GetConstraints() {
+		d.Constraints = append(d.Constraints, f.spell(constraintSpelling, c))
+	}
 	for _, key := range place.GetSpreads() {
-		d.Preferences = append(d.Preferences, swarm.PlacementPreference{Spread: &swarm.SpreadOver{SpreadDescriptor: key}})
+		d.Preferences = append(d.Preferences, swarm.PlacementPreference{Spread: &swarm.SpreadOver{SpreadDescriptor: f.spell(spreadSpelling, key)}})
 	}
 	if t.GetPlatforms().GetImage() != t.GetImage() {
 		return d

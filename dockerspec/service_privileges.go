@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
 // privileges accepts NoNewPrivileges, and otherwise only the settings that ask for what every task
@@ -56,4 +57,26 @@ func (f serviceFormat) privileges(k *api.Container) *swarm.Privileges {
 		v.AppArmor = &swarm.AppArmorOpts{Mode: swarm.AppArmorModeDefault}
 	}
 	return v
+}
+
+// capabilityName returns the name of a capability as Docker's clients write it.
+func capabilityName(text string) string {
+	if name := taskspec.CapabilityName(text); name != "ALL" {
+		return "CAP_" + name
+	}
+	return "ALL"
+}
+
+func (p *serviceParser) capabilities(s spelling, names []string) []string {
+	if !p.fits(s.path, len(names), listMax) {
+		return nil
+	}
+	return unique(names, func(name string) string { return taskspec.CapabilityName(p.respell(s, name)) })
+}
+
+func (f serviceFormat) capabilities(s spelling, names []string) (all []string) {
+	for _, name := range names {
+		all = append(all, f.spell(s, capabilityName(name)))
+	}
+	return all
 }

@@ -8,12 +8,15 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
-// ServiceSpec.docker_fields maps the path of a field to its value. It holds two kinds of entries:
+// ServiceSpec.docker_fields maps the path of a field to its value. It holds three kinds of entries:
 //   - Fields without effect, such as the name of a port.
 //   - Fields that the client has stated although they have their default value. These entries have
 //     the value "stated". They only make a field appear: its value comes from Warden's spec.
+//   - The client's spelling of a text that Warden stores in its canonical form. Clients compare such
+//     texts byte by byte, for example for `docker service update --constraint-rm`.
 //
 // Clients that do not know docker_fields can change the rest of the spec. A mount or a port is
 // therefore named by its identity instead of its position, and an entry is shown only while it
@@ -39,6 +42,9 @@ const (
 	gracePath          = inContainer + "StopGracePeriod"
 	dnsPath            = inContainer + "DNSConfig"
 	privilegesPath     = inContainer + "Privileges"
+	secretsPath        = inContainer + "Secrets"
+	configsPath        = inContainer + "Configs"
+	placementPath      = inTask + "Placement"
 	mountsPath         = inContainer + "Mounts"
 )
 
@@ -58,6 +64,50 @@ func (p *serviceParser) storeIf(condition bool, path, value string) {
 	if condition {
 		p.store(path, value)
 	}
+}
+
+// A spelling names a field whose texts have a canonical form.
+type spelling struct {
+	path      string
+	canonical func(text string) string
+}
+
+var (
+	constraintSpelling = spelling{placementPath + ".Constraints", canonicalConstraint}
+	spreadSpelling     = spelling{placementPath + ".Preferences", lowerKey}
+	mountPathSpelling  = spelling{mountsPath, cleanPath}
+	secretSpelling     = spelling{secretsPath, taskspec.SecretTarget}
+	configSpelling     = spelling{configsPath, configTarget}
+	signalSpelling     = spelling{inContainer + "StopSignal", taskspec.SignalName}
+	addedSpelling      = spelling{inContainer + "CapabilityAdd", capabilityName}
+	droppedSpelling    = spelling{inContainer + "CapabilityDrop", capabilityName}
+)
+
+func (s spelling) entry(canonical string) string {
+	return s.path + "[" + strconv.Quote(canonical) + "]"
+}
+
+// spellingMax bounds a stored spelling, in bytes.
+const spellingMax = 512
+
+// respell returns the canonical form of a text, and stores the client's spelling if it differs.
+func (p *serviceParser) respell(s spelling, text string) string {
+	canonical := s.canonical(text)
+	if canonical != text && warden.CheckText("", text, spellingMax) == nil {
+		p.store(s.entry(canonical), text)
+	}
+	return canonical
+}
+
+// spell is the inverse of respell. A stored entry cannot make it show a text with another meaning.
+func (f serviceFormat) spell(s spelling, canonical string) string {
+	if len(f.stored) == 0 {
+		return canonical
+	}
+	if text := f.stored[s.entry(canonical)]; text != "" && s.canonical(text) == canonical {
+		return text
+	}
+	return canonical
 }
 
 // storedMount returns the prefix of the entries about the mount at target.

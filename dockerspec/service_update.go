@@ -3,6 +3,7 @@ package dockerspec
 import (
 	"cmp"
 	"maps"
+	"regexp"
 	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -24,18 +25,19 @@ import (
 func (p *serviceParser) update(posted *swarm.ServiceSpec, current *api.ServiceSpec) {
 	seen := FormatServiceSpec(current, hasDefaults(posted))
 	shown := parseService(&seen, current, p.opt)
-	if p.refusals <= findingsMax {
-		// Managers decide whether the service may keep a setting that a new service cannot get.
-		p.findings = slices.DeleteFunc(p.findings, func(f Finding) bool { return f.Refusal && slices.Contains(shown.findings, f) })
-	}
+	p.excuse(shown.findings)
 	asked, next := p.spec, api.Clone(current)
 	keepPortZones(asked.Ports, current.Ports)
 	keepPortZones(shown.spec.Ports, current.Ports)
-	if maps.Equal(withoutBlanks(asked.DockerFields), withoutBlanks(shown.spec.DockerFields)) {
-		asked.DockerFields = shown.spec.DockerFields
-	}
+	askedFields, shownFields := asked.DockerFields, shown.spec.DockerFields
+	asked.DockerFields, shown.spec.DockerFields = nil, nil
 	next.Update, next.Rollback = cmp.Or(next.Update, servicespec.DefaultPolicy()), cmp.Or(next.Rollback, servicespec.DefaultPolicy())
-	merge(next.ProtoReflect(), shown.spec.ProtoReflect(), asked.ProtoReflect())
+	changed := merge(next.ProtoReflect(), shown.spec.ProtoReflect(), asked.ProtoReflect())
+	if changed || !maps.Equal(withoutBlanks(askedFields), withoutBlanks(shownFields)) {
+		// The client has not stated a default that it has only sent back.
+		maps.DeleteFunc(askedFields, func(path, value string) bool { return shownFields[path] == value && current.DockerFields[path] == "" })
+		next.DockerFields = askedFields
+	}
 
 	// The meaning of some values that have stayed depends on values that may have changed.
 	t := next.Task
@@ -54,6 +56,25 @@ func (p *serviceParser) update(posted *swarm.ServiceSpec, current *api.ServiceSp
 		t.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN}
 	}
 	p.spec, p.task = next, t
+}
+
+var listIndex = regexp.MustCompile(`\[\d+\]`)
+
+// excuse removes the refusals that the current spec gets too, at any position of a list. Managers
+// decide whether a service may keep a setting that a new service cannot get.
+func (p *serviceParser) excuse(had Findings) {
+	if p.refusals > findingsMax { // The list is incomplete, so it must not become empty.
+		return
+	}
+	anywhere := func(f Finding) Finding {
+		f.Field = listIndex.ReplaceAllString(f.Field, "")
+		return f
+	}
+	known := map[Finding]bool{}
+	for _, f := range had {
+		known[anywhere(f)] = f.Refusal
+	}
+	p.findings = slices.DeleteFunc(p.findings, func(f Finding) bool { return known[anywhere(f)] })
 }
 
 // hasDefaults reports whether a spec has every field that FormatServiceSpec adds for defaults. The
@@ -102,12 +123,14 @@ var mergedApart = []protoreflect.Name{"task", "container", "resources", "placeme
 var unordered = []protoreflect.Name{"ports", "env", "constraints", "secrets", "configs", "mounts", "networks", "names", "groups",
 	"capability_add", "capability_drop", "ulimits"}
 
-// merge copies into next each field in which asked differs from shown.
-func merge(next, shown, asked protoreflect.Message) {
+// merge copies into next each field in which asked differs from shown, and reports whether
+// there is such a field.
+func merge(next, shown, asked protoreflect.Message) (changed bool) {
 	fields := next.Descriptor().Fields()
 	for i := range fields.Len() {
 		switch f := fields.Get(i); {
 		case sameField(f, shown, asked):
+			continue
 		case slices.Contains(mergedApart, f.Name()):
 			merge(next.Mutable(f).Message(), shown.Get(f).Message(), asked.Get(f).Message())
 		case asked.Has(f):
@@ -115,7 +138,9 @@ func merge(next, shown, asked protoreflect.Message) {
 		default:
 			next.Clear(f)
 		}
+		changed = true
 	}
+	return changed
 }
 
 // sameField reports whether the field means the same in both messages.
