@@ -64,11 +64,11 @@ func checkBrowse(r *api.BrowseRequest) error {
 	const op = "listing"
 	keys := api.FilterKeys(r.Kind)
 	switch {
-	case len(keys) == 0 && !(r.Whole && r.Kind == api.Kind_KIND_NETWORK):
+	case len(keys) == 0 && !(r.GetWhole() && r.Kind == api.Kind_KIND_NETWORK):
 		return warden.Errorf(warden.CodeInvalid, op, "there is no list of kind %d", r.Kind)
 	case len(r.Nodes) > 0 && r.Kind != api.Kind_KIND_TASK, len(r.Services) > 0 && r.Kind != api.Kind_KIND_TASK && r.Kind != api.Kind_KIND_SERVICE:
 		return warden.Errorf(warden.CodeInvalid, op, "a list of each %s has no such part", store.Noun(r.Kind))
-	case r.Reference != "" && (!r.Whole || len(r.Services) > 0 || len(r.Nodes) > 0):
+	case r.Reference != "" && (!r.GetWhole() || len(r.Services) > 0 || len(r.Nodes) > 0):
 		return warden.Errorf(warden.CodeInvalid, op, "a request with a reference must ask for whole records, and name no services or nodes")
 	}
 	for _, f := range r.Filters {
@@ -181,16 +181,18 @@ type lister struct {
 	nodes    []string     // r.Nodes, each once
 	last     store.Record // the last record examined
 	queue    []*api.Task  // the next tasks, if no index provides their order
+	queuedAt uint64       // the index of the state that the queue was filled from
 	ended    bool         // no more tasks follow the queue
 }
 
 // next returns the next piece, and whether more may follow. The first piece also reports whether
-// anything in the whole list is outdated.
+// anything in the whole list is outdated. A list of whole records does not look ahead for that,
+// because its clients judge each line.
 func (l *lister) next(v *store.View, first bool) (reply *api.BrowseReply, more bool) {
 	if first {
 		l.services, l.nodes = byName(v, l.r.Services), slices.Compact(slices.Sorted(slices.Values(l.r.Nodes)))
 	}
-	reply = &api.BrowseReply{Index: v.Index(), Whole: l.r.Whole}
+	reply = &api.BrowseReply{Index: v.Index(), Whole: l.r.GetWhole()}
 	p := page{v: v, r: l.r}
 	bytes := 0
 	for r := range l.records(v) {
@@ -204,14 +206,15 @@ func (l *lister) next(v *store.View, first bool) (reply *api.BrowseReply, more b
 			continue
 		}
 		reply.Outdated = p.judge(line) || reply.Outdated
-		if l.r.Whole {
-			p.finishWhole(line)
+		if l.r.GetWhole() {
+			bytes += p.finishWhole(line)
 		} else {
 			p.finish(line)
+			bytes += proto.Size(line)
 		}
-		reply.Lines, bytes = append(reply.Lines, line), bytes+proto.Size(line)
+		reply.Lines = append(reply.Lines, line)
 	}
-	reply.Outdated = reply.Outdated || first && more && l.outdated(v)
+	reply.Outdated = reply.Outdated || first && more && !l.r.GetWhole() && l.outdated(v)
 	return reply, more
 }
 
@@ -333,14 +336,19 @@ func (l *lister) queued(v *store.View) iter.Seq[store.Record] {
 			if len(l.queue) == 0 && !l.ended {
 				last, _ := l.last.(*api.Task)
 				p := page{v: v, r: l.r}
-				l.queue = following(l.tasks(v), last, queueTasks, func(t *api.Task) bool { return p.look(t) != nil })
-				l.ended = len(l.queue) < queueTasks
+				all := len(l.r.Filters) == 0 && !l.r.Troubled
+				l.queue = following(l.tasks(v), last, queueTasks, func(t *api.Task) bool { return all || p.look(t) != nil })
+				l.queuedAt, l.ended = v.Index(), len(l.queue) < queueTasks
 			}
 			if len(l.queue) == 0 {
 				return
 			}
 			for len(l.queue) > 0 {
-				if t := v.Task(l.queue[0].GetId()); t != nil && !yield(t) {
+				t := l.queue[0]
+				if v.Index() != l.queuedAt {
+					t = v.Task(t.GetId())
+				}
+				if t != nil && !yield(t) {
 					return
 				}
 				l.queue = l.queue[1:]
@@ -399,7 +407,10 @@ type page struct {
 	// been removed.
 	behind func(*api.Task) bool
 	spec   *api.TaskSpec // the spec that brief was made from
-	brief  *api.TaskSpec
+	brief  *api.TaskSpec // the part of spec that lines carry
+	// The remaining fields serve lists of whole records.
+	briefBytes int
+	hostnames  map[string]string // by node ID
 }
 
 // look returns a record's line with only the fields that the filters need. It returns nil if the
