@@ -117,7 +117,7 @@ func valueDiffers(v *store.View, of *api.Secret, data []byte) (bool, error) {
 	if of.Config {
 		return subtle.ConstantTimeCompare(current.Data, data) == 0, nil
 	}
-	cluster := v.Whole().Cluster()
+	cluster := v.Cluster()
 	ks, err := secrets.ParseKeyset(cluster.Keyset)
 	if err != nil {
 		return false, err
