@@ -147,6 +147,9 @@ func drawDocker(t *rapid.T) string {
 		}
 	}
 	d.Name = "web"
+	for _, c := range d.TaskTemplate.ContainerSpec.Configs {
+		c.ConfigID = idOf(c.ConfigName)
+	}
 	return toJSON(t, d)
 }
 

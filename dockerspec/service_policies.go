@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -80,7 +81,7 @@ func formatMode(s *api.ServiceSpec) swarm.ServiceMode {
 func atOnce(s *api.ServiceSpec) uint64 { return cmp.Or(s.GetMaxConcurrent(), s.GetReplicas()) }
 
 func (p *serviceParser) restartPolicy(r *swarm.RestartPolicy) {
-	p.storeIf(r != nil, restartPath, stated)
+	given := r != nil
 	r = cmp.Or(r, &swarm.RestartPolicy{})
 	t := p.task
 	t.Restart = choose(p, restartPath+".Condition", r.Condition, api.RestartCondition_RESTART_ANY, api.RestartCondition_RESTART_ON_FAILURE, api.RestartCondition_RESTART_NONE)
@@ -102,18 +103,29 @@ func (p *serviceParser) restartPolicy(r *swarm.RestartPolicy) {
 			p.refuse(restartPath+".Window", "the window is negative", "leave it out to count consecutive failures")
 		}
 	}
+	p.storeIf(given && restartsByDefault(t, p.spec.Mode.Job()), restartPath, stated)
+}
+
+// restartCondition returns the condition of a task, or else the default for its kind of service.
+func restartCondition(t *api.TaskSpec, job bool) api.RestartCondition {
+	if job {
+		return cmp.Or(t.GetRestart(), api.RestartCondition_RESTART_ON_FAILURE)
+	}
+	return cmp.Or(t.GetRestart(), api.RestartCondition_RESTART_ANY)
+}
+
+// restartsByDefault reports whether the task has Docker's default restart policy.
+func restartsByDefault(t *api.TaskSpec, job bool) bool {
+	return restartCondition(t, job) == restartCondition(nil, job) && t.GetRestartDelayNs() == int64(restartDelayDefault) &&
+		t.GetRestartAttemptsMax() == 0 && t.GetRestartWindowNs() == 0
 }
 
 func (f serviceFormat) restartPolicy(t *api.TaskSpec) *swarm.RestartPolicy {
-	usual := api.RestartCondition_RESTART_ANY
-	if f.job {
-		usual = api.RestartCondition_RESTART_ON_FAILURE
-	}
-	condition, delay := cmp.Or(t.GetRestart(), usual), formatWait(t.GetRestartDelayNs(), warden.RestartDelayMin)
-	if !f.defaults && !f.has(restartPath) && condition == usual && delay == restartDelayDefault && t.GetRestartAttemptsMax() == 0 && t.GetRestartWindowNs() == 0 {
+	if !f.defaults && !f.has(restartPath) && restartsByDefault(t, f.job) {
 		return nil
 	}
-	r := &swarm.RestartPolicy{Condition: swarm.RestartPolicyCondition(condition.Word()), MaxAttempts: new(uint64(t.GetRestartAttemptsMax()))}
+	r := &swarm.RestartPolicy{Condition: swarm.RestartPolicyCondition(restartCondition(t, f.job).Word()), MaxAttempts: new(uint64(t.GetRestartAttemptsMax()))}
+	delay := formatWait(t.GetRestartDelayNs(), warden.RestartDelayMin)
 	if delay != restartDelayDefault || f.defaults || f.has(restartPath+".Delay") {
 		r.Delay = &delay
 	}
@@ -128,7 +140,6 @@ func (p *serviceParser) updateConfig(path string, c *swarm.UpdateConfig) *api.Up
 	if c == nil {
 		return servicespec.DefaultPolicy()
 	}
-	p.store(path, stated)
 	// The shortest decimal keeps 0.2 from becoming 0.20000000298.
 	ratio, _ := strconv.ParseFloat(strconv.FormatFloat(float64(c.MaxFailureRatio), 'g', -1, 32), 64)
 	policy := &api.UpdatePolicy{
@@ -158,6 +169,7 @@ func (p *serviceParser) updateConfig(path string, c *swarm.UpdateConfig) *api.Up
 	check(".Delay", &api.UpdatePolicy{DelayNs: policy.DelayNs})
 	check(".Monitor", &api.UpdatePolicy{MonitorNs: policy.MonitorNs})
 	check(".MaxFailureRatio", &api.UpdatePolicy{MaxFailureRatio: ratio})
+	p.storeIf(proto.Equal(policy, servicespec.DefaultPolicy()), path, stated)
 	return policy
 }
 
