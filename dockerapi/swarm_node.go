@@ -53,6 +53,7 @@ func initSwarm(r *request) error {
 	if err != nil {
 		return asMember(err)
 	}
+	r.awaitOwnNode()
 	ctx, cancel := context.WithTimeout(r.ctx, firstTokensPatience)
 	defer cancel()
 	for _, role := range []api.Role{api.Role_ROLE_WORKER, api.Role_ROLE_MANAGER} {
@@ -83,7 +84,35 @@ func joinSwarm(r *request) error {
 	if _, err := r.Local.Join(r.ctx, request); err != nil {
 		return asMember(err)
 	}
+	r.awaitOwnNode()
 	return r.reply(http.StatusOK, nil)
+}
+
+// Timing of the wait for a new node to become ready.
+const (
+	readyPatience = 5 * time.Second
+	readyLook     = 25 * time.Millisecond
+)
+
+// awaitOwnNode waits until this node has a session, as Swarm does, because scripts go on to list or
+// promote the node. A manager also waits until its record shows it as ready. The node is a member
+// even if the wait fails.
+func (r *request) awaitOwnNode() {
+	ctx, cancel := context.WithTimeout(r.ctx, readyPatience)
+	defer cancel()
+	for !r.ownNodeReady(ctx) && warden.Sleep(ctx, readyLook) {
+	}
+}
+
+func (r *request) ownNodeReady(ctx context.Context) bool {
+	info, _ := r.Local.Info(ctx, &api.InfoRequest{})
+	if info.GetSessionManager() == "" || info.GetRole() != api.Role_ROLE_MANAGER {
+		return info.GetSessionManager() != ""
+	}
+	for line := range r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Reference: info.GetNodeId()}) {
+		return line.GetNode().GetLiveness() == api.Liveness_LIVENESS_READY && line.GetObject().GetNode().GetDescription() != nil
+	}
+	return false
 }
 
 var errMember = dockerError(http.StatusServiceUnavailable, `This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.`)

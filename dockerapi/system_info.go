@@ -62,6 +62,10 @@ func showInfo(r *request) error {
 	if r.Control == nil {
 		info.Warnings = append(info.Warnings, "WARNING: this socket is a read-only view of the task's zone")
 	}
+	// Without any warning, old clients make up their own from the fields about an engine's kernel.
+	if len(info.Warnings) == 0 && r.version < 42 {
+		info.Warnings = []string{"NOTE: Warden serves only the swarm part of Docker's API"}
+	}
 	return r.reply(http.StatusOK, info)
 }
 

@@ -1,0 +1,51 @@
+package dockerapi
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/moby/moby/api/types/system"
+
+	"warden/api"
+)
+
+// The story in test/e2e covers the states of a real daemon.
+
+func TestInfoOfOperators(t *testing.T) {
+	w := newWorld(t, workerIn("default", "web"), workerIn("pci", "vault"), workerIn("pci", "safe"), operatorRecord("ada", "admin"), operatorRecord("carol", "viewer:pci"))
+	for name, nodes := range map[string]int{"ada": 4, "carol": 2} {
+		c := w.operator(name)
+		s := ask[system.Info](c, "GET /info", nil).Swarm
+		if s.NodeID != w.self || !s.ControlAvailable || s.LocalNodeState != "active" || s.Nodes != nodes || s.Cluster.ID != w.config.ClusterID || s.Error != "" {
+			t.Errorf("info of %s = %+v, want an active manager and %d nodes", name, s, nodes)
+		}
+		if got := c.open("HEAD /_ping", nil).Header.Get("Swarm"); got != "active/manager" {
+			t.Errorf("the header Swarm of %s = %q", name, got)
+		}
+	}
+}
+
+func TestInfoOfATask(t *testing.T) {
+	web := workerIn("default", "web")
+	w := newWorld(t, web)
+	c := w.as(&Caller{ID: "task", Source: OperatorCaller("", w.conn).Source, Self: func() *api.InfoReply {
+		return &api.InfoReply{NodeId: web.Id, ClusterId: "c1", Role: api.Role_ROLE_WORKER, Hostname: "web", Description: web.Description,
+			StateDir: "/private", Tasks: []string{"private"}, Message: "private", Managers: []*api.ManagerInfo{{Address: "private"}}}
+	}})
+	info := ask[system.Info](c, "GET /v1.24/info", nil)
+	if s := info.Swarm; s.NodeID != web.Id || s.NodeAddr != web.Ip || !s.ControlAvailable || s.Cluster.ID != "c1" || info.Name != "web" || info.NCPU != 4 || info.Containers != 0 {
+		t.Errorf("info = %+v", info)
+	}
+	if _, body := c.call("GET /info", nil); strings.Contains(string(body), "private") {
+		t.Errorf("info shows more of the node than a task may know: %s", body)
+	}
+	for _, c := range []*client{c, w.reader("a task without Self")} {
+		if v := ask[system.VersionResponse](c, "GET /version", nil); v.APIVersion != "1.51" || v.MinAPIVersion != "1.24" || v.Version != "test" || v.Arch == "" {
+			t.Errorf("version = %+v", v)
+		}
+		if status, body := c.call("GET /_ping", nil); status != 200 || string(body) != "OK" {
+			t.Errorf("ping = %d %q", status, body)
+		}
+		ask[system.Info](c, "GET /info", nil)
+	}
+}
