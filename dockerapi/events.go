@@ -28,9 +28,6 @@ var (
 	engineEventFilters = []string{"container", "image", "volume", "plugin", "daemon"}
 )
 
-// eventFiltersMax bounds the number of values that each event of a stream is compared with.
-const eventFiltersMax = 1000
-
 // streamEvents sends the headers once the source has subscribed. A client that lists objects after
 // it has got the headers therefore misses no change. If events are lost, the stream breaks off.
 func streamEvents(r *request) error {
@@ -63,18 +60,11 @@ func streamEvents(r *request) error {
 			}
 		}
 	}
-	return nil
+	return r.ctx.Err() // A stream that is cut must not look like one that has reached its end.
 }
 
 // eventsRequest returns the request for the events that can match the filters, between two times.
 func eventsRequest(f filters, since, until string) (*api.EventsRequest, error) {
-	values := 0
-	for _, some := range f {
-		values += len(some)
-	}
-	if values > eventFiltersMax {
-		return nil, dockerError(http.StatusBadRequest, "invalid filter: it has %d values; the limit is %d", values, eventFiltersMax)
-	}
 	request := &api.EventsRequest{Detailed: true}
 	var err error
 	if request.SinceNs, err = eventTime("since", since); err != nil {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"iter"
 	"math"
+	"net"
 	"net/url"
 	"strconv"
 	"strings"
@@ -108,6 +109,17 @@ func TestLostEventsBreakTheStream(t *testing.T) {
 	watchEvents(newWorld(t).as(&Caller{Source: gapSource{}}), "")("unexpected EOF")
 }
 
+func TestCutStreamBreaksOff(t *testing.T) {
+	w := newWorld(t)
+	cut, end := context.WithCancel(t.Context())
+	server := NewServer(Config{Logger: w.config.Logger, Accept: func(context.Context, net.Conn) (context.Context, *Caller, error) {
+		return cut, OperatorCaller("uid:0", w.conn), nil
+	}})
+	expect := watchEvents((&world{t: t, server: server, callers: map[string]*Caller{}}).as(nil), "")
+	end()
+	expect("unexpected EOF")
+}
+
 func TestEventFilters(t *testing.T) {
 	m := eventMessage(&api.Event{Kind: api.Kind_KIND_SERVICE, Id: "abc123", Name: "web", Action: "update", Changes: []*api.EventChange{{Name: "replicas", Before: "1", After: "2"}}})
 	for _, c := range []struct {
@@ -136,9 +148,6 @@ func TestBadEventRequests(t *testing.T) {
 	w.fails(`GET /events?filters={"colour":["red"]}`, nil, 400, "invalid filter 'colour'")
 	if status, body := w.call("GET /events?since=1", nil); status == 200 || !strings.Contains(string(body), "no audit log") {
 		t.Errorf("past events without an audit log = %d %s, want the reason", status, body)
-	}
-	if _, err := eventsRequest(filters{"node": make([]string, eventFiltersMax+1)}, "", ""); err == nil {
-		t.Errorf("a filter with %d values was accepted", eventFiltersMax+1)
 	}
 }
 

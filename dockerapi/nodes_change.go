@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"warden"
 	"warden/api"
 	"warden/dockerspec"
 )
@@ -22,6 +24,9 @@ func updateNode(r *request) error {
 		return err
 	}
 	ref := r.id()
+	if strings.EqualFold(string(spec.Role), string(swarm.NodeRoleManager)) {
+		r.awaitReport(ref)
+	}
 	err = untilSettled(func() (uint64, error) {
 		line, err := r.find(api.Kind_KIND_NODE, ref)
 		if err != nil {
@@ -44,6 +49,17 @@ func updateNode(r *request) error {
 		return err
 	}
 	return r.reply(http.StatusOK, nil)
+}
+
+// awaitReport gives a worker that has just joined the time to report to the leader. Scripts promote
+// a node right after its join, and managers promote only a node that is ready.
+func (r *request) awaitReport(ref string) {
+	for end := time.Now().Add(readyPatience); time.Now().Before(end); {
+		line, err := r.find(api.Kind_KIND_NODE, ref)
+		if err != nil || line.GetObject().GetNode().GetDesiredRole() == api.Role_ROLE_MANAGER || hasReported(line) || !warden.Sleep(r.ctx, readyLook) {
+			return
+		}
+	}
 }
 
 // removeNode logs what the node knew and what remains to be done, because Docker's answer is empty.

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -125,6 +126,32 @@ func TestNodeUpdateSurvivesTheNodesOwnReports(t *testing.T) {
 	if got := ask[swarm.Node](w.client, "GET /nodes/web", nil); got.Spec.Role != "manager" || got.ManagerStatus == nil || got.ManagerStatus.Addr != "10.0.0.9:2377" {
 		t.Errorf("the promoted node = %+v", got)
 	}
+}
+
+// lateNodes reports every node as unknown for a number of questions.
+type lateNodes struct {
+	*cluster
+	unknown atomic.Int32
+}
+
+func (c *lateNodes) NodeStates(ids []string) []*api.NodeState {
+	states := c.cluster.NodeStates(ids)
+	if c.unknown.Add(-1) >= 0 {
+		for _, st := range states {
+			st.Liveness = api.Liveness_LIVENESS_UNKNOWN
+		}
+	}
+	return states
+}
+
+func TestPromotionWaitsForANewNode(t *testing.T) {
+	w := newWorld(t, workerIn("default", "web"))
+	n := ask[swarm.Node](w.client, "GET /nodes/web", nil)
+	late := &lateNodes{cluster: w.cluster}
+	late.unknown.Store(3)
+	w.config.Cluster = late
+	w.restart()
+	ask[any](w.client, updateOf(n), `{"Role":"manager"}`)
 }
 
 func TestManagersCompareVersions(t *testing.T) {

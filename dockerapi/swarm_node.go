@@ -110,9 +110,14 @@ func (r *request) ownNodeReady(ctx context.Context) bool {
 		return info.GetSessionManager() != ""
 	}
 	for line := range r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Reference: info.GetNodeId()}) {
-		return line.GetNode().GetLiveness() == api.Liveness_LIVENESS_READY && line.GetObject().GetNode().GetDescription() != nil
+		return hasReported(line)
 	}
 	return false
+}
+
+// hasReported reports whether the leader knows the state and the description of a node.
+func hasReported(line *api.Line) bool {
+	return line.GetNode().GetLiveness() != api.Liveness_LIVENESS_UNKNOWN && line.GetObject().GetNode().GetDescription() != nil
 }
 
 var errMember = dockerError(http.StatusServiceUnavailable, `This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.`)

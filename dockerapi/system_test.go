@@ -16,7 +16,7 @@ func TestInfoOfOperators(t *testing.T) {
 	for name, nodes := range map[string]int{"ada": 4, "carol": 2} {
 		c := w.operator(name)
 		s := ask[system.Info](c, "GET /info", nil).Swarm
-		if s.NodeID != w.self || !s.ControlAvailable || s.LocalNodeState != "active" || s.Nodes != nodes || s.Cluster.ID != w.config.ClusterID || s.Error != "" {
+		if s.NodeID != w.self || !s.ControlAvailable || s.LocalNodeState != "active" || s.Nodes != nodes || s.Cluster.ID != w.config.ClusterID || s.Error != "" || s.Cluster.Spec.CAConfig.NodeCertExpiry == 0 {
 			t.Errorf("info of %s = %+v, want an active manager and %d nodes", name, s, nodes)
 		}
 		if got := c.open("HEAD /_ping", nil).Header.Get("Swarm"); got != "active/manager" {

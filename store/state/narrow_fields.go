@@ -88,7 +88,7 @@ func (v *View) Shown(o *api.Object) *api.Object {
 		if !s.view.all {
 			return Wrap(&api.Cluster{
 				Id: r.Id, Meta: r.Meta, ApplyVersion: r.ApplyVersion, RootCert: r.RootCert, IssuingCert: r.IssuingCert, PlacementStrategy: r.PlacementStrategy,
-				Autolock: r.Autolock, AddressPools: r.AddressPools, AddressMaskLength: r.AddressMaskLength, DataPathPort: r.DataPathPort,
+				LeafTtlNs: r.LeafTtlNs, Autolock: r.Autolock, AddressPools: r.AddressPools, AddressMaskLength: r.AddressMaskLength, DataPathPort: r.DataPathPort,
 			})
 		}
 	case *api.Task:
