@@ -64,6 +64,11 @@ script the command returns at once; with --detach=false it waits, too, until a m
 		return "", errors.New("want always, changed or never")
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		// The name begins the names of all objects, each of which would be refused on its own.
+		if err := warden.CheckNameAnyCase("stack", args[0]+"_x"); err != nil {
+			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%q cannot be the name of a stack", warden.Clip(args[0])),
+				fmt.Sprintf("begin with a letter or a digit, and use a-z, A-Z, 0-9, '.', '_' and '-'; STACK_SERVICE may have %d characters", warden.NameMax))
+		}
 		s, problems, err := u.files.load(c, cmd, args[0])
 		if err != nil {
 			return err

@@ -1,11 +1,14 @@
 package stacks
 
 import (
+	"archive/tar"
+	"bytes"
+	"crypto/sha256"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -66,23 +69,58 @@ func BenchmarkDeploy(b *testing.B) {
 	if _, err := exec.LookPath("docker"); err != nil {
 		b.Skip("needs the docker command")
 	}
-	all := bed.New(quiet{b})
-	program, archive := testcluster.Program(b, "test/bench/network/load"), filepath.Join(all.Dir, "image.tar")
-	contenders := []contender{newSwarm(b, all, program, archive)}
-
+	all, program := bed.New(quiet{b}), testcluster.Program(b, "test/bench/network/load")
+	reference := newSwarm(b, all, program)
 	m, w := all.Hosts([]string{"em"}), all.Hosts([]string{"ew"}, bed.WithEngine())
 	all.Form(m, w)
 	w[0].Import(image, program)
-	contenders = append(contenders, ofWarden("engine", m[0], w[0], image))
+	process, viaDocker := withoutEngine(b, all, program)
+	compare(b, all, reference, ofWarden("engine", m[0], w[0], image), process, viaDocker)
+}
 
-	socket := filepath.Join(all.Dir, "docker.sock")
-	m, w = all.Hosts([]string{"pm"}, bed.WithArgs("--docker-socket", socket)), all.Hosts([]string{"pw"})
+// BenchmarkWithoutEngine is the part "process" of BenchmarkDeploy alone, and needs no Docker.
+func BenchmarkWithoutEngine(b *testing.B) {
+	all := bed.New(quiet{b})
+	process, _ := withoutEngine(b, all, testcluster.Program(b, "test/bench/network/load"))
+	compare(b, all, process)
+}
+
+// withoutEngine returns one cluster with each of the two command lines.
+func withoutEngine(b *testing.B, all *bed.Bed, program string) (process, viaDocker contender) {
+	socket, archive := filepath.Join(all.Dir, "docker.sock"), filepath.Join(all.Dir, "image.tar")
+	save(b, program, archive)
+	m, w := all.Hosts([]string{"pm"}, bed.WithArgs("--docker-socket", socket)), all.Hosts([]string{"pw"})
 	all.Form(m, w)
-	process := ofWarden("process", m[0], w[0], "docker-archive:"+archive)
-	viaDocker := process
+	process = ofWarden("process", m[0], w[0], "docker-archive:"+archive)
+	viaDocker = process
 	viaDocker.name, viaDocker.command = "docker-process", []string{"docker", "-H", "unix://" + socket}
-	contenders = append(contenders, process, viaDocker)
+	return process, viaDocker
+}
 
+// save writes an image that has only the program, in the format of `docker save`.
+func save(b *testing.B, program, archive string) {
+	pack := func(files map[string][]byte) []byte {
+		var out bytes.Buffer
+		w := tar.NewWriter(&out)
+		for name, content := range files {
+			must(b, w.WriteHeader(&tar.Header{Name: name, Mode: 0o755, Size: int64(len(content))}))
+			_, err := w.Write(content)
+			must(b, err)
+		}
+		must(b, w.Close())
+		return out.Bytes()
+	}
+	content, err := os.ReadFile(program)
+	must(b, err)
+	layer := pack(map[string][]byte{"load": content})
+	config := fmt.Appendf(nil, `{"os":"linux","architecture":%q,"rootfs":{"type":"layers","diff_ids":["sha256:%x"]}}`, runtime.GOARCH, sha256.Sum256(layer))
+	name := fmt.Sprintf("%x.json", sha256.Sum256(config))
+	manifest := fmt.Appendf(nil, `[{"Config":%q,"RepoTags":[%q],"Layers":["0/layer.tar"]}]`, name, image)
+	must(b, os.WriteFile(archive, pack(map[string][]byte{"0/layer.tar": layer, name: config, "manifest.json": manifest}), 0o644))
+}
+
+// compare lets the contenders take turns, and relates their times to that of the first.
+func compare(b *testing.B, all *bed.Bed, contenders ...contender) {
 	round, figures := 0, map[string][]float64{}
 	play := func() {
 		round++
@@ -197,8 +235,7 @@ func ofWarden(name string, manager, worker *bed.Host, image string) contender {
 		}}
 }
 
-// newSwarm also saves the image as an archive.
-func newSwarm(b *testing.B, all *bed.Bed, program, archive string) contender {
+func newSwarm(b *testing.B, all *bed.Bed, program string) contender {
 	engine := bed.WithEngine("--live-restore=false") // which a swarm does not allow
 	manager, worker := all.Host("sm", engine), all.Host("sw", engine)
 	connect := func(h *bed.Host) *client.Client {
@@ -212,12 +249,6 @@ func newSwarm(b *testing.B, all *bed.Bed, program, archive string) contender {
 	worker.Import(image, program)
 	found, err := w.ImageInspect(ctx, image)
 	must(b, err)
-	saved, err := w.ImageSave(ctx, []string{image})
-	must(b, err)
-	defer saved.Close()
-	content, err := io.ReadAll(saved)
-	must(b, err)
-	must(b, os.WriteFile(archive, content, 0o644))
 
 	_, err = m.SwarmInit(ctx, client.SwarmInitOptions{ListenAddr: manager.IP + ":2377", AdvertiseAddr: manager.IP, Availability: swarm.NodeAvailabilityDrain})
 	must(b, err)

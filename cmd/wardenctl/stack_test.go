@@ -1,0 +1,147 @@
+package main
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/api"
+	"warden/control"
+	"warden/convergence"
+	"warden/orchestrator"
+	"warden/secrets"
+	"warden/stack"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+// noSessions is a cluster to which no node is connected.
+type noSessions struct{ control.Cluster }
+
+func (noSessions) NodeStates(ids []string) (states []*api.NodeState) {
+	for _, id := range ids {
+		states = append(states, &api.NodeState{NodeId: id})
+	}
+	return states
+}
+
+// serveManager serves a real store, control server and orchestrator with the zones default and pci.
+// No node takes tasks. It returns the value for --host.
+func serveManager(t *testing.T) string {
+	self, cluster := warden.NewID(), storetest.Cluster(warden.NewID())
+	cluster.ApplyVersion = warden.ApplyVersion
+	keyset, err := secrets.NewKeyset()
+	if err == nil {
+		cluster.Keyset, err = keyset.Bytes()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	st := storetest.Open(t, cluster.Id, self, store.Wrap(cluster), store.Wrap(storetest.Zone(warden.DefaultZone)), store.Wrap(storetest.Zone("pci")), store.Wrap(storetest.Manager(self)))
+	logger, server, socket := slog.New(slog.DiscardHandler), grpc.NewServer(), filepath.Join(t.TempDir(), "s")
+	api.RegisterControlServer(server, control.New(control.Config{NodeID: self, ClusterID: cluster.Id, Store: st, Cluster: noSessions{}, Logger: logger}).As(&api.Actor{Kind: "uid", Name: "0", Via: self}))
+	l, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 2)
+	go func() { ended <- server.Serve(l) }()
+	go func() {
+		ended <- orchestrator.New(orchestrator.Config{Store: st, NodeID: self, Logger: logger,
+			Liveness: func(string) api.Liveness { return api.Liveness_LIVENESS_DOWN }, LivenessChanged: func() <-chan struct{} { return nil }}).Run(t.Context())
+	}()
+	t.Cleanup(func() { server.Stop(); <-ended; <-ended })
+	return "unix://" + socket
+}
+
+// TestStackScript is like TestScript, but each story has a real manager, whose check it depends on.
+func TestStackScript(t *testing.T) {
+	testscript.Run(t, testscript.Params{
+		Dir: "testdata/stack",
+		Setup: func(env *testscript.Env) error {
+			env.Setenv("WARDEN_HOST", serveManager(t))
+			env.Setenv("GORACE", "atexit_sleep_ms=0")
+			return nil
+		},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"exits": exits},
+	})
+}
+
+// At a terminal, a deploy waits for all services at once, and ends when none of them can come up.
+func TestStackAtATerminal(t *testing.T) {
+	t.Parallel()
+	host, file := serveManager(t), filepath.Join(t.TempDir(), "stack.yml")
+	if err := os.WriteFile(file, []byte("services: {a: {image: registry.test/a}, b: {image: registry.test/b}, idle: {image: registry.test/c, deploy: {replicas: 0}}}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	deploy := []string{"--host", host, "stack", "deploy", "--resolve-image=never", "-c", file, "app"}
+	shows := func(exit, wantExit int, screen string, want ...string) {
+		t.Helper()
+		if exit != wantExit || slices.ContainsFunc(want, func(text string) bool { return !strings.Contains(screen, text) }) {
+			t.Errorf("the command ends with %d and shows\n%s\nwant %d and %q", exit, screen, wantExit, want)
+		}
+	}
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	exit, screen := screenOf(t, ctx, func(soFar string) {
+		if strings.Contains(soFar, "overall progress") {
+			interrupt()
+		}
+	}, deploy...)
+	shows(exit, exitFailed, screen, "created service app_a", "waiting for stack app: interrupted", "the stack was deployed")
+	exit, screen = screenOf(t, t.Context(), func(string) {}, deploy...)
+	shows(exit, exitFailed, screen, "app: nothing changed", "overall progress: 1 out of 3 services", "app_b:    0/1 pending: no suitable node",
+		"waiting for service app_a: 0 of 1 tasks run", "waiting for service app_b", "2 of 3 services did not come up")
+	exit, screen = screenOf(t, t.Context(), func(string) {}, "--host", host, "stack", "rm", "app")
+	shows(exit, exitDone, screen, "removed network app_default", "all tasks have stopped")
+}
+
+func TestStackProgressFitsTheScreen(t *testing.T) {
+	w := &stack.Watch{}
+	for range 100 {
+		w.Services = append(w.Services, &stack.Watched{Change: &stack.Change{Name: "up"}, Settled: true, Progress: convergence.Progress{Verdict: convergence.Converged}})
+	}
+	w.Services[99] = &stack.Watched{Change: &stack.Change{Name: "web"}, Progress: convergence.Progress{Total: 1, Slots: []convergence.Slot{{State: api.TaskState_TASK_FAILED, Reason: "\x1b[2J"}}}}
+	if got, want := stackProgress(w, 5), []string{"overall progress: 99 out of 100 services", `web: 0/1 failed: \x1b[2J`}; !slices.Equal(got, want) {
+		t.Errorf("stackProgress() = %q, want %q", got, want)
+	}
+}
+
+func TestContextBeforeStack(t *testing.T) {
+	for typed, want := range map[string]string{
+		"-c prod stack deploy -c f app":        "--context prod stack deploy -c f app",
+		"--timeout 1s -cprod stack config -cf": "--timeout 1s --context=prod stack config -cf",
+		"-c stack stack ls":                    "--context stack stack ls",
+		"-c prod service create -c stack":      "-c prod service create -c stack",
+	} {
+		if got := strings.Join(contextBeforeStack(strings.Fields(typed)), " "); got != want {
+			t.Errorf("contextBeforeStack(%s) = %s, want %s", typed, got, want)
+		}
+	}
+}
+
+func TestStackHasTheFlagsOfDocker(t *testing.T) {
+	root := newRoot(&cli{console: console{stdout: &checkedWriter{w: io.Discard}}})
+	for command, flags := range map[string]string{
+		"up": "compose-file/c detach/d prune quiet/q resolve-image with-registry-auth", "config": "compose-file/c skip-interpolation", "list": "format",
+		"ps": "filter/f format no-resolve no-trunc quiet/q", "services": "filter/f format quiet/q", "down": "detach/d",
+	} {
+		cmd, _, _ := root.Find([]string{"stack", command})
+		for word := range strings.FieldsSeq(flags) {
+			name, short, _ := strings.Cut(word, "/")
+			if f := cmd.Flags().Lookup(name); f == nil || f.Shorthand != short {
+				t.Errorf("stack %s --%s = %+v, want a flag with the short form %q", command, name, f, short)
+			}
+		}
+	}
+}
