@@ -102,6 +102,8 @@ func TestStackAtATerminal(t *testing.T) {
 	exit, screen = screenOf(t, t.Context(), func(string) {}, deploy...)
 	shows(exit, exitFailed, screen, "app: nothing changed", "overall progress: 1 out of 3 services", "app_b:    0/1 pending: no suitable node",
 		"waiting for service app_a: 0 of 1 tasks run", "waiting for service app_b", "2 of 3 services did not come up")
+	exit, screen = screenOf(t, t.Context(), func(string) {}, "--host", host, "stack", "ps", "--filter", "name=app_b", "--format", "<{{.Name}}>", "app")
+	shows(exit, exitDone, screen, "<app_b.1>")
 	exit, screen = screenOf(t, t.Context(), func(string) {}, "--host", host, "stack", "rm", "app")
 	shows(exit, exitDone, screen, "removed network app_default", "all tasks have stopped")
 }
