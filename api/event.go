@@ -8,8 +8,8 @@ const (
 	EventResync = "resync" // events were lost
 )
 
-// EventChanges returns the properties that differ between two states of a service or node. It returns
-// nil for other records, and if either state is nil. Pure.
+// EventChanges returns the properties that differ between two states of a service or node. It
+// returns nil for other records, and if either state is nil. Pure.
 func EventChanges(before, after *Object) []*EventChange {
 	var c changes
 	if was, is := before.GetService(), after.GetService(); was != nil && is != nil {

@@ -2,9 +2,9 @@ package api
 
 import "warden"
 
-// Resealed reports whether a manager has completed the rotation of its keys. It must be sealed under
-// the cluster's current keys, have nothing on disk under older keys, and have a node key of the
-// current generation.
+// Resealed reports whether a manager has completed the rotation of its keys. It must be sealed
+// under the cluster's current keys, have nothing on disk under older keys, and have a node key of
+// the current generation.
 func (n *Node) Resealed(st *NodeState, c *Cluster) bool {
 	return n.GetLeafDekGeneration() == c.GetDekGeneration() && len(n.GetNextKeyHash()) == 0 &&
 		st.GetLockState() == "unlocked" && st.GetUnlockKeyId() == c.GetUnlockKeyId() && st.GetDekGeneration() == c.GetDekGeneration()

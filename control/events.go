@@ -99,8 +99,8 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 	}
 }
 
-// announce sends the first event of a detailed stream, unless the stream cannot have the past events
-// that the request asks for.
+// announce sends the first event of a detailed stream, unless the stream cannot have the past
+// events that the request asks for.
 func (s *call) announce(ctx context.Context, r *api.EventsRequest, v *store.View, send func(*api.Event) error) error {
 	if wantsPast(r) {
 		if _, err := s.keptRecords(ctx, "reading past events", v); err != nil {

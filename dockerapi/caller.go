@@ -23,9 +23,9 @@ type Caller struct {
 	// Local reaches the daemon that the client asked. It is nil unless the caller is a user of that
 	// daemon's host.
 	Local api.LocalClient
-	// Self describes the node that serves the read-only API, for /_ping, /version and /info. It must
-	// not block. The API shows NodeId, ClusterId, Role, Hostname and Description, and no other field.
-	// If Self is nil, the node has no name.
+	// Self describes the node that serves the read-only API, for /_ping, /version and /info. It
+	// must not block. The API shows NodeId, ClusterId, Role, Hostname and Description, and no other
+	// field. If Self is nil, the node has no name.
 	Self func() *api.InfoReply
 }
 
@@ -35,9 +35,9 @@ type Source interface {
 	// Browse yields whole records. It honours the request's Kind, Reference, Services and Nodes.
 	// Docker's filters differ from Warden's, so this package applies them itself.
 	Browse(context.Context, *api.BrowseRequest) iter.Seq2[*api.Line, error]
-	// Events yields changes until ctx or the request's time ends. It honours the whole request. With
-	// Detailed, it first yields api.EventStart, once it has subscribed, and api.EventChanges says how
-	// each update has changed its record.
+	// Events yields changes until ctx or the request's time ends. It honours the whole request.
+	// With Detailed, it first yields api.EventStart, once it has subscribed, and api.EventChanges
+	// says how each update has changed its record.
 	Events(context.Context, *api.EventsRequest) iter.Seq2[*api.Event, error]
 }
 

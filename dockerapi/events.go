@@ -87,8 +87,8 @@ func eventsRequest(f filters, since, until string) (*api.EventsRequest, error) {
 	return request, nil
 }
 
-// eventTime reads a time in Docker's form SECONDS[.FRACTION] as nanoseconds since 1970. It returns 0
-// only for an empty text, and the nearest possible time for one that is out of range.
+// eventTime reads a time in Docker's form SECONDS[.FRACTION] as nanoseconds since 1970. It returns
+// 0 only for an empty text, and the nearest possible time for one that is out of range.
 func eventTime(name, text string) (int64, error) {
 	if text == "" {
 		return 0, nil

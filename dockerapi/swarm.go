@@ -35,8 +35,8 @@ func inspectSwarm(r *request) error {
 	return r.reply(http.StatusOK, s)
 }
 
-// updateSwarm checks the whole spec before it changes anything. It then makes one call for each kind
-// of change, starting with those that only admins may make.
+// updateSwarm checks the whole spec before it changes anything. It then makes one call for each
+// kind of change, starting with those that only admins may make.
 func updateSwarm(r *request) error {
 	var spec dockerspec.SwarmSpec
 	if err := r.decode(&spec); err != nil {

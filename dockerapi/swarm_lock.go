@@ -15,7 +15,8 @@ import (
 )
 
 // withUnlockKey makes an unlock key, passes its public half to send, and keeps the key for the
-// caller. It also keeps the key if the outcome is unknown, because the cluster may be sealed under it.
+// caller. It also keeps the key if the outcome is unknown, because the cluster may be sealed under
+// it.
 func (r *request) withUnlockKey(send func(recipient []byte) error) error {
 	key, err := autolock.NewUnlockKey()
 	if err != nil {
@@ -66,8 +67,9 @@ const (
 	resealLook     = 100 * time.Millisecond
 )
 
-// awaitResealed waits until the reachable managers have adopted the cluster's lock, so that a restart
-// just after the answer finds them locked with the new key. It logs the managers that are behind.
+// awaitResealed waits until the reachable managers have adopted the cluster's lock, so that a
+// restart just after the answer finds them locked with the new key. It logs the managers that are
+// behind.
 func (r *request) awaitResealed() {
 	ctx, cancel := context.WithTimeout(r.ctx, resealPatience)
 	defer cancel()

@@ -57,7 +57,8 @@ func initSwarm(r *request) error {
 	ctx, cancel := context.WithTimeout(r.ctx, firstTokensPatience)
 	defer cancel()
 	for _, role := range []api.Role{api.Role_ROLE_WORKER, api.Role_ROLE_MANAGER} {
-		if err := r.mintToken(ctx, &api.CreateTokenRequest{Role: role}); err != nil { // The cluster exists all the same.
+		// The cluster exists all the same.
+		if err := r.mintToken(ctx, &api.CreateTokenRequest{Role: role}); err != nil {
 			r.server.cfg.Logger.Warn("failed to mint the first join token", "role", role.Word(), "error", api.FromError(err))
 		}
 	}

@@ -12,8 +12,8 @@ import (
 
 // The record of a node also changes when the node reports its keys or renews its certificate, which
 // it does several times just after a join. The docker command does not retry an update, so such a
-// change must not fail it. An update may therefore name an old version, if the server knows that the
-// record had today's spec at that version.
+// change must not fail it. An update may therefore name an old version, if the server knows that
+// the record had today's spec at that version.
 
 // shownSpecsMax bounds the number of versions that a server remembers.
 const shownSpecsMax = 256
@@ -65,9 +65,9 @@ func (s *shownSpecs) check(version uint64, id string, meta *api.Meta, spec any) 
 // settleAttempts bounds how often an update is repeated because its record changed in between.
 const settleAttempts = 5
 
-// untilSettled repeats an update while it fails because the record has changed since the update read
-// it. update returns the version that it read. A conflict that recurs with one version has another
-// cause, and is returned as it is.
+// untilSettled repeats an update while it fails because the record has changed since the update
+// read it. update returns the version that it read. A conflict that recurs with one version has
+// another cause, and is returned as it is.
 func untilSettled(update func() (version uint64, err error)) error {
 	var last uint64
 	for range settleAttempts {

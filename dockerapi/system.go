@@ -26,8 +26,8 @@ const systemPatience = 5 * time.Second
 // host is the node that answers a caller.
 type host struct {
 	*api.InfoReply
-	// control is true if the caller can list the cluster's objects here. The read-only API therefore
-	// has it on workers, too.
+	// control is true if the caller can list the cluster's objects here. The read-only API
+	// therefore has it on workers, too.
 	control bool
 }
 

@@ -20,6 +20,10 @@ import (
 // leaderlessText is Swarm's text for managers without a leader.
 const leaderlessText = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online."
 
+// trustsWarnings is the minor number of the first API version whose clients print only the server's
+// warnings.
+const trustsWarnings = 42
+
 // showInfo describes the node that answers. It reads only that node's replica, so it also answers
 // while the managers have no leader.
 func showInfo(r *request) error {
@@ -63,7 +67,7 @@ func showInfo(r *request) error {
 		info.Warnings = append(info.Warnings, "WARNING: this socket is a read-only view of the task's zone")
 	}
 	// Without any warning, old clients make up their own from the fields about an engine's kernel.
-	if len(info.Warnings) == 0 && r.version < 42 {
+	if len(info.Warnings) == 0 && r.version < trustsWarnings {
 		info.Warnings = []string{"NOTE: Warden serves only the swarm part of Docker's API"}
 	}
 	return r.reply(http.StatusOK, info)

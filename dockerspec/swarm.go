@@ -38,7 +38,8 @@ func FormatSwarmSpec(c *api.Cluster) swarm.Spec {
 		Orchestration: swarm.OrchestrationConfig{TaskHistoryRetentionLimit: new(int64(warden.TaskHistoryPerSlot))},
 		Raft: swarm.RaftConfig{
 			SnapshotInterval: warden.SnapshotThreshold, KeepOldSnapshots: new(uint64(0)), LogEntriesForSlowFollowers: warden.SnapshotTrailing,
-			ElectionTick: 10, HeartbeatTick: 1, // The leader sends ten heartbeats within an election timeout.
+			// The leader sends ten heartbeats within an election timeout.
+			ElectionTick: 10, HeartbeatTick: 1,
 		},
 		Dispatcher:       swarm.DispatcherConfig{HeartbeatPeriod: warden.HeartbeatPeriod},
 		CAConfig:         swarm.CAConfig{NodeCertExpiry: time.Duration(c.GetLeafTtlNs()), ForceRotate: uint64(len(c.GetOldRootKeys()) / sha256.Size)},
@@ -126,8 +127,8 @@ func changesFixed[T comparable](value, fixed T) bool { return cmp.Or(value, fixe
 // dockerSubnetSize is the SubnetSize that the docker command sends unless its user gives another.
 const dockerSubnetSize = 24
 
-// ParseInit returns the request that creates a cluster. If the request has Autolock, the caller must
-// add the recipient.
+// ParseInit returns the request that creates a cluster. If the request has Autolock, the caller
+// must add the recipient.
 func ParseInit(r *swarm.InitRequest) (*api.InitRequest, Findings) {
 	var refused refusedFields
 	refused.fixedSettings("Spec.", &r.Spec)
@@ -161,7 +162,8 @@ func ParseJoin(r *swarm.JoinRequest) (*api.LocalJoinRequest, Findings) {
 		Token: strings.TrimSpace(r.JoinToken), Addresses: r.RemoteAddrs,
 		Advertise: r.AdvertiseAddr, Listen: askedListenAddr(r.ListenAddr), Availability: refused.availability(r.Availability),
 	}
-	// A client that was told not to log the token also hides it in errors, so the text is not quoted.
+	// A client that was told not to log the token also hides it in errors, so the text is not
+	// quoted.
 	if request.Token == "" || request.Token == NoToken {
 		refused.add("JoinToken", "this is not a token: Warden stores no join tokens, and shows a new one only for a minute",
 			"run `docker swarm join-token --rotate worker` on a manager (with Ansible, set rotate_worker_token), or `wardenctl swarm join-token worker`")

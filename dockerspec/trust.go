@@ -10,8 +10,9 @@ import (
 	"warden/api"
 )
 
-// Trust holds the cluster's CAs in the form that Docker shows. Clients follow a rotation of the root
-// by comparing the TLSInfo of each node with the cluster's. With a nil Trust, all TLSInfo is empty.
+// Trust holds the cluster's CAs in the form that Docker shows. Clients follow a rotation of the
+// root by comparing the TLSInfo of each node with the cluster's. With a nil Trust, all TLSInfo is
+// empty.
 type Trust struct {
 	cluster *api.Cluster
 	issuers []trustedIssuer // the current issuing CA, then the last one of each old root
