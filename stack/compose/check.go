@@ -90,7 +90,9 @@ func (c *checker) checkLong(s *shape, n *node) *node {
 	switch {
 	case c.stopped, n.opaque && !c.opt.SkipInterpolation:
 		return nil
-	case n.reset, n.opaque, s.form == anyForm:
+	case n.reset:
+		return &node{reset: true, at: n.at, parent: n.parent, name: n.name}
+	case n.opaque, s.form == anyForm:
 		return n
 	case s.form == listForm:
 		n = c.checkList(s, n)
@@ -128,7 +130,9 @@ func (c *checker) checkList(s *shape, n *node) *node {
 			}
 		}
 	}
-	return n.asList(items...)
+	checked := n.asList(items...)
+	checked.bare = n.kind == nullNode
+	return checked
 }
 
 func (c *checker) checkMap(s *shape, n *node) *node {
@@ -137,6 +141,7 @@ func (c *checker) checkMap(s *shape, n *node) *node {
 		return nil
 	}
 	checked := n.asMap(make(map[string]*node, len(n.keys)))
+	checked.bare = n.kind == nullNode
 	for key, v := range n.entries() {
 		child := s.child(key)
 		switch {
@@ -195,12 +200,12 @@ func (c *checker) unknown(s *shape, key string, n *node) {
 	case s.keys["placement"] != nil && s.keys["placement"].keys[key] != nil:
 		hint = "move it under placement"
 	}
-	c.fail(n, "is not a known key", suggestion(key, s.keys, hint))
+	c.fail(n, "is not a known key", suggestion(c.loader, key, s.keys, hint))
 }
 
 // suggestion returns a hint with the known word that is nearest to word, or otherwise if none is.
-func suggestion[V any](word string, known map[string]V, otherwise string) string {
-	if len(known) > 1000 { // Each of many errors would search them all.
+func suggestion[V any](l *loader, word string, known map[string]V, otherwise string) string {
+	if l.compared += len(known); l.compared > 50_000 { // Each of many errors would search them all.
 		return otherwise
 	}
 	best, least := "", min(len(word)/3+1, 3)+1
@@ -327,12 +332,12 @@ func (n *node) asWritten() {
 }
 
 // checkMode reads permission bits. A number with a leading zero is octal, and one without is
-// decimal. A text is octal in the specification, and decimal for the docker command.
+// decimal. A text is octal, except that the docker command reads a variable as decimal.
 func (c *checker) checkMode(n *node) bool {
 	const hint = "write an octal number with a leading zero and without quotes, such as 0440"
 	mode, ok := parseInt(n)
 	decimal := n.kind == textNode || !strings.HasPrefix(n.written, "0")
-	if n.kind == textNode && (c.compose || !ok) {
+	if n.kind == textNode && (c.compose || !ok || !n.variable) {
 		var err error
 		mode, err = strconv.ParseInt(strings.TrimPrefix(n.text, "0o"), 8, 64)
 		ok, decimal = err == nil, false

@@ -9,6 +9,11 @@
 // The docker command and the Compose specification give some files different meanings. Files that
 // use only the docker command's keys have its meaning, and all others that of the specification.
 //
+// Of compose-go, the package uses only the variables and the env files. Its loader gives other objects
+// than the docker command (TestComposeGoIsNotDocker), and returns only the first error, without a
+// line. Its schema and its types compile tables when a program starts, which would slow every command
+// of wardenctl. In tests, the loader and the schema check the meaning that this package gives a file.
+//
 // No message contains the value of a variable or the content of a secret.
 package compose
 

@@ -183,7 +183,7 @@ func (l *loader) parseDotEnv(t *text, vars *variables) map[string]*node {
 			l.fail(at, fmt.Sprintf("the value has more than %d variables", nestedMax), "split the value")
 			continue
 		}
-		if !l.spend(at, nested*nested, nested*len(statement)) {
+		if !l.spend(at, nested*nested, strings.Count(statement, "$")*len(statement)) {
 			break
 		}
 		_, value, _ := strings.Cut(statement, "=")

@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
@@ -86,8 +84,8 @@ func (b *builder) labelZone() {
 }
 
 // labelZones gives a network, secret or config the zones of its x-warden or its label. Without
-// these, it gets the zone that x-warden gives all services that use it, or else that of the stack.
-// An object never spans zones unless the file says so.
+// these, it gets the zone that x-warden gives all services that use it, or that of the stack if no
+// service does. In all other cases the zones depend on the cluster, and the label stays absent.
 func (c *converter) labelZones(o Origin, labels map[string]string, section string, n *node) {
 	const field = "Labels." + dockerspec.ZonesLabel
 	label, labelled := labels[dockerspec.ZonesLabel]
@@ -104,7 +102,7 @@ func (c *converter) labelZones(o Origin, labels map[string]string, section strin
 	case labelled:
 	case len(users) == 1 && users[0] != "":
 		zones = users
-	case stack != nil:
+	case len(users) == 0 && stack != nil:
 		zones = c.zoneNames(o.from(field, stack))
 	}
 	if len(zones) > 0 {
@@ -153,9 +151,7 @@ func (b *builder) extensionKeys() {
 func (b *builder) extendPlacement(set func(*api.Placement)) {
 	b.extend(func(spec *api.ServiceSpec) {
 		spec.Placement = cmp.Or(spec.Placement, &api.Placement{})
-		if set(spec.Placement); proto.Size(spec.Placement) == 0 {
-			spec.Placement = nil
-		}
+		set(spec.Placement)
 	})
 }
 

@@ -42,10 +42,20 @@ func (l *loader) resolve(root *node, s *scope) *node {
 	}
 	includes := tree.get("include")
 	delete(tree.keys, "include")
-	for _, entry := range includes.list() {
-		l.adopt(tree, l.include(entry, s))
+	if includes == nil {
+		return tree
+	} else if includes.opaque {
+		l.localPath(includes, s)
 	}
-	return tree
+	included := tree.asMap(map[string]*node{})
+	for _, entry := range includes.list() {
+		project := l.include(entry, s)
+		if n := project.get("x-warden", "zone"); n != nil && n.text != tree.get("x-warden", "zone").str() {
+			l.fail(n, "differs from the zone of the file that includes this one", "give both files the same zone, or set the zone on each service")
+		}
+		l.adopt(included, project)
+	}
+	return l.merge(fileShape(), included, tree)
 }
 
 // localPath makes the path of another stack file absolute. It returns nil after an error.
@@ -126,23 +136,17 @@ func (l *loader) includeScope(entry *node, dir string, outer *scope) *scope {
 	return outer.below(dir, l.withDefaults(outer.vars, files))
 }
 
-// adopt adds the objects of an included project to tree.
-func (l *loader) adopt(tree, included *node) {
-	if included == nil {
-		return
-	}
-	if n := included.get("x-warden", "zone"); n != nil && n.text != tree.get("x-warden", "zone").str() {
-		l.fail(n, "differs from the zone of the file that includes this one", "give both files the same zone, or set the zone on each service")
-	}
+// adopt adds the objects of an included project to those of the other projects.
+func (l *loader) adopt(all, project *node) {
 	for _, section := range sections {
-		for key, n := range included.get(section).entries() {
-			if own := tree.keys[section]; own == nil || own.kind != mapNode || own.reset {
-				tree.keys[section] = included.get(section).asMap(map[string]*node{})
+		for key, n := range project.get(section).entries() {
+			if all.keys[section] == nil {
+				all.keys[section] = project.get(section).asMap(map[string]*node{})
 			}
-			if own := tree.get(section, key); own == nil && l.spend(n, 1, 0) {
-				tree.keys[section].keys[key] = n
-			} else if own != nil && !equal(own, n) {
-				l.fail(n, fmt.Sprintf("is declared differently at %s:%d", own.at.File, own.at.Line), "rename one of them, or change the included one in a further file given with -c")
+			if other := all.get(section, key); other == nil && l.spend(n, 1, 0) {
+				all.keys[section].keys[key] = n
+			} else if other != nil && !equal(other, n) {
+				l.fail(n, fmt.Sprintf("is declared differently at %s:%d", other.at.File, other.at.Line), "rename one of them, or list both files under one path of include to merge them")
 			}
 		}
 	}
@@ -206,7 +210,7 @@ func (l *loader) base(doc *document, extends *node, depth int) *node {
 		if doc.services != nil {
 			known = doc.services.keys
 		}
-		l.fail(name, "there is no service "+name.shown()+" to extend", suggestion(name.text, known, "name a service of this file, or add the key file"))
+		l.fail(name, "there is no service "+name.shown()+" to extend", suggestion(l, name.text, known, "name a service of this file, or add the key file"))
 	case doc.open[name.text]:
 		l.fail(name, "the service "+name.shown()+" extends itself", "remove one extends of the cycle")
 	case depth >= depthMax:

@@ -179,7 +179,7 @@ func serviceShape() *shape {
 		"environment": pairs().then(inheritEnvironment).merged(mergeEnvironment),
 		"env_file":    envFiles, "label_file": envFiles.compose(),
 		"labels": pairs(), "sysctls": pairs(),
-		"oom_score_adj":   between(-1000, 1000),
+		"oom_score_adj":   between(-1000, 1000).dropped("protect tasks from each other with deploy.resources"),
 		"credential_spec": object(keys{"config": aText, "file": aText, "registry": aText}),
 		"logging":         object(keys{"driver": aText, "options": options}).merged(mergeLogging),
 		"ulimits":         mapOf(object(keys{"soft": aNumber, "hard": aNumber}).spelled(longUlimit).merged(mergeReplacing)),

@@ -37,6 +37,7 @@ type loader struct {
 	stopped bool
 
 	values, textBytes, readBytes, files int // used so far
+	compared                            int // the words that suggestions were searched among
 
 	including []string         // the files whose includes are being read
 	unread    bool             // some file could not be read, so undefined names prove nothing
@@ -174,7 +175,7 @@ func (l *loader) selectProfiles(tree *node) *node {
 	}
 	for _, profile := range l.opt.Profiles {
 		if !used[profile] {
-			l.warn(tree, "no service has the profile "+quote(profile), suggestion(profile, used, "leave the profile out"))
+			l.warn(tree, "no service has the profile "+quote(profile), suggestion(l, profile, used, "leave the profile out"))
 		}
 	}
 	return tree

@@ -15,7 +15,7 @@ func (l *loader) merge(s *shape, base, over *node) *node {
 	switch {
 	case base == nil || over == nil || l.stopped:
 		return cmp.Or(over, base)
-	case over.reset, over.override, base.reset, base.opaque, over.opaque, base.kind != over.kind && !base.scalar():
+	case over.reset, over.override, base.reset, base.opaque, over.opaque, base.kind != over.kind && s.form == anyForm:
 		return over
 	case s.merge != nil:
 		return s.merge(l, s, base, over)
@@ -119,7 +119,7 @@ func mergeDeclared(l *loader, s *shape, base, over *node) *node {
 func mergeEnvironment(l *loader, s *shape, base, over *node) *node {
 	merged := l.mergeKeys(s, base, over)
 	for name, v := range over.entries() {
-		if old := base.get(name); !l.compose && v.kind == textNode && v.text == "" && !old.empty() {
+		if old := base.get(name); !l.compose && v.text == "" && !old.empty() {
 			l.keptWarning(old, v)
 			merged.keys[name] = old
 		}
@@ -156,8 +156,10 @@ func mergeAttachment(l *loader, s *shape, base, over *node) *node {
 	if l.compose {
 		return l.mergeKeys(s, base, over)
 	}
-	if base.empty() || over.empty() {
+	if base.bare {
 		return over
+	} else if over.bare {
+		return base
 	}
 	merged := base.clone()
 	if merged.keys["aliases"] = over.get("aliases"); over.get("aliases") == nil {
@@ -167,10 +169,10 @@ func mergeAttachment(l *loader, s *shape, base, over *node) *node {
 }
 
 // mergeByKey joins two lists, in which a later item replaces an earlier one with the same key. The
-// docker command also sorts the result, unless the base is empty. lost is called for each item that
+// docker command also sorts the result. lost is called for each item that
 // is replaced.
 func (l *loader) mergeByKey(base, over *node, key func(*node) string, lost func(old, by *node)) *node {
-	if base.empty() || !l.spend(over, len(base.items), 0) {
+	if !l.spend(over, len(base.items), 0) {
 		return over
 	}
 	var items []*node

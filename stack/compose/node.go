@@ -33,6 +33,7 @@ type node struct {
 	reset    bool // tagged !reset
 	override bool // tagged !override
 	variable bool // the text depends on a variable, so messages must show written instead
+	bare     bool // a list or a mapping that was written without a value
 	opaque   bool // a variable was left in it, so the node is not checked
 
 	text    string // of a scalar
@@ -155,14 +156,14 @@ func (n *node) part(k kind, text string) *node {
 // asMap returns a mapping that stands in the place of n.
 func (n *node) asMap(keys map[string]*node) *node {
 	c := *n
-	c.kind, c.text, c.items, c.keys = mapNode, "", nil, keys
+	c.kind, c.text, c.items, c.keys, c.bare = mapNode, "", nil, keys, n.bare && len(keys) == 0
 	return &c
 }
 
 // asList returns a list that stands in the place of n.
 func (n *node) asList(items ...*node) *node {
 	c := *n
-	c.kind, c.text, c.items, c.keys = listNode, "", items, nil
+	c.kind, c.text, c.items, c.keys, c.bare = listNode, "", items, nil, n.bare && len(items) == 0
 	return &c
 }
 

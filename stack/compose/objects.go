@@ -106,7 +106,7 @@ func (c *converter) lookUp(section, key string, ref *node) *node {
 		hint = "declare it there, or start a path of the node with / or ./"
 	}
 	if all := c.tree.get(section); all != nil {
-		hint = suggestion(key, all.keys, hint)
+		hint = suggestion(c.loader, key, all.keys, hint)
 	}
 	c.fail(ref, shown+" is not declared in the top-level "+section, hint)
 	return nil
@@ -251,7 +251,7 @@ func (c *converter) data(o Origin, n *node, limit int, sources ...string) []byte
 		}
 	case "environment":
 		if value, set := c.scopes[source].vars.lookup(source.text); !set {
-			c.fail(source, "the variable "+source.shown()+" is not set", "set it; this key takes the name of the variable, without $")
+			c.fail(source, source.shown()+" names no variable that is set", "set the variable; this key takes the name of the variable, without $")
 		} else if c.spend(source, 0, len(value)) {
 			return []byte(value)
 		}

@@ -5,13 +5,17 @@ import (
 	"maps"
 	"net/netip"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
-	"github.com/distribution/reference"
 	dockercontainer "github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/swarm"
+
+	"warden/dockerspec"
+	"warden/taskspec"
 )
 
 const (
@@ -92,16 +96,22 @@ func (b *builder) image() string {
 		}
 		return ""
 	}
-	ref, err := reference.ParseAnyReference(n.text)
-	if err != nil {
+	if taskspec.IsFile(n.text) {
+		return n.text
+	}
+	if !imageName().MatchString(n.text) {
 		b.fail(n, n.shown()+" is not the name of an image", "write [REGISTRY/]NAME[:TAG][@DIGEST], with the name in lower case")
 		return ""
 	}
-	if named, ok := ref.(reference.Named); ok {
-		return reference.FamiliarString(reference.TagNameOnly(named))
-	}
-	return n.text
+	return dockerspec.FamiliarImage(n.text)
 }
+
+// imageName matches the names that the docker command accepts. Docker's own package for this
+// compiles its expressions whenever a program starts.
+var imageName = sync.OnceValue(func() *regexp.Regexp {
+	const part = `[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*`
+	return regexp.MustCompile(`^(([A-Za-z0-9.-]+|\[[0-9A-Fa-f:]+\])(:\d+)?/)?` + part + `(/` + part + `)*(:\w[\w.-]*)?(@[a-z0-9]+:[0-9a-f]+)?$`)
+})
 
 // failedAt reports whether a key of n is missing only because its value had an error.
 func (l *loader) failedAt(n *node, key string) bool { return l.dropped[n.path()+"."+key] }
@@ -129,9 +139,11 @@ func (b *builder) container() *swarm.ContainerSpec {
 		DNSConfig:       b.dns(),
 		Isolation:       dockercontainer.Isolation(b.field(container+"Isolation", "isolation").str()),
 		Sysctls:         b.pairs(container+"Sysctls", b.node.get("sysctls")),
-		OomScoreAdj:     b.field(container+"OomScoreAdj", "oom_score_adj").int(),
 	}
-	if n := b.node.get("entrypoint"); n != nil && n.empty() {
+	if b.compose {
+		spec.OomScoreAdj = b.field(container+"OomScoreAdj", "oom_score_adj").int()
+	}
+	if n := b.node.get("entrypoint"); n != nil && n.empty() && !n.bare {
 		if b.compose {
 			spec.Command = []string{""} // Docker's API takes this for no entrypoint.
 		} else {

@@ -13,7 +13,7 @@ import (
 	"github.com/sirupsen/logrus"
 )
 
-// nestedMax limits the variables inside one ${...}, or in one value of an env file. The cost of
+// nestedMax limits the ${...} inside one another, or in one value of an env file. The cost of
 // compose-go grows faster than their number.
 const nestedMax = 64
 
@@ -108,9 +108,9 @@ func (r *replacer) plain(name string) string {
 	return value
 }
 
-func (r *replacer) required(name, reason string) {
+func (r *replacer) required(expression, name, reason string) {
 	text := "the variable " + printable(name) + " is required, but has no value"
-	if reason != "" && strings.Contains(r.node.written, reason) { // Otherwise it has a variable's value.
+	if reason != "" && strings.Contains(expression, reason) { // Otherwise it has a variable's value.
 		text += ": " + printable(reason)
 	}
 	r.refuse(text, r.setHint())
@@ -208,7 +208,7 @@ func (r *replacer) asDocker(s string) (string, int) {
 	}
 	switch {
 	case missing && op[0] == '?':
-		r.required(name, op[1:])
+		r.required(body, name, op[1:])
 	case missing:
 		value = op[1:]
 	}
@@ -253,7 +253,7 @@ func (r *replacer) asCompose(s string) (string, int) {
 	quiet()
 	value, err := template.Substitute(expression, r.counted(r.node, r.scope.vars.lookup))
 	if missing, ok := errors.AsType[*template.MissingRequiredError](err); ok {
-		r.required(missing.Variable, missing.Reason)
+		r.required(expression, missing.Variable, missing.Reason)
 	} else if err != nil {
 		r.refuse(invalid, invalidHint)
 	}

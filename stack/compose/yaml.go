@@ -170,6 +170,7 @@ func (e *expander) fillMap(n *node, y *yaml.Node, depth int) {
 		}
 		if key.Kind != yaml.ScalarNode {
 			e.fail(c, "a key is a list or a mapping", "quote a value that starts with {{ or [")
+			n.opaque = true
 			continue
 		}
 		c.name = key.Value
@@ -232,7 +233,9 @@ func (e *expander) fillScalar(n *node, y *yaml.Node) {
 	default:
 		n.written = fmt.Sprint(value)
 	}
-	n.text = fmt.Sprint(value)
+	if n.text = fmt.Sprint(value); n.written == "-0" { // The docker command's parser has no negative zero.
+		n.text = "0"
+	}
 }
 
 // describe names the type of a node for a message.
@@ -253,9 +256,10 @@ func (s *Stack) YAML() ([]byte, error) {
 
 // format converts a tree for the encoder. The keys of a mapping are sorted, unless order lists them.
 func (s *Stack) format(n *node, order ...string) *yaml.Node {
-	switch n.kind {
-	case nullNode:
+	if n.kind == nullNode || n.bare && n.empty() {
 		return &yaml.Node{Kind: yaml.ScalarNode, Value: "null"}
+	}
+	switch n.kind {
 	case textNode:
 		if s.verbatim {
 			return formatText(n.text)
