@@ -35,7 +35,7 @@ var may = map[string]string{
 	"internal/inproc":      "",
 	"dockerspec":           ". api taskspec scheduler servicespec",
 	"dockerapi":            ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive",
-	"stack/compose":        ". api dockerspec",
+	"stack/compose":        ". api dockerspec taskspec",
 	"stack":                ". api convergence dockerspec servicespec taskspec stack/compose",
 	"autolock":             ". internal/sensitive internal/durable internal/keyset",
 	"secrets":              ". internal/sensitive internal/keyset",
