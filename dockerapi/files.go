@@ -136,7 +136,9 @@ func (f files) post(r *request) error {
 		return err
 	}
 	reply, err := f.create(r.Control, r.ctx, wanted)
-	if err != nil {
+	if r.taken(f.kind, wanted.Name, err) {
+		return dockerError(http.StatusConflict, "%s %s already exists", nounOf(f.kind), wanted.Name)
+	} else if err != nil {
 		return err
 	}
 	return r.reply(http.StatusCreated, swarm.SecretCreateResponse{ID: reply.Id})

@@ -15,7 +15,8 @@ func TestSecretsAndConfigs(t *testing.T) {
 		spec := swarm.ConfigSpec{Annotations: swarm.Annotations{Name: "db", Labels: map[string]string{"a": "b"}}, Data: []byte("one")}
 		id := ask[swarm.ConfigCreateResponse](w.client, "POST "+path+"/create", spec).ID
 		ask[any](w.with(zoneHeader, "pci"), "POST "+path+"/create", `{"name":"db2","data":"eA==","Labels":null}`)
-		w.fails("POST "+path+"/create", spec, 409, "exists")
+		w.fails("POST "+path+"/create", spec, 409, noun+" db already exists")
+		w.fails("POST "+path+"/create", `{"Name":"DB","Data":"eA=="}`, 409, "case")
 		w.fails("GET "+path+"/nobody", nil, 404, noun+" nobody not found")
 		for filter, want := range map[string]string{
 			`{}`: "[db db2]", `{"name":["db"]}`: "[db db2]", `{"names":["db"]}`: "[db]", `{"id":["` + id[:9] + `"]}`: "[db]",

@@ -213,7 +213,7 @@ func createNetwork(r *request) error {
 		return err
 	}
 	reply, err := r.Control.CreateNetwork(r.ctx, wanted)
-	if warden.CodeOf(api.FromError(err)) == warden.CodeExists {
+	if r.taken(api.Kind_KIND_NETWORK, spec.Name, err) {
 		return dockerError(http.StatusConflict, "network with name %s already exists", spec.Name)
 	} else if err != nil {
 		return err
@@ -233,13 +233,6 @@ func removeNetwork(r *request) error {
 		return namedError(err, n.ID, n.Name)
 	}
 	return r.reply(http.StatusNoContent, nil)
-}
-
-// namedError replaces an object's ID by its name in the text of a manager's error. Calls name
-// objects by ID, but users know them by name.
-func namedError(err error, id, name string) error {
-	err = api.FromError(err)
-	return &warden.Error{Code: warden.CodeOf(err), Err: errors.New(strings.ReplaceAll(err.Error(), id, name)), HintText: warden.HintOf(err)}
 }
 
 func refuseContainer(*request) error {

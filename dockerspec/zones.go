@@ -21,7 +21,7 @@ func SplitZones(labels map[string]string) (rest map[string]string, zones []strin
 	}
 	// If a misspelt label were stored, the object would silently land in another zone.
 	for _, key := range slices.Sorted(maps.Keys(rest)) {
-		if name := strings.ToLower(strings.TrimSpace(key)); name == ZoneLabel || name == ZonesLabel {
+		if namesZone(key) {
 			found = append(found, Finding{Field: "Labels", Refusal: true,
 				Text: "the label " + warden.Clip(key) + " does not choose the zones of a network, secret or config", Hint: "write " + ZonesLabel})
 		}

@@ -1,0 +1,27 @@
+package dockerapi
+
+import (
+	"errors"
+	"strings"
+
+	"warden"
+	"warden/api"
+)
+
+// taken reports whether a creation has failed because the caller can see an object of this name.
+// Scripts look for Swarm's words in that case. The manager's words explain any other conflict, such
+// as a name that differs only in case.
+func (r *request) taken(kind api.Kind, name string, err error) bool {
+	if warden.CodeOf(api.FromError(err)) != warden.CodeExists {
+		return false
+	}
+	line, err := r.find(kind, name)
+	return err == nil && line.Object.GetSecret().GetLogin() == nil
+}
+
+// namedError replaces an object's ID by its name in the text of a manager's error. Calls name
+// objects by ID, but users know them by name.
+func namedError(err error, id, name string) error {
+	err = api.FromError(err)
+	return &warden.Error{Code: warden.CodeOf(err), Err: errors.New(strings.ReplaceAll(err.Error(), id, name)), HintText: warden.HintOf(err)}
+}
