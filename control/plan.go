@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -13,8 +14,9 @@ import (
 // Bounds of CheckPlan.
 const (
 	planStepsMax  = 4096
-	planValuesMax = 64 << 20 // bytes of all secrets and configs whose values a plan leaves out
-	plansAtOnce   = 2        // further calls wait
+	planValuesMax = 64 << 20         // bytes of all secrets and configs whose values a plan leaves out
+	plansAtOnce   = 2                // further calls wait
+	planFor       = 30 * time.Second // how long one call may take, once it has its turn
 	// planTextsMax bounds the bytes of all findings, so that the reply fits into a message. Beyond
 	// it, a refused step has no findings.
 	planTextsMax = warden.MessageMax / 2
@@ -42,6 +44,8 @@ func (s *call) checkPlan(ctx context.Context, r *api.CheckPlanRequest) (*api.Che
 	case <-ctx.Done():
 		return nil, warden.Recode(warden.CodeTimeout, op, ctx.Err())
 	}
+	ctx, cancel := context.WithTimeout(ctx, planFor)
+	defer cancel()
 	if err := s.catchUp(ctx); err != nil {
 		return nil, warden.Wrap(op, err)
 	}

@@ -34,7 +34,7 @@ var (
 	// listParts are the lists whose entries can be left out one by one.
 	listParts = []string{"ports", "task.mounts", "task.secrets", "task.configs", "task.constraints", "task.network.networks"}
 	// wholeParts are the fields that can be left out as a whole.
-	wholeParts = []string{"labels", "update", "rollback", "placement", "endpoint_mode", "replicas", "task.command", "task.env", "task.labels",
+	wholeParts = []string{"labels", "placement", "endpoint_mode", "replicas", "task.command", "task.env", "task.labels",
 		"task.resources", "task.health", "task.logs", "task.restart_delay_ns", "task.stop_grace_ns", "task.container.user", "task.container.groups",
 		"task.container.capability_add", "task.container.hostname", "task.container.workdir", "task.container.entrypoint",
 		"task.container.stop_signal", "task.container.sysctls", "task.container.ulimits", "task.container.dns_servers",
@@ -94,8 +94,11 @@ func specOf(step *api.PlanStep) *api.ServiceSpec {
 	return step.GetCreateService().GetSpec()
 }
 
-// partsOf returns the parts that the spec has.
+// partsOf returns the parts of the spec.
 func partsOf(spec *api.ServiceSpec) (parts []part) {
+	// Where two parts contradict each other, the search names the earlier one. An order of updates
+	// that does not suit the volumes is a fault of the order.
+	parts = []part{{field: "update"}, {field: "rollback"}}
 	for _, path := range listParts {
 		m, f := fieldAt(spec, path)
 		for i := range m.Get(f).List().Len() {

@@ -4,13 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path"
-	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/moby/moby/api/types/mount"
-	"github.com/moby/moby/api/types/swarm"
 	"google.golang.org/protobuf/proto"
 
 	"warden"
@@ -82,7 +78,7 @@ func (p *planner) sharedSteps() (steps []step) {
 	for _, c := range p.removals {
 		steps = append(steps, step{&api.PlanStep{Of: &api.PlanStep_RemoveService{RemoveService: &api.ReferenceRequest{Reference: c.ID}}}, func(v *api.StepVerdict) {
 			for _, f := range findings(v) {
-				p.report(nil, "", warden.Code(f.Code), "pruning service "+c.Name+": "+reason(f), f.Hint)
+				p.report(nil, "", warden.Code(f.Code), "pruning service "+c.Name+": "+reason(f), advice(f.Hint))
 			}
 		}})
 	}
@@ -91,7 +87,7 @@ func (p *planner) sharedSteps() (steps []step) {
 			steps = append(steps, step{&api.PlanStep{Of: &api.PlanStep_CreateNetwork{CreateNetwork: n.request}}, func(v *api.StepVerdict) {
 				p.usable[key{n.Kind, n.Name}] = v.Effect != api.StepEffect_STEP_EFFECT_REFUSED
 				for _, f := range findings(v) {
-					p.report(n.origin, "", warden.Code(f.Code), reason(f), f.Hint)
+					p.report(n.origin, "", warden.Code(f.Code), reason(f), advice(f.Hint))
 				}
 			}})
 		}
@@ -124,7 +120,7 @@ func (p *planner) sharedSteps() (steps []step) {
 		steps = append(steps, step{s, func(v *api.StepVerdict) {
 			p.usable[key{c.Kind, c.Name}] = c.rotates || v.Effect != api.StepEffect_STEP_EFFECT_REFUSED
 			for _, f := range findings(v) {
-				p.report(c.origin, "", warden.Code(f.Code), reason(f), f.Hint)
+				p.report(c.origin, "", warden.Code(f.Code), reason(f), advice(f.Hint))
 			}
 		}})
 	}
@@ -162,7 +158,7 @@ func (p *planner) judgeService(s *serviceChange, v *api.StepVerdict) {
 		} else if s.refusedBefore(field) && (field != "" || f.Code == string(warden.CodeInvalid) || f.Code == string(warden.CodeTooLarge)) {
 			continue
 		}
-		p.report(&s.declared.Origin, field, warden.Code(f.Code), reason(f), f.Hint)
+		p.report(&s.declared.Origin, field, warden.Code(f.Code), reason(f), advice(f.Hint))
 	}
 	if s.stored == nil || v.Effect == api.StepEffect_STEP_EFFECT_REFUSED {
 		return
@@ -185,65 +181,6 @@ func findings(v *api.StepVerdict) []*api.StepFinding {
 		return v.Findings
 	}
 	return []*api.StepFinding{{Code: string(warden.CodeInvalid), Text: "the managers refuse it, and their answer had no room for the reason", Hint: "mend the other problems first"}}
-}
-
-// attempt matches the beginning of a manager's error, which only repeats the object's name.
-var attempt = regexp.MustCompile(`^(creating|updating|changing|rotating|removing) (service|network|secret|config) \S+: `)
-
-func reason(f *api.StepFinding) string { return attempt.ReplaceAllString(f.Text, "") }
-
-const containerFields = "TaskTemplate.ContainerSpec."
-
-// dockerFields maps the fields that the managers name to those of Docker's spec.
-var dockerFields = map[string]string{
-	"labels": "Labels", "update": "UpdateConfig", "rollback": "RollbackConfig", "placement": "TaskTemplate.Placement", "endpoint_mode": "EndpointSpec.Mode",
-	"replicas": "Mode.Replicated.Replicas", "task.resources": "TaskTemplate.Resources", "task.logs": "TaskTemplate.LogDriver", "task.network": "TaskTemplate.Networks",
-	"task.restart_delay_ns": "TaskTemplate.RestartPolicy.Delay", "task.image": imageField, "task.command": containerFields + "Args",
-	"task.env": containerFields + "Env", "task.labels": containerFields + "Labels", "task.health": containerFields + "Healthcheck",
-	"task.stop_grace_ns": containerFields + "StopGracePeriod", "task.container.user": containerFields + "User", "task.container.groups": containerFields + "Groups",
-	"task.container.capability_add": containerFields + "CapabilityAdd", "task.container.hostname": containerFields + "Hostname",
-	"task.container.workdir": containerFields + "Dir", "task.container.entrypoint": containerFields + "Command",
-	"task.container.stop_signal": containerFields + "StopSignal", "task.container.sysctls": containerFields + "Sysctls",
-	"task.container.ulimits": containerFields + "Ulimits", "task.container.hosts": containerFields + "Hosts",
-	"task.container.dns_servers": containerFields + "DNSConfig.Nameservers", "task.container.dns_searches": containerFields + "DNSConfig.Search",
-	"task.container.dns_options": containerFields + "DNSConfig.Options",
-}
-
-// dockerField returns the field of the declared spec that a finding is about, and the object that
-// this field refers to, if any. The two specs may order their lists differently.
-func (s *serviceChange) dockerField(f *api.StepFinding) (field string, uses key) {
-	t, declared, i := s.spec.Task, &s.declared.Spec, int(f.Index)
-	container := declared.TaskTemplate.ContainerSpec
-	entry := func(list string, i int) string {
-		if i < 0 {
-			return list
-		}
-		return fmt.Sprintf("%s[%d]", list, i)
-	}
-	switch networks := t.GetNetwork().GetNetworks(); {
-	case container == nil:
-	case f.Field == "" && declared.Labels[dockerspec.ZoneLabel] != "" && (f.Code == string(warden.CodeNotFound) || f.Code == string(warden.CodeDenied)):
-		return "Labels." + dockerspec.ZoneLabel, key{} // Nothing else that can be missing or forbidden lacks a field.
-	case f.Field == "task.constraints":
-		return entry("TaskTemplate.Placement.Constraints", i), key{}
-	case f.Field == "ports" && i < len(s.spec.Ports) && declared.EndpointSpec != nil:
-		want := s.spec.Ports[i]
-		return entry("EndpointSpec.Ports", slices.IndexFunc(declared.EndpointSpec.Ports, func(p swarm.PortConfig) bool {
-			return p.TargetPort == want.Target && p.PublishedPort == want.Published && (p.Protocol == "udp") == (want.Protocol == api.Protocol_PROTOCOL_UDP)
-		})), key{}
-	case f.Field == "task.mounts" && i < len(t.Mounts):
-		return entry(containerFields+"Mounts", slices.IndexFunc(container.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == t.Mounts[i].Target })), key{}
-	case f.Field == "task.secrets" && i < len(t.Secrets):
-		uses = key{api.Kind_KIND_SECRET, t.Secrets[i].SecretName}
-		return entry(containerFields+"Secrets", slices.IndexFunc(container.Secrets, func(r *swarm.SecretReference) bool { return r.SecretName == uses.name })), uses
-	case f.Field == "task.configs" && i < len(t.Configs):
-		uses = key{api.Kind_KIND_CONFIG, t.Configs[i].SecretName}
-		return entry(containerFields+"Configs", slices.IndexFunc(container.Configs, func(r *swarm.ConfigReference) bool { return r.ConfigName == uses.name })), uses
-	case f.Field == "task.network.networks" && i < len(networks):
-		uses = networkKey(networks[i])
-		return entry("TaskTemplate.Networks", slices.IndexFunc(declared.TaskTemplate.Networks, func(n swarm.NetworkAttachmentConfig) bool { return n.Target == uses.name })), uses
-	}
-	return dockerFields[f.Field], key{}
 }
 
 // checkHere makes the checks that need no manager, for managers that cannot check a plan.

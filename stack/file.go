@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc"
 
@@ -89,6 +90,12 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 		f.update, f.rotates = update, reply.Rotation != nil
 		if reply.LabelsChanged {
 			f.Fields = mapFields("labels", f.stored.Labels, update.Labels)
+		}
+		others := slices.DeleteFunc(slices.Concat(reply.Rotation.GetServices(), reply.Rotation.GetRefreshed()), func(name string) bool {
+			return p.now.records[key{api.Kind_KIND_SERVICE, name}].stack() == p.stack.Name
+		})
+		if len(others) > 0 {
+			p.report(f.origin, "Data", "", "services outside the stack get the new value, too: "+some(others), "")
 		}
 		if !f.rotates {
 			update.Data = nil // The value need not travel and be compared again.

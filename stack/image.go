@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/dockerspec"
 	"warden/taskspec"
 )
 
@@ -63,24 +64,10 @@ func (r *resolver) choose(ctx context.Context, t, current *api.TaskSpec, mode Re
 	return "", nil
 }
 
-// familiar spells an image as the docker command does before it sends a spec: without the parts
-// that Docker Hub implies, and with the tag latest if the image has neither a tag nor a digest.
+// familiar spells an image of a registry as the docker command does before it sends a spec.
 func familiar(image string) string {
-	if image == warden.HostImage || taskspec.Registry(image) == "" {
+	if taskspec.Registry(image) == "" {
 		return image
 	}
-	rest := image
-	for _, hub := range []string{"docker.io/", "index.docker.io/"} {
-		rest = strings.TrimPrefix(rest, hub)
-	}
-	if name, ok := strings.CutPrefix(rest, "library/"); ok && !strings.Contains(name, "/") {
-		rest = name
-	}
-	if taskspec.Registry(rest) == taskspec.Registry(image) { // "docker.io/a.b/c" is not "a.b/c".
-		image = rest
-	}
-	if !strings.ContainsAny(image[strings.LastIndexByte(image, '/')+1:], ":@") {
-		image += ":latest"
-	}
-	return image
+	return dockerspec.FamiliarImage(image)
 }

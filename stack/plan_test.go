@@ -109,6 +109,19 @@ update service app_web (new tasks); secret app_key: gets version 2`)
 	if n := w.service("web").Meta.Version; n != 1 {
 		t.Errorf("the service has version %d, want 1: a rotation needs no update", n)
 	}
+	w.addGuest()
+	w.write("key", "sesami")
+	same(t, "the problems", problemsOf(w.plan(shop, Options{})), "23 secrets.key.file [] services outside the stack get the new value, too: guest")
+}
+
+// addGuest creates a service outside the stack that uses the stack's secret.
+func (w *world) addGuest() *api.ChangeReply {
+	guest, err := w.client.CreateService(w.t.Context(), &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: "guest", Replicas: 1,
+		Task: &api.TaskSpec{Image: "host", Secrets: []*api.SecretReference{{SecretName: "app_key"}}}}})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return guest
 }
 
 // The orchestrator replaces tasks whenever the resolved spec changes, so that may happen only once.
@@ -323,10 +336,7 @@ func TestAStackLargerThanAMessage(t *testing.T) {
 
 func TestDelete(t *testing.T) {
 	w := newShop(t)
-	guest, err := w.client.CreateService(t.Context(), &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: "guest", Task: &api.TaskSpec{Image: "host", Secrets: []*api.SecretReference{{SecretName: "app_key"}}}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	guest := w.addGuest()
 	remove := func() string {
 		var lines []string
 		for _, err := range Delete(t.Context(), w.client, "app", func(c *Change) { lines = append(lines, describe(c)) }) {
@@ -345,4 +355,15 @@ removing secret app_key: it is in use by 1: service guest`)
 	}
 	same(t, "the second Delete()", remove(), "remove secret app_key")
 	same(t, "the records", w.records(), "")
+}
+
+func TestHintsNameKeys(t *testing.T) {
+	w := newWorld(t)
+	if _, err := w.client.UpdateZone(t.Context(), &api.UpdateZoneRequest{Reference: "default", Confinement: api.Confinement_CONFINEMENT_STRICT}); err != nil {
+		t.Fatal(err)
+	}
+	p := w.plan("services: {a: {image: registry.test/a}}", Options{})
+	if want := "use x-warden.confinement: strict; or an operator can allow it: `wardenctl zone update --confinement ordinary default`"; len(p.Problems) != 1 || p.Problems[0].Hint != want {
+		t.Errorf("the problems are %+v, want one with the hint %q", p.Problems, want)
+	}
 }

@@ -1,0 +1,93 @@
+package stack
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+)
+
+// This file puts what the managers find into the terms of a stack file.
+
+// attempt matches the beginning of a manager's error, which only repeats the object's name.
+var attempt = regexp.MustCompile(`^(creating|updating|changing|rotating|removing) (service|network|secret|config) \S+: `)
+
+func reason(f *api.StepFinding) string { return attempt.ReplaceAllString(f.Text, "") }
+
+// flagsAsKeys rewrites the flags of `wardenctl service create` that the managers' hints name.
+var flagsAsKeys = strings.NewReplacer(
+	"create the service with a --zone", "give the service a zone", "update the service with a --zone", "give the service a zone",
+	"add --network NAME or --publish; or --network bridge, if the service needs only the outside world", "put the service into another network",
+	"--publish", "the ports", "--subnet", "the subnet", "--health-cmd", "healthcheck.test", "--dns", "the key dns", "--cap-drop", "cap_drop:",
+	"--endpoint-mode", "deploy.endpoint_mode:", "--confinement", "x-warden.confinement:", "--template-driver", "template_driver:")
+
+// advice returns a manager's hint in the words of a stack file. Quoted commands stay as they are.
+func advice(hint string) string {
+	parts := strings.Split(hint, "`")
+	for i := 0; i < len(parts); i += 2 {
+		parts[i] = flagsAsKeys.Replace(parts[i])
+	}
+	return strings.Join(parts, "`")
+}
+
+const containerFields = "TaskTemplate.ContainerSpec."
+
+// dockerFields maps the fields that the managers name to those of Docker's spec.
+var dockerFields = map[string]string{
+	"labels": "Labels", "update": "UpdateConfig", "rollback": "RollbackConfig", "placement": "TaskTemplate.Placement", "endpoint_mode": "EndpointSpec.Mode",
+	"replicas": "Mode.Replicated.Replicas", "task.resources": "TaskTemplate.Resources", "task.logs": "TaskTemplate.LogDriver", "task.network": "TaskTemplate.Networks",
+	"task.restart_delay_ns": "TaskTemplate.RestartPolicy.Delay", "task.image": imageField, "task.command": containerFields + "Args",
+	"task.env": containerFields + "Env", "task.labels": containerFields + "Labels", "task.health": containerFields + "Healthcheck",
+	"task.stop_grace_ns": containerFields + "StopGracePeriod", "task.container.user": containerFields + "User", "task.container.groups": containerFields + "Groups",
+	"task.container.capability_add": containerFields + "CapabilityAdd", "task.container.hostname": containerFields + "Hostname",
+	"task.container.workdir": containerFields + "Dir", "task.container.entrypoint": containerFields + "Command",
+	"task.container.stop_signal": containerFields + "StopSignal", "task.container.sysctls": containerFields + "Sysctls",
+	"task.container.ulimits": containerFields + "Ulimits", "task.container.hosts": containerFields + "Hosts",
+	"task.container.dns_servers": containerFields + "DNSConfig.Nameservers", "task.container.dns_searches": containerFields + "DNSConfig.Search",
+	"task.container.dns_options": containerFields + "DNSConfig.Options",
+}
+
+// dockerField returns the field of the declared spec that a finding is about, and the object that
+// this field refers to, if any. The two specs may order their lists differently.
+func (s *serviceChange) dockerField(f *api.StepFinding) (field string, uses key) {
+	t, declared, i := s.spec.Task, &s.declared.Spec, int(f.Index)
+	container := declared.TaskTemplate.ContainerSpec
+	entry := func(list string, i int) string {
+		if i < 0 {
+			return list
+		}
+		return fmt.Sprintf("%s[%d]", list, i)
+	}
+	switch networks := t.GetNetwork().GetNetworks(); {
+	case container == nil:
+	case f.Field == "" && declared.Labels[dockerspec.ZoneLabel] != "" && (f.Code == string(warden.CodeNotFound) || f.Code == string(warden.CodeDenied)):
+		return "Labels." + dockerspec.ZoneLabel, key{} // Nothing else that can be missing or forbidden lacks a field.
+	case f.Field == "task.constraints":
+		return entry("TaskTemplate.Placement.Constraints", i), key{}
+	case f.Field == "ports" && i < len(s.spec.Ports) && declared.EndpointSpec != nil:
+		want := s.spec.Ports[i]
+		return entry("EndpointSpec.Ports", slices.IndexFunc(declared.EndpointSpec.Ports, func(p swarm.PortConfig) bool {
+			return p.TargetPort == want.Target && p.PublishedPort == want.Published && (p.Protocol == "udp") == (want.Protocol == api.Protocol_PROTOCOL_UDP)
+		})), key{}
+	case f.Field == "task.mounts" && i < len(t.Mounts):
+		return entry(containerFields+"Mounts", slices.IndexFunc(container.Mounts, func(m mount.Mount) bool { return path.Clean(m.Target) == t.Mounts[i].Target })), key{}
+	case f.Field == "task.secrets" && i < len(t.Secrets):
+		uses = key{api.Kind_KIND_SECRET, t.Secrets[i].SecretName}
+		return entry(containerFields+"Secrets", slices.IndexFunc(container.Secrets, func(r *swarm.SecretReference) bool { return r.SecretName == uses.name })), uses
+	case f.Field == "task.configs" && i < len(t.Configs):
+		uses = key{api.Kind_KIND_CONFIG, t.Configs[i].SecretName}
+		return entry(containerFields+"Configs", slices.IndexFunc(container.Configs, func(r *swarm.ConfigReference) bool { return r.ConfigName == uses.name })), uses
+	case f.Field == "task.network.networks" && i < len(networks):
+		uses = networkKey(networks[i])
+		return entry("TaskTemplate.Networks", slices.IndexFunc(declared.TaskTemplate.Networks, func(n swarm.NetworkAttachmentConfig) bool { return n.Target == uses.name })), uses
+	}
+	return dockerFields[f.Field], key{}
+}
