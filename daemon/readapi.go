@@ -2,7 +2,8 @@ package daemon
 
 import "warden/readapi"
 
-// readAPIDir is the folder in the state directory for the sockets and the view of the read-only API.
+// readAPIDir is the folder in the state directory for the sockets and the view of the read-only
+// API.
 const readAPIDir = "read-api"
 
 // newReadAPI returns the server of the read-only API for the tasks of one agent.

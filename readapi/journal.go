@@ -18,7 +18,8 @@ import (
 const (
 	journalFile = "view"
 	headerBytes = 8
-	// journalSlack is how many bytes of changes a journal may hold beyond the size of its full copy.
+	// journalSlack is how many bytes of changes a journal may hold beyond the size of its full
+	// copy.
 	journalSlack = 1 << 20
 )
 

@@ -1,13 +1,14 @@
 // Package readapi serves the read-only API of a zone to the tasks of a node. Each task has a socket
 // of its own, which the executor mounts in place of the Docker Engine's.
 //
-// Package agent decides which tasks get a socket, and passes on the sets that managers push. Package
-// zoneview holds the view, and package dockerapi speaks Docker's API.
+// Package agent decides which tasks get a socket, and passes on the sets that managers push.
+// Package zoneview holds the view, and package dockerapi speaks Docker's API.
 //
 // Invariants:
 //   - No request leads to a call of a manager or of an engine.
 //   - Each socket has a server of its own, so one task cannot use up the bounds of another.
-//   - The node has a view, in memory or on disk, only while a task has a socket or a manager pushes.
+//   - The node has a view, in memory or on disk, only while a task has a socket or a manager
+//     pushes.
 //   - After a restart of the daemon, running tasks get the last view, even without a manager.
 package readapi
 
@@ -101,7 +102,8 @@ func listen(dir string) (l *net.UnixListener, name string, err error) {
 	}
 	defer d.Close()
 	name = warden.NewID() + ".sock"
-	// The path leads through /proc/self/fd, because the address of a socket is limited to 107 bytes.
+	// The path leads through /proc/self/fd, because the address of a socket is limited to 107
+	// bytes.
 	if l, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), name)}); err != nil {
 		return nil, "", err
 	}

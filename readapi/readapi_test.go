@@ -193,7 +193,8 @@ func TestRestart(t *testing.T) {
 	wantNothingLeft(t, restart(t, s, "z"))
 }
 
-// A daemon starts with any damage to the stored view. It then has a view that once was true, or none.
+// A daemon starts with any damage to the stored view. It then has a view that once was true, or
+// none.
 func TestJournalHarmed(t *testing.T) {
 	s := newServer(t)
 	task := open(t, s)

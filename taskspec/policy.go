@@ -22,11 +22,11 @@ type Policy struct {
 	// empty list allows none.
 	BindMounts []string
 	Setuid     bool // set-uid programs gain their privileges in tasks with ordinary confinement
-	// ReadAPI gives a task the read-only API for a mount of the engine's socket that BindMounts does
-	// not allow.
+	// ReadAPI gives a task the read-only API for a mount of the engine's socket that BindMounts
+	// does not allow.
 	ReadAPI bool
-	// OffersReadAPI lets the hint of a refusal name that setting. Refusals are part of the replicated
-	// state, so older rules keep their words.
+	// OffersReadAPI lets the hint of a refusal name that setting. Refusals are part of the
+	// replicated state, so older rules keep their words.
 	OffersReadAPI bool
 }
 

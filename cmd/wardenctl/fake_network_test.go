@@ -58,6 +58,9 @@ func (f *fake) UpdateZone(_ context.Context, r *api.UpdateZoneRequest) (*api.Cha
 	if r.SetuidAllowed != nil {
 		p.SetuidAllowed = r.GetSetuidAllowed()
 	}
+	if r.ReadApi != nil {
+		p.ReadApi = r.GetReadApi()
+	}
 	z.TaskPolicy = p
 	if r.OfflineLimitNs != nil {
 		z.OfflineLimitNs = r.GetOfflineLimitNs()

@@ -1,5 +1,6 @@
 // Package feed runs on managers. From the replicated state, it computes the views of zones (see
-// package zoneview) and the sets that bring a node's copy up to date. Package dispatcher sends them.
+// package zoneview) and the sets that bring a node's copy up to date. Package dispatcher sends
+// them.
 //
 // Invariants:
 //   - A zone that no node follows costs nothing. All followers of a zone share one view.
@@ -226,7 +227,8 @@ func (w *Follower) fill(set *api.ViewSet) {
 		w.dirty = map[zoneview.Key]bool{}
 		return
 	}
-	later := map[zoneview.Key]bool{} // A new map, because iterating costs as much as a map ever held.
+	// A new map, because iterating costs as much as a map ever held.
+	later := map[zoneview.Key]bool{}
 	for key := range w.dirty {
 		switch line := lines[key]; {
 		case line != nil:

@@ -55,8 +55,8 @@ func detached(name string) (*zone, *Follower) {
 
 func id(text string) string { return text + strings.Repeat("0", warden.IDLength-len(text)) }
 
-// draw returns one of a few records. Everything that only the zone "other" may know has that word in
-// it, or the word "canary".
+// draw returns one of a few records. Everything that only the zone "other" may know has that word
+// in it, or the word "canary".
 func draw(t *rapid.T) store.Record {
 	pick := func(texts ...string) string { return rapid.SampledFrom(texts).Draw(t, "") }
 	n, zone := pick("1", "2", "3"), pick("own", "own", "other")
