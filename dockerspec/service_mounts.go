@@ -4,6 +4,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -47,10 +48,10 @@ func (p *serviceParser) mounts(mounts []mount.Mount) {
 }
 
 func (p *serviceParser) mount(at string, d *mount.Mount) *api.Mount {
-	m := &api.Mount{Source: d.Source, Target: p.respell(mountPathSpelling, d.Target), ReadOnly: d.ReadOnly,
+	m := &api.Mount{Source: d.Source, Target: p.respell(mountSpelling, d.Target), ReadOnly: d.ReadOnly,
 		Type: choose(p, at+".Type", d.Type, api.MountType_MOUNT_TYPE_BIND, api.MountType_MOUNT_TYPE_VOLUME, api.MountType_MOUNT_TYPE_TMPFS)}
 	if m.Type == api.MountType_MOUNT_TYPE_BIND {
-		m.Source = p.respell(mountPathSpelling, m.Source)
+		m.Source = p.respell(sourceSpelling, m.Source)
 	}
 	switch c := mount.Consistency(strings.ToLower(string(d.Consistency))); c {
 	case "", mount.ConsistencyDefault, mount.ConsistencyFull, mount.ConsistencyCached, mount.ConsistencyDelegated:
@@ -58,13 +59,21 @@ func (p *serviceParser) mount(at string, d *mount.Mount) *api.Mount {
 	default:
 		p.refuse(at+".Consistency", quote(c)+" is not supported", "leave it out: all values mean the same on Linux")
 	}
-	if o := d.BindOptions; o != nil {
+	// Some clients send empty options of every type.
+	belongs := func(field string, options any, kind api.MountType) bool {
+		o := reflect.ValueOf(options)
+		if !o.IsNil() && !o.Elem().IsZero() && m.Type != kind {
+			p.refuse(at+field, "these options are for a mount of the type "+kind.Word(), "leave them out, or change the type")
+		}
+		return !o.IsNil() && m.Type == kind
+	}
+	if o := d.BindOptions; belongs(".BindOptions", o, api.MountType_MOUNT_TYPE_BIND) {
 		p.bindOptions(at+".BindOptions", m, o)
 	}
-	if o := d.VolumeOptions; o != nil {
+	if o := d.VolumeOptions; belongs(".VolumeOptions", o, api.MountType_MOUNT_TYPE_VOLUME) {
 		p.volumeOptions(at+".VolumeOptions", m, o)
 	}
-	if o := d.TmpfsOptions; o != nil {
+	if o := d.TmpfsOptions; belongs(".TmpfsOptions", o, api.MountType_MOUNT_TYPE_TMPFS) {
 		p.tmpfsOptions(at+".TmpfsOptions", m, o)
 	}
 	if o := d.ImageOptions; o != nil && o.Subpath != "" {
@@ -142,10 +151,10 @@ func (f serviceFormat) mounts(mounts []*api.Mount) (all []mount.Mount) {
 			}
 			return f.stored[storedMount(m.GetTarget())+field]
 		}
-		d := mount.Mount{Type: mount.Type(m.GetType().Word()), Source: m.GetSource(), Target: f.spell(mountPathSpelling, m.GetTarget()), ReadOnly: m.GetReadOnly(), Consistency: mount.Consistency(stored("Consistency"))}
+		d := mount.Mount{Type: mount.Type(m.GetType().Word()), Source: m.GetSource(), Target: f.spell(mountSpelling, m.GetTarget()), ReadOnly: m.GetReadOnly(), Consistency: mount.Consistency(stored("Consistency"))}
 		switch m.GetType() {
 		case api.MountType_MOUNT_TYPE_BIND:
-			d.Source = f.spell(mountPathSpelling, d.Source)
+			d.Source = f.spell(sourceSpelling, d.Source)
 			o := mount.BindOptions{Propagation: mount.Propagation(m.Propagation), NonRecursive: m.NonRecursive, CreateMountpoint: stored("BindOptions.CreateMountpoint") != "",
 				ReadOnlyNonRecursive: m.WritableBelow || (!m.ReadOnly || m.NonRecursive) && stored("BindOptions.ReadOnlyNonRecursive") != ""}
 			o.ReadOnlyForceRecursive = !o.ReadOnlyNonRecursive && stored("BindOptions.ReadOnlyForceRecursive") != ""

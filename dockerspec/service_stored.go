@@ -75,7 +75,8 @@ type spelling struct {
 var (
 	constraintSpelling = spelling{placementPath + ".Constraints", canonicalConstraint}
 	spreadSpelling     = spelling{placementPath + ".Preferences", lowerKey}
-	mountPathSpelling  = spelling{mountsPath, cleanPath}
+	mountSpelling      = spelling{mountsPath, cleanPath}
+	sourceSpelling     = spelling{mountsPath + ".Source", cleanPath}
 	secretSpelling     = spelling{secretsPath, taskspec.SecretTarget}
 	configSpelling     = spelling{configsPath, configTarget}
 	signalSpelling     = spelling{inContainer + "StopSignal", taskspec.SignalName}

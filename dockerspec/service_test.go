@@ -175,6 +175,7 @@ func TestFindings(t *testing.T) {
 			[]string{"Dir: ", "User: ", "StopSignal: ", "Hosts[0]: ", "Sysctls.vm.max_map_count: ", "CapabilityAdd: "}},
 		{webJSON(`"Mounts":[{"Type":"tmpfs","Target":"/t"},{"Source":"/sys","Target":"/sys","BindOptions":{"Propagation":"rslave"}},{"Type":"npipe","Source":"/a","Target":"/b"}]`, "", ""),
 			[]string{"Mounts[1].BindOptions.Propagation: rslave", "Mounts[1]: a mount cannot have the target /sys", `Mounts[2].Type: "npipe" is not supported; use bind, volume or tmpfs`}},
+		{webJSON(`"Mounts":[{"Type":"tmpfs","Target":"/t","VolumeOptions":{},"BindOptions":{"CreateMountpoint":true}}]`, "", ""), []string{"Mounts[0].BindOptions: these options"}},
 		{webJSON(`"Mounts":[{"Type":"tmpfs","Target":"/t"},{"Type":"tmpfs","Target":"/t/"}]`, "", ""), []string{"Mounts: two mounts"}},
 		{webJSON(`"Mounts":[{"Type":"volume","Source":"data","Target":"/t"}]`, "", `"UpdateConfig":{"Order":"start-first","Delay":-1}`), []string{"UpdateConfig.Order: ", "UpdateConfig.Delay: "}},
 		{webJSON(`"Env":["TZ","hunter2","A={{if eq .Task.Slot \"1\"}}hunter2{{end}}","B={{.Name}}"],"Hostname":"{{.Node.ID}}{{.Task.ID}}{{.Service.ID}}"`, "", ""),
