@@ -85,7 +85,8 @@ func parseService(spec *swarm.ServiceSpec, current *api.ServiceSpec, opt Options
 func (p *serviceParser) labels(labels map[string]string) {
 	zone := labels[ZoneLabel]
 	if zone != "" {
-		p.report("Labels."+ZoneLabel, warden.CheckName("zone", zone))
+		p.report(zonePath, warden.CheckName("zone", zone))
+		p.storeIf(zone == warden.DefaultZone, zonePath, stated)
 	}
 	p.task.Zone = cmp.Or(zone, p.current.GetZone(), p.opt.Zone)
 	p.spec.Labels = maps.Clone(labels)

@@ -209,7 +209,7 @@ func TestEveryFieldHasAnEffect(t *testing.T) {
 					continue
 				}
 				with := accept(t, text, current)
-				if got := valueAt(t, dockerspec.FormatServiceSpec(with, false), path); got != s.value && path != "Labels" {
+				if got := valueAt(t, dockerspec.FormatServiceSpec(with, false), path); got != s.value {
 					t.Errorf("the field comes back as %s, want %s", got, s.value)
 				}
 				a, b := api.Clone(with), api.Clone(without)

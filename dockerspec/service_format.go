@@ -17,7 +17,11 @@ func FormatServiceSpec(spec *api.ServiceSpec, defaults bool) swarm.ServiceSpec {
 	f := serviceFormat{stored: spec.GetDockerFields(), defaults: defaults, job: spec.GetMode().Job()}
 	labels := make(map[string]string, len(spec.GetLabels())+1)
 	maps.Copy(labels, spec.GetLabels())
-	labels[ZoneLabel] = cmp.Or(spec.GetTask().GetZone(), warden.DefaultZone)
+	delete(labels, ZoneLabel) // wardenctl can store this label, but it would not tell the truth.
+	// Ansible updates a service in every run if it finds a label that it has not sent.
+	if zone := cmp.Or(spec.GetTask().GetZone(), warden.DefaultZone); zone != warden.DefaultZone || f.has(zonePath) {
+		labels[ZoneLabel] = zone
+	}
 	return swarm.ServiceSpec{
 		Annotations:    swarm.Annotations{Name: spec.GetName(), Labels: labels},
 		TaskTemplate:   f.task(spec.GetTask(), spec.GetPlacement()),

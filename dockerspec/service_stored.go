@@ -31,6 +31,7 @@ const (
 
 // The paths that both directions use.
 const (
+	zonePath           = "Labels." + ZoneLabel
 	updateConfigPath   = "UpdateConfig"
 	rollbackConfigPath = "RollbackConfig"
 	portsPath          = "EndpointSpec.Ports"

@@ -124,9 +124,9 @@ func TestDefaultsAreDockers(t *testing.T) {
 	}
 	plain := accept(t, webJSON("", "", ""), nil)
 	for defaults, want := range map[bool]string{
-		false: `{"Name":"web","Labels":{"warden.zone":"default"},"TaskTemplate":{"ContainerSpec":{"Image":"nginx:1","Isolation":"default"},"Resources":{},"Placement":{},` +
+		false: `{"Name":"web","Labels":{},"TaskTemplate":{"ContainerSpec":{"Image":"nginx:1","Isolation":"default"},"Resources":{},"Placement":{},` +
 			`"ForceUpdate":0,"Runtime":"container"},"Mode":{"Replicated":{"Replicas":1}},"EndpointSpec":{"Mode":"vip"}}`,
-		true: `{"Name":"web","Labels":{"warden.zone":"default"},"TaskTemplate":{"ContainerSpec":{"Image":"nginx:1","StopGracePeriod":10000000000,"DNSConfig":{},"Isolation":"default"},` +
+		true: `{"Name":"web","Labels":{},"TaskTemplate":{"ContainerSpec":{"Image":"nginx:1","StopGracePeriod":10000000000,"DNSConfig":{},"Isolation":"default"},` +
 			`"Resources":{},"RestartPolicy":{"Condition":"any","Delay":5000000000,"MaxAttempts":0},"Placement":{},"ForceUpdate":0,"Runtime":"container"},"Mode":{"Replicated":{"Replicas":1}},` +
 			`"UpdateConfig":{"Parallelism":1,"FailureAction":"pause","Monitor":5000000000,"MaxFailureRatio":0,"Order":"stop-first"},` +
 			`"RollbackConfig":{"Parallelism":1,"FailureAction":"pause","Monitor":5000000000,"MaxFailureRatio":0,"Order":"stop-first"},"EndpointSpec":{"Mode":"vip"}}`,
@@ -151,6 +151,7 @@ func TestStatedValuesComeBack(t *testing.T) {
 		"TaskTemplate.Resources.SwapBytes":                               `0`,
 		"TaskTemplate.Resources.MemorySwappiness":                        `-1`,
 		"TaskTemplate.LogDriver.Options":                                 `{"max-file":"3","tag":"{{.Name}}"}`,
+		"Labels":                                                         `{"warden.zone":"default"}`,
 		"UpdateConfig.Parallelism":                                       `1`,
 		"RollbackConfig.FailureAction":                                   `"rollback"`,
 	} {
