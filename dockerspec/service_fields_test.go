@@ -31,8 +31,8 @@ type sample struct {
 	beside map[string]string
 }
 
-// samples has an entry for each leaf of swarm.ServiceSpec. A field that takes only its default value
-// is refused. C stands for TaskTemplate.ContainerSpec, and T for TaskTemplate.
+// samples has an entry for each leaf of swarm.ServiceSpec. A field that takes only its default
+// value is refused. C stands for TaskTemplate.ContainerSpec, and T for TaskTemplate.
 var samples = func() map[string]sample {
 	all := map[string]sample{}
 	add := func(class, prefix string, beside map[string]string, fields ...string) {

@@ -29,8 +29,8 @@ func (p *serviceParser) image(image string) {
 	}
 }
 
-// FamiliarImage returns an image as Docker's clients send it: without the default registry, and with the
-// tag "latest" if it has neither a tag nor a digest.
+// FamiliarImage returns an image as Docker's clients send it: without the default registry, and
+// with the tag "latest" if it has neither a tag nor a digest.
 func FamiliarImage(image string) string {
 	for _, registry := range []string{"docker.io/", "index.docker.io/"} {
 		// Without its registry, a path such as "example.com/app" would name another registry.

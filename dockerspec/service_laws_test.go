@@ -18,8 +18,8 @@ import (
 	"warden/test/specgen"
 )
 
-// extras are further settings of wardenctl, by the apply version that they need. Some are spelled in
-// unusual ways, and today's managers would refuse some in a new service.
+// extras are further settings of wardenctl, by the apply version that they need. Some are spelled
+// in unusual ways, and today's managers would refuse some in a new service.
 var extras = []struct {
 	version uint32
 	text    string

@@ -112,7 +112,8 @@ func (p *serviceParser) bindOptions(at string, m *api.Mount, o *mount.BindOption
 	}
 	stored := storedMount(m.Target) + "BindOptions."
 	p.storeIf(o.ReadOnlyNonRecursive && !m.WritableBelow, stored+"ReadOnlyNonRecursive", "true")
-	p.storeIf(o.ReadOnlyForceRecursive, stored+"ReadOnlyForceRecursive", "true") // Nodes always insist on it.
+	// Nodes always insist on it.
+	p.storeIf(o.ReadOnlyForceRecursive, stored+"ReadOnlyForceRecursive", "true")
 	if o.CreateMountpoint {
 		p.store(stored+"CreateMountpoint", "true")
 		p.warn(at+".CreateMountpoint", "nodes do not create the source of a bind mount", "create "+quote(m.Source)+" on the nodes, or use a volume")

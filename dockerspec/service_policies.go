@@ -149,7 +149,8 @@ func (p *serviceParser) updateConfig(path string, c *swarm.UpdateConfig) *api.Up
 	action := choose(p, path+".FailureAction", c.FailureAction, api.FailureAction_FAILURE_ACTION_PAUSE, api.FailureAction_FAILURE_ACTION_CONTINUE, api.FailureAction_FAILURE_ACTION_ROLLBACK)
 	switch {
 	case action == api.FailureAction_FAILURE_ACTION_ROLLBACK && path == rollbackConfigPath:
-		p.store(path+".FailureAction", taskspec.ActionRollback) // Swarm pauses such a rollback, too.
+		// Swarm pauses such a rollback, too.
+		p.store(path+".FailureAction", taskspec.ActionRollback)
 	case action != api.FailureAction_FAILURE_ACTION_PAUSE:
 		policy.FailureAction = action
 	}

@@ -15,8 +15,8 @@ import (
 //   - Fields without effect, such as the name of a port.
 //   - Fields that the client has stated although they have their default value. These entries have
 //     the value "stated". They only make a field appear: its value comes from Warden's spec.
-//   - The client's spelling of a text that Warden stores in its canonical form. Clients compare such
-//     texts byte by byte, for example for `docker service update --constraint-rm`.
+//   - The client's spelling of a text that Warden stores in its canonical form. Clients compare
+//     such texts byte by byte, for example for `docker service update --constraint-rm`.
 //
 // Clients that do not know docker_fields can change the rest of the spec. A mount or a port is
 // therefore named by its identity instead of its position, and an entry is shown only while it
@@ -121,8 +121,8 @@ func storedPortName(published, target uint32, protocol string) string {
 }
 
 // PruneFields removes the entries of spec.DockerFields that a change outside Docker's API has
-// outdated, such as those of a removed mount. It also removes the entries whose paths begin with one
-// of the prefixes.
+// outdated, such as those of a removed mount. It also removes the entries whose paths begin with
+// one of the prefixes.
 func PruneFields(spec *api.ServiceSpec, prefixes ...string) {
 	if len(spec.DockerFields) == 0 {
 		return

@@ -54,8 +54,8 @@ func fromText(t failer, text string) *api.ServiceSpec {
 // idOf returns the ID of the secret, config or network with the name.
 func idOf(name string) string { return name + strings.Repeat("0", warden.IDLength-len(name)) }
 
-// store returns the spec that a manager stores: completed, and with the IDs and names of the objects
-// that it refers to.
+// store returns the spec that a manager stores: completed, and with the IDs and names of the
+// objects that it refers to.
 func store(t failer, spec, current *api.ServiceSpec, version uint32) *api.ServiceSpec {
 	t.Helper()
 	spec, _, err := servicespec.Complete(context.Background(), spec, servicespec.Options{ApplyVersion: version, Current: current})

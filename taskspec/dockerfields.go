@@ -8,8 +8,8 @@ const (
 	dockerFieldsBytesMax = 64 << 10 // of all paths and values
 )
 
-// CheckDockerFields refuses a ServiceSpec.docker_fields that is out of bounds. It does not interpret
-// the entries. Errors: CodeInvalid, CodeTooLarge.
+// CheckDockerFields refuses a ServiceSpec.docker_fields that is out of bounds. It does not
+// interpret the entries. Errors: CodeInvalid, CodeTooLarge.
 func CheckDockerFields(fields map[string]string) error {
 	total, plain := 0, true
 	for path, value := range fields {

@@ -72,6 +72,8 @@ services:
 	want.Ports[0].Zones, want.Ports[1].Zones, want.Ports[2].Zones = []string{"dns"}, []string{"b", "dmz"}, []string{"edge"}
 	want.Task.Secrets[1].Version = 3
 	want.Task.Configs[0].OnChange, want.Task.Configs[0].Signal = api.OnChange_ON_CHANGE_SIGNAL, "SIGHUP"
+	// The last file names the default zone.
+	plain.DockerFields["Labels."+dockerspec.ZoneLabel] = "stated"
 	for _, step := range []struct {
 		name, file    string
 		current, want *api.ServiceSpec
