@@ -94,6 +94,7 @@ func (f *fake) RevocationList(_ context.Context, root bool) ([]byte, error) {
 
 func (f *fake) RequestIssuing(c *api.Cluster) (bool, error) {
 	c.SealedNextKey, c.IssuingCsr = []byte("sealed"), []byte("csr")
+	c.ApiCaCert, c.SealedApiCaKey = []byte("api"), []byte("sealed")
 	return true, f.stays
 }
 

@@ -249,6 +249,8 @@ func drawField(t *rapid.T, method string, kind api.Kind, f protoreflect.FieldDes
 		return int64(1)
 	case name == "next_hash":
 		return steadyHash("next")
+	case name == "hash":
+		return steadyHash("exported")
 	case name == "data":
 		return []byte("value")
 	case f.IsList() || f.IsMap():
@@ -343,7 +345,7 @@ func masked(messages []proto.Message) (lines []string) {
 				name := string(f.Name())
 				switch strings.TrimPrefix(string(f.FullName()), "warden.v1.") {
 				case "VirtualIP.address", "NetworkMember.virtual_ip", "AddressBlock.id", "AddressBlock.prefix", "AddressBlock.next", "AddressBlock.meta",
-					"PortConfig.published", "CreateTokenReply.token":
+					"PortConfig.published", "CreateTokenReply.token", "WhoAmIReply.docker_cas":
 					m.Clear(f)
 				}
 				if name == "index" || strings.HasSuffix(name, "_index") || strings.HasSuffix(name, "_ns") {

@@ -88,10 +88,11 @@ var commands = sync.OnceValue(func() [][]byte {
 	again := api.Clone(secret)
 	again.CurrentVersion = 3
 	left := api.Clone(operator)
-	left.Meta = &api.Meta{Version: 3}
+	left.Meta = &api.Meta{Version: 4}
 	byMia := [][]*api.Operation{
 		{{Of: &api.Operation_AcceptInvitation{AcceptInvitation: &api.AcceptInvitation{TokenId: invitation.Id, KeyHash: mia.KeyHash}}}},
 		{{Of: &api.Operation_RenewKey{RenewKey: &api.RenewKey{NextHash: commandHash(9)}}}},
+		{{Of: &api.Operation_ExportKey{ExportKey: &api.ExportKey{Id: own.Id, Hash: commandHash(10)}}}},
 		{store.Put(own, 0), store.Put(minted, 0)},
 		{store.Put(again, 2), store.Put(storetest.SecretVersion(secret, 3), 0)},
 		{{Of: &api.Operation_Note{Note: &api.AuditNote{Action: "exec"}}}},

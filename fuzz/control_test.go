@@ -294,7 +294,7 @@ func (c *controlled) step() {
 			call.forwarded, call.actor.Via = true, baseID(1+choice%2)
 		case choice == 8:
 			call.actor = &api.Actor{Kind: "node", Name: baseID(5)}
-		case choice < 14 || m.name == "RenewKey":
+		case choice < 14 || m.name == "RenewKey" || m.name == "ExportKey":
 			call.actor, call.forwarded = staffActor(c.in.pick(len(staff))), choice == 9
 		}
 		c.do(call)

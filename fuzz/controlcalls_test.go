@@ -99,6 +99,8 @@ func init() {
 		{1, "RemoveOperator", reference(api.Kind_KIND_OPERATOR), checkRemoved(api.Kind_KIND_OPERATOR), mayFind(api.Kind_KIND_OPERATOR)},
 		{1, "WhoAmI", func(*controlled) proto.Message { return &api.WhoAmIRequest{} }, nil, never},
 		{1, "RenewKey", renewKey, nil, never},
+		{1, "CreateOperator", createOperator, nil, never},
+		{1, "ExportKey", exportKey, nil, never},
 		{1, "CheckAudit", func(*controlled) proto.Message { return &api.CheckAuditRequest{} }, nil, never},
 		{2, "List", list, nil, never},
 		{1, "Status", func(*controlled) proto.Message { return &api.StatusRequest{} }, nil, never},

@@ -53,7 +53,9 @@ func inviteOperator(c *controlled) proto.Message {
 
 func updateOperator(c *controlled) proto.Message {
 	r := &api.UpdateOperatorRequest{Reference: c.ref(api.Kind_KIND_OPERATOR)}
-	switch c.in.pick(4) {
+	switch c.in.pick(5) {
+	case 4:
+		r.AddSubjects, r.RemoveSubjects = c.subjects(), c.subjects()
 	case 0:
 		r.Grants = c.grants()
 	case 1:
@@ -64,6 +66,18 @@ func updateOperator(c *controlled) proto.Message {
 		r.RemoveKeys = []string{[]string{"key", c.ref(api.Kind_KIND_TOKEN)}[c.in.pick(2)]}
 	}
 	return r
+}
+
+func (c *controlled) subjects() []string {
+	return [][]string{nil, {"CN=a"}, {"/O=b/CN=A", "CN=a"}, {"a"}}[c.in.pick(4)]
+}
+
+func createOperator(c *controlled) proto.Message {
+	return &api.CreateOperatorRequest{Name: c.name(), Grants: c.grants(), Subjects: c.subjects()}
+}
+
+func exportKey(c *controlled) proto.Message {
+	return &api.ExportKeyRequest{Hash: [][]byte{commandHash(5000 + c.n), commandHash(5000 + c.n), commandHash(3000), nil}[c.in.pick(4)], TtlNs: []int64{0, 1e12, 1 << 62, -1}[c.in.pick(4)]}
 }
 
 func renewKey(c *controlled) proto.Message {

@@ -99,6 +99,12 @@ func issueLeaf(t testing.TB, a *ca.Authority, nodeID, role string) (crypto.Signe
 // newCluster makes a cluster of one manager that serves. change may change its record before.
 func newCluster(t testing.TB, change ...func(*api.Cluster)) *cluster {
 	t.Helper()
+	return newClusterWith(t, func(*Config) {}, change...)
+}
+
+// newClusterWith is like newCluster, and lets configure change the manager's settings.
+func newClusterWith(t testing.TB, configure func(*Config), change ...func(*api.Cluster)) *cluster {
+	t.Helper()
 	c := &cluster{t: t, id: warden.NewID()}
 	record, authority, err := clusterkeys.NewRecord(c.id, clusterkeys.Maker{Now: time.Now(), LeafTTL: warden.LeafTTLDefault})
 	if err != nil {
@@ -117,6 +123,7 @@ func newCluster(t testing.TB, change ...func(*api.Cluster)) *cluster {
 		LeafRole: api.Role_ROLE_MANAGER, LeafZone: warden.DefaultZone, LeafGeneration: 1,
 	}
 	cfg := c.config(h, nil)
+	configure(&cfg)
 	if err := Bootstrap(t.Context(), cfg, &api.Command{Actor: &api.Actor{Kind: "system", Name: "test"}, RequestId: warden.NewID(), Operations: []*api.Operation{
 		store.Put(record, 0), store.Put(&api.Zone{Id: warden.NewID(), Name: warden.DefaultZone}, 0), store.Put(node, 0),
 	}}); err != nil {

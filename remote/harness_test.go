@@ -39,6 +39,7 @@ type cluster struct {
 	mu       sync.Mutex // guards what follows, and the counters of the managers
 	list     *api.ManagerList
 	key      *api.OperatorKey
+	exported []*api.OperatorKey
 	alarms   int      // first calls with a replaced key
 	requests []string // the request IDs of the changes
 	// renewal, if set, is called before and after each step of a renewal. An error ends the call.
@@ -151,7 +152,7 @@ func (m *manager) WhoAmI(ctx context.Context, _ *api.WhoAmIRequest) (*api.WhoAmI
 	case !m.c.key.Accepts(hash):
 		return nil, api.Error(warden.Errorf(warden.CodeDenied, "", "the key is unknown"))
 	}
-	return &api.WhoAmIReply{NodeId: m.id, NoLeader: m.noLeader, Key: api.Clone(m.c.key), Managers: api.Clone(m.c.list)}, nil
+	return &api.WhoAmIReply{NodeId: m.id, NoLeader: m.noLeader, Key: api.Clone(m.c.key), Managers: api.Clone(m.c.list), DockerCas: [][]byte{m.c.root}}, nil
 }
 
 func (m *manager) RenewKey(ctx context.Context, r *api.RenewKeyRequest) (*api.RenewKeyReply, error) {
@@ -164,13 +165,17 @@ func (m *manager) RenewKey(ctx context.Context, r *api.RenewKeyRequest) (*api.Re
 	if err := hook(); err != nil {
 		return nil, api.Error(err)
 	}
+	var removed []*api.OperatorKey
 	if len(r.NextHash) > 0 {
 		key.NextHash = r.NextHash
 	} else if bytes.Equal(presented(ctx), key.NextHash) {
 		key.Replaced, key.Hash, key.NextHash = append(key.Replaced, key.Hash), key.NextHash, nil
 		key.ExpiresNs = time.Now().Add(warden.OperatorKeyTTL).UnixNano()
+		named := func(k *api.OperatorKey) bool { return slices.ContainsFunc(r.Exported, k.Accepts) }
+		removed = slices.DeleteFunc(slices.Clone(m.c.exported), named)
+		m.c.exported = slices.DeleteFunc(m.c.exported, func(k *api.OperatorKey) bool { return !named(k) })
 	}
-	return &api.RenewKeyReply{Key: api.Clone(key)}, api.Error(hook())
+	return &api.RenewKeyReply{Key: api.Clone(key), Removed: removed}, api.Error(hook())
 }
 
 func (m *manager) RemoveService(ctx context.Context, _ *api.ReferenceRequest) (*api.ChangeReply, error) {

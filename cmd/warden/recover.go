@@ -109,6 +109,7 @@ Next:
   start the daemon of this manager
   add managers: wardenctl swarm join-token manager (all earlier join tokens are revoked)
   before you use a removed manager again: wardenctl swarm leave --force on it, then join
+  if Docker's clients use --docker-listen, export their folders again: wardenctl context export --docker
 `)
 	return flush(w, &b)
 }

@@ -204,7 +204,7 @@ func withoutReports(r state.Record) proto.Message {
 var publicFields = strings.Fields(`AddressBlock.id AuditKey.verifier Cluster.address_pools Cluster.id Cluster.unlock_key_id Exposure.id
 	Exposure.secret_name Mount.source Grant.role Grant.zones Container.capability_add Network.id Network.name Network.subnet Network.zones
 	NetworkAttachment.network_name Node.added_ips Node.hostname Node.id Node.key_hash Node.next_key_hash Node.next_zone Node.zone Operator.id
-	Operator.name OperatorKey.hash OperatorKey.id OperatorKey.next_hash PortConfig.zones RegistryLogin.registry Secret.id Secret.name Secret.zones
+	Operator.name Operator.subjects OperatorKey.hash OperatorKey.id OperatorKey.next_hash PortConfig.zones RegistryLogin.registry Secret.id Secret.name Secret.zones
 	SecretReference.secret_name SecretVersion.id SecretVersion.secret_id ServiceSpec.name Service.id TaskPolicy.bind_mounts TaskPolicy.capability_add
 	TaskPolicy.capability_drop TaskPolicy.images TaskSpec.image TaskSpec.zone Token.cidr Token.hostname Token.id Token.operator_id Token.zone
 	Tombstone.hostname Tombstone.id Tombstone.zone Volume.id Volume.name Volume.node_id Volume.service_name Volume.zone Zone.id Zone.name`)

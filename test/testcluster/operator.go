@@ -113,6 +113,9 @@ func (r *Running) Output() string {
 	return r.out.String()
 }
 
+// Interrupt sends what Ctrl-C sends.
+func (r *Running) Interrupt() { _ = r.cmd.Process.Signal(os.Interrupt) }
+
 // Wait returns the command's exit code, or -1 if the command still runs after a minute.
 func (r *Running) Wait() int {
 	select {
