@@ -127,7 +127,7 @@ func (s *call) exportKey(ctx context.Context, r *api.ExportKeyRequest) (*api.Exp
 
 // describeDockerPort adds to the reply what Docker's clients need to reach this manager.
 func (s *call) describeDockerPort(v *store.View, reply *api.WhoAmIReply) {
-	if cert := v.Whole().Cluster().GetApiCaCert(); len(cert) > 0 {
+	if cert := v.Cluster().GetApiCaCert(); len(cert) > 0 {
 		reply.DockerCas = [][]byte{cert}
 	}
 	if s.cfg.DockerPort == nil {
