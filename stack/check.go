@@ -15,8 +15,8 @@ import (
 	"warden/taskspec"
 )
 
-// Bounds of one call of CheckPlan. A larger stack is checked in several calls, each of which has all
-// networks, secrets and configs, and some of the services.
+// Bounds of one call of CheckPlan. A larger stack is checked in several calls, each of which has
+// all networks, secrets and configs, and some of the services.
 const (
 	checkBytes     = warden.MessageMax * 3 / 4
 	checkSteps     = 4096

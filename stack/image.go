@@ -30,8 +30,8 @@ type resolver struct {
 	replies sync.Map // from an image and a zone to a func() (*api.ResolveImageReply, error)
 }
 
-// choose sets the image of t. A service that names the same image as before keeps its digest, unless
-// the registry is asked and gives another. current is nil for a new service.
+// choose sets the image of t. A service that names the same image as before keeps its digest,
+// unless the registry is asked and gives another. current is nil for a new service.
 func (r *resolver) choose(ctx context.Context, t, current *api.TaskSpec, mode Resolve) (warning string, err error) {
 	image := familiar(t.Image)
 	had, _, _ := strings.Cut(current.GetImage(), "@")

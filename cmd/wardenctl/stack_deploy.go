@@ -94,8 +94,8 @@ script the command returns at once; with --detach=false it waits, too, until a m
 const nothingChanged = "; nothing was changed"
 
 func (u *stackDeploy) plan(ctx context.Context, d *daemon, s *compose.Stack, problems []compose.Problem) (*stack.Plan, error) {
-	// A deploy is safe to repeat because it is planned anew. The second plan has other steps than the
-	// first, so it must not meet the results that are stored under the same --request-id.
+	// A deploy is safe to repeat because it is planned anew. The second plan has other steps than
+	// the first, so it must not meet the results that are stored under the same --request-id.
 	d.run = warden.NewID()
 	opt := u.opt
 	opt.Nodes, opt.OwnZone = d, func(ctx context.Context) (string, error) { return d.ownZone(ctx, policy.Deploy) }

@@ -60,7 +60,6 @@ type contender struct {
 //   - swarm: the docker command and Docker Swarm
 //   - engine: wardenctl, and Warden with a Docker Engine
 //   - process: wardenctl, and Warden without an engine
-//   - docker-process: the docker command, and Warden without an engine
 //
 // They take turns, after one round that does not count. "x-NAME" is the median of the ratios of
 // Swarm's time to that of NAME.
@@ -74,27 +73,20 @@ func BenchmarkDeploy(b *testing.B) {
 	m, w := all.Hosts([]string{"em"}), all.Hosts([]string{"ew"}, bed.WithEngine())
 	all.Form(m, w)
 	w[0].Import(image, program)
-	process, viaDocker := withoutEngine(b, all, program)
-	compare(b, all, reference, ofWarden("engine", m[0], w[0], image), process, viaDocker)
+	compare(b, all, reference, ofWarden("engine", m[0], w[0], image), withoutEngine(b, all, program))
 }
 
 // BenchmarkWithoutEngine is the part "process" of BenchmarkDeploy alone, and needs no Docker.
 func BenchmarkWithoutEngine(b *testing.B) {
 	all := bed.New(quiet{b})
-	process, _ := withoutEngine(b, all, testcluster.Program(b, "test/bench/network/load"))
-	compare(b, all, process)
+	compare(b, all, withoutEngine(b, all, testcluster.Program(b, "test/bench/network/load")))
 }
 
-// withoutEngine returns one cluster with each of the two command lines.
-func withoutEngine(b *testing.B, all *bed.Bed, program string) (process, viaDocker contender) {
-	socket, archive := filepath.Join(all.Dir, "docker.sock"), filepath.Join(all.Dir, "image.tar")
+func withoutEngine(b *testing.B, all *bed.Bed, program string) contender {
+	archive := filepath.Join(all.Dir, "image.tar")
 	save(b, program, archive)
-	m, w := all.Hosts([]string{"pm"}, bed.WithArgs("--docker-socket", socket)), all.Hosts([]string{"pw"})
-	all.Form(m, w)
-	process = ofWarden("process", m[0], w[0], "docker-archive:"+archive)
-	viaDocker = process
-	viaDocker.name, viaDocker.command = "docker-process", []string{"docker", "-H", "unix://" + socket}
-	return process, viaDocker
+	m, w := all.Cluster(1, 1)
+	return ofWarden("process", m[0], w[0], "docker-archive:"+archive)
 }
 
 // save writes an image that has only the program, in the format of `docker save`.
