@@ -46,7 +46,7 @@ func (p *serviceParser) container(c *swarm.ContainerSpec) {
 	p.chooseInit(c.Init)
 	p.checkContainer(inContainer+"StopSignal", &api.Container{StopSignal: k.StopSignal})
 	if c.OpenStdin {
-		p.refuse(inContainer+"OpenStdin", "a task has no standard input", "leave it out; `wardenctl exec --interactive` runs a command with input in a task")
+		p.refuse(inContainer+"OpenStdin", "a task has no standard input", "leave it out; `wardenctl task exec --interactive` runs a command with input in a task")
 	}
 	p.mounts(c.Mounts)
 	if c.StopGracePeriod != nil {
