@@ -13,7 +13,7 @@ var errReadOnly = warden.Hint(warden.Errorf(warden.CodeDenied, "", "this socket 
 	"a program that changes the cluster needs an operator's certificate from `wardenctl context export --docker`")
 
 const (
-	adviceContainers = "use `docker service create`, `docker service ps`, `docker service logs` or `wardenctl exec`"
+	adviceContainers = "use `docker service create`, `docker service ps`, `docker service logs` or `wardenctl service exec`"
 	adviceBuilds     = "build and push images with a Docker Engine, for example with `docker --context default`"
 )
 
@@ -26,7 +26,7 @@ var engineAreas = map[string]struct{ noun, advice string }{
 	"commit":     {"image", adviceBuilds},
 	"session":    {"image", adviceBuilds},
 	"grpc":       {"image", adviceBuilds},
-	"volumes":    {"volume", "use `wardenctl volume ls`, `create` and `rm`"},
+	"volumes":    {"volume", "manage volumes with `wardenctl volume`"},
 	"plugins":    {"plugin", "Warden has no plugins"},
 	"system":     {"disk", "see `wardenctl image ls` and `wardenctl volume ls`"},
 }

@@ -86,7 +86,7 @@ func TestPathsAndVersions(t *testing.T) {
 		w.fails("GET "+path, nil, http.StatusNotFound, "No such", "Warden")
 	}
 	w.fails("GET /containers/json", nil, http.StatusNotImplemented, "docker service ps")
-	w.fails("GET /volumes", nil, http.StatusNotImplemented, "wardenctl volume ls")
+	w.fails("GET /volumes", nil, http.StatusNotImplemented, "wardenctl volume")
 	w.fails("POST /build", nil, http.StatusNotImplemented, "Docker Engine")
 	w.fails("GET /services/a%1b[2J%ff", nil, http.StatusNotFound, `service a\x1b[2J`)
 	for filter, want := range map[string]string{

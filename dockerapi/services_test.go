@@ -27,7 +27,7 @@ const testImage = "127.0.0.1:5999/web:1"
 func webSpec(name string) swarm.ServiceSpec {
 	return swarm.ServiceSpec{Annotations: swarm.Annotations{Name: name},
 		TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: testImage}, Networks: []swarm.NetworkAttachmentConfig{{Target: "host"}}},
-		UpdateConfig: &swarm.UpdateConfig{Monitor: time.Millisecond}, RollbackConfig: &swarm.UpdateConfig{Monitor: time.Millisecond}}
+		UpdateConfig: &swarm.UpdateConfig{Monitor: time.Nanosecond}, RollbackConfig: &swarm.UpdateConfig{Monitor: time.Nanosecond}}
 }
 
 // withFilters returns the query for filters in JSON.
@@ -143,7 +143,7 @@ func TestUpdateStatusIsSwarms(t *testing.T) {
 	wantUpdate(t, "scaling", w.service("web"), "", "")
 	wantUpdate(t, "scaling has ended", w.settled("web", api.UpdateState_UPDATE_COMPLETED), "", "")
 
-	w.changeService("web", setEnv("BROKEN=1"))
+	w.changeService("web", func(s *swarm.ServiceSpec) { setEnv("BROKEN=1")(s); s.UpdateConfig.Monitor = time.Minute })
 	s = w.settled("web", api.UpdateState_UPDATE_PAUSED)
 	wantUpdate(t, "a broken update", s, swarm.UpdateStatePaused, "update paused due to failure: web.")
 	w.fails("POST /services/web/update"+atVersion(1)+"&rollback=previous", s.Spec, http.StatusInternalServerError, "update out of sequence")

@@ -45,7 +45,7 @@ func TestTasksAreFiltered(t *testing.T) {
 	web.Spec.Task.Constraints = []string{"node.hostname==w1"}
 	tasks["failed"].Spec.Force, tasks["failed"].DesiredState, tasks["failed"].Status.ExitCode = 1, api.TaskState_TASK_SHUTDOWN, 3
 	tasks["waits"].OnlyNode, tasks["next"].OnlyNode, tasks["next"].Spec.Force = w1.Id, w2.Id, 1
-	tasks["waits"].Status.ReasonClass, tasks["waits"].Status.Message = "memory", "no room\x1b[2J"
+	tasks["waits"].Status.ReasonClass, tasks["waits"].Status.Message = "memory", "no suitable node (no room\x1b[2J)"
 	records, names := []store.Record{w1, w2, web, agent, operatorRecord("vic", "viewer:pci")}, map[string]string{}
 	for name, task := range tasks {
 		records, names[task.Id] = append(records, task), name
@@ -125,12 +125,12 @@ func TestTasksHaveWhatProxiesRead(t *testing.T) {
 	s := storetest.Attach(storetest.Service("web", "default"), back)
 	s.Ports = []*api.PortConfig{storetest.Port(80, 80), {Protocol: api.Protocol_PROTOCOL_TCP, Target: 90, Published: 91, Mode: api.PublishMode_PUBLISH_HOST}}
 	task := taskOn(s, 1, n, api.TaskState_TASK_RUNNING)
-	task.Address = "10.0.1.7"
+	task.Address, task.Status.Message = "10.0.1.7", "running"
 	got := ask[[]swarm.Task](newWorld(t, n, back, s, task).reader("proxy"), "GET /v1.24/tasks", nil)[0]
 	if a := got.NetworksAttachments; len(a) != 1 || a[0].Network.ID != back.Id || a[0].Network.Spec.Name != "back" || fmt.Sprint(a[0].Addresses) != "[10.0.1.7/32]" {
 		t.Errorf("NetworksAttachments = %+v", a)
 	}
-	if st := got.Status; st.State != "running" || st.ContainerStatus.ContainerID != task.Id || fmt.Sprint(st.PortStatus.Ports) != "[{ tcp 90 91 host}]" {
+	if st := got.Status; st.State != "running" || st.Message != "started" || st.ContainerStatus.ContainerID != task.Id || fmt.Sprint(st.PortStatus.Ports) != "[{ tcp 90 91 host}]" {
 		t.Errorf("Status = %+v", st)
 	}
 }
@@ -204,7 +204,7 @@ func newCrowdedWorld(tb testing.TB, services, replicas int) *world {
 		records = append(records, s)
 		for slot := range replicas {
 			task := taskOn(s, uint64(slot+1), nodes[slot%10], api.TaskState_TASK_RUNNING)
-			task.Meta, task.Status.TimeNs, task.Status.Message = &api.Meta{Version: 5, CreatedNs: now, UpdatedNs: now}, now, "started"
+			task.Meta, task.Status.TimeNs, task.Status.Message = &api.Meta{Version: 5, CreatedNs: now, UpdatedNs: now}, now, "running"
 			task.Address = fmt.Sprintf("10.%d.%d.%d", i%256, slot/250, slot%250+1)
 			records = append(records, task)
 		}
@@ -241,19 +241,4 @@ func BenchmarkListOf10000Tasks(b *testing.B) {
 			b.ReportMetric((cpuTime()-start).Seconds()*1000/float64(b.N), "cpu-ms/op")
 		})
 	}
-}
-
-// BenchmarkWaitingClient makes the three requests that the docker command makes five times a second
-// while it waits for a service. It pauses as that command does, because waking up costs time, too.
-func BenchmarkWaitingClient(b *testing.B) {
-	w := newCrowdedWorld(b, 1000, 10)
-	id := w.service("s1").ID
-	start := cpuTime()
-	for b.Loop() {
-		w.drain("GET /services/" + id)
-		w.drain("GET /tasks" + withFilters(`{"service":{"`+id+`":true},"_up-to-date":{"true":true}}`))
-		w.drain("GET /nodes")
-		warden.Sleep(b.Context(), 200*time.Millisecond)
-	}
-	b.ReportMetric((cpuTime()-start).Seconds()*5*100/float64(b.N), "%core")
 }

@@ -64,13 +64,19 @@ func taskStatus(t *api.Task, service *api.Service) swarm.TaskStatus {
 		Timestamp: timeOf(cmp.Or(st.GetTimeNs(), t.GetMeta().GetUpdatedNs())), State: swarm.TaskState(st.GetState().Word()),
 		Message: PlainText(st.GetMessage()), Err: PlainText(st.GetError()),
 	}
+	switch shown.Message {
+	case "running":
+		shown.Message = "started"
+	case "complete":
+		shown.Message = "finished"
+	}
 	// Clients show only Err, so it must say why a task waits or has failed.
 	switch state := st.GetState(); {
 	case state == api.TaskState_TASK_FAILED && st.GetExitCode() != 0 && (shown.Err == "" || shown.Err == "exit code "+strconv.Itoa(int(st.GetExitCode()))):
 		shown.Err = fmt.Sprintf("task: non-zero exit (%d)", st.GetExitCode())
 	case shown.Err != "":
 	case state == api.TaskState_TASK_PENDING && st.GetReasonClass() != "":
-		shown.Message, shown.Err = "pending task scheduling", "no suitable node ("+shown.Message+")"
+		shown.Message, shown.Err = "pending task scheduling", shown.Message
 	case state == api.TaskState_TASK_FAILED, state == api.TaskState_TASK_REJECTED:
 		shown.Err = shown.Message
 	}
