@@ -23,7 +23,7 @@ func listServices(r *request) error {
 	if err != nil {
 		return err
 	}
-	status := r.version >= 41 && r.flag("status")
+	status := r.version >= listsHaveStatus && r.flag("status")
 	list := r.list()
 	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE}) {
 		if err != nil {

@@ -148,7 +148,7 @@ func (r *request) serviceSpec(op string, posted *wireSpec, current *api.ServiceS
 	}
 	complete := servicespec.Options{ApplyVersion: opt.ApplyVersion, Current: current, Nodes: clusterOf{r}}
 	// Later clients pin the image themselves, unless their user has turned that off.
-	if r.version < 30 && spec.GetTask().GetImage() != current.GetTask().GetImage() {
+	if r.version < clientsPinImages && spec.GetTask().GetImage() != current.GetTask().GetImage() {
 		complete.Images = clusterOf{r}
 	}
 	spec, reasons, err := servicespec.Complete(r.ctx, spec, complete)

@@ -9,6 +9,13 @@ import (
 	"warden/dockerspec"
 )
 
+// The minor numbers of the API versions that changed an endpoint.
+const (
+	clientsPinImages = 30
+	listsHaveStatus  = 41
+	logsHaveTypes    = 42
+)
+
 // wireSpec is the spec of a service as clients of all versions have it.
 type wireSpec struct {
 	swarm.ServiceSpec
@@ -17,8 +24,8 @@ type wireSpec struct {
 }
 
 // forVersion returns a service in the form of an API version.
-func forVersion(s swarm.Service, version int) any {
-	if version >= 25 {
+func forVersion(s swarm.Service, minor int) any {
+	if minor >= 25 {
 		return &s
 	}
 	return &struct {
@@ -32,19 +39,19 @@ func forVersion(s swarm.Service, version int) any {
 //
 // A client posts back only the fields that it knows. The newer fields therefore keep their values,
 // or else `docker service scale` of an old client would, for example, undo --cap-drop.
-func (w *wireSpec) fromVersion(version int, current *api.ServiceSpec) *swarm.ServiceSpec {
+func (w *wireSpec) fromVersion(minor int, current *api.ServiceSpec) *swarm.ServiceSpec {
 	spec := &w.ServiceSpec
 	task := &spec.TaskTemplate
-	if len(task.Networks) == 0 || version < 25 && len(w.Networks) > 0 {
+	if len(task.Networks) == 0 || minor < 25 && len(w.Networks) > 0 {
 		task.Networks = w.Networks
 	}
-	if current == nil || task.ContainerSpec == nil || version >= 46 {
+	if current == nil || task.ContainerSpec == nil || minor >= 46 {
 		return spec
 	}
 	had := dockerspec.FormatServiceSpec(current, false)
 	c, old := task.ContainerSpec, had.TaskTemplate.ContainerSpec
 	c.OomScoreAdj = cmp.Or(c.OomScoreAdj, old.OomScoreAdj)
-	if version < 44 {
+	if minor < 44 {
 		if c.Healthcheck != nil && old.Healthcheck != nil {
 			c.Healthcheck.StartInterval = cmp.Or(c.Healthcheck.StartInterval, old.Healthcheck.StartInterval)
 		}
@@ -54,7 +61,7 @@ func (w *wireSpec) fromVersion(version int, current *api.ServiceSpec) *swarm.Ser
 			c.Privileges.NoNewPrivileges = c.Privileges.NoNewPrivileges || p.NoNewPrivileges
 		}
 	}
-	if version < 41 {
+	if minor < 41 {
 		c.CapabilityAdd, c.CapabilityDrop, c.Ulimits = orKept(c.CapabilityAdd, old.CapabilityAdd), orKept(c.CapabilityDrop, old.CapabilityDrop), orKept(c.Ulimits, old.Ulimits)
 		if r := had.TaskTemplate.Resources; r != nil && r.Limits != nil && r.Limits.Pids != 0 {
 			task.Resources = cmp.Or(task.Resources, &swarm.ResourceRequirements{})
@@ -62,7 +69,7 @@ func (w *wireSpec) fromVersion(version int, current *api.ServiceSpec) *swarm.Ser
 			task.Resources.Limits.Pids = cmp.Or(task.Resources.Limits.Pids, r.Limits.Pids)
 		}
 	}
-	if version < 40 {
+	if minor < 40 {
 		if c.Sysctls == nil {
 			c.Sysctls = old.Sysctls
 		}
@@ -71,16 +78,16 @@ func (w *wireSpec) fromVersion(version int, current *api.ServiceSpec) *swarm.Ser
 			task.Placement.MaxReplicas = cmp.Or(task.Placement.MaxReplicas, p.MaxReplicas)
 		}
 	}
-	if version < 37 {
+	if minor < 37 {
 		c.Init = cmp.Or(c.Init, old.Init)
 	}
-	if version < 30 {
+	if minor < 30 {
 		c.Configs = orKept(c.Configs, old.Configs)
 	}
-	if version < 28 {
+	if minor < 28 {
 		c.ReadOnly, c.StopSignal, spec.RollbackConfig = c.ReadOnly || old.ReadOnly, cmp.Or(c.StopSignal, old.StopSignal), cmp.Or(spec.RollbackConfig, had.RollbackConfig)
 	}
-	if version < 25 {
+	if minor < 25 {
 		c.Secrets, c.Hosts, c.Groups = orKept(c.Secrets, old.Secrets), orKept(c.Hosts, old.Hosts), orKept(c.Groups, old.Groups)
 		c.Healthcheck, c.DNSConfig, c.Hostname, c.TTY = cmp.Or(c.Healthcheck, old.Healthcheck), cmp.Or(c.DNSConfig, old.DNSConfig), cmp.Or(c.Hostname, old.Hostname), c.TTY || old.TTY
 		task.ForceUpdate = cmp.Or(task.ForceUpdate, had.TaskTemplate.ForceUpdate)

@@ -170,7 +170,7 @@ type logFormat struct {
 }
 
 func (f logFormat) contentType(version int) string {
-	if f.raw || version < 42 {
+	if f.raw || version < logsHaveTypes {
 		return "application/vnd.docker.raw-stream"
 	}
 	return "application/vnd.docker.multiplexed-stream"

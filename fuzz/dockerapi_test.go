@@ -30,11 +30,36 @@ type dockerSocket struct {
 	caller *dockerapi.Caller
 }
 
-func newDockerSocket(t testing.TB, stores leaders) dockerSocket {
-	c := newControlled(t, stores.next(t), nil, map[string]int{}, prologue())
-	conn := &inproc.Conn{}
-	api.RegisterControlServer(conn, c.server.As(&api.Actor{Kind: "uid", Name: "0"}))
-	return dockerSocket{c, dockerapi.OperatorCaller("uid:0", conn)}
+// dockerSockets returns a function that gives each input the same state. It opens a new store only
+// after an input has changed the last one, because that takes much longer than a request.
+func dockerSockets(f *testing.F) func(*testing.T) dockerSocket {
+	var last dockerSocket
+	var index uint64
+	end := func() {
+		if last.controlled != nil {
+			last.store.Close(context.Background())
+		}
+	}
+	f.Cleanup(end)
+	return func(t *testing.T) dockerSocket {
+		if last.controlled != nil && last.store.View().Index() == index {
+			return last
+		}
+		end()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		s, err := openLeader()
+		if err == nil {
+			err = s.WaitLeader(ctx)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, conn := newControlled(t, s, nil, map[string]int{}, prologue()), &inproc.Conn{}
+		api.RegisterControlServer(conn, c.server.As(&api.Actor{Kind: "uid", Name: "0"}))
+		last, index = dockerSocket{c, dockerapi.OperatorCaller("uid:0", conn)}, s.View().Index()
+		return last
+	}
 }
 
 // oneConn is a listener whose only connection exists already.
@@ -92,9 +117,9 @@ func FuzzDockerRequest(f *testing.F) {
 		f.Add(byte(len(path)), path, `{"service":{"a":true},"_up-to-date":{"true":true}}`, "-1e9", true)
 		f.Add(byte(0), path, "", "99999999999", false)
 	}
-	stores := newLeaders(f)
+	socket := dockerSockets(f)
 	f.Fuzz(func(t *testing.T, verb byte, path, filters, number string, reader bool) {
-		s := newDockerSocket(t, stores)
+		s := socket(t)
 		if reader {
 			s.caller = &dockerapi.Caller{ID: "task", Source: s.caller.Source}
 		}
@@ -123,9 +148,9 @@ func FuzzDockerBody(f *testing.F) {
 		f.Add(byte(i), byte(27), []byte(body))
 		f.Add(byte(i), byte(0), []byte(body))
 	}
-	stores := newLeaders(f)
+	socket := dockerSockets(f)
 	f.Fuzz(func(t *testing.T, endpoint, version byte, body []byte) {
-		s := newDockerSocket(t, stores)
+		s := socket(t)
 		target := targets[int(endpoint)%len(targets)]
 		status, answer := s.ask(t, "POST", fmt.Sprintf("/v1.%d%s", 24+version%28, target), body)
 		if target != targets[0] || status != http.StatusCreated {
