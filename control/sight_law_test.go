@@ -194,6 +194,9 @@ func drawRequest(t *rapid.T, method string) proto.Message {
 	if r, ok := m.Interface().(*api.UpdateServiceRequest); ok {
 		r.Spec.Name = r.Reference
 	}
+	if r, ok := m.Interface().(*api.BrowseRequest); ok && r.Reference != "" {
+		r.Whole, r.Services, r.Nodes = true, nil, nil
+	}
 	return m.Interface()
 }
 
@@ -206,7 +209,7 @@ func drawField(t *rapid.T, method string, kind api.Kind, f protoreflect.FieldDes
 	switch name := string(f.Name()); {
 	case name == "kind":
 		return protoreflect.EnumNumber(kind)
-	case name == "reference" && method == "ExplainPlacement":
+	case name == "reference" && (method == "ExplainPlacement" || method == "Browse"):
 		return sometimes(drawReference(t, kind))
 	case name == "reference":
 		return drawReference(t, kind)
