@@ -425,6 +425,9 @@ func (l *loader) judge(s *shape, n *node) {
 		}
 		return
 	}
+	if s.needs != "" && n.get(s.needs) == nil {
+		l.fail(n, "lacks the key "+s.needs, "remove the !reset")
+	}
 	for key, v := range n.entries() {
 		l.judge(s.child(key), v)
 	}

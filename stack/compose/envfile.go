@@ -153,6 +153,8 @@ func (l *loader) parseRawEnv(t *text, vars *variables) map[string]*node {
 			}
 		case !l.compose && len(value) > 1 && (value[0] == '"' || value[0] == '\'') && value[len(value)-1] == value[0]:
 			l.warn(envValue(t, i+1, name, ""), "as in docker stack deploy, the quotes are part of the value", "remove them; or, "+composeHint)
+		case !l.compose && (strings.Contains(value, " #") || strings.TrimRight(value, " \t") != value):
+			l.warn(envValue(t, i+1, name, ""), "as in docker stack deploy, a comment or spaces at the end of the line are part of the value", "remove them; or, "+composeHint)
 		}
 		found[name] = envValue(t, i+1, name, value)
 		found[name].variable = value != ""

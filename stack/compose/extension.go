@@ -182,9 +182,9 @@ func (b *builder) portZones(byTarget *node) {
 	zones, used := map[port][]string{}, map[*node]bool{}
 	for _, n := range b.node.get("ports").list() {
 		target, protocol := n.get("target").str(), strings.ToLower(cmp.Or(n.get("protocol").str(), "tcp"))
-		exact, any := byTarget.get(target+"/"+protocol), byTarget.get(target)
-		used[exact], used[any] = true, true
-		if list := cmp.Or(n.get("x-warden", "zones"), exact, any); list != nil && b.spend(list, len(list.items), 0) {
+		exact, either := byTarget.get(target+"/"+protocol), byTarget.get(target)
+		used[exact], used[either] = true, true
+		if list := cmp.Or(n.get("x-warden", "zones"), exact, either); list != nil && b.spend(list, len(list.items), 0) {
 			zones[port{uint32(n.get("target").int()), uint32(n.get("published").int()), protocol == "udp"}] = b.zoneNames(list.items...)
 		}
 	}

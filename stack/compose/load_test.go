@@ -174,6 +174,9 @@ func TestBadInputIsRefused(t *testing.T) {
 		{"UTF-32", "\xff\xfe\x00\x00s\x00\x00\x00", "UTF-32"},
 		{"control character", "services:\n  a: {user: \x1b}", ":2: error: : the file is not valid YAML: control"},
 		{"no-break spaces", "services:\n\u00a0\u00a0a:\n\u00a0\u00a0\u00a0\u00a0image: a", "no-break space"},
+		{"no-break space after a key", "version:\u00a0'3'\nservices: {}", "no-break space"},
+		{"Markdown", "```yaml\nservices: {}\n```", "Markdown"},
+		{"merge conflict", "services:\n<<<<<<< HEAD\n  a: {}\n=======\n", "merge conflict"},
 		{"CR in an env file", "services: {a: {env_file: mac.env}}", "carriage return"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -100,7 +100,11 @@ func (l *loader) syntaxError(t *text, err error) {
 		hint = "put a value with backslashes into single quotes"
 	case strings.Contains(e.Message, "depth"):
 		problem, hint = fmt.Sprintf("values are nested more than %d levels deep", depthMax), "check the brackets and the indentation"
-	case strings.HasPrefix(line, "<<<<<<<") || strings.Contains(t.content, "\n<<<<<<< "):
+	case strings.Contains(t.content, ":\u00a0") || strings.Contains(t.content, "-\u00a0"):
+		hint = "the file has a no-break space after a colon or a dash; type an ordinary space there"
+	case strings.Contains("\n"+t.content, "\n```"):
+		hint = "remove the lines with ```, which belong to Markdown"
+	case strings.Contains("\n"+t.content, "\n<<<<<<< "):
 		hint = "resolve the merge conflict that is marked with <<<<<<<"
 	}
 	l.fail(t.line(number), problem, hint)
