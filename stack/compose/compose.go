@@ -2,17 +2,19 @@
 // deploy` would send for them, and knows the line that each field came from. It needs no cluster.
 //
 // A file becomes a tree of nodes with their positions (yaml.go). Variables are replaced
-// (variables.go), and the tree is checked against a table of keys, which also turns short forms into
-// long ones (keys.go, check.go). Trees are merged (include.go, merge.go), and the result is converted
-// (service.go, objects.go, extension.go). Whether Warden can run a spec is left to dockerspec.
+// (variables.go), and the tree is checked against a table of keys, which also turns short forms
+// into long ones (keys.go, check.go). Trees are merged (include.go, merge.go), and the result is
+// converted (service.go, objects.go, extension.go). Whether Warden can run a spec is left to
+// dockerspec.
 //
 // The docker command and the Compose specification give some files different meanings. Files that
 // use only the docker command's keys have its meaning, and all others that of the specification.
 //
-// Of compose-go, the package uses only the variables and the env files. Its loader gives other objects
-// than the docker command (TestComposeGoIsNotDocker), and returns only the first error, without a
-// line. Its schema and its types compile tables when a program starts, which would slow every command
-// of wardenctl. In tests, the loader and the schema check the meaning that this package gives a file.
+// Of compose-go, the package uses only the variables and the env files. Its loader gives other
+// objects than the docker command (TestComposeGoIsNotDocker), and returns only the first error,
+// without a line. Its schema and its types compile tables when a program starts, which would slow
+// every command of wardenctl. In tests, the loader and the schema check the meaning that this
+// package gives a file.
 //
 // No message contains the value of a variable or the content of a secret.
 package compose

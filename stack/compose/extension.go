@@ -125,7 +125,8 @@ func (b *builder) extensionKeys() {
 			b.fail(x.get("confinement"), "a program of the host is always confined strictly", removeHint)
 		}
 		confinement = api.Confinement_CONFINEMENT_STRICT
-		b.Spec.TaskTemplate.ContainerSpec.Image = warden.HostImage // without the tag that Docker's clients add
+		// without the tag that Docker's clients add
+		b.Spec.TaskTemplate.ContainerSpec.Image = warden.HostImage
 	}
 	if confinement != api.Confinement_CONFINEMENT_UNSPECIFIED {
 		b.extend(func(spec *api.ServiceSpec) {
@@ -172,8 +173,8 @@ func (b *builder) affinities(list *node) (all []string) {
 	return all
 }
 
-// portZones reads the zones of ports: from each port's x-warden, or else from port_zones, whose keys
-// are TARGET[/PROTOCOL].
+// portZones reads the zones of ports: from each port's x-warden, or else from port_zones, whose
+// keys are TARGET[/PROTOCOL].
 func (b *builder) portZones(byTarget *node) {
 	type port struct {
 		target, published uint32

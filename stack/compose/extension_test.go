@@ -91,6 +91,12 @@ func TestProgramOfTheHost(t *testing.T) {
 	}
 }
 
+func TestNoNewPrivilegesApplies(t *testing.T) {
+	if c := specOf(t, "services: {app: {image: app, security_opt: ['no-new-privileges:true']}}", nil).Task.Container; !c.NoNewPrivileges {
+		t.Errorf("the container is %v, want no new privileges", c)
+	}
+}
+
 func TestImageInAFileOfTheNode(t *testing.T) {
 	const image = "docker-archive:/srv/App.tar"
 	if got := specOf(t, "services: {app: {image: '"+image+"'}}", nil).Task.Image; got != image {

@@ -240,6 +240,9 @@ func addIneffective(k keys) {
 	}
 }
 
+// noNewPrivileges has the spellings of the only item of security_opt that is allowed.
+var noNewPrivileges = []string{"no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"}
+
 // addRefused adds the keys of a service that are errors.
 func addRefused(k keys) {
 	const (
@@ -249,8 +252,8 @@ func addRefused(k keys) {
 		unbound = "the task would run without this limit"
 	)
 	k["privileged"] = refused("no task gets all privileges of the node", "list what the program needs under cap_add; the zone must allow it", "false", "no", "off", "n")
-	k["security_opt"] = refused("Warden confines every task itself, and no task can gain privileges", "remove the option; x-warden.confinement and cap_add change what a task may do",
-		"no-new-privileges", "no-new-privileges:true", "no-new-privileges=true")
+	k["security_opt"] = refused("Warden confines every task itself",
+		"keep only no-new-privileges; x-warden.confinement and cap_add change what a task may do", noNewPrivileges...)
 	k["network_mode"] = refused("the service would join the stack's default network instead",
 		"for host or none, declare a network with external: true and that name, and list it under networks", "default")
 	k["pid"] = refused(own, "remove the key; to watch the node's processes, mount /proc at another path")

@@ -32,8 +32,8 @@ type loader struct {
 	problems         []Problem
 	seen             map[Problem]bool
 	errors, warnings int
-	// stopped is set when a limit is reached or the context ends. All loops then end, and no further
-	// problem is reported.
+	// stopped is set when a limit is reached or the context ends. All loops then end, and no
+	// further problem is reported.
 	stopped bool
 
 	values, textBytes, readBytes, files int // used so far
@@ -55,8 +55,8 @@ type scope struct {
 }
 
 // Load reads the files and reports all their problems at once, in the order of their lines. If some
-// problems are errors, the stack is nil or has the objects that could be read. Such a stack lets the
-// caller find further problems, and must not be deployed.
+// problems are errors, the stack is nil or has the objects that could be read. Such a stack lets
+// the caller find further problems, and must not be deployed.
 func Load(ctx context.Context, opt Options) (*Stack, []Problem) {
 	l := &loader{ctx: ctx, opt: opt, seen: map[Problem]bool{}, dropped: map[string]bool{},
 		scopes: map[*node]*scope{}, envFiles: map[envFileKey]map[string]*node{}}
@@ -109,7 +109,8 @@ func (l *loader) load() *Stack {
 	}
 	tree = l.selectProfiles(l.withoutResets(tree))
 	if l.compose && (name != "" || tree.get("name") == nil) {
-		tree.keys["name"] = tree.part(textNode, name) // It keeps the meaning of Stack.YAML's result.
+		// It keeps the meaning of Stack.YAML's result.
+		tree.keys["name"] = tree.part(textNode, name)
 	}
 	l.judge(fileShape(), tree)
 	if l.opt.SkipInterpolation {

@@ -102,7 +102,8 @@ func mergeAlways(_ *loader, _ *shape, _, over *node) *node { return over }
 // mergeDeclared merges top-level objects, which the docker command replaces as a whole.
 func mergeDeclared(l *loader, s *shape, base, over *node) *node {
 	if !l.compose {
-		for _, key := range []string{"internal", "x-warden"} { // Losing these weakens the isolation.
+		// Losing these weakens the isolation.
+		for _, key := range []string{"internal", "x-warden"} {
 			if lost := base.get(key); lost != nil && lost.text != "false" && over.get(key) == nil {
 				l.warn(lost, fmt.Sprintf("has no effect: as in docker stack deploy, %s:%d replaces the whole declaration", over.at.File, over.at.Line), "repeat the key there")
 			}
@@ -215,7 +216,8 @@ func mergeReferences(l *loader, _ *shape, base, over *node) *node {
 func mergePorts(l *loader, _ *shape, base, over *node) *node {
 	protocol := func(n *node) string { return cmp.Or(n.get("protocol").str(), "tcp") }
 	key := func(n *node) string {
-		published := strconv.FormatInt(100_000+n.get("published").int(), 10) // It sorts as a number.
+		// It sorts as a number.
+		published := strconv.FormatInt(100_000+n.get("published").int(), 10)
 		if l.compose {
 			return published + ":" + n.get("target").str() + "/" + protocol(n) + "@" + n.get("host_ip").str()
 		}

@@ -231,8 +231,8 @@ func (c *converter) fileObject(section string, o Origin, n *node) (a swarm.Annot
 	return a, templating, false
 }
 
-// data returns the value of a secret or config, byte for byte. After an error it returns a stand-in,
-// so that the caller's checks do not report an empty value as well.
+// data returns the value of a secret or config, byte for byte. After an error it returns a
+// stand-in, so that the caller's checks do not report an empty value as well.
 func (c *converter) data(o Origin, n *node, limit int, sources ...string) []byte {
 	standIn := []byte("unread")
 	given := slices.DeleteFunc(slices.Clone(sources), func(key string) bool { return n.get(key) == nil })

@@ -127,7 +127,7 @@ func (b *builder) container() *swarm.ContainerSpec {
 		Dir:             b.field(container+"Dir", "working_dir").str(),
 		User:            b.field(container+"User", "user").str(),
 		Groups:          b.strings(container+"Groups", "group_add"),
-		Privileges:      &swarm.Privileges{},
+		Privileges:      b.privileges(),
 		Init:            optional(b.field(container+"Init", "init"), (*node).bool),
 		StopSignal:      b.field(container+"StopSignal", "stop_signal").str(),
 		TTY:             b.field(container+"TTY", "tty").bool(),
@@ -160,9 +160,6 @@ func (b *builder) container() *swarm.ContainerSpec {
 		b.item(container+"Ulimits", len(spec.Ulimits), n)
 		spec.Ulimits = append(spec.Ulimits, &dockercontainer.Ulimit{Name: name, Soft: n.get("soft").int(), Hard: n.get("hard").int()})
 	}
-	if n := b.field(container+"Privileges", "credential_spec"); !n.empty() {
-		spec.Privileges.CredentialSpec = &swarm.CredentialSpec{Config: n.get("config").str(), File: n.get("file").str(), Registry: n.get("registry").str()}
-	}
 	for _, ref := range b.references("secrets", "Secrets") {
 		spec.Secrets = append(spec.Secrets, &swarm.SecretReference{SecretName: ref.name, File: &ref.file})
 	}
@@ -170,6 +167,26 @@ func (b *builder) container() *swarm.ContainerSpec {
 		spec.Configs = append(spec.Configs, &swarm.ConfigReference{ConfigName: ref.name, File: new(swarm.ConfigReferenceFileTarget(ref.file))})
 	}
 	return spec
+}
+
+// privileges departs from the docker command, which drops no-new-privileges. In a zone that allows
+// set-uid programs, dropping it would leave the task less protected than the file says.
+func (b *builder) privileges() *swarm.Privileges {
+	const field = container + "Privileges"
+	p := &swarm.Privileges{}
+	if n := b.field(field+".CredentialSpec", "credential_spec"); !n.empty() {
+		p.CredentialSpec = &swarm.CredentialSpec{Config: n.get("config").str(), File: n.get("file").str(), Registry: n.get("registry").str()}
+	}
+	for _, n := range longList(nil, b.node.get("security_opt")).list() {
+		if !slices.Contains(noNewPrivileges, strings.ToLower(n.text)) {
+			continue
+		}
+		p.NoNewPrivileges = true
+		if b.from(field+".NoNewPrivileges", n); !b.compose {
+			b.warn(n, "applies, but docker stack deploy would drop it and replace the tasks", "update the stack only with wardenctl; the top-level key name makes the docker command refuse the file")
+		}
+	}
+	return p
 }
 
 // sortedKeys returns the keys of from in order, and records their nodes as the items of a field.

@@ -44,8 +44,8 @@ func TestSameMeaningAsComposeGo(t *testing.T) {
 	})
 }
 
-// TestComposeGoIsNotDocker holds the reason why Load does not call compose-go's loader. If it fails,
-// the loader may have become usable for the docker command's files.
+// TestComposeGoIsNotDocker holds the reason why Load does not call compose-go's loader. If it
+// fails, the loader may have become usable for the docker command's files.
 func TestComposeGoIsNotDocker(t *testing.T) {
 	eachCase(t, "docker", func(t *testing.T, c testCase) {
 		got, err := viaComposeGo(t, c.opt)

@@ -110,7 +110,8 @@ func (r *replacer) plain(name string) string {
 
 func (r *replacer) required(expression, name, reason string) {
 	text := "the variable " + printable(name) + " is required, but has no value"
-	if reason != "" && strings.Contains(expression, reason) { // Otherwise it has a variable's value.
+	// Otherwise it has a variable's value.
+	if reason != "" && strings.Contains(expression, reason) {
 		text += ": " + printable(reason)
 	}
 	r.refuse(text, r.setHint())

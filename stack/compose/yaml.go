@@ -237,7 +237,8 @@ func (e *expander) fillScalar(n *node, y *yaml.Node) {
 	default:
 		n.written = fmt.Sprint(value)
 	}
-	if n.text = fmt.Sprint(value); n.written == "-0" { // The docker command's parser has no negative zero.
+	// The docker command's parser has no negative zero.
+	if n.text = fmt.Sprint(value); n.written == "-0" {
 		n.text = "0"
 	}
 }
@@ -248,8 +249,8 @@ func describe(n *node) string {
 		boolNode: "a boolean", listNode: "a list", mapNode: "a mapping"}[n.kind]
 }
 
-// YAML returns the merged files with their variables replaced, their env files read, and their paths
-// made absolute. Load gives the same stack for the result. It contains no value of a secret.
+// YAML returns the merged files with their variables replaced, their env files read, and their
+// paths made absolute. Load gives the same stack for the result. It contains no value of a secret.
 func (s *Stack) YAML() ([]byte, error) {
 	if s.tree == nil {
 		return nil, errors.New("writing the stack as YAML: the stack was not loaded from files")
@@ -258,7 +259,8 @@ func (s *Stack) YAML() ([]byte, error) {
 	return yaml.Dump(root, yaml.WithV3Defaults(), yaml.WithIndent(2), yaml.WithLineWidth(-1))
 }
 
-// format converts a tree for the encoder. The keys of a mapping are sorted, unless order lists them.
+// format converts a tree for the encoder. The keys of a mapping are sorted, unless order lists
+// them.
 func (s *Stack) format(n *node, order ...string) *yaml.Node {
 	if n.kind == nullNode || n.bare && n.empty() {
 		return &yaml.Node{Kind: yaml.ScalarNode, Value: "null"}
