@@ -10,9 +10,9 @@ import (
 	"warden/store"
 )
 
-// The states of nodes are in the leader's memory and not in the log, so a detailed stream of events
-// asks for them at intervals. It misses a state that lasts less than the interval, and has no past
-// states.
+// statesInterval is the time between two questions to the leader. The states of nodes are in the
+// leader's memory and not in the log, so a detailed stream of events must poll them. The stream can
+// miss a state that lasts less than the interval, and has no past states.
 const statesInterval = time.Second
 
 // statePolls lets all streams of one caller share their questions to the leader. The zero value is

@@ -22,7 +22,7 @@ var eventRoutes = []route{
 // eventKinds are the kinds of records for which Swarm has events. It has none for tasks.
 var eventKinds = []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_NODE, api.Kind_KIND_NETWORK, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG}
 
-// The filters for one object. The keys in engineEventFilters name objects that only an engine has.
+// The filters that name an object. Only an engine has the objects of engineEventFilters.
 var (
 	objectEventFilters = []string{"service", "node", "network", "secret", "config"}
 	engineEventFilters = []string{"container", "image", "volume", "plugin", "daemon"}
@@ -81,7 +81,9 @@ func eventsRequest(f filters, since, until string) (*api.EventsRequest, error) {
 			request.Kinds = append(request.Kinds, kind)
 		}
 	}
-	if len(request.Kinds) == 0 { // The stream stays open and empty. No kinds would ask for all.
+	// A request without kinds would ask for all. With one cheap kind, whose events the filter drops,
+	// the stream stays open and empty.
+	if len(request.Kinds) == 0 {
 		request.Kinds = []api.Kind{api.Kind_KIND_NETWORK}
 	}
 	return request, nil
@@ -134,5 +136,5 @@ func matchesEvent(f filters, m events.Message) bool {
 		}
 	}
 	return !slices.ContainsFunc(engineEventFilters, func(key string) bool { return len(f[key]) > 0 }) &&
-		f.equal("type", string(m.Type)) && f.equal("event", string(m.Action)) && f.equal("scope", m.Scope) && f.labels("label", m.Actor.Attributes)
+		f.equal("type", string(m.Type)) && f.equal("event", string(m.Action)) && f.equal("scope", m.Scope) && f.engineLabels("label", m.Actor.Attributes)
 }

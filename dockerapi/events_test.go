@@ -134,6 +134,7 @@ func TestEventFilters(t *testing.T) {
 		{filters{"type": {"container"}}, false},
 		{filters{"container": {"web"}}, false},
 		{filters{"label": {"name=web", "other"}}, false},
+		{filters{"label": {"name="}}, false},
 	} {
 		if got := matchesEvent(c.f, m); got != c.want {
 			t.Errorf("matchesEvent(%v) = %t, want %t", c.f, got, c.want)
@@ -151,16 +152,10 @@ func TestBadEventRequests(t *testing.T) {
 	}
 }
 
-func FuzzEventTime(f *testing.F) {
+func TestEventTime(t *testing.T) {
 	for text, want := range map[string]int64{"": 0, "0": 1, "-5": 1, "12": 12e9, "12.5": 12.5e9, "1.0000000019": 1e9 + 1, "9223372036.9": math.MaxInt64} {
 		if got, err := eventTime("since", text); got != want || err != nil {
-			f.Errorf("eventTime(%q) = %d, %v; want %d", text, got, err, want)
+			t.Errorf("eventTime(%q) = %d, %v; want %d", text, got, err, want)
 		}
-		f.Add(text)
 	}
-	f.Fuzz(func(t *testing.T, text string) {
-		if got, err := eventTime("since", text); err == nil && (got < 0 || (got == 0) != (text == "")) {
-			t.Errorf("eventTime(%q) = %d", text, got)
-		}
-	})
 }

@@ -85,7 +85,7 @@ func (f files) list(r *request) error {
 }
 
 // find returns the record that the request's path names. A login for a registry is stored as a
-// secret, but is none for Docker's clients.
+// secret, but Docker's clients do not see it.
 func (f files) find(r *request) (*api.Secret, error) {
 	line, err := r.find(f.kind, r.id())
 	if err != nil {
@@ -127,7 +127,7 @@ func (f files) post(r *request) error {
 	if err != nil {
 		return err
 	}
-	wanted, _, found, err := f.parse(r, opt)
+	wanted, labels, found, err := f.parse(r, opt)
 	defer clear(wanted.Data)
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ func (f files) post(r *request) error {
 	if r.taken(f.kind, wanted.Name, err) {
 		return dockerError(http.StatusConflict, "%s %s already exists", nounOf(f.kind), wanted.Name)
 	} else if err != nil {
-		return err
+		return withZoneHint(err, opt, labels)
 	}
 	return r.reply(http.StatusCreated, swarm.SecretCreateResponse{ID: reply.Id})
 }
@@ -169,7 +169,7 @@ func (f files) change(r *request) error {
 	if _, err := f.update(r.Control, r.ctx, update); warden.CodeOf(api.FromError(err)) == warden.CodeConflict {
 		return errOutOfSequence
 	} else if err != nil {
-		return err
+		return namedError(err, stored.Id, stored.Name)
 	}
 	return r.reply(http.StatusOK, nil)
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"warden/store/storetest"
 )
 
 func TestSecretsAndConfigs(t *testing.T) {
@@ -67,6 +69,13 @@ func TestSecretsThatAreRefused(t *testing.T) {
 	} {
 		w.fails("POST /secrets/create", body, 400, text)
 	}
+}
+
+func TestADeployerOfSeveralZonesIsToldToChoose(t *testing.T) {
+	dana := newWorld(t, storetest.Zone("test"), operatorRecord("dana", "deployer:pci,test")).operator("dana")
+	dana.fails("POST /secrets/create", `{"Name":"a","Data":"eA=="}`, 403, "label warden.zones")
+	dana.fails("POST /networks/create", `{"Name":"a"}`, 403, "label warden.zones")
+	dana.fails("POST /networks/create", `{"Name":"a","Labels":{"warden.zones":"default"}}`, 403, "--grant-add deployer:default")
 }
 
 func TestFilesObeyRoles(t *testing.T) {

@@ -52,6 +52,15 @@ func (f filters) prefix(key, value string) bool {
 	return len(f[key]) == 0 || slices.ContainsFunc(f[key], func(p string) bool { return strings.HasPrefix(value, p) })
 }
 
+// engineLabels is like labels, but NAME= matches only an empty value. Docker's engine, which
+// filters networks and events, differs from Swarm in this point.
+func (f filters) engineLabels(key string, labels map[string]string) bool {
+	return f.labels(key, labels) && !slices.ContainsFunc(f[key], func(want string) bool {
+		name, value, hasValue := strings.Cut(want, "=")
+		return hasValue && labels[name] != value
+	})
+}
+
 // labels reports whether the labels match all values of the key, each NAME or NAME=VALUE.
 func (f filters) labels(key string, labels map[string]string) bool {
 	for _, want := range f[key] {

@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/dockerspec"
 )
 
 // taken reports whether a creation has failed because the caller can see an object of this name.
@@ -20,8 +21,19 @@ func (r *request) taken(kind api.Kind, name string, err error) bool {
 }
 
 // namedError replaces an object's ID by its name in the text of a manager's error. Calls name
-// objects by ID, but users know them by name.
+// objects by ID, but users know them by name. It returns nil if err is nil.
 func namedError(err error, id, name string) error {
-	err = api.FromError(err)
+	if err = api.FromError(err); err == nil || name == "" {
+		return err
+	}
 	return &warden.Error{Code: warden.CodeOf(err), Err: errors.New(strings.ReplaceAll(err.Error(), id, name)), HintText: warden.HintOf(err)}
+}
+
+// withZoneHint replaces the hint if a network, secret or config was denied in the default zone
+// because the request names no zone. The manager's hint would only ask for a grant in that zone.
+func withZoneHint(err error, opt dockerspec.Options, labels map[string]string) error {
+	if err = api.FromError(err); warden.CodeOf(err) != warden.CodeDenied || opt.Zone != "" || labels[dockerspec.ZonesLabel] != "" {
+		return err
+	}
+	return warden.Hint(err, "the request names no zone: choose one with the label "+dockerspec.ZonesLabel+"; `wardenctl whoami` shows your grants")
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net/http"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,7 +46,7 @@ func listNetworks(r *request) error {
 	return r.reply(http.StatusOK, slices.DeleteFunc(shown, func(n network.Network) bool { return !fits(n) }))
 }
 
-// networkFilter returns the test that a list's filters stand for.
+// networkFilter returns a function that reports whether a network matches the filters.
 func networkFilter(r *request, wanted filters) (func(network.Network) bool, error) {
 	for _, kind := range wanted["type"] {
 		if kind != "builtin" && kind != "custom" {
@@ -76,35 +75,12 @@ func networkFilter(r *request, wanted filters) (func(network.Network) bool, erro
 			kind = "builtin"
 		}
 		return id(n.ID) && name(n.Name) && wanted.equal("driver", n.Driver) && wanted.equal("scope", n.Scope) && wanted.equal("type", kind) &&
-			wanted.labels("label", n.Labels) && (used == nil || used[n.ID] != dangling)
+			wanted.engineLabels("label", n.Labels) && (used == nil || used[n.ID] != dangling)
 	}, err
 }
 
-// Limits of the regular expressions of one filter. A short expression can have a large program,
-// because a repetition such as {1000} is written out.
-const (
-	patternBytesMax   = 8 << 10
-	patternRepeatsMax = 4
-)
-
-// patterns returns the test for a filter whose values are regular expressions. As in Docker, an
-// invalid expression matches nothing.
-func patterns(values []string) (func(string) bool, error) {
-	if all := strings.Join(values, " "); len(all) > patternBytesMax || strings.Count(all, "{") > patternRepeatsMax {
-		return nil, dockerError(http.StatusBadRequest, "invalid filter: the patterns may have %d bytes and %d counted repetitions together", patternBytesMax, patternRepeatsMax)
-	}
-	var compiled []*regexp.Regexp
-	for _, v := range values {
-		if re, err := regexp.Compile(v); err == nil {
-			compiled = append(compiled, re)
-		}
-	}
-	return func(text string) bool {
-		return len(values) == 0 || slices.ContainsFunc(compiled, func(re *regexp.Regexp) bool { return re.MatchString(text) })
-	}, nil
-}
-
-// usedNetworks returns the IDs of the networks that have a visible service, and of the host's.
+// usedNetworks returns the IDs of the networks that a visible service uses. The host's network
+// always counts as used.
 func usedNetworks(r *request) (map[string]bool, error) {
 	services, err := r.all(api.Kind_KIND_SERVICE)
 	used := map[string]bool{dockerspec.HostNetworkID: true}
@@ -120,7 +96,7 @@ func usedNetworks(r *request) (map[string]bool, error) {
 func findNetwork(r *request) (network.Network, error) {
 	host := dockerspec.HostNetwork()
 	line, err := r.find(api.Kind_KIND_NETWORK, r.id())
-	// The ID of the host's network begins with its name.
+	// The host's network has no record. Its ID begins with its name, so one prefix test covers both.
 	if e, ok := errors.AsType[*exactError](err); r.id() == host.Name && err == nil ||
 		ok && e.status == http.StatusNotFound && len(r.id()) >= len(host.Name) && strings.HasPrefix(host.ID, r.id()) {
 		return host, nil
@@ -216,7 +192,7 @@ func createNetwork(r *request) error {
 	if r.taken(api.Kind_KIND_NETWORK, spec.Name, err) {
 		return dockerError(http.StatusConflict, "network with name %s already exists", spec.Name)
 	} else if err != nil {
-		return err
+		return withZoneHint(err, opt, spec.Labels)
 	}
 	return r.reply(http.StatusCreated, network.CreateResponse{ID: reply.Id, Warning: strings.Join(append(found.Warnings(), reply.Warnings...), "\n")})
 }

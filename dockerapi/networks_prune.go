@@ -12,7 +12,7 @@ import (
 	"warden/dockerspec"
 )
 
-// pruneNetworks removes the matching networks that no service is in. It passes over the networks
+// pruneNetworks removes the matching networks that no service uses. It skips the networks
 // that the caller may not remove.
 func pruneNetworks(r *request) error {
 	wanted, err := r.filters("label", "label!", "until")
@@ -39,8 +39,8 @@ func pruneNetworks(r *request) error {
 	var denied error
 	for _, line := range lines {
 		n := dockerspec.FormatNetwork(line.Object.GetNetwork())
-		if used[n.ID] || !until.IsZero() && n.Created.After(until) || !wanted.labels("label", n.Labels) ||
-			len(wanted["label!"]) > 0 && wanted.labels("label!", n.Labels) {
+		if used[n.ID] || !until.IsZero() && n.Created.After(until) || !wanted.engineLabels("label", n.Labels) ||
+			len(wanted["label!"]) > 0 && wanted.engineLabels("label!", n.Labels) {
 			continue
 		}
 		_, err := r.Control.RemoveNetwork(r.ctx, &api.ReferenceRequest{Reference: n.ID})

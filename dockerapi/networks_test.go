@@ -44,7 +44,8 @@ func TestNetworks(t *testing.T) {
 	reader.fails("GET /networks/front?scope=local", nil, 404, "network front not found")
 	for filter, want := range map[string]string{
 		`{}`: "[host front host0 kept]", `{"scope":["swarm"]}`: "[front host0 kept]", `{"type":["builtin"]}`: "[host]", `{"driver":["host"]}`: "[host]",
-		`{"name":["ron","^k"]}`: "[front kept]", `{"name":["("]}`: "[]", `{"dangling":["true"]}`: "[host0 kept]", `{"dangling":["0"]}`: "[host front]",
+		`{"name":["ron","^k"]}`: "[front kept]", `{"name":["("]}`: "[]", `{"name":["^[a-z]{4}$"]}`: "[host kept]",
+		`{"dangling":["true"]}`: "[host0 kept]", `{"dangling":["0"]}`: "[host front]",
 		`{"label":["warden.zones=default,pci"]}`: "[host0]",
 	} {
 		var names []string
@@ -55,14 +56,14 @@ func TestNetworks(t *testing.T) {
 			t.Errorf("GET /networks with %s = %v, want %s", filter, names, want)
 		}
 	}
-	for _, filter := range []string{`{"type":["x"]}`, `{"dangling":["x"]}`, `{"name":["` + strings.Repeat("a{1000}", patternRepeatsMax+1) + `"]}`} {
+	for _, filter := range []string{`{"type":["x"]}`, `{"dangling":["x"]}`, `{"name":["(?:` + strings.Repeat("a", 2000) + `){1000}"]}`} {
 		reader.fails("GET /networks?filters="+url.QueryEscape(filter), nil, 400, "filter")
 	}
 
 	reader.fails("POST /networks/prune", nil, 403)
 	w.fails("DELETE /networks/front", nil, 400, "network front", "service web")
 	w.fails("DELETE /networks/host", nil, 403)
-	for _, c := range [][2]string{{`{"until":["1h"]}`, "[]"}, {`{"label!":["keep"]}`, "[host0]"}} {
+	for _, c := range [][2]string{{`{"until":["1h"]}`, "[]"}, {`{"label":["warden.zones="]}`, "[]"}, {`{"label!":["keep"]}`, "[host0]"}} {
 		if got := ask[network.PruneReport](w.client, "POST /networks/prune?filters="+url.QueryEscape(c[0]), nil); fmt.Sprint(got.NetworksDeleted) != c[1] {
 			t.Errorf("pruning with %s = %v, want %s", c[0], got, c[1])
 		}

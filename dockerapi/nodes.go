@@ -64,7 +64,7 @@ func inspectNode(r *request) error {
 }
 
 // trust returns the cluster's CAs, or nil if the caller cannot read them. It reads the manager's
-// replica, which a list that the caller has just read has brought up to date.
+// replica, which is up to date because the request has just read the nodes.
 func (r *request) trust() *dockerspec.Trust {
 	if r.Control == nil {
 		return nil

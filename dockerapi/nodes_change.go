@@ -43,7 +43,7 @@ func updateNode(r *request) error {
 		}
 		reply, err := r.Control.UpdateNode(r.ctx, request)
 		r.logWarnings("a node was updated", append(silentNote(reply.GetSilentManagers()), reply.GetWarnings()...), "node_id", ref, "hostname", n.GetHostname())
-		return request.Version, err
+		return request.Version, namedError(err, ref, n.GetHostname())
 	})
 	if err != nil {
 		return err
@@ -62,15 +62,17 @@ func (r *request) awaitReport(ref string) {
 	}
 }
 
-// removeNode logs what the node knew and what remains to be done, because Docker's answer is empty.
+// removeNode logs the secrets that the node could read and the steps that remain for the user,
+// because Docker's answer has no body.
 func removeNode(r *request) error {
 	line, err := r.find(api.Kind_KIND_NODE, r.id())
 	if err != nil {
 		return err
 	}
-	reply, err := r.Control.RemoveNode(r.ctx, &api.RemoveNodeRequest{Reference: line.GetObject().GetNode().GetId(), Force: r.flag("force")})
+	n := line.GetObject().GetNode()
+	reply, err := r.Control.RemoveNode(r.ctx, &api.RemoveNodeRequest{Reference: n.GetId(), Force: r.flag("force")})
 	if err != nil {
-		return err
+		return namedError(err, n.GetId(), n.GetHostname())
 	}
 	r.logWarnings("a node was removed", removalNotes(reply), "node_id", reply.GetId(), "hostname", reply.GetHostname())
 	return r.reply(http.StatusOK, nil)
@@ -79,7 +81,7 @@ func removeNode(r *request) error {
 // exposuresLogged bounds the number of secrets that the log names for a removed node.
 const exposuresLogged = 100
 
-// removalNotes returns what `wardenctl node rm` would print.
+// removalNotes returns the notes that `wardenctl node rm` would print.
 func removalNotes(reply *api.RemoveNodeReply) []string {
 	notes := silentNote(reply.GetSilentManagers())
 	if all := reply.GetExposures(); len(all) > 0 {
@@ -90,7 +92,7 @@ func removalNotes(reply *api.RemoveNodeReply) []string {
 		if len(all) > exposuresLogged {
 			names = append(names, fmt.Sprintf("and %d more", len(all)-exposuresLogged))
 		}
-		notes = append(notes, "it could read these secrets: "+strings.Join(names, ", "))
+		notes = append(notes, "the node could read these secrets: "+strings.Join(names, ", "))
 	}
 	for _, step := range reply.GetDone() {
 		notes = append(notes, "done: "+step)

@@ -96,8 +96,9 @@ func TestNodeUpdate(t *testing.T) {
 
 	n := read()
 	w.fails(updateOf(n), `{"Name":"x","Role":"boss","Availability":"up","Labels":{"warden.zone":""}}`, 400, "Name: ", "Role: ", "Availability: ", "Labels: ")
+	w.fails(updateOf(n), `{"Labels":{"warden.zones":"pci"}}`, 400, "warden.zones does not move", "write warden.zone")
 	w.operator("vic").fails(updateOf(n), n.Spec, 403, "vic may not")
-	w.operator("mia").fails(updateOf(n), `{"Role":"manager"}`, 403, "mia may not")
+	w.operator("mia").fails(updateOf(n), `{"Role":"manager"}`, 403, "updating node web: mia may not")
 	w.reader("task").fails(updateOf(n), n.Spec, 403, "read-only")
 
 	n.Spec.Labels[dockerspec.ZoneLabel] = "pci"
@@ -206,7 +207,7 @@ func TestNodeRemoval(t *testing.T) {
 	up, down := workerIn("default", "up"), workerIn("default", "down")
 	w := newWorld(t, up, down)
 	w.cluster.states.Store(down.Id, &api.NodeState{NodeId: down.Id, Liveness: api.Liveness_LIVENESS_DOWN})
-	w.fails("DELETE /nodes/up", nil, 400, "is not down", "--force")
+	w.fails("DELETE /nodes/up", nil, 400, "removing node up: ", "is not down", "--force")
 	w.fails("DELETE /nodes/"+w.self, nil, 400, "cannot remove itself")
 	ask[any](w.client, "DELETE /nodes/down", nil)
 	ask[any](w.client, "DELETE /nodes/up?force=1", nil)
@@ -218,7 +219,7 @@ func TestNodeRemoval(t *testing.T) {
 
 func TestRemovalNotes(t *testing.T) {
 	got := removalNotes(&api.RemoveNodeReply{Exposures: []*api.Exposure{{SecretName: "db", Version: 2}}, Done: []string{"rotated keys"}, Todo: []string{"rotate db"}})
-	if want := []string{"it could read these secrets: db@2", "done: rotated keys", "to do: rotate db"}; !slices.Equal(got, want) {
+	if want := []string{"the node could read these secrets: db@2", "done: rotated keys", "to do: rotate db"}; !slices.Equal(got, want) {
 		t.Errorf("removalNotes = %q, want %q", got, want)
 	}
 }

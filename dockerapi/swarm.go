@@ -3,6 +3,7 @@ package dockerapi
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -10,6 +11,7 @@ import (
 	"warden/api"
 	"warden/dockerspec"
 	"warden/internal/sensitive"
+	"warden/policy"
 )
 
 var swarmRoutes = []route{
@@ -32,6 +34,7 @@ func inspectSwarm(r *request) error {
 		JoinTokens:  swarm.JoinTokens{Worker: r.keptToken(api.Role_ROLE_WORKER), Manager: r.keptToken(api.Role_ROLE_MANAGER)},
 	}
 	r.server.shown.note(c.GetId(), c.GetMeta(), s.Spec)
+	r.w.Header().Set("Cache-Control", "no-store")
 	return r.reply(http.StatusOK, s)
 }
 
@@ -103,19 +106,30 @@ func updateSwarm(r *request) error {
 func (r *request) mintToken(ctx context.Context, request *api.CreateTokenRequest) error {
 	reply, err := r.Control.CreateToken(ctx, request)
 	if err == nil {
-		r.server.kept.keep(r.ID, request.Role.Word()+" token", reply.GetId(), sensitive.New([]byte(reply.GetToken())))
+		r.server.kept.keep(r.ID, tokenName(request.Role), reply.GetId(), sensitive.New([]byte(reply.GetToken())))
+		return nil
+	}
+	// The manager's hint names the flag --zone, which the docker command lacks.
+	if err = api.FromError(err); warden.CodeOf(err) == warden.CodeInvalid && request.Zone == "" {
+		who, _ := r.Control.WhoAmI(ctx, &api.WhoAmIRequest{})
+		if zones := policy.ZonesWith(who.GetGrants(), policy.Maintain); len(zones) > 1 {
+			return warden.Hint(err, "set DOCKER_CUSTOM_HEADERS="+zoneHeader+"=ZONE with one of these zones: "+strings.Join(zones, ", "))
+		}
 	}
 	return err
 }
 
+// tokenName returns the name under which the server keeps a token.
+func tokenName(role api.Role) string { return role.Word() + " token" }
+
 // keptToken returns the join token that the caller has just made, unless the cluster has revoked or
 // forgotten it. Otherwise it returns dockerspec.NoToken.
 func (r *request) keptToken(role api.Role) string {
-	id, text := r.server.kept.show(r.ID, role.Word()+" token")
+	id, text := r.server.kept.show(r.ID, tokenName(role))
 	if id == "" {
 		return dockerspec.NoToken
 	}
-	// Only a clear answer hides the token, because nobody can show it again.
+	// If this call fails, the token is shown all the same, because the caller cannot fetch it later.
 	reply, err := r.Control.List(r.ctx, &api.ListRequest{Kind: api.Kind_KIND_TOKEN, References: []string{id}})
 	if warden.CodeOf(api.FromError(err)) == warden.CodeNotFound || len(reply.GetObjects()) > 0 && reply.Objects[0].GetToken().GetRevokedNs() != 0 {
 		return dockerspec.NoToken

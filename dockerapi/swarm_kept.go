@@ -12,7 +12,7 @@ import (
 // The cluster stores neither, so the server keeps them in memory in between.
 const (
 	keptFor = time.Minute
-	keptMax = 1024 // The oldest secret gives way.
+	keptMax = 1024 // Beyond this number, the oldest secret is erased.
 )
 
 // keptSecrets holds the join tokens and unlock keys that callers have just made. The zero value is

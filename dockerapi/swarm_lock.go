@@ -15,8 +15,8 @@ import (
 )
 
 // withUnlockKey makes an unlock key, passes its public half to send, and keeps the key for the
-// caller. It also keeps the key if the outcome is unknown, because the cluster may be sealed under
-// it.
+// caller. The key is also kept if the outcome of send is unknown, because the managers may already
+// be sealed under that key.
 func (r *request) withUnlockKey(send func(recipient []byte) error) error {
 	key, err := autolock.NewUnlockKey()
 	if err != nil {
@@ -60,8 +60,8 @@ func showUnlockKey(r *request) error {
 	return r.reply(http.StatusOK, swarm.UnlockKeyResponse{UnlockKey: text})
 }
 
-// Timing of the wait for the managers to adopt a new lock. The wait is far shorter than keptFor,
-// because the caller fetches the key afterwards.
+// Timing of the wait for the managers to adopt a new lock. The wait must be far shorter than
+// keptFor, because the caller fetches the key afterwards.
 const (
 	resealPatience = 10 * time.Second
 	resealLook     = 100 * time.Millisecond

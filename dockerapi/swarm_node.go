@@ -13,11 +13,11 @@ import (
 )
 
 // onOwnNode refuses a handler to operators, because the handler acts on the daemon that is asked.
-// what completes the sentence "only a user … may".
-func onOwnNode(what string, handle func(*request) error) func(*request) error {
+// The refusal quotes action, such as "unlock a node".
+func onOwnNode(action string, handle func(*request) error) func(*request) error {
 	return func(r *request) error {
 		if r.Local == nil {
-			return warden.Hint(warden.Errorf(warden.CodeDenied, "", "only a user at the node's own socket may %s", what),
+			return warden.Hint(warden.Errorf(warden.CodeDenied, "", "only a user at the node's own socket may %s", action),
 				"run the command on the node, with DOCKER_HOST set to the daemon's --docker-socket")
 		}
 		return handle(r)
@@ -27,8 +27,8 @@ func onOwnNode(what string, handle func(*request) error) func(*request) error {
 // firstTokensPatience is how long a new cluster may take for its first changes.
 const firstTokensPatience = 10 * time.Second
 
-// initSwarm creates a cluster, and mints the join tokens that clients fetch next. A token that its
-// caller does not fetch is never known to anybody.
+// initSwarm creates a cluster, and mints the join tokens that clients fetch next. If the caller does
+// not fetch a token within keptFor, nobody ever learns that token.
 func initSwarm(r *request) error {
 	var body swarm.InitRequest
 	if err := r.decode(&body); err != nil {
@@ -57,7 +57,7 @@ func initSwarm(r *request) error {
 	ctx, cancel := context.WithTimeout(r.ctx, firstTokensPatience)
 	defer cancel()
 	for _, role := range []api.Role{api.Role_ROLE_WORKER, api.Role_ROLE_MANAGER} {
-		// The cluster exists all the same.
+		// A failure must not fail the request, because the cluster already exists.
 		if err := r.mintToken(ctx, &api.CreateTokenRequest{Role: role}); err != nil {
 			r.server.cfg.Logger.Warn("failed to mint the first join token", "role", role.Word(), "error", api.FromError(err))
 		}
@@ -76,7 +76,7 @@ func joinSwarm(r *request) error {
 	}
 	request, findings := dockerspec.ParseJoin(&body)
 	if err := findings.Err("joining"); err != nil {
-		// A script that runs again has no token, and looks for Swarm's words.
+		// A script that runs a second time has no valid token, and expects Swarm's error for a member.
 		if info, _ := r.Local.Info(r.ctx, &api.InfoRequest{}); info.GetNodeId() != "" && !info.GetNeedsApproval() {
 			return errMember
 		}
@@ -123,7 +123,7 @@ func hasReported(line *api.Line) bool {
 
 var errMember = dockerError(http.StatusServiceUnavailable, `This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.`)
 
-// asMember replaces the error for a node that belongs to a cluster with Swarm's.
+// asMember returns errMember if err says that the node already belongs to a cluster.
 func asMember(err error) error {
 	if warden.CodeOf(api.FromError(err)) == warden.CodeInitialized {
 		return errMember
@@ -150,7 +150,7 @@ func leaveSwarm(r *request) error {
 	return err
 }
 
-// logWarnings logs the warnings of a call, for which Docker's answer has no place.
+// logWarnings logs the warnings of a call whose answer in Docker's API has no field for warnings.
 func (r *request) logWarnings(event string, warnings []string, args ...any) {
 	for _, warning := range warnings {
 		r.server.cfg.Logger.Warn(event, append([]any{"caller", r.ID, "note", warning}, args...)...)

@@ -76,6 +76,13 @@ func TestJoinTokensAreShownOnlyToTheirMaker(t *testing.T) {
 	expect("mia, whose token is revoked", mia, false, false)
 }
 
+func TestAMaintainerOfSeveralZonesNamesTheTokensZone(t *testing.T) {
+	mia := newWorld(t, operatorRecord("mia", "maintainer:default,pci")).operator("mia")
+	rotate := swarmUpdate(mia, "&rotateWorkerToken=true")
+	mia.fails(rotate, "{}", 400, "DOCKER_CUSTOM_HEADERS=Warden-Zone=", "default, pci")
+	ask[any](mia.with(zoneHeader, "pci"), rotate, "{}")
+}
+
 func TestUnlockKeyIsShownOnlyToItsMaker(t *testing.T) {
 	w := newWorld(t, operatorRecord("ada", "admin"))
 	ada := w.operator("ada")

@@ -13,7 +13,7 @@ import (
 // The record of a node also changes when the node reports its keys or renews its certificate, which
 // it does several times just after a join. The docker command does not retry an update, so such a
 // change must not fail it. An update may therefore name an old version, if the server knows that
-// the record had today's spec at that version.
+// the record had its current spec at that version.
 
 // shownSpecsMax bounds the number of versions that a server remembers.
 const shownSpecsMax = 256

@@ -26,8 +26,8 @@ const systemPatience = 5 * time.Second
 // host is the node that answers a caller.
 type host struct {
 	*api.InfoReply
-	// control is true if the caller can list the cluster's objects here. The read-only API
-	// therefore has it on workers, too.
+	// control is true if the caller can list the cluster's objects here. For the read-only API,
+	// that holds on workers too.
 	control bool
 }
 
@@ -101,7 +101,7 @@ func showVersion(r *request) error {
 		return err
 	}
 	arch := h.GetDescription().GetArch()
-	if arch == "" && h.control { // This program may run on an operator's own machine.
+	if arch == "" && h.control { // runtime.GOARCH may be that of an operator's own machine.
 		arch = r.ownNode(ctx, h).GetDescription().GetArch()
 	}
 	v := system.VersionResponse{

@@ -64,7 +64,7 @@ func showInfo(r *request) error {
 		info.Warnings = append(info.Warnings, "WARNING: "+withHint(trouble.Err()))
 	}
 	if r.Control == nil {
-		info.Warnings = append(info.Warnings, "WARNING: this socket is a read-only view of the task's zone")
+		info.Warnings = append(info.Warnings, "WARNING: this socket is a read-only view of the task's zone; the cluster's settings are hidden, and their values above are placeholders")
 	}
 	// Without any warning, old clients make up their own from the fields about an engine's kernel.
 	if len(info.Warnings) == 0 && r.version < trustsWarnings {
@@ -82,7 +82,7 @@ func withHint(err error) string {
 }
 
 // swarmInfo describes the node's place in its cluster. It also returns the node's record, if the
-// caller can see it. The numbers of nodes count those that the caller can see.
+// caller can see it. The counts cover the managers, and the workers that the caller can see.
 func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, own *api.Node) {
 	info = swarm.Info{LocalNodeState: h.swarmState(), ControlAvailable: h.control}
 	switch info.LocalNodeState {
@@ -110,12 +110,17 @@ func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, own *
 	if !h.control {
 		return info, nil
 	}
+	hidden := map[string]bool{} // Every operator knows the managers, even without seeing their nodes.
+	for _, m := range info.RemoteManagers {
+		hidden[m.NodeID] = true
+	}
 	for line, err := range r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true}) {
 		if err != nil {
 			info.Error = withHint(err)
 			break
 		}
 		n := line.GetObject().GetNode()
+		delete(hidden, n.GetId())
 		if info.Nodes++; n.EffectiveRole() == api.Role_ROLE_MANAGER {
 			info.Managers++
 		}
@@ -123,8 +128,8 @@ func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, own *
 			own, info.NodeAddr = n, cmp.Or(info.NodeAddr, n.GetIp())
 		}
 	}
-	info.Managers = max(info.Managers, len(info.RemoteManagers)) // All operators know the managers.
-	info.Nodes = max(info.Nodes, info.Managers)
+	info.Managers += len(hidden)
+	info.Nodes += len(hidden)
 	// Clients expect a cluster wherever ControlAvailable is true.
 	info.Cluster = &swarm.ClusterInfo{ID: h.GetClusterId(), Spec: dockerspec.FormatSwarmSpec(nil)}
 	if r.Control == nil {

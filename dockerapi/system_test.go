@@ -11,12 +11,24 @@ import (
 
 // The story in test/e2e covers the states of a real daemon.
 
+// knownManager is a cluster whose list of managers has one entry.
+type knownManager struct {
+	*cluster
+	id string
+}
+
+func (c knownManager) Managers() *api.ManagerList {
+	return &api.ManagerList{Managers: []*api.ManagerInfo{{NodeId: c.id, Address: "192.0.2.1:2377"}}}
+}
+
 func TestInfoOfOperators(t *testing.T) {
 	w := newWorld(t, workerIn("default", "web"), workerIn("pci", "vault"), workerIn("pci", "safe"), operatorRecord("ada", "admin"), operatorRecord("carol", "viewer:pci"))
-	for name, nodes := range map[string]int{"ada": 4, "carol": 2} {
+	w.config.Cluster = knownManager{w.cluster, w.self}
+	w.restart()
+	for name, nodes := range map[string]int{"ada": 4, "carol": 3} {
 		c := w.operator(name)
 		s := ask[system.Info](c, "GET /info", nil).Swarm
-		if s.NodeID != w.self || !s.ControlAvailable || s.LocalNodeState != "active" || s.Nodes != nodes || s.Cluster.ID != w.config.ClusterID || s.Error != "" || s.Cluster.Spec.CAConfig.NodeCertExpiry == 0 {
+		if s.NodeID != w.self || !s.ControlAvailable || s.LocalNodeState != "active" || s.Nodes != nodes || s.Managers != 1 || s.Cluster.ID != w.config.ClusterID || s.Error != "" || s.Cluster.Spec.CAConfig.NodeCertExpiry == 0 {
 			t.Errorf("info of %s = %+v, want an active manager and %d nodes", name, s, nodes)
 		}
 		if got := c.open("HEAD /_ping", nil).Header.Get("Swarm"); got != "active/manager" {

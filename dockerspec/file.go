@@ -41,9 +41,9 @@ func parseFile(a swarm.Annotations, data []byte, templating *swarm.Driver, opt O
 	return r, found
 }
 
-// UpdateFile returns the request that makes the stored secret or config what wanted describes.
-// wanted comes from ParseSecret or ParseConfig. The record keeps its zones. If the spec has named
-// zones, set namesZones: other zones than the record's are then refused.
+// UpdateFile returns the request that gives a stored secret or config the labels and the value of
+// wanted, which comes from ParseSecret or ParseConfig. The zones of a record never change. Set
+// namesZones if the spec has ZonesLabel: zones that differ from the record's are then refused.
 func UpdateFile(stored *api.Secret, wanted *api.CreateSecretRequest, namesZones bool) (*api.UpdateSecretRequest, Findings) {
 	var found Findings
 	fixed := func(field, what string) {

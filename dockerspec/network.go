@@ -18,7 +18,7 @@ const (
 	networkScope  = "swarm"
 )
 
-// HostNetworkID is the ID of the network that stands for the network of a node.
+// HostNetworkID is the ID of HostNetwork.
 const HostNetworkID = "host000000000000000000000"
 
 // ParseNetwork returns the request that creates the network.
@@ -32,7 +32,7 @@ func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkR
 	}
 	const leaveOut = "leave it out"
 	refuse(spec.Driver != "" && spec.Driver != networkDriver, "Driver", fmt.Sprintf("all networks use the driver overlay, not %q", warden.Clip(spec.Driver)),
-		"ask for the driver overlay. For the node's own network, put the service into the network host")
+		"use `--driver overlay`, or `driver: overlay` in a stack file. A service that needs its node's network joins the network `host`")
 	refuse(spec.Scope != "" && spec.Scope != networkScope, "Scope", "all networks have the scope swarm", leaveOut)
 	refuse(spec.EnableIPv4 != nil && !*spec.EnableIPv4, "EnableIPv4", "tasks have IPv4 addresses", leaveOut)
 	refuse(spec.EnableIPv6 != nil && *spec.EnableIPv6, "EnableIPv6", "tasks have IPv4 addresses only",
@@ -86,7 +86,8 @@ func FormatNetwork(n *api.Network) network.Network {
 	return shown
 }
 
-// HostNetwork shows the network that stands for the node's own. Warden has no record of it.
+// HostNetwork shows Docker's network "host", which is each node's own network. The cluster has no
+// record of this network.
 func HostNetwork() network.Network {
 	n := FormatNetwork(&api.Network{Id: HostNetworkID, Name: network.NetworkHost})
 	n.Driver, n.Scope = network.NetworkHost, "local"

@@ -13,7 +13,7 @@ import (
 	"warden/api"
 )
 
-// FormatNode shows a node with what the leader knows of it.
+// FormatNode shows a node, with its state from the leader's memory.
 func FormatNode(n *api.Node, st *api.NodeState, trust *Trust) swarm.Node {
 	d := n.GetDescription()
 	node := swarm.Node{
@@ -79,11 +79,12 @@ func Machine(arch string) string {
 	return arch
 }
 
-// ParseNode returns the request that gives the node the spec. The request names only what differs,
-// and has the node's version.
+// ParseNode returns the request that gives the node the spec. The request has the node's version,
+// and only the settings that differ.
 //
 // The spec's labels replace the node's. ZoneLabel is not stored: another value moves the node to
-// that zone, and without the label the node stays. An empty role or availability stays, too.
+// that zone, and without the label the node stays. An empty role or availability changes
+// nothing.
 func ParseNode(spec *swarm.NodeSpec, n *api.Node) (*api.UpdateNodeRequest, Findings) {
 	var refused refusedFields
 	r := &api.UpdateNodeRequest{Reference: n.GetId(), Version: n.GetMeta().GetVersion(), LabelsAdd: map[string]string{}}
@@ -107,6 +108,12 @@ func ParseNode(spec *swarm.NodeSpec, n *api.Node) (*api.UpdateNodeRequest, Findi
 	for name, value := range spec.Labels {
 		if old, ok := n.GetLabels()[name]; name != ZoneLabel && (!ok || old != value) {
 			r.LabelsAdd[name] = value
+		}
+	}
+	// If a misspelt label were stored, the node would silently stay in its zone.
+	for _, name := range slices.Sorted(maps.Keys(r.LabelsAdd)) {
+		if namesZone(name) {
+			refused.add("Labels", "the label "+warden.Clip(name)+" does not move a node to a zone", "write "+ZoneLabel)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.GetLabels())) {

@@ -55,8 +55,8 @@ type SwarmSpec struct {
 }
 
 // ParseSwarm returns the requests that give the cluster the spec. Each is nil if it would change
-// nothing, and a field without a value stays. If update turns autolock on, the caller must add the
-// recipient.
+// nothing. A field without a value leaves its setting as it is. If update turns autolock on, the
+// caller must set UnlockRecipient.
 func ParseSwarm(spec *SwarmSpec, c *api.Cluster) (update *api.UpdateClusterRequest, rotate *api.RotateCARequest, _ Findings) {
 	var refused refusedFields
 	refused.fixedSettings("", &spec.Spec)
@@ -128,7 +128,7 @@ func changesFixed[T comparable](value, fixed T) bool { return cmp.Or(value, fixe
 const dockerSubnetSize = 24
 
 // ParseInit returns the request that creates a cluster. If the request has Autolock, the caller
-// must add the recipient.
+// must set UnlockRecipient.
 func ParseInit(r *swarm.InitRequest) (*api.InitRequest, Findings) {
 	var refused refusedFields
 	refused.fixedSettings("Spec.", &r.Spec)
@@ -146,7 +146,7 @@ func ParseInit(r *swarm.InitRequest) (*api.InitRequest, Findings) {
 		}
 		request.AddressPools = append(request.AddressPools, pool.Masked().String())
 	}
-	// Docker's size goes with the user's pools. Warden's own pool keeps Warden's size.
+	// Docker's default size applies only to the user's pools, not to Warden's default pool.
 	if len(r.DefaultAddrPool) > 0 || r.SubnetSize != dockerSubnetSize {
 		request.AddressMaskLength = r.SubnetSize
 	}
@@ -162,10 +162,9 @@ func ParseJoin(r *swarm.JoinRequest) (*api.LocalJoinRequest, Findings) {
 		Token: strings.TrimSpace(r.JoinToken), Addresses: r.RemoteAddrs,
 		Advertise: r.AdvertiseAddr, Listen: askedListenAddr(r.ListenAddr), Availability: refused.availability(r.Availability),
 	}
-	// A client that was told not to log the token also hides it in errors, so the text is not
-	// quoted.
+	// The refusal does not quote NoToken, because Ansible masks the token's text in errors.
 	if request.Token == "" || request.Token == NoToken {
-		refused.add("JoinToken", "this is not a token: Warden stores no join tokens, and shows a new one only for a minute",
+		refused.add("JoinToken", "the request has no valid token: Warden stores no join tokens, and shows a new one only for a minute",
 			"run `docker swarm join-token --rotate worker` on a manager (with Ansible, set rotate_worker_token), or `wardenctl swarm join-token worker`")
 	}
 	for i, address := range r.RemoteAddrs {

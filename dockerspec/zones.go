@@ -9,9 +9,9 @@ import (
 	"warden"
 )
 
-// SplitZones separates the labels of a network, secret or config from the sorted zones that
+// splitZones separates the labels of a network, secret or config from the sorted zones that
 // ZonesLabel names. zones is empty if there is no such label.
-func SplitZones(labels map[string]string) (rest map[string]string, zones []string, found Findings) {
+func splitZones(labels map[string]string) (rest map[string]string, zones []string, found Findings) {
 	rest = maps.Clone(labels)
 	delete(rest, ZonesLabel)
 	for zone := range strings.SplitSeq(labels[ZonesLabel], ",") {
@@ -29,20 +29,20 @@ func SplitZones(labels map[string]string) (rest map[string]string, zones []strin
 	return rest, slices.Compact(slices.Sorted(slices.Values(zones))), found
 }
 
-// zonesOfNew is like SplitZones for a new object, which always gets a zone.
+// zonesOfNew is like splitZones for a new object, which always gets a zone.
 func zonesOfNew(labels map[string]string, opt Options) (map[string]string, []string, Findings) {
-	rest, zones, found := SplitZones(labels)
+	rest, zones, found := splitZones(labels)
 	if len(zones) == 0 {
 		zones = []string{cmp.Or(opt.Zone, warden.DefaultZone)}
 	}
 	return rest, zones, found
 }
 
-// joinZones is the inverse of SplitZones. The result is never nil.
+// joinZones is the inverse of splitZones. The result is never nil.
 func joinZones(labels map[string]string, zones []string) map[string]string {
 	all := make(map[string]string, len(labels)+1)
 	maps.Copy(all, labels)
-	// wardenctl can store these labels, but they would not tell the truth here.
+	// wardenctl can store labels with these names, which a client would mistake for the zones.
 	delete(all, ZoneLabel)
 	delete(all, ZonesLabel)
 	if len(zones) > 0 {
