@@ -80,8 +80,8 @@ func (s *call) updateFile(ctx context.Context, kind api.Kind, r *api.UpdateSecre
 }
 
 // beforeUpdate authorises an update, and returns the ID of the secret or config. If the update has
-// a value, its outcome reveals whether that value is the current one, even if the update is refused.
-// The caller must therefore be allowed to rotate. For a secret, the audit log records the
+// a value, its outcome reveals whether that value is the current one, even if the update is
+// refused. The caller must therefore be allowed to rotate. For a secret, the audit log records the
 // comparison before it is made.
 func (s *call) beforeUpdate(ctx context.Context, op string, kind api.Kind, r *api.UpdateSecretRequest) (string, error) {
 	v, err := s.fresh(ctx)

@@ -81,8 +81,8 @@ func eventsRequest(f filters, since, until string) (*api.EventsRequest, error) {
 			request.Kinds = append(request.Kinds, kind)
 		}
 	}
-	// A request without kinds would ask for all. With one cheap kind, whose events the filter drops,
-	// the stream stays open and empty.
+	// A request without kinds would ask for all. With one cheap kind, whose events the filter
+	// drops, the stream stays open and empty.
 	if len(request.Kinds) == 0 {
 		request.Kinds = []api.Kind{api.Kind_KIND_NETWORK}
 	}

@@ -35,5 +35,6 @@ func withZoneHint(err error, opt dockerspec.Options, labels map[string]string) e
 	if err = api.FromError(err); warden.CodeOf(err) != warden.CodeDenied || opt.Zone != "" || labels[dockerspec.ZonesLabel] != "" {
 		return err
 	}
-	return warden.Hint(err, "the request names no zone: choose one with the label "+dockerspec.ZonesLabel+"; `wardenctl whoami` shows your grants")
+	return warden.Hint(err, "the request names no zone: choose one with the label "+dockerspec.ZonesLabel+
+		" or the header "+zoneHeader+"; `wardenctl whoami` shows your grants")
 }

@@ -96,7 +96,7 @@ func usedNetworks(r *request) (map[string]bool, error) {
 func findNetwork(r *request) (network.Network, error) {
 	host := dockerspec.HostNetwork()
 	line, err := r.find(api.Kind_KIND_NETWORK, r.id())
-	// The host's network has no record. Its ID begins with its name, so one prefix test covers both.
+	// The host's network has no record. Its ID begins with its name, so one test covers both.
 	if e, ok := errors.AsType[*exactError](err); r.id() == host.Name && err == nil ||
 		ok && e.status == http.StatusNotFound && len(r.id()) >= len(host.Name) && strings.HasPrefix(host.ID, r.id()) {
 		return host, nil

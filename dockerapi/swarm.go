@@ -129,7 +129,7 @@ func (r *request) keptToken(role api.Role) string {
 	if id == "" {
 		return dockerspec.NoToken
 	}
-	// If this call fails, the token is shown all the same, because the caller cannot fetch it later.
+	// If this call fails, the token is still shown, because the caller cannot fetch it later.
 	reply, err := r.Control.List(r.ctx, &api.ListRequest{Kind: api.Kind_KIND_TOKEN, References: []string{id}})
 	if warden.CodeOf(api.FromError(err)) == warden.CodeNotFound || len(reply.GetObjects()) > 0 && reply.Objects[0].GetToken().GetRevokedNs() != 0 {
 		return dockerspec.NoToken

@@ -27,8 +27,8 @@ func onOwnNode(action string, handle func(*request) error) func(*request) error 
 // firstTokensPatience is how long a new cluster may take for its first changes.
 const firstTokensPatience = 10 * time.Second
 
-// initSwarm creates a cluster, and mints the join tokens that clients fetch next. If the caller does
-// not fetch a token within keptFor, nobody ever learns that token.
+// initSwarm creates a cluster, and mints the join tokens that clients fetch next. If the caller
+// does not fetch a token within keptFor, nobody ever learns that token.
 func initSwarm(r *request) error {
 	var body swarm.InitRequest
 	if err := r.decode(&body); err != nil {
@@ -76,7 +76,7 @@ func joinSwarm(r *request) error {
 	}
 	request, findings := dockerspec.ParseJoin(&body)
 	if err := findings.Err("joining"); err != nil {
-		// A script that runs a second time has no valid token, and expects Swarm's error for a member.
+		// A script that runs again has no valid token, and expects Swarm's error for a member.
 		if info, _ := r.Local.Info(r.ctx, &api.InfoRequest{}); info.GetNodeId() != "" && !info.GetNeedsApproval() {
 			return errMember
 		}
