@@ -54,15 +54,23 @@ func (r *request) reply(status int, v any) error {
 		r.w.WriteHeader(status)
 		return nil
 	}
-	body, err := json.Marshal(v)
-	if err != nil {
-		return err
+	// Unlike Marshal, an Encoder does not copy its result. It writes nothing if it fails.
+	return json.NewEncoder(jsonAnswer{r.w, status}).Encode(v)
+}
+
+// jsonAnswer sends the headers of an answer together with its body.
+type jsonAnswer struct {
+	w      *response
+	status int
+}
+
+func (a jsonAnswer) Write(body []byte) (int, error) {
+	if !a.w.begun {
+		// Docker's client compares this header with ==, so it must not name a charset.
+		a.w.Header().Set("Content-Type", "application/json")
+		a.w.WriteHeader(a.status)
 	}
-	// Docker's client compares this header with ==, so it must not name a charset.
-	r.w.Header().Set("Content-Type", "application/json")
-	r.w.WriteHeader(status)
-	r.w.Write(append(body, '\n'))
-	return nil
+	return a.w.Write(body)
 }
 
 // stream sends the headers of an answer that has no known end, and returns a function that sends
