@@ -27,7 +27,7 @@ func (l *lister) referenced(v *store.View) iter.Seq[store.Record] {
 const taskBytes = 400
 
 // finishWhole is like finish, but keeps all fields that the caller may see. It returns the size of
-// the line in bytes. For a task that is an estimate, because measuring would double the list's cost.
+// the line in bytes. For a task the size is an estimate, because measuring is slow.
 func (p *page) finishWhole(line *api.Line) (bytes int) {
 	stored := line.Object.GetTask()
 	line.Object = p.v.Shown(line.Object)

@@ -40,7 +40,7 @@ var router = sync.OnceValue(func() *http.ServeMux {
 })
 
 // routeMatch receives the route from the router. It drops the router's own answers, because
-// Docker's clients would follow a redirect with a GET, and take the result for that of their change.
+// clients would follow a redirect with a GET, and take the result for that of their change.
 type routeMatch struct{ route route }
 
 func (*routeMatch) Header() http.Header         { return http.Header{} }

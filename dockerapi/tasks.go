@@ -108,7 +108,7 @@ func (s *taskSearch) prepare() (*api.BrowseRequest, error) {
 	return browse, nil
 }
 
-// match shows a task as dockerspec.FormatTaskState does, and reports whether it matches the filters.
+// match shows a task as dockerspec.FormatTaskState does, and reports whether it is wanted.
 func (s *taskSearch) match(line *api.Line) (shown swarm.Task, ok bool, err error) {
 	t := line.GetObject().GetTask()
 	service := s.services[t.GetServiceId()]
