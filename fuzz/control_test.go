@@ -675,7 +675,11 @@ func (c *controlled) tokenOf() tokens.Token {
 // controlSeeds are sequences that reach every method: the same each time, whose bytes mean nothing
 // by themselves.
 func controlSeeds() (out [][]byte) {
+	keys := []byte{172, 197, 230} // These reach RemoveVolume, RollBackService and RotateUnlockKey.
 	for i := range byte(130) {
+		keys = append(keys, i)
+	}
+	for _, i := range keys {
 		b := make([]byte, 300)
 		rand.NewChaCha8([32]byte{i}).Read(b)
 		out = append(out, b)
