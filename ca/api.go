@@ -31,7 +31,8 @@ func NewAPICA(clusterID string) (certDER []byte, key crypto.Signer, err error) {
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
-	t.NotBefore, t.NotAfter = time.Unix(0, 0), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) // RFC 5280 §4.1.2.5
+	// RFC 5280 §4.1.2.5
+	t.NotBefore, t.NotAfter = time.Unix(0, 0), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 	t.MaxPathLenZero, t.KeyUsage, t.ExtKeyUsage = true, x509.KeyUsageCertSign, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	certDER, err = x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	return certDER, key, signingFailed(op, err)

@@ -84,7 +84,8 @@ func (k *Keys) RotateKeys(ctx context.Context, actor *api.Actor, since uint64) (
 	if len(k.cfg.Store.View().Cluster().AuditKeys) > 0 {
 		done = append(done, "replaced the key that signs the audit log; `wardenctl audit key` prints the new key for auditors")
 	}
-	if v := k.cfg.Store.View(); len(v.Cluster().ApiCaCert) > 0 && len(v.Operators()) > 0 { // Only operators use the API CA.
+	// Only operators use the API CA.
+	if v := k.cfg.Store.View(); len(v.Cluster().ApiCaCert) > 0 && len(v.Operators()) > 0 {
 		done = append(done, "replaced the API CA; each folder for Docker's clients needs the new ca.pem: run `wardenctl context export --docker CONTEXT FOLDER` again")
 	}
 	switch k.cfg.Store.View().Cluster().RootPlace {

@@ -35,7 +35,8 @@ type Client struct {
 	// undecided is when this Client last left a manager with a proof of the key, but without that
 	// manager's verdict.
 	undecided time.Time
-	removed   []*api.OperatorKey // exported keys that a renewal has removed, until Maintain reports them
+	// exported keys that a renewal has removed, until Maintain reports them
+	removed []*api.OperatorKey
 }
 
 // Open returns a client for a context, given by name or by the path of an exported file. Open does

@@ -28,8 +28,8 @@ const (
 	dockerKey  = "key.pem"
 )
 
-// exportedMax limits Context.Exported. The cluster keeps far fewer exported keys, so the hashes that
-// are dropped belong to keys that have ended.
+// exportedMax limits Context.Exported. The cluster keeps far fewer exported keys, so the hashes
+// that are dropped belong to keys that have ended.
 const exportedMax = 64
 
 // ExportDocker writes the folder dir with which Docker's clients act as the context's operator, and
@@ -49,7 +49,8 @@ func (c *Client) ExportDocker(ctx context.Context, dir string, ttl time.Duration
 		return nil, warden.Wrap(op, err)
 	}
 	if c.Context().due(time.Now()) {
-		_ = c.renew(ctx) // A fresh key gives the export its whole lifetime, but an older key will do.
+		// A fresh key gives the export its whole lifetime, but an older key will do.
+		_ = c.renew(ctx)
 	}
 	me, err := api.NewControlClient(c).WhoAmI(ctx, &api.WhoAmIRequest{})
 	if err != nil {
@@ -119,7 +120,8 @@ func (c *Client) exportKey(ctx context.Context, ttl time.Duration, old []byte) (
 	}); err != nil {
 		return nil, nil, err
 	}
-	l, err := c.dial(ctx) // An earlier connection may have proved a key that has been replaced since.
+	// An earlier connection may have proved a key that has been replaced since.
+	l, err := c.dial(ctx)
 	if err != nil {
 		return nil, nil, err
 	}

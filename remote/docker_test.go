@@ -70,7 +70,8 @@ func TestExportDocker(t *testing.T) {
 	}
 	expect("after a refusal")
 
-	// The next renewal keeps the folder's key, and reports a key that a copy of the context has made.
+	// The next renewal keeps the folder's key, and reports a key that a copy of the context has
+	// made.
 	c.with(func() {
 		m.trouble, c.exported = nil, append(c.exported, &api.OperatorKey{Id: "stranger", Hash: []byte{1}})
 	})

@@ -71,7 +71,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// A canonical text is safe to print and to quote, and an admin who pastes it binds the same subject.
+// A canonical text is safe to print and to quote, and an admin who pastes it binds the same
+// subject.
 func FuzzText(f *testing.F) {
 	for _, seed := range []string{"CN=a,O=b", "#a", `\x41`, "a\x1b[2J'`\"", " ", "ü+;", "/CN=a+UID=b", `CN="a"b`} {
 		f.Add(seed)

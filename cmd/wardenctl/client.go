@@ -40,8 +40,9 @@ type daemon struct {
 	done    sync.Map    // the changes that succeeded, by request ID
 	dialErr atomic.Pointer[error]
 
-	reads    bool          // the command changes nothing, so "self" may be any manager
-	forwards bool          // the calls are those of other programs, so no change belongs to this run
+	reads bool // the command changes nothing, so "self" may be any manager
+	// the calls are those of other programs, so no change belongs to this run
+	forwards bool
 	patience time.Duration // bounds each wait for an answer; 0: the context alone does
 }
 

@@ -50,7 +50,8 @@ Only you and root can use the socket. Its clients have your grants, and the audi
 				return err
 			}
 			defer l.Close()
-			ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // A closed terminal leaves no socket behind.
+			// A closed terminal leaves no socket behind.
+			ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
 			defer stop()
 			if _, err := fmt.Fprintf(c.stdout, "export DOCKER_HOST=%s\n", shellValue("unix://"+l.Addr().String())); err != nil {
 				return writeFailed(err)
@@ -94,7 +95,8 @@ func listenDocker(path, context string) (l net.Listener, err error) {
 // the context anyway.
 func checkPeer(conn net.Conn) error {
 	switch uid, err := unixsocket.PeerUID(conn); {
-	case errors.Is(err, errors.ErrUnsupported): // The access control list of the folder protects the socket.
+	case errors.Is(err, errors.ErrUnsupported):
+		// The access control list of the folder protects the socket.
 		return nil
 	case err != nil:
 		return warden.Recode(warden.CodeDenied, "identifying the client", err)
@@ -135,7 +137,8 @@ func (e explained) explain(err error) error {
 		return nil
 	}
 	if cause := e.d.dialErr.Load(); cause != nil && len(status.Convert(err).Details()) == 0 {
-		e.conn().ResetConnectBackoff() // gRPC would otherwise wait up to two minutes after a long outage.
+		// gRPC would otherwise wait up to two minutes after a long outage.
+		e.conn().ResetConnectBackoff()
 		return api.Error(e.d.to.unreachable(*cause))
 	}
 	return err

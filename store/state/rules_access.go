@@ -16,7 +16,8 @@ import (
 // Whatever the two files do not allow is denied.
 
 // Acting returns the record of the operator who is the actor. The actor's key must still exist, and
-// must not have expired at the time of the state. A subject must still be bound. Errors: CodeDenied.
+// must not have expired at the time of the state. A subject must still be bound. Errors:
+// CodeDenied.
 func (v *View) Acting(a *api.Actor) (*api.Operator, error) {
 	o := first[*api.Operator](v.db.Txn(false), api.Kind_KIND_OPERATOR, byID, a.GetId())
 	return o, checkActing(a, o, v.time)
@@ -111,7 +112,8 @@ func checkActing(a *api.Actor, o *api.Operator, now int64) error {
 	switch key := o.Key(a.GetKeyId()); {
 	case o == nil:
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "", "operator %s was removed", warden.Clip(a.GetName())), hint)
-	case o.HasSubject(a.GetKeyId()): // The manager that received the call has checked the certificate.
+	case o.HasSubject(a.GetKeyId()):
+	// The manager that received the call has checked the certificate.
 	case key == nil && strings.Contains(a.GetKeyId(), "="):
 		return warden.Errorf(warden.CodeDenied, "", "the certificate's subject is not bound to operator %s", o.GetName())
 	case key == nil:
