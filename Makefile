@@ -102,6 +102,8 @@ bin/released/%/warden:
 INSTALL = command -v $(1) >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
 		&& (apt-get update -qq; RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(2) >/dev/null); } \
 		|| echo "setup: $(1) is missing, and installing it needs root and apt-get. Tests that need it cannot run"
+# INSTALL_MODULE installs a module for Debian's Python.
+INSTALL_MODULE = /usr/bin/python3 -I -c 'import $(1)' 2>/dev/null || { $(call INSTALL,python3-$(1),python3-$(1)); }
 
 setup: ## what the demo and the tests run as services
 	@$(call INSTALL,redis-server,redis-server redis-tools)
@@ -127,6 +129,10 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,etcd,etcd-server)
 	@$(call INSTALL,etcdctl,etcd-client)
 	@$(call INSTALL,groff,groff-base)
+	@$(call INSTALL,prometheus,prometheus)
+	@$(call INSTALL,ansible-community,ansible)
+	@$(call INSTALL_MODULE,jsondiff)
+	@$(call INSTALL_MODULE,docker)
 	@$(call INSTALL,linux.uml,user-mode-linux)
 	@test/e2e/firewalls.sh bin/firewalls
 
@@ -174,7 +180,7 @@ REPORT = $(SEEDS) GORACE=$(RACE_OPTIONS) WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/
 
 # In these packages the product runs in other processes, so the race detector would see only the
 # harness. The harness runs under the race detector in test/bed. The slowest package comes first.
-STORIES := test/e2e test/upgrade test/adversary test/history test/proxy
+STORIES := test/e2e test/upgrade test/dockerclients test/adversary test/history test/proxy
 GUESTS  := test/guest test/vm
 # Each of these packages can fill the processors by itself, so they run one after the other.
 # test/powerloss stops its daemons at every system call, and each stop is slow on busy processors.
@@ -277,6 +283,13 @@ peers:
 peers-check: ## vet and the short tests of test/bench/peers, which is a module of its own
 	cd test/bench/peers && $(GO) vet ./... && $(GO) test -vet=off -short ./...
 .PHONY: peers-check
+
+# `make traefik` builds Traefik's Swarm provider into a small proxy, and runs it as a task. The
+# first build takes minutes. Kubernetes' client is linked in but never runs, so it is not optimised.
+traefik: setup setup-engine bin/test/warden
+	cd test/dockerclients/traefik && CGO_ENABLED=0 $(GO) build -gcflags 'k8s.io/...=-N -l' -ldflags '-s -w' -o $(CURDIR)/bin/traefik/ .
+	@WARDEN_TEST_TRAEFIK=$(CURDIR)/bin/traefik/traefik WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/dockerclients -run TestTraefik -count=1 -v
+.PHONY: traefik
 
 # `make guest` runs the process executor's tests on a kernel with cgroup v2, with and without
 # systemd. RUN selects tests; the default is all.

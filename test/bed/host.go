@@ -97,7 +97,7 @@ func (b *Bed) newHost(name string, options []Option) (*Host, error) {
 		return nil, err
 	}
 	h.tool = testcluster.NewTool(b.t, h.clock.env())
-	if h.ns, err = newNamespace(unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID); err != nil {
+	if h.ns, err = newNamespace(unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWUTS); err != nil {
 		return nil, err
 	}
 	b.mu.Lock()
