@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -124,10 +125,11 @@ func (all objects) add(kind string, data []byte) error {
 	return err
 }
 
+var omitted = regexp.MustCompile(`(SecretID|ConfigID) = |\.CheckDuplicate = |NoNewPrivileges = false|^\.networks/.* = (false|"")$|\.(Labels|Options|BindOptions|Data) = (map\[\]|"")$`)
+
 // lines returns a line for each value. It leaves out null and the IDs of references, which only a
 // cluster knows, and the empty fields that versions of the docker command spell differently.
 func (all objects) lines() (lines []string) {
-	omitted := regexp.MustCompile(`(SecretID|ConfigID) = |\.CheckDuplicate = |NoNewPrivileges = false|^\.networks/.* = (false|"")$|\.(Labels|Options|BindOptions|Data) = (map\[\]|"")$`)
 	var walk func(path string, v any)
 	walk = func(path string, v any) {
 		line := fmt.Sprintf("%s = %#v", path, v)
@@ -156,6 +158,9 @@ func (all objects) lines() (lines []string) {
 
 // difference returns the lines that only one side has.
 func difference(got, want objects) string {
+	if reflect.DeepEqual(got, want) {
+		return ""
+	}
 	var out strings.Builder
 	only := func(label string, a, b []string) {
 		for _, line := range a {

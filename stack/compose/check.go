@@ -14,48 +14,6 @@ import (
 	"github.com/docker/go-units"
 )
 
-// needsCompose reports whether a file has a version, a key or a tag that only the Compose
-// specification defines.
-func needsCompose(root *node) bool {
-	if v := root.get("version"); v != nil && !strings.Contains(v.written, "$") {
-		if _, ok := dockerMinor(v.written); !ok {
-			return true
-		}
-	}
-	for _, service := range root.get("services").entries() {
-		if n := service.get("depends_on"); n != nil && n.kind == mapNode {
-			return true
-		}
-	}
-	return hasComposeKey(fileShape(), root)
-}
-
-// dockerMinor returns the N of a version 3.N that the docker command knows.
-func dockerMinor(version string) (int, bool) {
-	const newest = 13
-	if version == "3" || version == "" {
-		return newest, true
-	}
-	rest, ok := strings.CutPrefix(version, "3.")
-	minor, err := strconv.Atoi(rest)
-	return minor, ok && err == nil && minor >= 0 && minor <= newest
-}
-
-func hasComposeKey(s *shape, n *node) bool {
-	if s == nil {
-		return false
-	}
-	if s.composeOnly || n.reset || n.override {
-		return true
-	}
-	for key, v := range n.keys {
-		if hasComposeKey(s.child(key), v) {
-			return true
-		}
-	}
-	return slices.ContainsFunc(n.items, func(item *node) bool { return hasComposeKey(s.each, item) })
-}
-
 // child returns the shape of a key of a mapping, or nil if the key is unknown.
 func (s *shape) child(key string) *shape {
 	if s.each != nil {
@@ -290,7 +248,7 @@ func (c *checker) checkScalar(s *shape, n *node) bool {
 		if !ok && s.min == math.MinInt64 {
 			return wrong("a whole number", "write digits only")
 		} else if !ok || value < s.min || value > s.max {
-			return wrong(fmt.Sprintf("a whole number from %d to %d", s.min, s.max), "write one such number")
+			return wrong(fmt.Sprintf("a whole number from %d to %d", s.min, s.max), "write a single number in this range")
 		}
 		if n.kind == intNode && len(n.written) > 2 && n.written[0] == '0' && n.written[1] <= '7' && value > 7 {
 			c.warn(n, fmt.Sprintf("YAML takes %s for an octal number, which is %d", n.written, value), "remove the leading zero")
@@ -339,6 +297,9 @@ func (c *checker) checkMode(n *node) bool {
 	decimal := n.kind == textNode || !strings.HasPrefix(n.written, "0")
 	if n.kind == textNode && (c.compose || !ok || !n.variable) {
 		var err error
+		if ok && n.variable && mode > 7 {
+			c.differs(n, "the mode is read as an octal number")
+		}
 		mode, err = strconv.ParseInt(strings.TrimPrefix(n.text, "0o"), 8, 64)
 		ok, decimal = err == nil, false
 	}
@@ -410,7 +371,11 @@ func (l *loader) judge(s *shape, n *node) {
 	if s == nil || n.opaque || l.stopped {
 		return
 	}
-	if v := s.verdict; v != nil && !(v.dockerOnly && l.compose) {
+	if v := s.verdict; v != nil && v.dockerOnly && l.compose {
+		if !n.empty() {
+			l.differs(n, "the key has an effect")
+		}
+	} else if v != nil {
 		harmless := func(n *node) bool {
 			return n.opaque || n.kind != mapNode && n.empty() || slices.Contains(v.harmless, strings.ToLower(n.text))
 		}

@@ -8,13 +8,14 @@
 // dockerspec.
 //
 // The docker command and the Compose specification give some files different meanings. Files that
-// use only the docker command's keys have its meaning, and all others that of the specification.
+// use only the docker command's keys have its meaning, and all others that of the specification
+// (meaning.go).
 //
-// Of compose-go, the package uses only the variables and the env files. Its loader gives other
-// objects than the docker command (TestComposeGoIsNotDocker), and returns only the first error,
-// without a line. Its schema and its types compile tables when a program starts, which would slow
-// every command of wardenctl. In tests, the loader and the schema check the meaning that this
-// package gives a file.
+// Of compose-go, the package links only template and dotenv. compose-go's loader gives other
+// objects than the docker command (TestComposeGoIsNotDocker). It stops at the first error, and
+// knows lines only for errors of YAML. It also imports a validator that compiles the meta-schemas
+// of JSON Schema when a program starts, which would slow every command of wardenctl. Tests compare
+// this package with that loader, and its keys with compose-go's schema.
 //
 // No message contains the value of a variable or the content of a secret.
 package compose

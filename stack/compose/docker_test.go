@@ -37,10 +37,12 @@ func newRecorder(t *testing.T) *recorder {
 	return r
 }
 
+var versionPrefix = regexp.MustCompile(`^(/v[\d.]+)?/`)
+
 func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	w.Header().Set("Api-Version", "1.51")
 	w.Header().Set("Content-Type", "application/json")
-	kind, name, _ := strings.Cut(regexp.MustCompile(`^(/v[\d.]+)?/`).ReplaceAllString(req.URL.Path, ""), "/")
+	kind, name, _ := strings.Cut(versionPrefix.ReplaceAllString(req.URL.Path, ""), "/")
 	switch {
 	case kind == "_ping":
 	case kind == "info":

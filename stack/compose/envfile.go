@@ -13,19 +13,12 @@ import (
 	"github.com/compose-spec/compose-go/v2/template"
 )
 
-// envFileKey identifies the content of an env file that services share.
-type envFileKey struct {
-	path string
-	raw  bool
-	vars *variables
-}
-
 // withDefaults returns vars with the variables of files, which apply where vars has none. A later
 // file overrides an earlier one. A nil file could not be read.
 func (l *loader) withDefaults(vars *variables, files []*text) *variables {
 	all := &variables{outer: vars, own: map[string]string{}}
 	for _, t := range files {
-		for key, v := range l.parseDotEnv(t, all) {
+		for key, v := range l.parseDotEnv(t, all, false) {
 			all.own[key] = v.text
 		}
 	}
@@ -44,12 +37,18 @@ func (l *loader) readEnvFiles(services *node, top *scope) {
 				continue
 			}
 			all := files.asMap(map[string]*node{})
+			written, earlier := map[string]string{}, map[string]string{}
+			for name, v := range own.entries() {
+				if v.kind != nullNode {
+					written[name] = v.text
+				}
+			}
 			for _, entry := range files.items {
-				for name, v := range l.envFile(entry) {
+				for name, v := range l.envFile(entry, written, earlier, pair[0] == "env_file") {
 					if !l.spend(entry, 1, len(name)+len(v.text)) {
 						return
 					}
-					all.keys[name] = v
+					all.keys[name], earlier[name] = v, v.text
 				}
 			}
 			if own != nil {
@@ -69,9 +68,15 @@ func (l *loader) readEnvFiles(services *node, top *scope) {
 // command, an empty value counts as none.
 func (l *loader) inherit(env *node, s *scope) *node {
 	env = env.clone()
-	for name, v := range env.keys {
+	for name, v := range env.entries() {
 		value, set := s.vars.lookup(name)
-		if !set || v.reset || v.text != "" || l.compose && v.kind != nullNode || !l.spend(v, 0, len(value)) {
+		if !set || v.reset || v.text != "" || !l.spend(v, 0, len(value)) {
+			continue
+		}
+		if l.compose && v.kind != nullNode {
+			if value != "" {
+				l.differs(v, "the empty variable does not get its value from the environment of this command")
+			}
 			continue
 		}
 		if v.kind != nullNode && value != "" && !v.variable {
@@ -83,8 +88,10 @@ func (l *loader) inherit(env *node, s *scope) *node {
 	return env
 }
 
-// envFile returns the variables of an entry of env_file or label_file.
-func (l *loader) envFile(entry *node) map[string]*node {
+// envFile returns the variables of an entry of env_file or label_file. In the specification's
+// format, a value may refer to the variables of the scope, then to those that are written in the
+// service, and then to those of earlier lines and files.
+func (l *loader) envFile(entry *node, written, earlier map[string]string, dockerHasKey bool) map[string]*node {
 	path := entry.get("path")
 	if path == nil {
 		return nil
@@ -95,20 +102,15 @@ func (l *loader) envFile(entry *node) map[string]*node {
 			return nil
 		}
 	}
-	key := envFileKey{path.text, !l.compose || entry.get("format").str() == "raw", s.vars}
-	if vars, ok := l.envFiles[key]; ok {
-		return vars
+	t, known := l.envFiles[path.text]
+	if !known {
+		t = l.readText(path, s)
+		l.envFiles[path.text] = t
 	}
-	t := l.readText(path, s)
-	if t == nil {
-		return nil
+	if !l.compose || entry.get("format").str() == "raw" {
+		return l.parseRawEnv(t, s.vars)
 	}
-	if key.raw {
-		l.envFiles[key] = l.parseRawEnv(t, s.vars)
-	} else {
-		l.envFiles[key] = l.parseDotEnv(t, s.vars)
-	}
-	return l.envFiles[key]
+	return l.parseDotEnv(t, &variables{outer: &variables{outer: s.vars, own: written}, own: earlier}, dockerHasKey)
 }
 
 // envLines splits an env file into lines. It returns none for a nil file.
@@ -155,6 +157,8 @@ func (l *loader) parseRawEnv(t *text, vars *variables) map[string]*node {
 			l.warn(envValue(t, i+1, name, ""), "as in docker stack deploy, the quotes are part of the value", "remove them; or, "+composeHint)
 		case !l.compose && (strings.Contains(value, " #") || strings.TrimRight(value, " \t") != value):
 			l.warn(envValue(t, i+1, name, ""), "as in docker stack deploy, a comment or spaces at the end of the line are part of the value", "remove them; or, "+composeHint)
+		case !l.compose && strings.Contains(value, "${"):
+			l.warn(envValue(t, i+1, name, ""), "as in docker stack deploy, ${...} in an env file is not replaced", composeHint)
 		}
 		found[name] = envValue(t, i+1, name, value)
 		found[name].variable = value != ""
@@ -163,8 +167,9 @@ func (l *loader) parseRawEnv(t *text, vars *variables) map[string]*node {
 }
 
 // parseDotEnv reads an env file of the Compose specification. It passes one statement at a time to
-// compose-go, whose errors have no reliable line and quote the values.
-func (l *loader) parseDotEnv(t *text, vars *variables) map[string]*node {
+// compose-go, whose errors have no reliable line and quote the values. With compare, it reports the
+// values that parseRawEnv would read differently.
+func (l *loader) parseDotEnv(t *text, vars *variables, compare bool) map[string]*node {
 	quiet()
 	found := map[string]*node{}
 	lines := l.envLines(t)
@@ -208,8 +213,11 @@ func (l *loader) parseDotEnv(t *text, vars *variables) map[string]*node {
 			l.fail(at, "the line is not a valid assignment", "write NAME=VALUE, and put a value with ${ or quotes into single quotes")
 			continue
 		}
-		for name, value := range parsed {
-			found[name] = envValue(t, at.at.Line, name, value)
+		for name, v := range parsed {
+			found[name] = envValue(t, at.at.Line, name, v)
+			if compare && value != "" && value != v+"\n" {
+				l.differs(found[name], "quotes, comments and $ in the line work as in a shell")
+			}
 		}
 	}
 	return found

@@ -125,7 +125,7 @@ func (b *builder) extensionKeys() {
 			b.fail(x.get("confinement"), "a program of the host is always confined strictly", removeHint)
 		}
 		confinement = api.Confinement_CONFINEMENT_STRICT
-		// without the tag that Docker's clients add
+		// Remove the tag that Docker's clients add to an image.
 		b.Spec.TaskTemplate.ContainerSpec.Image = warden.HostImage
 	}
 	if confinement != api.Confinement_CONFINEMENT_UNSPECIFIED {

@@ -62,7 +62,7 @@ func (l *loader) resolve(root *node, s *scope) *node {
 func (l *loader) localPath(n *node, s *scope) *node {
 	switch {
 	case n.opaque:
-		l.fail(n, "the path has a variable, so the file cannot be read without interpolation", "allow interpolation")
+		l.fail(n, "the path has a variable, so the file cannot be read without interpolation", "leave out --skip-interpolation")
 	case strings.Contains(n.text, "://") || strings.HasPrefix(n.text, "git@"):
 		l.fail(n, "names a remote file, and Warden fetches none", "download the file, and name the copy")
 	default:

@@ -159,7 +159,7 @@ func networkKeys() keys {
 				"ip_range":      ignored(chosen, removeHint).compose(),
 				"gateway":       ignored(chosen, removeHint).compose(),
 				"aux_addresses": ignored(chosen, removeHint).compose(),
-			})),
+			})).merged(mergePools),
 		}),
 	}
 }
@@ -190,7 +190,7 @@ func serviceShape() *shape {
 		"networks": namesOf(attachmentShape()).spelled(longNames),
 		"ports":    listOf(portShape()).merged(mergePorts),
 		"volumes":  listOf(mountShape()).merged(mergeMounts),
-		"tmpfs":    oneOrMore.dropped("write it under volumes, with type: tmpfs and a target"),
+		"tmpfs":    oneOrMore.dropped("write it under volumes, with type: tmpfs and a target").merged(mergeTmpfs),
 		"secrets":  referencesShape(), "configs": referencesShape(),
 		"deploy":   deployShape(),
 		"x-warden": serviceExtensionShape(),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,9 @@ type loader struct {
 	// compose is true if the files have the meaning of the Compose specification, and false if they
 	// have that of the docker command.
 	compose bool
+	// impliedBy names the key or tag that has set compose. It is empty if a file has the key name.
+	impliedBy    string
+	mergingFiles bool // the current merge is one of the files of the options
 
 	problems         []Problem
 	seen             map[Problem]bool
@@ -39,11 +43,12 @@ type loader struct {
 	values, textBytes, readBytes, files int // used so far
 	compared                            int // the words that suggestions were searched among
 
+	dotEnv    string           // the file .env beside the first file, if no env file is named
 	including []string         // the files whose includes are being read
 	unread    bool             // some file could not be read, so undefined names prove nothing
 	dropped   map[string]bool  // the keys whose values had errors
 	scopes    map[*node]*scope // of each env_file entry and each top-level secret or config
-	envFiles  map[envFileKey]map[string]*node
+	envFiles  map[string]*text // by path; nil if the file could not be read
 }
 
 // scope is what the relative paths and the variables of a file refer to.
@@ -59,7 +64,7 @@ type scope struct {
 // the caller find further problems, and must not be deployed.
 func Load(ctx context.Context, opt Options) (*Stack, []Problem) {
 	l := &loader{ctx: ctx, opt: opt, seen: map[Problem]bool{}, dropped: map[string]bool{},
-		scopes: map[*node]*scope{}, envFiles: map[envFileKey]map[string]*node{}}
+		scopes: map[*node]*scope{}, envFiles: map[string]*text{}}
 	stack := l.load()
 	if l.stopped {
 		stack = nil
@@ -85,6 +90,9 @@ func (l *loader) load() *Stack {
 		l.fail(&node{}, "finding the working directory: "+err.Error(), "")
 		return nil
 	}
+	if info, err := os.Stat(filepath.Join(top.dir, ".env")); err == nil && !info.IsDir() && len(l.opt.EnvFiles) == 0 {
+		l.dotEnv = printable(filepath.Join(top.shown, ".env"))
+	}
 	var roots []*node
 	for i, file := range l.opt.Files {
 		if file == "-" && slices.Index(l.opt.Files, "-") < i {
@@ -97,19 +105,22 @@ func (l *loader) load() *Stack {
 			continue
 		}
 		roots = append(roots, root)
-		l.compose = l.compose || needsCompose(root)
 	}
+	l.chooseMeaning(roots)
 	name := l.name(roots, top)
 	var tree *node
 	for _, root := range roots {
-		tree = l.merge(fileShape(), tree, l.resolve(root, top))
+		file := l.resolve(root, top)
+		l.mergingFiles = true
+		tree = l.merge(fileShape(), tree, file)
+		l.mergingFiles = false
 	}
 	if l.unread || l.stopped {
 		return nil
 	}
 	tree = l.selectProfiles(l.withoutResets(tree))
 	if l.compose && (name != "" || tree.get("name") == nil) {
-		// It keeps the meaning of Stack.YAML's result.
+		// With this key, the result of Stack.YAML has the specification's meaning, too.
 		tree.keys["name"] = tree.part(textNode, name)
 	}
 	l.judge(fileShape(), tree)
@@ -153,7 +164,8 @@ func (l *loader) environment() *variables {
 	return l.withDefaults(vars, files)
 }
 
-// selectProfiles returns a copy of the tree without the services whose profiles are all off.
+// selectProfiles returns a copy of the tree without the services whose profiles are all off, and
+// without the secrets and configs that only those services use.
 func (l *loader) selectProfiles(tree *node) *node {
 	tree = tree.clone()
 	if tree.get("services") == nil {
@@ -161,6 +173,7 @@ func (l *loader) selectProfiles(tree *node) *node {
 	}
 	services, used := tree.get("services").clone(), map[string]bool{"*": true}
 	tree.keys["services"] = services
+	needed := map[[2]string]bool{} // by section and key
 	for key, service := range services.entries() {
 		profiles := service.get("profiles").strings()
 		on := len(profiles) == 0 || slices.Contains(l.opt.Profiles, "*")
@@ -168,11 +181,26 @@ func (l *loader) selectProfiles(tree *node) *node {
 			used[profile] = true
 			on = on || slices.Contains(l.opt.Profiles, profile)
 		}
+		for _, section := range []string{"secrets", "configs"} {
+			for _, ref := range service.get(section).list() {
+				id := [2]string{section, ref.get("source").str()}
+				needed[id] = needed[id] || on
+			}
+		}
 		if services.keys[key] = service.clone(); !on {
 			delete(services.keys, key)
 			continue
 		}
 		delete(services.keys[key].keys, "profiles")
+	}
+	for _, section := range []string{"secrets", "configs"} {
+		if all := tree.get(section); all != nil && !l.opt.SkipInterpolation {
+			tree.keys[section] = all.clone()
+			maps.DeleteFunc(tree.keys[section].keys, func(key string, _ *node) bool {
+				on, named := needed[[2]string{section, key}]
+				return named && !on
+			})
+		}
 	}
 	for _, profile := range l.opt.Profiles {
 		if !used[profile] {
@@ -205,7 +233,7 @@ func (l *loader) report(p Problem) {
 		count, word = &l.warnings, "warnings"
 	}
 	if *count++; *count > problemsMax {
-		p.Key, p.Text, p.Hint = "", fmt.Sprintf("there are more than %d %s", problemsMax, word), "mend these to see the others"
+		p.Key, p.Text, p.Hint = "", fmt.Sprintf("there are more than %d %s", problemsMax, word), "correct these to see the others"
 		l.stopped = !p.Warning
 	}
 	l.problems = append(l.problems, p)
@@ -246,10 +274,4 @@ func (l *loader) spendTree(at, tree *node) bool {
 		l.spendTree(at, v)
 	}
 	return !l.stopped
-}
-
-// hasDotEnv reports whether the scope's folder has a file .env, which the user may expect to apply.
-func (s *scope) hasDotEnv() bool {
-	_, err := os.Stat(filepath.Join(s.dir, ".env"))
-	return err == nil
 }

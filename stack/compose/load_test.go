@@ -54,10 +54,8 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 					t.Errorf("the secret is %q, want the file's bytes %q", got, save(env))
 				}
 			}
-			if strings.HasPrefix(name, "UTF-16") {
-				write(t, "a.env", env) // The docker command reads env files only in UTF-8.
-			}
-			if opt := (Options{Name: "shop", Files: []string{"1.yml"}}); !strings.HasSuffix(name, "no BOM") {
+			// All forms give the same service, so the docker command has to confirm only one.
+			if opt := (Options{Name: "shop", Files: []string{"1.yml"}}); name == "CRLF" {
 				r.compare(t, mustLoad(t, opt), opt)
 			}
 		})
@@ -88,6 +86,31 @@ services:
 	opt.Stdin, opt.Profiles = strings.NewReader(string(data)), nil
 	if diff := difference(objectsOf(t, mustLoad(t, opt)), objectsOf(t, stack)); diff != "" {
 		t.Errorf("the YAML without interpolation gives another stack:\n%s\n%s", diff, data)
+	}
+}
+
+func TestProfileThatIsOffNeedsNoFiles(t *testing.T) {
+	stack := mustLoad(t, fromText(`
+services:
+  app: {image: app, configs: [shared]}
+  debug: {image: app, profiles: [debug], secrets: [key], configs: [shared]}
+secrets: {key: {file: missing}}
+configs: {shared: {content: a}, unused: {content: a}}
+`))
+	if len(stack.Secrets) != 0 || len(stack.Configs) != 2 {
+		t.Errorf("the stack has %d secrets and %d configs, want 0 and 2", len(stack.Secrets), len(stack.Configs))
+	}
+}
+
+func TestUnreadDotEnvGetsAWarning(t *testing.T) {
+	t.Chdir(t.TempDir())
+	write(t, ".env", "TAG=2\n")
+	for want, files := range map[bool][]string{true: nil, false: {os.DevNull}} {
+		opt := fromText("name: shop\nservices: {app: {image: 'app:${TAG:-1}'}}")
+		opt.EnvFiles = files
+		if _, problems := Load(t.Context(), opt); strings.Contains(show(problems), "--env-file .env") != want {
+			t.Errorf("with the env files %q, Load() reports\n%s", files, show(problems))
+		}
 	}
 }
 
@@ -175,6 +198,7 @@ func TestBadInputIsRefused(t *testing.T) {
 		{"control character", "services:\n  a: {user: \x1b}", ":2: error: : the file is not valid YAML: control"},
 		{"no-break spaces", "services:\n\u00a0\u00a0a:\n\u00a0\u00a0\u00a0\u00a0image: a", "no-break space"},
 		{"no-break space after a key", "version:\u00a0'3'\nservices: {}", "no-break space"},
+		{"template at the top level", "{{ header }}: 1\nservices: {}", "a key is a list or a mapping"},
 		{"Markdown", "```yaml\nservices: {}\n```", "Markdown"},
 		{"merge conflict", "services:\n<<<<<<< HEAD\n  a: {}\n=======\n", "merge conflict"},
 		{"CR in an env file", "services: {a: {env_file: mac.env}}", "carriage return"},

@@ -23,16 +23,21 @@ func (l *loader) merge(s *shape, base, over *node) *node {
 		return l.mergeKeys(s, base, over)
 	case over.kind == listNode && base.kind == listNode:
 		return l.appendItems(base, over)
-	case !l.compose && isZero(s, over) && !isZero(s, base):
-		l.keptWarning(base, over)
-		return base
+	case isZero(s, over) && !isZero(s, base):
+		return l.mergeZero(base, over)
 	}
 	return over
 }
 
-func (l *loader) keptWarning(base, over *node) {
+// mergeZero merges an empty, zero or false value over one that is not.
+func (l *loader) mergeZero(base, over *node) *node {
+	if l.compose {
+		l.mergeDiffers(over, "an empty, zero or false value replaces that of", base)
+		return over
+	}
 	l.warn(over, fmt.Sprintf("has no effect: as in docker stack deploy, an empty, zero or false value does not replace that of %s:%d", base.at.File, base.at.Line),
 		"write !override before the value")
+	return base
 }
 
 func isZero(s *shape, n *node) bool {
@@ -71,6 +76,16 @@ func mergeService(l *loader, s *shape, base, over *node) *node {
 				merged.keys[key] = l.merge(s.keys[key], list, list.asList())
 			}
 		}
+	} else if l.mergingFiles {
+		for key, by := range map[string]string{"ports": "published", "secrets": "source", "configs": "source"} {
+			first := map[string]*node{}
+			for _, item := range merged.get(key).list() {
+				if other := first[item.get(by).str()]; other != nil {
+					l.mergeDiffers(item, "merging keeps both this item and that of", other)
+				}
+				first[item.get(by).str()] = item
+			}
+		}
 	}
 	return merged
 }
@@ -89,9 +104,8 @@ func (l *loader) appendItems(base, over *node) *node {
 
 // mergeReplacing replaces the whole value.
 func mergeReplacing(l *loader, _ *shape, base, over *node) *node {
-	if !l.compose && over.empty() && !base.empty() {
-		l.keptWarning(base, over)
-		return base
+	if over.empty() && !base.empty() {
+		return l.mergeZero(base, over)
 	}
 	return over
 }
@@ -114,15 +128,17 @@ func mergeDeclared(l *loader, s *shape, base, over *node) *node {
 	if sources := []string{"file", "environment", "content"}; slices.ContainsFunc(sources, func(key string) bool { return over.get(key) != nil }) {
 		maps.DeleteFunc(merged.keys, func(key string, _ *node) bool { return slices.Contains(sources, key) && over.get(key) == nil })
 	}
+	if l.mergingFiles && !equal(merged, over) {
+		l.mergeDiffers(over, "the declaration is merged with that of", base)
+	}
 	return merged
 }
 
 func mergeEnvironment(l *loader, s *shape, base, over *node) *node {
 	merged := l.mergeKeys(s, base, over)
 	for name, v := range over.entries() {
-		if old := base.get(name); !l.compose && v.text == "" && !old.empty() {
-			l.keptWarning(old, v)
-			merged.keys[name] = old
+		if old := base.get(name); v.text == "" && !v.reset && !v.override && !old.empty() {
+			merged.keys[name] = l.mergeZero(old, v)
 		}
 	}
 	return merged
@@ -130,6 +146,9 @@ func mergeEnvironment(l *loader, s *shape, base, over *node) *node {
 
 func mergeHealthTest(l *loader, _ *shape, base, over *node) *node {
 	if l.compose {
+		if !base.empty() {
+			l.mergeDiffers(over, "the test replaces that of", base)
+		}
 		return over
 	}
 	if !base.empty() && !over.empty() {
@@ -144,7 +163,11 @@ func mergeLogging(l *loader, s *shape, base, over *node) *node {
 		return over
 	}
 	merged := l.mergeKeys(s, base, over)
-	if options := over.get("options"); !l.compose && base.get("options") == nil && options != nil {
+	if options := over.get("options"); base.get("options") == nil && options != nil {
+		if l.compose {
+			l.mergeDiffers(options, "the options are added to the key logging of", base)
+			return merged
+		}
 		l.warn(options, fmt.Sprintf("has no effect, as in docker stack deploy, because logging at %s:%d has no options", base.at.File, base.at.Line), "write logging: !override")
 		delete(merged.keys, "options")
 	}
@@ -154,24 +177,27 @@ func mergeLogging(l *loader, s *shape, base, over *node) *node {
 // mergeAttachment merges a service's settings for a network. The docker command takes the aliases
 // from the later file, and the other keys from the earlier one.
 func mergeAttachment(l *loader, s *shape, base, over *node) *node {
-	if l.compose {
-		return l.mergeKeys(s, base, over)
-	}
 	if base.bare {
 		return over
 	} else if over.bare {
 		return base
 	}
-	merged := base.clone()
-	if merged.keys["aliases"] = over.get("aliases"); over.get("aliases") == nil {
-		delete(merged.keys, "aliases")
+	asDocker := base.clone()
+	if asDocker.keys["aliases"] = over.get("aliases"); over.get("aliases") == nil {
+		delete(asDocker.keys, "aliases")
+	}
+	if !l.compose {
+		return asDocker
+	}
+	merged := l.mergeKeys(s, base, over)
+	if l.mergingFiles && !equal(merged, asDocker) {
+		l.mergeDiffers(over, "aliases and options are added to those of", base)
 	}
 	return merged
 }
 
 // mergeByKey joins two lists, in which a later item replaces an earlier one with the same key. The
-// docker command also sorts the result. lost is called for each item that
-// is replaced.
+// docker command also sorts the result. lost is called for each item that is replaced.
 func (l *loader) mergeByKey(base, over *node, key func(*node) string, lost func(old, by *node)) *node {
 	if !l.spend(over, len(base.items), 0) {
 		return over
@@ -199,6 +225,18 @@ func mergeMounts(l *loader, _ *shape, base, over *node) *node {
 	return l.mergeByKey(base, over, func(n *node) string { return n.get("target").str() }, func(_, _ *node) {})
 }
 
+func mergeTmpfs(l *loader, _ *shape, base, over *node) *node {
+	return l.mergeByKey(base, over, func(n *node) string {
+		target, _, _ := strings.Cut(n.text, ":")
+		return target
+	}, func(_, _ *node) {})
+}
+
+// mergePools is called only for the specification's meaning: the docker command replaces networks.
+func mergePools(l *loader, _ *shape, base, over *node) *node {
+	return l.mergeByKey(base, over, func(n *node) string { return n.get("subnet").str() }, func(_, _ *node) {})
+}
+
 func mergeReferences(l *loader, _ *shape, base, over *node) *node {
 	key := func(n *node) string {
 		if l.compose {
@@ -216,7 +254,7 @@ func mergeReferences(l *loader, _ *shape, base, over *node) *node {
 func mergePorts(l *loader, _ *shape, base, over *node) *node {
 	protocol := func(n *node) string { return cmp.Or(n.get("protocol").str(), "tcp") }
 	key := func(n *node) string {
-		// It sorts as a number.
+		// With six digits each, the texts sort like the numbers.
 		published := strconv.FormatInt(100_000+n.get("published").int(), 10)
 		if l.compose {
 			return published + ":" + n.get("target").str() + "/" + protocol(n) + "@" + n.get("host_ip").str()

@@ -216,7 +216,7 @@ func (b *builder) tmpfs(n *node) mount.Mount {
 		case key == "mode" && modeErr == nil:
 			m.TmpfsOptions.Mode = os.FileMode(mode)
 		default:
-			b.fail(n, n.shown()+" has an option that a service's tmpfs lacks", "write TARGET[:size=64m,mode=1777,ro]")
+			b.fail(n, n.shown()+" has an option that is not valid for the tmpfs of a service", "write TARGET[:size=64m,mode=1777,ro]")
 		}
 	}
 	return m

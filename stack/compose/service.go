@@ -49,7 +49,17 @@ func (b *builder) strings(field string, path ...string) []string {
 // either is like field for a key below deploy that the specification also has on the service.
 func (b *builder) either(field, key string, path ...string) *node {
 	short, long := b.node.get(key), b.node.get("deploy").get(path...)
-	if short != nil && long != nil && short.text != long.text && (short.bytes() != long.bytes() || key != "mem_limit" && key != "mem_reservation") {
+	amount := func(n *node) int64 {
+		switch key {
+		case "cpus":
+			cpus, _ := parseCPUs(n.text)
+			return cpus
+		case "mem_limit", "mem_reservation":
+			return n.bytes()
+		}
+		return n.int()
+	}
+	if short != nil && long != nil && amount(short) != amount(long) {
 		b.fail(short, "contradicts deploy."+strings.Join(path, "."), "remove one of them")
 	}
 	return b.from(field, cmp.Or(long, short))
@@ -146,6 +156,7 @@ func (b *builder) container() *swarm.ContainerSpec {
 	if n := b.node.get("entrypoint"); n != nil && n.empty() && !n.bare {
 		if b.compose {
 			spec.Command = []string{""} // Docker's API takes this for no entrypoint.
+			b.differs(n, "the image's entrypoint is removed")
 		} else {
 			b.warn(n, "has no effect: as in docker stack deploy, the image's entrypoint stays", "to run without it, write entrypoint: [\"\"]")
 		}

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
+	"os"
 	"strings"
 	"sync"
 	"unicode/utf8"
@@ -16,9 +16,6 @@ import (
 // nestedMax limits the ${...} inside one another, or in one value of an env file. The cost of
 // compose-go grows faster than their number.
 const nestedMax = 64
-
-// composeHint tells how to get the meaning of the Compose specification.
-const composeHint = "to read the file as the Compose specification says, add the top-level key name"
 
 // quiet turns off compose-go's log. Its warnings have no position, so this package makes its own.
 var quiet = sync.OnceFunc(func() { logrus.SetOutput(io.Discard) })
@@ -60,6 +57,9 @@ func (l *loader) interpolate(n *node, s *scope) {
 	replace := r.asDocker
 	if l.compose || !dockerTakes(n.text) {
 		replace = r.asCompose
+	}
+	if l.impliedBy != "" && dockerMisreads(n.text) {
+		l.differs(n, "the variables are read as in a shell")
 	}
 	var out strings.Builder
 	for rest := n.text; rest != "" && !l.stopped; {
@@ -110,7 +110,7 @@ func (r *replacer) plain(name string) string {
 
 func (r *replacer) required(expression, name, reason string) {
 	text := "the variable " + printable(name) + " is required, but has no value"
-	// Otherwise it has a variable's value.
+	// A reason that is not part of the expression contains the value of a variable.
 	if reason != "" && strings.Contains(expression, reason) {
 		text += ": " + printable(reason)
 	}
@@ -118,10 +118,21 @@ func (r *replacer) required(expression, name, reason string) {
 }
 
 func (r *replacer) setHint() string {
-	if len(r.opt.EnvFiles) == 0 && r.warnings <= problemsMax && r.scope.hasDotEnv() {
-		return "set it (the file .env is read only with --env-file " + printable(filepath.Join(r.scope.shown, ".env")) + ")"
+	if r.dotEnv != "" {
+		return "set it (the file .env is read only with --env-file " + r.dotEnv + ")"
 	}
 	return "set it"
+}
+
+// lookup is for expressions with a default, which get no warning of their own if the variable is
+// not set. A user of docker compose expects the value from the file .env there.
+func (r *replacer) lookup(name string) (string, bool) {
+	value, ok := r.scope.vars.lookup(name)
+	if !ok && r.compose && r.dotEnv != "" {
+		r.warn(&node{at: Position{File: r.dotEnv}}, "the file is not read, so variables that only it sets have their defaults",
+			"to read it, add --env-file "+r.dotEnv+"; to do without it, add --env-file "+os.DevNull)
+	}
+	return value, ok
 }
 
 // nameLength returns the length of the variable's name at the start of s.
@@ -178,6 +189,40 @@ func dockerTakes(s string) bool {
 	}
 }
 
+// dockerMisreads reports whether s has an expression that the docker command accepts and reads
+// differently than the specification. These are the cases that asDocker warns of or refuses.
+func dockerMisreads(s string) bool {
+	for {
+		i := strings.IndexByte(s, '$')
+		if i < 0 {
+			return false
+		}
+		length := 2
+		if !strings.HasPrefix(s[i:], "$$") {
+			var body string
+			body, length = cutDocker(s[i:])
+			if nameLength(body) < len(body) && (s[i+1] != '{' || strings.Contains(body, "$") || falseOperator(body) != "") {
+				return true
+			}
+		}
+		s = s[i+length:]
+	}
+}
+
+// falseOperator returns the sign in a default or a message that the docker command takes for the
+// operator, or "". That command searches the whole body for ":-", then "-", then ":?".
+func falseOperator(body string) string {
+	name := nameLength(body)
+	for _, op := range []string{":-", "-", ":?"} {
+		if i := strings.Index(body, op); i > name+1 || i == name+1 && body[name] != ':' {
+			return op
+		} else if i >= 0 {
+			break
+		}
+	}
+	return ""
+}
+
 // asDocker gives the docker command's result, and warns where that surprises.
 func (r *replacer) asDocker(s string) (string, int) {
 	body, length := cutDocker(s)
@@ -197,15 +242,10 @@ func (r *replacer) asDocker(s string) (string, int) {
 	value, set := r.scope.vars.lookup(name)
 	op, colon := strings.CutPrefix(body[len(name):], ":")
 	missing := !set || colon && value == ""
-	// The docker command searches the whole body for ":-", then "-", then ":?".
-	for _, other := range []string{":-", "-", ":?"} {
-		if i := strings.Index(body, other); i > len(name)+1 || i == len(name)+1 && !colon {
-			r.refuse("the docker command would take the "+quote(other)+" after the operator of ${"+printable(name)+"...} for the operator, and ignore the variable",
-				"reword the default or the message; or, "+composeHint)
-			return "", length
-		} else if i >= 0 {
-			break
-		}
+	if other := falseOperator(body); other != "" {
+		r.refuse("the docker command would take the "+quote(other)+" after the operator of ${"+printable(name)+"...} for the operator, and ignore the variable",
+			"reword the default or the message; or, "+composeHint)
+		return "", length
 	}
 	switch {
 	case missing && op[0] == '?':
@@ -252,7 +292,7 @@ func (r *replacer) asCompose(s string) (string, int) {
 		return "", length
 	}
 	quiet()
-	value, err := template.Substitute(expression, r.counted(r.node, r.scope.vars.lookup))
+	value, err := template.Substitute(expression, r.counted(r.node, r.lookup))
 	if missing, ok := errors.AsType[*template.MissingRequiredError](err); ok {
 		r.required(expression, missing.Variable, missing.Reason)
 	} else if err != nil {

@@ -174,7 +174,7 @@ func (e *expander) fillMap(n *node, y *yaml.Node, depth int) {
 		}
 		if key.Kind != yaml.ScalarNode {
 			e.fail(c, "a key is a list or a mapping", "quote a value that starts with {{ or [")
-			n.opaque = true
+			n.opaque = depth > 0 // The other keys of the top level can still be checked.
 			continue
 		}
 		c.name = key.Value
