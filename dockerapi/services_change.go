@@ -155,11 +155,17 @@ func (r *request) serviceSpec(op string, posted *wireSpec, current *api.ServiceS
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
-	warnings := found.Warnings()
+	warnings := append(found, dockerspec.OldVersions(spec, r.newestVersion)...).Warnings()
 	for _, reason := range reasons {
 		warnings = append(warnings, reason.Text)
 	}
 	return spec, append(warnings, r.loginWarnings(spec.Task)...), nil
+}
+
+// newestVersion returns the newest version of a secret or config, or 0 if the caller cannot read it.
+func (r *request) newestVersion(kind api.Kind, name string) uint64 {
+	line, _ := r.find(kind, name)
+	return cmp.Or(line.GetObject().GetSecret(), line.GetObject().GetConfig()).GetCurrentVersion()
 }
 
 // plainTexts joins lists of warnings, and makes each warning safe for a terminal.

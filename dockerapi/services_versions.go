@@ -3,6 +3,7 @@ package dockerapi
 import (
 	"cmp"
 
+	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
 	"warden/api"
@@ -51,6 +52,7 @@ func (w *wireSpec) fromVersion(minor int, current *api.ServiceSpec) *swarm.Servi
 	had := dockerspec.FormatServiceSpec(current, false)
 	c, old := task.ContainerSpec, had.TaskTemplate.ContainerSpec
 	c.OomScoreAdj = cmp.Or(c.OomScoreAdj, old.OomScoreAdj)
+	keepMountOptions(minor, c.Mounts, old.Mounts)
 	if minor < 44 {
 		if c.Healthcheck != nil && old.Healthcheck != nil {
 			c.Healthcheck.StartInterval = cmp.Or(c.Healthcheck.StartInterval, old.Healthcheck.StartInterval)
@@ -93,6 +95,34 @@ func (w *wireSpec) fromVersion(minor int, current *api.ServiceSpec) *swarm.Servi
 		task.ForceUpdate = cmp.Or(task.ForceUpdate, had.TaskTemplate.ForceUpdate)
 	}
 	return spec
+}
+
+// keepMountOptions gives each posted mount that the service already has the options that the
+// client's API version lacks. Without its Subpath, for example, a task would get the whole volume.
+func keepMountOptions(minor int, posted, had []mount.Mount) {
+	byTarget := make(map[string]mount.Mount, len(had))
+	for _, m := range had {
+		byTarget[m.Target] = m
+	}
+	for i := range posted {
+		m, old := &posted[i], byTarget[posted[i].Target]
+		if m.Type != old.Type || m.Source != old.Source {
+			continue
+		}
+		if o := old.VolumeOptions; o != nil && minor < 45 {
+			m.VolumeOptions = cmp.Or(m.VolumeOptions, &mount.VolumeOptions{})
+			m.VolumeOptions.Subpath = cmp.Or(m.VolumeOptions.Subpath, o.Subpath)
+		}
+		if o := old.BindOptions; o != nil && minor < 44 {
+			m.BindOptions = cmp.Or(m.BindOptions, &mount.BindOptions{})
+			b := m.BindOptions
+			b.NonRecursive = b.NonRecursive || minor < 40 && o.NonRecursive
+			b.CreateMountpoint = b.CreateMountpoint || minor < 42 && o.CreateMountpoint
+			if !b.ReadOnlyNonRecursive && !b.ReadOnlyForceRecursive {
+				b.ReadOnlyNonRecursive, b.ReadOnlyForceRecursive = o.ReadOnlyNonRecursive, o.ReadOnlyForceRecursive
+			}
+		}
+	}
 }
 
 // orKept returns the posted list, or the kept one if the client has not posted the field.

@@ -59,6 +59,7 @@ func (p *planner) parseServices(files []*fileChange) {
 			}
 		}
 		v.Extend(spec)
+		p.warnOfPins(v, spec)
 		for k := range references(t) {
 			p.users[k] = withZone(p.users[k], t.Zone)
 		}
