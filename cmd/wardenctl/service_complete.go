@@ -32,6 +32,9 @@ func (u *serviceChange) checkVersion(ctx context.Context, d *daemon) (uint32, er
 	if u.given("log-opt") && version < warden.ProgramsVersion {
 		return 0, notUpgraded("--log-opt")
 	}
+	if u.container.noNewPrivileges && version < warden.NoNewPrivilegesVersion {
+		return 0, notUpgraded("--no-new-privileges")
+	}
 	return version, nil
 }
 

@@ -18,7 +18,7 @@ import (
 // containerChange holds the flags that change a task's container.
 type containerChange struct {
 	confinement                            api.Confinement
-	readOnly, tty, init                    bool
+	readOnly, tty, init, noNewPrivileges   bool
 	user, hostname, workdir, stopSignal    string
 	entrypoint                             []string
 	limitPids                              int64
@@ -35,7 +35,7 @@ type listChange struct{ add, remove []string }
 
 // containerFlags are the flags that change a task's container; the lists exist with "-add" or "-rm"
 // on update.
-var containerFlags = []string{"confinement", "read-only", "tty", "user", "hostname", "workdir", "stop-signal", "entrypoint", "limit-pids", "cap-add", "cap-drop",
+var containerFlags = []string{"confinement", "read-only", "no-new-privileges", "tty", "user", "hostname", "workdir", "stop-signal", "entrypoint", "limit-pids", "cap-add", "cap-drop",
 	"group", "dns", "dns-search", "dns-option", "sysctl", "ulimit", "host"}
 
 func (u *serviceChange) addContainer(c *cli, flags *pflag.FlagSet) {
@@ -43,6 +43,7 @@ func (u *serviceChange) addContainer(c *cli, flags *pflag.FlagSet) {
 	k.sysctlAdd = pairs{}
 	flagOf(flags, &k.confinement, "confinement", "ordinary|strict", "what tasks may do beside their own work: as images expect it, or nothing"+map[bool]string{true: ` (default strict for "host", else ordinary)`}[u.create], parseConfinement)
 	flags.BoolVar(&k.readOnly, "read-only", false, "mount the root of tasks read-only")
+	flags.BoolVar(&k.noNewPrivileges, "no-new-privileges", false, "keep set-uid programs from gaining privileges, even if the zone allows them")
 	flags.BoolVarP(&k.tty, "tty", "t", false, "give tasks a terminal")
 	flags.BoolVar(&k.init, "init", false, "run the program under Warden's init; --init=false makes the program process 1 (default: under the init, unless the entrypoint is an init itself)")
 	flags.StringVarP(&k.user, "user", "u", "", "run the program as `USER`[:GROUP], names or numbers")
@@ -222,6 +223,7 @@ func (u *serviceChange) contain(t *api.TaskSpec) (missing []string) {
 	}
 	set(u, "confinement", &c.Confinement, k.confinement)
 	set(u, "read-only", &c.ReadOnly, k.readOnly)
+	set(u, "no-new-privileges", &c.NoNewPrivileges, k.noNewPrivileges)
 	set(u, "tty", &c.Tty, k.tty)
 	set(u, "user", &c.User, k.user)
 	set(u, "hostname", &c.Hostname, k.hostname)
