@@ -25,7 +25,7 @@ type Finding struct {
 	// "TaskTemplate.ContainerSpec.Mounts[0].VolumeOptions.DriverConfig".
 	Field string
 	Text  string // what is wrong, without the field's name
-	Hint  string // the way out
+	Hint  string // what to do instead
 	// Refusal is false for a warning.
 	Refusal bool
 }

@@ -24,8 +24,8 @@ const (
 // servicespec.Complete, and must not use it if a finding is a refusal. The result shares no memory
 // with the arguments. A new service without a name keeps the empty name.
 //
-// For an update, current is the stored spec, and otherwise nil. The result differs from current
-// only where spec differs from what FormatServiceSpec shows for current. It therefore keeps all
+// current is the stored spec for an update, and nil for a new service. The result differs from
+// current only where spec differs from FormatServiceSpec(current). An update therefore keeps all
 // settings that Docker has no field for.
 //
 // The findings cover everything that the spec alone shows. A manager may still refuse the result,
@@ -157,7 +157,7 @@ func (p *serviceParser) report(path string, err error) bool {
 // fits refuses a list with more than most entries, so that no later step has to read it.
 func (p *serviceParser) fits(path string, n, most int) bool {
 	if n > most {
-		p.refuse(path, "it has "+strconv.Itoa(n)+" entries", "the limit is "+strconv.Itoa(most))
+		p.refuse(path, "the field has "+strconv.Itoa(n)+" entries", "the limit is "+strconv.Itoa(most))
 	}
 	return n <= most
 }
@@ -188,8 +188,8 @@ func (p *serviceParser) count(path string, n uint64, most uint32) uint32 {
 	return uint32(n)
 }
 
-// choose returns the value whose word is the given one in any case, or the first value for the
-// empty word.
+// choose returns the value whose Word equals word, ignoring case. The empty word selects the first
+// value, and an unknown word is refused.
 func choose[T interface{ Word() string }, W ~string](p *serviceParser, path string, word W, values ...T) T {
 	if word == "" {
 		return values[0]

@@ -82,8 +82,8 @@ func (p *serviceParser) sampleFacts() taskspec.Facts {
 	return taskspec.SampleFacts(cmp.Or(p.spec.Name, "service"), p.spec.Labels, 1, p.spec.Mode.Global())
 }
 
-// variableName matches the usual names of variables. Other text may be a value with a typing error,
-// and so a password.
+// variableName matches the usual names of variables. Warnings quote no other text, because it may be
+// a password that was typed in place of NAME=VALUE.
 var variableName = regexp.MustCompile(`^[A-Z][A-Z0-9_]{0,63}$`)
 
 // env keeps the last value of each variable, as Docker does.
@@ -120,7 +120,7 @@ func (p *serviceParser) chooseInit(init *bool) {
 	switch wanted := init != nil && *init; {
 	case p.opt.ApplyVersion < warden.ProgramsVersion:
 		if !wanted {
-			p.warn(initPath, "the program runs under Warden's init, because older managers cannot make it process 1", "upgrade all managers: `wardenctl status` names the others")
+			p.warn(initPath, "the program runs under Warden's init, because older managers cannot make it process 1", "upgrade all managers: `wardenctl status` names the older ones")
 		}
 	case wanted:
 		p.task.Container.Init = api.Init_INIT_ALWAYS

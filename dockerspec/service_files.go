@@ -68,7 +68,7 @@ func targets(refs ...*api.SecretReference) (all []*api.SecretReference) {
 }
 
 // file reads one reference. If the current spec refers to the same secret or config, the result
-// takes from there what Docker has no field for.
+// keeps that reference's pinned version, its on-change setting and its template mark.
 func (p *serviceParser) file(at string, kind api.Kind, id, name string, f *swarm.SecretReferenceFileTarget, current []*api.SecretReference) *api.SecretReference {
 	if id == "" && name == "" {
 		p.refuse(at, "the reference has neither an ID nor a name", "name the secret or config")

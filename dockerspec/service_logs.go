@@ -18,7 +18,7 @@ import (
 func IsLogDriver(name string) bool { return name == "" || name == "local" || name == "json-file" }
 
 // SetLogOption applies an option of Docker's log drivers to limits. known is false for an option
-// that asks for something that Warden does not do. The error does not quote the value.
+// that Warden does not implement. The error does not quote the value.
 func SetLogOption(limits *api.LogLimits, key, value string) (known bool, err error) {
 	switch key {
 	case "max-size":

@@ -108,11 +108,11 @@ func (p *serviceParser) bindOptions(at string, m *api.Mount, o *mount.BindOption
 		p.refuse(at+".Propagation", quote(m.Propagation)+" is not a propagation", leaveOut)
 	}
 	if o.ReadOnlyNonRecursive && o.ReadOnlyForceRecursive {
-		p.refuse(at+".ReadOnlyForceRecursive", "it contradicts ReadOnlyNonRecursive", "set one of the two")
+		p.refuse(at+".ReadOnlyForceRecursive", "the option contradicts ReadOnlyNonRecursive", "set one of the two")
 	}
 	stored := storedMount(m.Target) + "BindOptions."
 	p.storeIf(o.ReadOnlyNonRecursive && !m.WritableBelow, stored+"ReadOnlyNonRecursive", "true")
-	// Nodes always insist on it.
+	// Nodes always behave as ReadOnlyForceRecursive asks.
 	p.storeIf(o.ReadOnlyForceRecursive, stored+"ReadOnlyForceRecursive", "true")
 	if o.CreateMountpoint {
 		p.store(stored+"CreateMountpoint", "true")

@@ -46,7 +46,7 @@ func (p *serviceParser) networks(all []swarm.NetworkAttachmentConfig) {
 			continue
 		}
 		if len(n.Aliases) > 0 {
-			p.warn(at+".Aliases", "this network has no names, so the aliases have no effect", "leave them out")
+			p.warn(at+".Aliases", "tasks cannot find each other by name in this network, so the aliases have no effect", "leave them out")
 		}
 	}
 }

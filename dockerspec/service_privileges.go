@@ -8,9 +8,13 @@ import (
 	"warden/taskspec"
 )
 
-// privileges accepts NoNewPrivileges, and otherwise only the settings that ask for what every task
-// has.
+// privileges reads NoNewPrivileges. The other fields may only have their default values.
 func (p *serviceParser) privileges(v *swarm.Privileges) {
+	// `docker stack deploy` never sends the field, so its user may not know of the loss.
+	if p.current.GetContainer().GetNoNewPrivileges() && (v == nil || !v.NoNewPrivileges) {
+		p.warn(privilegesPath+".NoNewPrivileges", "the service loses this setting, so set-uid programs gain privileges if the zone allows them",
+			"to set it again, run `wardenctl service update --no-new-privileges "+warden.Clip(p.spec.Name)+"`")
+	}
 	if v == nil {
 		return
 	}
@@ -40,8 +44,8 @@ func (p *serviceParser) privileges(v *swarm.Privileges) {
 		}
 	}
 	if p.task.Container.NoNewPrivileges = v.NoNewPrivileges; v.NoNewPrivileges && p.opt.ApplyVersion < warden.NoNewPrivilegesVersion {
-		p.refuse(privilegesPath+".NoNewPrivileges", "older managers would ignore it in a zone that allows set-uid programs",
-			"upgrade all managers first, or leave it out: in other zones, no task can gain privileges")
+		p.refuse(privilegesPath+".NoNewPrivileges", "older managers would ignore this setting in a zone that allows set-uid programs",
+			"upgrade all managers first; if the zone forbids set-uid programs, leave the setting out, because no task gains privileges there")
 	}
 }
 

@@ -298,6 +298,17 @@ func TestInit(t *testing.T) {
 	}
 }
 
+func TestLosingNoNewPrivilegesGetsAWarning(t *testing.T) {
+	const with = `"Privileges":{"NoNewPrivileges":true}`
+	current := accept(t, webJSON(with, "", ""), nil)
+	for members, kept := range map[string]bool{with: true, `"Privileges":{}`: false, ``: false} {
+		got, found := dockerspec.ParseService(fromJSON(t, webJSON(members, "", "")), current, newest)
+		if got.Task.Container.NoNewPrivileges != kept || len(found.Warnings()) == 0 != kept {
+			t.Errorf("an update with {%s} gives {%v} and the findings %v", members, got.Task.Container, found)
+		}
+	}
+}
+
 func TestOlderManagers(t *testing.T) {
 	parse := func(members string, version uint32) (*api.ServiceSpec, dockerspec.Findings) {
 		return dockerspec.ParseService(fromJSON(t, webJSON(members, `"LogDriver":{"Name":"local"}`, "")), nil, dockerspec.Options{ApplyVersion: version})

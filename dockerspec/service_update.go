@@ -15,11 +15,11 @@ import (
 	"warden/servicespec"
 )
 
-// An update is a merge of three specs. "current" is the stored spec. "shown" is what the parser
-// makes of current as a client sees it. "asked" is what the parser makes of the client's request.
-// Where asked equals shown, the client has changed nothing, and the value of current stays. That
-// keeps the settings that Docker has no field for, without a list of them, and it keeps the
-// spelling of all other settings, so that no task is replaced.
+// An update is a merge of three specs. "current" is the stored spec. "shown" is current after
+// formatting it for a client and parsing it again. "asked" is the client's parsed request. Where
+// asked equals shown, the client has changed nothing, and the value of current stays. The merge
+// thus keeps the settings that Docker has no field for, without needing a list of them. It also
+// keeps the spelling of all unchanged settings, so that no task is replaced.
 
 // update turns the result of the parser into the next version of current.
 func (p *serviceParser) update(posted *swarm.ServiceSpec, current *api.ServiceSpec) {
@@ -34,12 +34,13 @@ func (p *serviceParser) update(posted *swarm.ServiceSpec, current *api.ServiceSp
 	next.Update, next.Rollback = cmp.Or(next.Update, servicespec.DefaultPolicy()), cmp.Or(next.Rollback, servicespec.DefaultPolicy())
 	changed := merge(next.ProtoReflect(), shown.spec.ProtoReflect(), asked.ProtoReflect())
 	if changed || !maps.Equal(withoutBlanks(askedFields), withoutBlanks(shownFields)) {
-		// The client has not stated a default that it has only sent back.
+		// A default that the client has only read and posted back does not count as stated.
 		maps.DeleteFunc(askedFields, func(path, value string) bool { return shownFields[path] == value && current.DockerFields[path] == "" })
 		next.DockerFields = askedFields
 	}
 
-	// The meaning of some values that have stayed depends on values that may have changed.
+	// A kept value can change its meaning when another value changes. For example, a MaxConcurrent
+	// of 0 follows the replicas. Such a value is replaced by the one that the client asks for.
 	t := next.Task
 	if next.Mode == api.ServiceMode_SERVICE_MODE_REPLICATED_JOB && atOnce(next) != atOnce(asked) {
 		next.MaxConcurrent = asked.MaxConcurrent
@@ -60,7 +61,7 @@ func (p *serviceParser) update(posted *swarm.ServiceSpec, current *api.ServiceSp
 
 var listIndex = regexp.MustCompile(`\[\d+\]`)
 
-// excuse removes the refusals that the current spec gets too, at any position of a list. Managers
+// excuse removes each refusal that the current spec gets too, ignoring positions in lists. Managers
 // decide whether a service may keep a setting that a new service cannot get.
 func (p *serviceParser) excuse(had Findings) {
 	if p.refusals > findingsMax { // The list is incomplete, so it must not become empty.
@@ -115,10 +116,10 @@ func keepPortZones(ports, current []*api.PortConfig) {
 	}
 }
 
-// mergedApart lists the messages whose fields change one by one. Other messages change as a whole.
+// mergedApart names the messages that are merged field by field. Others are replaced as a whole.
 var mergedApart = []protoreflect.Name{"task", "container", "resources", "placement", "update", "rollback"}
 
-// unordered lists the lists whose order has no meaning. The docker command sorts some of them in
+// unordered names the lists whose order has no meaning. The docker command sorts some of them in
 // every update.
 var unordered = []protoreflect.Name{"ports", "env", "constraints", "secrets", "configs", "mounts", "networks", "names", "groups",
 	"capability_add", "capability_drop", "ulimits"}
