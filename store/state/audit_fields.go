@@ -193,7 +193,7 @@ func (x *tx) facts(r Record) facts {
 		f.add("role", r.GetRole().Word())
 		f.flag("compromised", r.GetCompromised())
 	case *api.Zone:
-		f.zone(r)
+		f.zone(r, x.version())
 	case *api.Token:
 		if r.GetOperatorId() == "" {
 			f.add("role", r.GetRole().Word())
@@ -274,7 +274,7 @@ func (f *facts) cluster(c *api.Cluster) {
 	}
 }
 
-func (f *facts) zone(z *api.Zone) {
+func (f *facts) zone(z *api.Zone, version uint32) {
 	p := z.GetTaskPolicy()
 	f.flag("host_network_forbidden", z.GetHostNetworkForbidden())
 	f.add("host_ports", texts(z.GetHostPorts(), func(p *api.HostPort) string { return portText(p.GetPort(), p.GetProtocol()) })...)
@@ -287,7 +287,7 @@ func (f *facts) zone(z *api.Zone) {
 	f.add("bind_mounts", p.GetBindMounts()...)
 	f.flag("setuid_allowed", p.GetSetuidAllowed())
 	f.flag("exec_forbidden", p.GetExecForbidden())
-	f.flag("read_api", p.GetReadApi())
+	f.flag("read_api", p.At(version).GetReadApi())
 	f.seconds("offline_limit_seconds", z.GetOfflineLimitNs())
 }
 
