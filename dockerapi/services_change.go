@@ -162,7 +162,7 @@ func (r *request) serviceSpec(op string, posted *wireSpec, current *api.ServiceS
 	return spec, append(warnings, r.loginWarnings(spec.Task)...), nil
 }
 
-// newestVersion returns the newest version of a secret or config, or 0 if the caller cannot read it.
+// newestVersion returns the newest version of a secret or config, or 0 if it cannot be read.
 func (r *request) newestVersion(kind api.Kind, name string) uint64 {
 	line, _ := r.find(kind, name)
 	return cmp.Or(line.GetObject().GetSecret(), line.GetObject().GetConfig()).GetCurrentVersion()

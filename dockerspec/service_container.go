@@ -82,8 +82,8 @@ func (p *serviceParser) sampleFacts() taskspec.Facts {
 	return taskspec.SampleFacts(cmp.Or(p.spec.Name, "service"), p.spec.Labels, 1, p.spec.Mode.Global())
 }
 
-// variableName matches the usual names of variables. Warnings quote no other text, because it may be
-// a password that was typed in place of NAME=VALUE.
+// variableName matches the usual names of variables. Warnings quote no other text, because it may
+// be a password that was typed in place of NAME=VALUE.
 var variableName = regexp.MustCompile(`^[A-Z][A-Z0-9_]{0,63}$`)
 
 // env keeps the last value of each variable, as Docker does.

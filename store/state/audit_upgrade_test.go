@@ -10,8 +10,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A manager of apply version 7 stores fields that it does not know, and leaves them out of its audit
-// records. Until the cluster has a higher version, a newer manager must write the same records.
+// A manager of apply version 7 stores fields that it does not know, and leaves them out of its
+// audit records. Until the cluster has a higher version, a newer manager must write the same ones.
 func TestAuditRecordsOfVersion7LackNewerFields(t *testing.T) {
 	w := newWorldOf(t, warden.AuditVersion)
 	network, operator := storetest.Network("back", "pci"), &api.Operator{Id: warden.NewID(), Name: "dana", Subjects: []string{"CN=dana"}}
