@@ -113,7 +113,7 @@ func checkActing(a *api.Actor, o *api.Operator, now int64) error {
 	case o == nil:
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "", "operator %s was removed", warden.Clip(a.GetName())), hint)
 	case o.HasSubject(a.GetKeyId()):
-	// The manager that received the call has checked the certificate.
+		// The manager that received the call has checked the certificate.
 	case key == nil && strings.Contains(a.GetKeyId(), "="):
 		return warden.Errorf(warden.CodeDenied, "", "the certificate's subject is not bound to operator %s", o.GetName())
 	case key == nil:
