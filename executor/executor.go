@@ -176,8 +176,8 @@ type Task interface {
 // daemon that listens on it, so the next daemon gives the running task a new one.
 type Remounter interface {
 	// Remount mounts the socket wherever the task has an earlier socket from the same folder. The
-	// folder must be named after the task, and must keep the earlier sockets until the task ends.
-	// Remount does nothing if the task has ended.
+	// folder must hold only this task's sockets, under names that no other file has, and must keep
+	// them until the task ends. Remount does nothing if the task has ended.
 	Remount(ctx context.Context, socket string) error
 }
 

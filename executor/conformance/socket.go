@@ -41,6 +41,8 @@ func (s suite) checkSocket(t *testing.T, spec executor.Spec) {
 	for _, target := range spec.Command[4:] {
 		spec.Mounts = append(spec.Mounts, taskspec.Mount{Type: taskspec.MountBind, Source: "/no/such/engine.sock", Target: target, Socket: socket})
 	}
+	// Remount must not take other mounts from the task's folders for the socket.
+	spec.Configs = []executor.SecretFile{config("/etc/proxy.conf", "")}
 	task := s.start(t, spec)
 	line, _ := follow(t, task, -1)
 	if got := line(); got != "first" {
