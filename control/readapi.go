@@ -27,8 +27,8 @@ func (s *call) warnOfSocket(before *store.View, reply **api.ChangeReply) {
 	}
 }
 
-// socketWarnings says what the tasks of a service get for a mount of the engine's socket, where
-// that differs from what their author may expect. had is the service's former spec, or nil.
+// socketWarnings says which socket the tasks of a service get for a mount of the engine's socket,
+// if the service's author may expect the other one. had is the service's former spec, or nil.
 func socketWarnings(v *store.View, spec, had *api.TaskSpec) (warnings []string) {
 	zone := spec.GetZone()
 	policy := v.Zone(zone).GetTaskPolicy()
@@ -65,7 +65,7 @@ func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []str
 	was, is := now.GetTaskPolicy(), next.GetTaskPolicy()
 	var raised, toEngine, toAPI, cut, keep []string
 	for _, sv := range v.Services() {
-		for _, t := range specsInUse(sv) {
+		for _, t := range specsInUse(v, sv) {
 			switch name := sv.GetSpec().GetName(); {
 			case t.GetZone() != next.GetName():
 			case is.GivesEngine(t) && !was.GivesEngine(t) && was.GivesReadAPI(t):
@@ -84,7 +84,7 @@ func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []str
 	if len(raised) > 0 {
 		slices.Sort(raised)
 		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "these services have the read-only API, and would get the Docker Engine's own socket, which gives root on the node: %s", some(slices.Compact(raised))),
-			"allow the socket in another zone. If these services are meant to have it, first run `wardenctl zone update --docker-api off "+next.GetName()+"`")
+			"allow the engine's socket in another zone. If these services are meant to have root, first run `wardenctl zone update --docker-api off "+next.GetName()+"`")
 	}
 	warn := func(text string, names []string) {
 		if len(names) > 0 {
@@ -95,7 +95,7 @@ func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []str
 	warn("new tasks of these services get the Docker Engine's own socket, which gives root on the node", toEngine)
 	warn("new tasks of these services get the read-only API. Running tasks keep the socket that they were started with, until `wardenctl service update --force` replaces them", toAPI)
 	warn("the read-only API stops answering the running tasks of these services", cut)
-	warn("these services keep the Docker Engine's own socket, because the zone allows it as a bind mount, until --bind-mount-rm removes the path", keep)
+	warn("the zone allows the Docker Engine's own socket as a bind mount. Until --bind-mount-rm removes that path, these services keep the Docker Engine's own socket", keep)
 	if is.GetReadApi() && !was.GetReadApi() {
 		var old []string
 		for _, n := range v.Nodes() {
@@ -108,12 +108,18 @@ func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []str
 	return warnings, nil
 }
 
-// specsInUse returns the specs with which a service may start tasks without an operator's order.
-// Until an update has completed, the previous spec is one of them.
-func specsInUse(s *api.Service) []*api.TaskSpec {
+// specsInUse returns the specs of a service's tasks that have not ended, and those with which the
+// service may start tasks without an operator's order. Until an update has completed, the previous
+// spec is one of them.
+func specsInUse(v *store.View, s *api.Service) []*api.TaskSpec {
 	specs := []*api.TaskSpec{s.GetSpec().GetTask()}
 	if state := s.GetUpdateStatus().GetState(); s.GetPrevious() != nil && (state.Ongoing() || state.Paused()) {
 		specs = append(specs, s.GetPrevious().GetSpec().GetTask())
+	}
+	for _, t := range v.TasksByService(s.GetId()) {
+		if !t.GetStatus().GetState().Ended() {
+			specs = append(specs, t.GetSpec())
+		}
 	}
 	return specs
 }

@@ -89,6 +89,18 @@ func TestPreviousSpecCannotGetTheEngineSocket(t *testing.T) {
 	wantError(t, "allowing the engine's socket", err, warden.CodeInUse, "proxy")
 }
 
+// A task can outlast two updates of its service. It may not have started yet, and if it has, the
+// managers would stop pushing the view that it reads.
+func TestOlderTaskCannotGetTheEngineSocket(t *testing.T) {
+	s := storetest.Service("proxy", "default")
+	task := storetest.Task(s, 1)
+	task.Spec = mountingSocket(engineSocket).Spec.Task
+	w := newWorld(t, s, task)
+	do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "default", ReadApi: new(true)})
+	_, err := call(t.Context(), w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: "default", BindMountsAdd: []string{engineSocket}})
+	wantError(t, "allowing the engine's socket", err, warden.CodeInUse, "proxy")
+}
+
 // Older managers would not serve the API, and they store a refusal with their own words.
 func TestReadAPINeedsItsRules(t *testing.T) {
 	w := newWorldOf(t, warden.ReadAPIVersion-1)
