@@ -55,6 +55,10 @@ func TestInspectShowsNothingSecret(t *testing.T) {
 		for _, field := range []string{"target", "uid", "gid", "mode", "signal"} {
 			delete(marks, "login."+field)
 		}
+		// These fields have no effect, and are stored only for Docker's clients.
+		for _, field := range []string{"spec.docker_fields", "previous.spec.docker_fields", "options"} {
+			delete(marks, field)
+		}
 		// it is the image of the spec
 		maps.DeleteFunc(marks, func(field, _ string) bool { return strings.HasSuffix(field, "platforms.image") })
 		// its prefix alone is of use to anybody
