@@ -114,7 +114,7 @@ type Agent struct {
 	hostForbidden bool               // refuse tasks that would share the node's network
 	nodeAddress   string             // where tasks with their own network reach this node
 	taskPolicy    *api.TaskPolicy    // refuse tasks that this policy does not allow
-	viewRefusal   error              // why this node may not have the view of its zone, or nil
+	viewRefusal   error              // why this node must not hold the view of its zone, or nil
 	feeding       *feeding           // the current stream of network sets, or nil
 	connection    *api.NetworkReport // the latest network report; replaced, never modified
 	plane         bool               // whether the network process is running

@@ -11,7 +11,7 @@ import (
 	"warden/executor"
 )
 
-// The answers of the read-only API while this node may not have the view of its zone.
+// The answers of the read-only API while this node is not allowed to hold the view of its zone.
 var (
 	errViewOff = warden.Hint(warden.Errorf(warden.CodeDenied, "", "the read-only API is turned off in the task's zone"),
 		"an admin can turn it on: `wardenctl zone update --docker-api read-only ZONE`")

@@ -48,7 +48,7 @@ func (s *session) sendView(ctx context.Context) {
 		if time.Since(start) > networkBackoffMax {
 			backoff = networkBackoffMin
 		}
-		s.d.cfg.Logger.Info("the node takes no view of its zone at present", "node_id", s.peer.NodeID, "error", err)
+		s.d.cfg.Logger.Info("failed to send the node the view of its zone; trying again", "node_id", s.peer.NodeID, "error", err)
 		warden.Sleep(ctx, backoff)
 	}
 }
@@ -72,7 +72,7 @@ func (s *session) sendViewOnce(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 		late := time.AfterFunc(ackTimeout, func() {
-			end(warden.Errorf(warden.CodeTimeout, "", "it did not acknowledge a set in %s", ackTimeout))
+			end(warden.Errorf(warden.CodeTimeout, "", "the node did not acknowledge a set in %s", ackTimeout))
 		})
 		_ = stream.Send(set) // If this fails, Recv reports the cause.
 		_, err = stream.Recv()

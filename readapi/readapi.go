@@ -90,8 +90,9 @@ func (s *Server) open(taskID string) (path string, err error) {
 	return filepath.Join(dir, name), nil
 }
 
-// listen creates a socket in dir that every user of a task may connect to. Of the node's users,
-// only root can enter dir. Earlier sockets stay in dir, because a running task has them mounted.
+// listen creates a socket with a random name in dir. Every user of a task may connect to the
+// socket, but of the node's users only root can enter dir. Earlier sockets stay in dir, because a
+// running task has them mounted.
 func listen(dir string) (l *net.UnixListener, name string, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, "", err
@@ -139,8 +140,8 @@ func (s *Server) stopServing(taskID string) {
 	}
 }
 
-// remove deletes an entry of the directory, or the directory if name is empty. What a crash of the
-// host brings back is removed by Resume.
+// remove deletes an entry of the directory, or the directory if name is empty. If a crash of the
+// host brings the files back, Resume removes them.
 func (s *Server) remove(name string) {
 	if err := os.RemoveAll(filepath.Join(s.cfg.Dir, name)); err != nil {
 		s.cfg.Logger.Error("failed to remove files of the read-only API", "error", err)
@@ -161,7 +162,7 @@ func (s *Server) forget() {
 	s.remove(journalFile)
 }
 
-// Refuse forgets the view at once, and answers all reads with refusal, until it is called with nil.
+// Refuse forgets the view at once, and answers all reads with refusal. Refuse(nil) ends that.
 func (s *Server) Refuse(refusal error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -198,7 +199,7 @@ func (s *Server) Resume(ctx context.Context, zone string, tasks []executor.Task)
 				err = t.Remount(ctx, path)
 			}
 			if err != nil {
-				s.cfg.Logger.Error("failed to give a running task its read-only API again: `wardenctl service update --force SERVICE` replaces the task", "task_id", e.Name(), "error", err)
+				s.cfg.Logger.Error("failed to restore the read-only API of a running task: replace the task with `wardenctl service update --force SERVICE`", "task_id", e.Name(), "error", err)
 			}
 		} else if e.Name() != journalFile {
 			s.remove(e.Name())

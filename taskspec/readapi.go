@@ -26,18 +26,17 @@ func (p Policy) GivesReadAPI(m Mount) bool {
 	return p.ReadAPI && m.IsEngineSocket() && !p.GivesEngine(m)
 }
 
-// offerReadAPI replaces the hint of err, which refuses the mount m for the paths that the zone
-// lacks, if the read-only API may be what the task needs.
+// offerReadAPI returns err, the refusal of the mount m, with a hint at the read-only API if the task
+// may be after Docker's API. lacks lists the paths that the zone would have to allow.
 func offerReadAPI(err error, zone string, m Mount, lacks []string) error {
-	const root = "gives root on the node, and knows nothing of this cluster"
 	switch {
 	case m.IsEngineSocket():
-		return warden.Hint(err, fmt.Sprintf("an admin can put a read-only API of the zone in the socket's place, which is what a proxy or monitoring needs: "+
-			"`wardenctl zone update --docker-api read-only %s`. The engine's own socket %s; `wardenctl zone update --bind-mount-add %s %s` allows it", zone, root, m.Source, zone))
+		return warden.Hint(err, fmt.Sprintf("for a proxy or monitoring, an admin can put a read-only API of the zone in the socket's place: `wardenctl zone update --docker-api read-only %s`. "+
+			"The engine's own socket gives root on the node and knows nothing of this cluster. To allow it anyway: `wardenctl zone update --bind-mount-add %s %s`", zone, m.Source, zone))
 	case m.Source == "/run" || m.Source == "/var/run":
 		if slices.ContainsFunc(lacks, func(path string) bool { return slices.Contains(engineSockets, path) }) {
-			return warden.Hint(err, warden.HintOf(err)+". The folder holds the engine's socket, which "+root+
-				". To get the zone's read-only API (--docker-api read-only), mount only /var/run/docker.sock")
+			return warden.Hint(err, "the folder holds the Docker Engine's socket, which gives root on the node. "+
+				"To get the zone's read-only API (--docker-api read-only), mount only /var/run/docker.sock. If the task needs the whole folder, "+warden.HintOf(err))
 		}
 	}
 	return err

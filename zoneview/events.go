@@ -36,8 +36,8 @@ func (h *history) add(e *api.Event) {
 // clear drops all events, and skips a number so that each reader notices.
 func (h *history) clear() { h.first, h.events = h.end()+1, nil }
 
-// note adds the event for the change from old to line, if the change is one. Either may be nil. The
-// caller holds mu.
+// note adds an event for the change from old to line, unless clients would see no change. Either
+// line may be nil. The caller holds mu.
 func (c *Copy) note(old, line *api.Line, index uint64) {
 	either := cmp.Or(line, old)
 	key := KeyOf(either)

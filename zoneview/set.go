@@ -36,7 +36,7 @@ func withSpec(line *api.Line, spec *api.TaskSpec) *api.Line {
 	return &api.Line{Object: &api.Object{Of: &api.Object_Task{Task: t}}, Hostname: line.Hostname, Current: line.Current}
 }
 
-// unpack is the inverse of Pack. It refuses a set with anything that does not belong into the view
+// unpack is the inverse of Pack. It refuses a set with anything that does not belong in the view
 // of the zone. Errors: CodeWrongZone, CodeInvalid.
 func unpack(set *api.ViewSet, zone string) ([]*api.Line, error) {
 	if set.GetZone() != zone {

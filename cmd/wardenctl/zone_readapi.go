@@ -13,7 +13,7 @@ that place, on any node. The API shows the services, tasks, nodes and networks o
 A zone that allows the socket's path as a bind mount still gives its tasks the engine's own socket.`
 
 func readAPIFlag(flags *pflag.FlagSet, on **bool) {
-	flagOf(flags, on, "docker-api", "read-only|off", "whether a mount of /var/run/docker.sock gives a task a read-only API of the zone (a new zone has it off)", func(s string) (*bool, error) {
+	flagOf(flags, on, "docker-api", "read-only|off", "whether a mount of /var/run/docker.sock gives a task a read-only API of the zone (off in a new zone)", func(s string) (*bool, error) {
 		if s != "read-only" && s != "off" {
 			return nil, errors.New("want read-only or off")
 		}

@@ -26,8 +26,8 @@ const (
 	batchTime = 50 * time.Millisecond
 	// statesPeriod is how often a zone asks the leader which of its nodes are up.
 	statesPeriod = 2 * time.Second
-	// removalsSlack is by how many keys a follower's backlog may exceed the size of the view. A
-	// follower that is further behind gets the whole view instead.
+	// removalsSlack is the number of keys by which a follower's backlog may exceed the size of the
+	// view. A follower that is further behind gets the whole view instead.
 	removalsSlack = 1024
 )
 
@@ -215,10 +215,10 @@ func (w *Follower) next() *api.ViewSet {
 	return set
 }
 
-// removalsMax is the number of removals in one set.
+// removalsMax is the maximum number of removals in one set.
 const removalsMax = zoneview.SetBytes / 64
 
-// fill moves what the node lacks into rest, and removals into the set. The caller holds zone.mu.
+// fill puts the lines that the node lacks into rest, and removals into the set. The caller holds zone.mu.
 func (w *Follower) fill(set *api.ViewSet) {
 	lines := w.zone.view.lines
 	if w.dirty == nil {
@@ -227,7 +227,7 @@ func (w *Follower) fill(set *api.ViewSet) {
 		w.dirty = map[zoneview.Key]bool{}
 		return
 	}
-	// A new map, because iterating costs as much as a map ever held.
+	// The map is replaced, because the cost of iterating depends on the largest size that it had.
 	later := map[zoneview.Key]bool{}
 	for key := range w.dirty {
 		switch line := lines[key]; {

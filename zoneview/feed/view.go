@@ -136,7 +136,7 @@ func add[R store.Record](to ids, records []R) {
 	}
 }
 
-// has reports whether the record exists and belongs into the view.
+// has reports whether the record exists and belongs in the view.
 func (w *view) has(r store.Record) bool {
 	return r.GetId() != "" && zoneview.InZone(store.Wrap(r), w.zone)
 }
@@ -175,7 +175,7 @@ func (w *view) setStates(states []*api.NodeState) {
 	}
 }
 
-// service updates what is known of a service, but not its line. It reports whether all tasks of the
+// service updates the entry of a service in w.services, but not its line. It reports whether all tasks of the
 // service must be judged again.
 func (w *view) service(v *store.View, id string) (judge bool) {
 	record, s := v.Service(id), w.services[id]
