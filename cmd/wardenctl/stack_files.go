@@ -23,8 +23,7 @@ func (f *stackFiles) add(c *cli, cmd *cobra.Command) {
 	flags.StringVar(&c.context, "context", "", "`NAME` of the context to use, or the path of an exported one; -c means --context only before the word stack")
 	flags.StringSliceVarP(&f.Files, "compose-file", "c", nil, "stack `FILE`, or - for standard input (repeatable; later files override earlier ones)")
 	flags.StringArrayVar(&f.EnvFiles, "env-file", nil, "`FILE` with variables for ${NAME} (repeatable); the environment overrides it")
-	flags.StringArrayVar(&f.Profiles, "profile", nil, "also take the services of the profile `NAME` (repeatable)")
-	flags.BoolVar(&f.SkipInterpolation, "skip-interpolation", false, "leave ${NAME} as it is written")
+	flags.StringArrayVar(&f.Profiles, "profile", nil, "also include the services of the profile `NAME` (repeatable)")
 	cmd.RegisterFlagCompletionFunc("context", contextNames(-1, remote.Default))
 	cmd.RegisterFlagCompletionFunc("compose-file", fileNames)
 	cmd.RegisterFlagCompletionFunc("env-file", fileNames)
@@ -120,5 +119,6 @@ The output has the values of environment variables, but no value of a secret.`,
 		},
 	}
 	files.add(c, cmd)
+	cmd.Flags().BoolVar(&files.SkipInterpolation, "skip-interpolation", false, "leave ${NAME} as it is written")
 	return cmd
 }
