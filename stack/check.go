@@ -24,7 +24,7 @@ const (
 	checkValues    = 32 << 20              // bytes of the values whose sizes are checked
 )
 
-// step is a step of the managers' check, and what to do with its verdict.
+// step is a step of the managers' check, with the function that handles its verdict.
 type step struct {
 	*api.PlanStep
 	judged func(*api.StepVerdict)
@@ -73,7 +73,8 @@ func (p *planner) check(ctx context.Context) error {
 	return nil
 }
 
-// sharedSteps returns the steps that the services depend on. The only values in them are templates.
+// sharedSteps returns the steps that the services depend on. The steps contain the values of
+// templates, but only the sizes of other secrets and configs.
 func (p *planner) sharedSteps() (steps []step) {
 	for _, c := range p.removals {
 		steps = append(steps, step{&api.PlanStep{Of: &api.PlanStep_RemoveService{RemoveService: &api.ReferenceRequest{Reference: c.ID}}}, func(v *api.StepVerdict) {
@@ -180,7 +181,7 @@ func findings(v *api.StepVerdict) []*api.StepFinding {
 	if v.Effect != api.StepEffect_STEP_EFFECT_REFUSED || slices.ContainsFunc(v.Findings, func(f *api.StepFinding) bool { return f.Code != "" }) {
 		return v.Findings
 	}
-	return []*api.StepFinding{{Code: string(warden.CodeInvalid), Text: "the managers refuse it, and their answer had no room for the reason", Hint: "mend the other problems first"}}
+	return []*api.StepFinding{{Code: string(warden.CodeInvalid), Text: "the managers refuse this object, but their answer was too long to include the reason", Hint: "correct the other problems first"}}
 }
 
 // checkHere makes the checks that need no manager, for managers that cannot check a plan.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 
@@ -44,7 +45,7 @@ func declaredFiles(s *compose.Stack) (all []*fileChange) {
 	return all
 }
 
-// planFiles plans the secrets and configs. Without compare, it takes existing ones for unchanged.
+// planFiles plans the secrets and configs. Unless compare is set, existing ones count as unchanged.
 func (p *planner) planFiles(ctx context.Context, declared []*fileChange, compare bool) error {
 	var comparisons []func() error
 	for _, f := range declared {
@@ -58,7 +59,7 @@ func (p *planner) planFiles(ctx context.Context, declared []*fileChange, compare
 		if !ours || f.found.Err("") != nil {
 			continue
 		}
-		if len(f.request.Data) == 0 { // An update would take that for "keep the value".
+		if len(f.request.Data) == 0 { // In an update, empty data means "keep the value".
 			p.report(f.origin, "Data", warden.CodeInvalid, "the value is empty", "give the "+f.Noun()+" a value, or leave it out")
 			continue
 		}
@@ -75,7 +76,38 @@ func (p *planner) planFiles(ctx context.Context, declared []*fileChange, compare
 			comparisons = append(comparisons, func() error { return p.compareFile(ctx, f) })
 		}
 	}
-	return cmp.Or(together(comparisons)...)
+	if err := cmp.Or(together(comparisons)...); err != nil {
+		return err
+	}
+	if !p.failed() { // Otherwise services may have been left out, and their zones with them.
+		p.checkSecretZones()
+	}
+	return nil
+}
+
+// checkSecretZones refuses a new value for a secret that is open to a zone which the deploy does
+// not mention. Any deployer can create a secret with the stack's name and label in their own zone,
+// and could then read the value.
+func (p *planner) checkSecretZones() {
+	known := p.serviceZones()
+	for _, f := range p.files {
+		if f.Kind != api.Kind_KIND_SECRET || !f.rotates || f.namesZones {
+			continue
+		}
+		for _, zone := range f.stored.Zones {
+			if slices.Contains(known, zone) {
+				continue
+			}
+			if len(known) != 1 { // zonesFor gives an unused secret the caller's zone.
+				if own, err := p.ownZone(); err == nil && zone == cmp.Or(own, warden.DefaultZone) {
+					continue
+				}
+			}
+			p.report(f.origin, "", warden.CodeWrongZone, fmt.Sprintf("secret %s is open to zone %s, where the files have no service, so it does not get the new value", f.Name, zone),
+				fmt.Sprintf("if that zone may read the value, give the secret `x-warden: {zones: [%s]}`; otherwise choose another name", strings.Join(f.stored.Zones, ", ")))
+			break
+		}
+	}
 }
 
 // compareFile asks the managers what an update of an existing secret or config would change.
@@ -135,10 +167,10 @@ func ofKind[Q, R any](kind api.Kind, secret, config func(context.Context, Q, ...
 
 // followFiles notes which services get new versions of secrets and configs.
 //
-// Each rotation and each update begins to replace tasks at once, so a service with several of them
-// would replace its first tasks twice. Such a service gets a hold: its present spec, pinned to the
-// versions that its tasks have. The hold replaces no task, the rotations pass the service by, and
-// its update brings everything at once.
+// Each rotation and each update begins to replace tasks at once, so a service that is affected by
+// several of them would replace its first tasks twice. Such a service first gets a hold: its
+// present spec, pinned to the current versions. The hold replaces no task, and the rotations do not
+// affect a pinned service. The final update then brings the new spec and all new versions together.
 func (p *planner) followFiles() {
 	rotated := map[string]*fileChange{}
 	for _, f := range p.files {

@@ -15,7 +15,7 @@ import (
 	"warden/dockerspec"
 )
 
-// This file puts what the managers find into the terms of a stack file.
+// This file translates the managers' findings into the terms of a stack file.
 
 // attempt matches the beginning of a manager's error, which only repeats the object's name.
 var attempt = regexp.MustCompile(`^(creating|updating|changing|rotating|removing) (service|network|secret|config) \S+: `)
@@ -69,7 +69,7 @@ func (s *serviceChange) dockerField(f *api.StepFinding) (field string, uses key)
 	switch networks := t.GetNetwork().GetNetworks(); {
 	case container == nil:
 	case f.Field == "" && declared.Labels[dockerspec.ZoneLabel] != "" && (f.Code == string(warden.CodeNotFound) || f.Code == string(warden.CodeDenied)):
-		return "Labels." + dockerspec.ZoneLabel, key{} // Nothing else that can be missing or forbidden lacks a field.
+		return "Labels." + dockerspec.ZoneLabel, key{} // Only a missing or forbidden zone has no field.
 	case f.Field == "task.constraints":
 		return entry("TaskTemplate.Placement.Constraints", i), key{}
 	case f.Field == "ports" && i < len(s.spec.Ports) && declared.EndpointSpec != nil:

@@ -29,7 +29,7 @@ type Options struct {
 	Nodes servicespec.NodeLister
 }
 
-// Plan holds the changes that make a stack what its files say.
+// Plan holds the changes that make a stack match its files.
 type Plan struct {
 	// Problems is sorted by file and line. A plan with errors cannot be applied.
 	Problems []Problem
@@ -67,16 +67,16 @@ type planner struct {
 	ownZone func() (string, error)
 	// users holds the zones of the services that use a network, secret or config.
 	users map[key][]string
-	// usable holds the networks, secrets and configs that will exist. A problem has been reported
-	// for each of the others, so the services that use them need no further message.
+	// usable holds the networks, secrets and configs that will exist. Each missing one has a
+	// problem of its own, so the services that use it need no further message.
 	usable map[key]bool
 
 	mu sync.Mutex // guards Problems
 }
 
 // NewPlan plans the deploy of a stack, and changes nothing. ofFiles holds the problems that
-// compose.Load has reported, and the plan's problems include them. The error is that of a call that
-// says nothing about the stack, such as one that found no manager.
+// compose.Load has reported, and the plan's problems include them. NewPlan returns an error only if
+// it cannot judge the stack, for example because no manager answers.
 //
 // To find out whether a secret has changed, NewPlan sends its value to the managers, who record the
 // comparison in the audit log.
@@ -120,9 +120,14 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 	return p.Plan, nil
 }
 
-// planRemovals deals with the stack's services that the files do not name.
+// planRemovals prunes the stack's services that the files do not name, or warns of them.
 func (p *planner) planRemovals(wanted []string) {
 	if p.failed() { // The files may have more services than could be read.
+		return
+	}
+	if p.opt.Prune && len(wanted) == 0 { // The usual cause is a truncated file.
+		p.report(nil, "", warden.CodeInvalid, "the files have no services, so --prune would remove all services of the stack",
+			"if that is intended, run `wardenctl stack rm "+p.stack.Name+"`")
 		return
 	}
 	slices.Sort(wanted)
@@ -151,8 +156,9 @@ func some(names []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 }
 
-// report adds a problem with a field of Docker's spec of an object. It is a warning if code is
-// empty, and concerns the whole stack if at is nil.
+// report adds a problem about a field of the object that was declared at the origin. field is a
+// path in Docker's spec. The problem is a warning if code is empty, and concerns the whole stack if
+// at is nil.
 func (p *planner) report(at *compose.Origin, field string, code warden.Code, text, hint string) {
 	problem := Problem{compose.Problem{Text: text, Hint: hint, Warning: code == ""}, code}
 	if at != nil {
@@ -220,6 +226,14 @@ func (p *planner) external(at *compose.Origin, k key) {
 	p.report(at, "", warden.CodeNotFound, fmt.Sprintf("the external %s %s does not exist", noun(k.kind), k.name), "create it first: `"+command+"`")
 }
 
+// serviceZones returns the sorted zones of the services in the files.
+func (p *planner) serviceZones() (zones []string) {
+	for _, s := range p.services {
+		zones = withZone(zones, s.spec.Task.Zone)
+	}
+	return zones
+}
+
 // zonesFor returns the zones of a new network, secret or config that names none: those of the
 // services that use it. An unused object joins the stack's services if they share a zone.
 func (p *planner) zonesFor(at *compose.Origin, k key) []string {
@@ -230,11 +244,7 @@ func (p *planner) zonesFor(at *compose.Origin, k key) []string {
 		}
 		return zones
 	}
-	var zones []string
-	for _, s := range p.services {
-		zones = withZone(zones, s.spec.Task.Zone)
-	}
-	if len(zones) == 1 {
+	if zones := p.serviceZones(); len(zones) == 1 {
 		return zones
 	}
 	zone, err := p.ownZone()

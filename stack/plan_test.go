@@ -248,9 +248,31 @@ create secret app_card [pci]
 create service app_pay [pci]
 create service app_web [default]`)
 	same(t, "a deploy without the zone", w.deploy(file, Options{}), "")
-	same(t, "the problems with another zone", problemsOf(w.plan(file, Options{Zone: "default"})), "3 services.pay [] the service stays in zone pci, because --zone places only new objects")
+	same(t, "the problems with another zone", problemsOf(w.plan(file, Options{Zone: "default"})), "3 services.pay [wrong-zone] the service exists in zone pci, and --zone default does not move it")
 	same(t, "the problems of an internal network", problemsOf(w.plan(file+"networks: {default: {internal: true}}", Options{})),
 		"6 networks.default.internal [invalid] network app_default exists with `internal: false`, and a network cannot be changed")
+}
+
+// Anybody who deploys in some zone can create a secret with the stack's name and label there.
+func TestANewValueStaysInTheZonesOfTheFiles(t *testing.T) {
+	w := newWorld(t)
+	w.write("key", "sesame")
+	if _, err := w.client.CreateSecret(t.Context(), &api.CreateSecretRequest{Name: "app_key", Data: []byte("x"), Zones: []string{"default"},
+		Labels: map[string]string{dockerspec.StackLabel: "app"}}); err != nil {
+		t.Fatal(err)
+	}
+	const services = "services: {a: {image: registry.test/a, x-warden: {zone: pci}}}\n"
+	same(t, "the problems", problemsOf(w.plan(services+"secrets: {key: {file: key}}", Options{})),
+		"2 secrets.key [wrong-zone] secret app_key is open to zone default, where the files have no service, so it does not get the new value")
+	same(t, "the problems if the file names the zone", problemsOf(w.plan(services+"secrets: {key: {file: key, x-warden: {zones: [default]}}}", Options{})), "")
+}
+
+func TestPruneNeedsAService(t *testing.T) {
+	w := newShop(t)
+	p := w.plan("services:\n", Options{Prune: true})
+	if Errors(p.Problems) != 1 || len(p.Changes()) > 0 {
+		t.Errorf("the plan has %d changes and the problems\n%s\nwant no change and one error", len(p.Changes()), problemsOf(p))
+	}
 }
 
 func TestImages(t *testing.T) {

@@ -80,7 +80,9 @@ func (p *planner) zoneOf(s *serviceChange, others []string) (string, bool) {
 	}
 	if s.stored != nil {
 		if has := s.stored.Spec.GetTask().GetZone(); p.opt.Zone != "" && p.opt.Zone != has {
-			p.report(at, "", "", fmt.Sprintf("the service stays in zone %s, because --zone places only new objects", has), "to move it, name its zone in the file")
+			// A warning would come too late: new secrets would already be open to the other zone.
+			p.report(at, "", warden.CodeWrongZone, fmt.Sprintf("the service exists in zone %s, and --zone %s does not move it", has, p.opt.Zone),
+				fmt.Sprintf("give it `x-warden: {zone: %s}` to keep it there, or `x-warden: {zone: %s}` to move it", has, p.opt.Zone))
 		}
 		return "", true
 	}

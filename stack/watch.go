@@ -8,8 +8,8 @@ import (
 	"warden/convergence"
 )
 
-// retryFor is how long after another service has come up a failing service may wait for its next
-// attempt before a Watch gives up on it.
+// retryFor is how long a Watch waits for the next attempt of a failing service, counted from when
+// another service came up.
 const retryFor = 30 * time.Second
 
 // Watch follows the services of a deploy until each has come up or will not. It reads no clock and
@@ -73,7 +73,8 @@ func (w *Watch) Look(services []*api.Service, tasks []*api.Line, now time.Time) 
 		}
 		status := s.Service.GetUpdateStatus()
 		if first && status.GetIndex() > w.index && status.GetMessage() != "" && !status.GetState().Paused() {
-			// The update was rolled back before the first look, which must see an earlier update.
+			// The update was rolled back before the first look. convergence.Watch notices a
+			// rollback only if it has seen an earlier state, so it is shown one.
 			s.watch.Look(&api.Service{UpdateStatus: &api.UpdateStatus{Index: w.index}}, nil, now)
 		}
 		s.Progress = s.watch.Look(s.Service, tasksOf[s.ID], now)
