@@ -60,7 +60,7 @@ func (s *call) checkPlan(ctx context.Context, r *api.CheckPlanRequest) (*api.Che
 	return reply, nil
 }
 
-// rehearse is commit for a call that has a trial.
+// rehearse takes the place of commit in a call that has a trial. It changes only the trial.
 func (s *call) rehearse(plan func(v *store.View) (change, error)) (*api.ChangeReply, error) {
 	c, err := s.planAllowed(s.view(), plan)
 	if err != nil {
@@ -201,8 +201,8 @@ func (s *call) removeInTrial(ctx context.Context, reference string) (*api.Change
 	return s.removeService(ctx, &api.ReferenceRequest{Reference: reference})
 }
 
-// audit records the refusals that a real call would leave in the audit log and that say something
-// about rights or about hidden zones. A plan is thus no way to probe either without a trace.
+// audit records a refusal that reveals something about rights or hidden zones, as the real call
+// would. An operator therefore cannot use a plan to probe them without leaving a record.
 func (p *rehearsal) audit(step *api.PlanStep, err error) {
 	s := p.real
 	if !s.limited() {

@@ -13,9 +13,9 @@ import (
 	"warden/api"
 )
 
-// A call stops at its first refusal, and names no field. This file finds the field by leaving parts
-// of the spec out until the refusal goes away, and then goes on without that field to find the next
-// refusal. It therefore needs to know none of the rules.
+// A call stops at its first refusal, and names no field. The search finds the field by leaving out
+// parts of the spec until the refusal goes away. It then continues without that field to find the
+// next refusal. The search therefore needs to know none of the rules.
 
 // Bounds of the search. Beyond them, a service gets only its first refusal, without a field.
 const (

@@ -41,8 +41,8 @@ whose file has changed gets a new version. If a deploy is interrupted, run it ag
 
 A service is in the zone that its file names, or else in that of --zone. New networks, secrets and configs get the zones of the services that use them.
 
-At a terminal the command waits for all services and shows their progress. The exit code is 0 only if all of them came up. Ctrl-C stops only the waiting. In a
-script the command returns at once; with --detach=false it waits, too, until a minute passes without progress. --timeout limits the whole command.`,
+At a terminal the command waits for all services and shows their progress. The exit code is 0 only if all of them came up. Ctrl-C then stops only the waiting. In
+a script the command returns at once. With --detach=false it waits there, too, and gives up after a minute without progress. --timeout limits the whole command.`,
 		Example: `  wardenctl stack deploy -c stack.yml shop
   wardenctl stack deploy -c stack.yml -c production.yml --env-file production.env --prune --detach=false shop
   wardenctl stack deploy -c stack.yml --zone pci --dry-run shop`,
@@ -64,7 +64,7 @@ script the command returns at once; with --detach=false it waits, too, until a m
 		return "", errors.New("want always, changed or never")
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		// The name begins the names of all objects, each of which would be refused on its own.
+		// All objects have the stack's name as their prefix, so a bad name would cause one error each.
 		if err := warden.CheckNameAnyCase("stack", args[0]+"_x"); err != nil {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%q cannot be the name of a stack", warden.Clip(args[0])),
 				fmt.Sprintf("begin with a letter or a digit, and use a-z, A-Z, 0-9, '.', '_' and '-'; STACK_SERVICE may have %d characters", warden.NameMax))
@@ -100,7 +100,7 @@ func (u *stackDeploy) plan(ctx context.Context, d *daemon, s *compose.Stack, pro
 	opt := u.opt
 	opt.Nodes, opt.OwnZone = d, func(ctx context.Context) (string, error) { return d.ownZone(ctx, policy.Deploy) }
 	if opt.Resolve != stack.ResolveNever && !u.wait.quiet {
-		defer u.c.noteAfter(2*resolveSoon, "waiting for the managers, who ask registries for the digests of images; with --resolve-image=never, they do not")()
+		defer u.c.noteAfter(2*resolveSoon, "waiting for the managers, who ask registries for the digests of images; --resolve-image=never skips this")()
 	}
 	return stack.NewPlan(ctx, d.control, s, problems, opt)
 }
@@ -158,14 +158,17 @@ func (u *stackDeploy) checkLogins(ctx context.Context, d *daemon, s *compose.Sta
 func (d *daemon) stopped(cmd *cobra.Command, failed []error, op, progress string) error {
 	const again = "run the command again to make the other changes"
 	if cmd.Context().Err() != nil {
-		return ongoing{warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "interrupted; %s, and some more may have been", progress), again)}
+		return ongoing{warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "interrupted; at least %s", progress), again)}
+	}
+	if slices.ContainsFunc(failed, lost) {
+		progress = "at least " + progress
 	}
 	var all []error
 	seen := map[string]bool{}
 	for _, err := range failed {
 		if err = d.explain(cmd.Context(), err); !seen[err.Error()] {
 			if api.Transient(err) {
-				err = warden.Errorf(warden.CodeOf(err), "", "%s", err.Error()) // The last hint says how to repeat.
+				err = warden.Errorf(warden.CodeOf(err), "", "%s", err.Error()) // This drops the hint; the last error has one.
 			}
 			seen[err.Error()], all = true, append(all, err)
 		}
@@ -222,7 +225,8 @@ At a terminal, or with --detach=false, the command waits until the tasks have st
 				c.printChange(ch)
 			})
 			switch {
-			case len(failed) > 0 && removed == 0:
+			// An interruption or an outage fails all calls alike, and stopped reports that once.
+			case removed == 0 && (len(failed) == 1 || len(failed) > 1 && ctx.Err() == nil && !lost(failed[0])):
 				return "", join(failed...)
 			case len(failed) > 0:
 				return "", d.stopped(cmd, failed, "removing stack "+name, plural(removed, "object was", "objects were")+" removed")
