@@ -175,6 +175,7 @@ func TestBadInputIsRefused(t *testing.T) {
 		{"alias in its anchor", "x-a: &a [*a]", "expands without end"},
 		{"nesting", "x-a: " + strings.Repeat("[", 65) + "a" + strings.Repeat("]", 65), "nested more than 64"},
 		{"endless nesting", "x-a: " + strings.Repeat("[", 100_000), "nested more than 64"},
+		{"tag prefixes", "# 100%TAG\n%TAG !a! " + strings.Repeat("a", 1<<20) + "\n---\nx-a: [" + strings.Repeat("!a!b c,", 500) + "]", ":2: error: : the directive %TAG"},
 		{"large file", strings.Repeat("#", fileBytesMax+1), "more than 4194304 bytes"},
 		{"dense file", "x-a: [" + strings.Repeat("a,", 1<<20) + "]", "keys, items and commas"},
 		{"include cycle", "include: [self.yml]", "includes itself"},

@@ -194,7 +194,7 @@ func (b *builder) privileges() *swarm.Privileges {
 		}
 		p.NoNewPrivileges = true
 		if b.from(field+".NoNewPrivileges", n); !b.compose {
-			b.warn(n, "applies, but docker stack deploy would drop it and replace the tasks", "update the stack only with wardenctl; the top-level key name makes the docker command refuse the file")
+			b.warn(n, "applies, but docker stack deploy would drop it and replace the tasks", "update the stack only with wardenctl")
 		}
 	}
 	return p

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -29,6 +30,10 @@ func (l *loader) parse(t *text) *node {
 	}
 	if marks > valuesMax/2 {
 		l.stop(t.line(0), fmt.Sprintf("the file has more than %d keys, items and commas", valuesMax/2), "split the stack")
+		return nil
+	}
+	if i := tagDirective(t.content); i >= 0 {
+		l.fail(t.line(strings.Count(t.content[:i], "\n")+1), "the directive %TAG is not supported", "remove the line")
 		return nil
 	}
 	var first *yaml.Node
@@ -63,6 +68,21 @@ func (l *loader) parse(t *text) *node {
 		return nil
 	}
 	return root
+}
+
+// tagDirective returns the offset of the first line that starts with %TAG, or -1. The parser takes
+// quadratic time for these directives, and copies a directive's prefix into each tag that uses it.
+func tagDirective(content string) int {
+	for i := 0; ; i++ {
+		next := strings.Index(content[i:], "%TAG")
+		if next < 0 {
+			return -1
+		}
+		i += next
+		if before, _ := utf8.DecodeLastRuneInString(content[:i]); i == 0 || strings.ContainsRune("\n\r\u0085\u2028\u2029\ufeff", before) {
+			return i
+		}
+	}
 }
 
 // syntaxError reports an error of the parser, with the likely cause if the line shows one.
