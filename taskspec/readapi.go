@@ -26,8 +26,8 @@ func (p Policy) GivesReadAPI(m Mount) bool {
 	return p.ReadAPI && m.IsEngineSocket() && !p.GivesEngine(m)
 }
 
-// offerReadAPI returns err, the refusal of the mount m, with a hint at the read-only API if the task
-// may be after Docker's API. lacks lists the paths that the zone would have to allow.
+// offerReadAPI returns err, the refusal of the mount m, with a hint at the read-only API if the
+// task may be after Docker's API. lacks lists the paths that the zone would have to allow.
 func offerReadAPI(err error, zone string, m Mount, lacks []string) error {
 	switch {
 	case m.IsEngineSocket():

@@ -218,7 +218,8 @@ func (w *Follower) next() *api.ViewSet {
 // removalsMax is the maximum number of removals in one set.
 const removalsMax = zoneview.SetBytes / 64
 
-// fill puts the lines that the node lacks into rest, and removals into the set. The caller holds zone.mu.
+// fill puts the lines that the node lacks into rest, and removals into the set. The caller holds
+// zone.mu.
 func (w *Follower) fill(set *api.ViewSet) {
 	lines := w.zone.view.lines
 	if w.dirty == nil {

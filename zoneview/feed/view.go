@@ -175,8 +175,8 @@ func (w *view) setStates(states []*api.NodeState) {
 	}
 }
 
-// service updates the entry of a service in w.services, but not its line. It reports whether all tasks of the
-// service must be judged again.
+// service updates the entry of a service in w.services, but not its line. It reports whether all
+// tasks of the service must be judged again.
 func (w *view) service(v *store.View, id string) (judge bool) {
 	record, s := v.Service(id), w.services[id]
 	if !w.has(record) {
