@@ -99,7 +99,7 @@ func (w *world) plan(yaml string, opt Options) *Plan {
 	if opt.Resolve == "" {
 		opt.Resolve = ResolveNever
 	}
-	s, problems := compose.Load(w.t.Context(), compose.Options{Name: "app", Files: []string{w.write("stack.yml", yaml)}})
+	s, problems := compose.Load(w.t.Context(), compose.Options{Name: "app", Environ: []string{"PASSWORD=hunter 2"}, Files: []string{w.write("stack.yml", yaml)}})
 	if s == nil {
 		w.t.Fatalf("Load() = %v", problems)
 	}

@@ -120,7 +120,8 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 	return p.Plan, nil
 }
 
-// planRemovals prunes the stack's services that the files do not name, or warns of them.
+// planRemovals prunes the stack's services that the files do not name, or warns of them. A
+// service whose profile is off stays as it is.
 func (p *planner) planRemovals(wanted []string) {
 	if p.failed() { // The files may have more services than could be read.
 		return
@@ -130,7 +131,7 @@ func (p *planner) planRemovals(wanted []string) {
 			"if that is intended, run `wardenctl stack rm "+p.stack.Name+"`")
 		return
 	}
-	slices.Sort(wanted)
+	wanted = slices.Sorted(slices.Values(slices.Concat(wanted, p.stack.Inactive)))
 	var left []string
 	for _, name := range p.now.owned(p.stack.Name, api.Kind_KIND_SERVICE) {
 		if _, found := slices.BinarySearch(wanted, name); found {
@@ -163,6 +164,9 @@ func (p *planner) report(at *compose.Origin, field string, code warden.Code, tex
 	problem := Problem{compose.Problem{Text: text, Hint: hint, Warning: code == ""}, code}
 	if at != nil {
 		problem.Position, problem.Key = at.Locate(field)
+		if code == warden.CodeInvalid { // An invalid value may be a password in the wrong place.
+			problem.Text = at.Conceal(field, text)
+		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -275,6 +275,21 @@ func TestPruneNeedsAService(t *testing.T) {
 	}
 }
 
+func TestPruneKeepsAServiceWhoseProfileIsOff(t *testing.T) {
+	w := newWorld(t)
+	w.deploy("services: {a: {image: registry.test/a}, b: {image: registry.test/a}, c: {image: registry.test/a}}", Options{})
+	same(t, "the deploy", w.deploy("services: {a: {image: registry.test/a}, b: {image: registry.test/a, profiles: [debug]}}", Options{Prune: true}), "remove service app_c")
+}
+
+func TestARefusalQuotesTheVariable(t *testing.T) {
+	w := newWorld(t)
+	for _, key := range []string{`hostname: "${PASSWORD}"`, `logging: {driver: "${PASSWORD}"}`, `deploy: {placement: {constraints: ["${PASSWORD}"]}}`} {
+		if got := problemsOf(w.plan("services: {a: {image: registry.test/a, "+key+"}}", Options{})); strings.Contains(got, "hunter") || !strings.Contains(got, `"${PASSWORD}"`) {
+			t.Errorf("the problems of %s are\n%s\nwant the variable's name in place of its value", key, got)
+		}
+	}
+}
+
 func TestImages(t *testing.T) {
 	w := newWorld(t)
 	for i, c := range []struct {

@@ -97,6 +97,8 @@ type Stack struct {
 	Networks []*Network // only those that a service uses
 	Secrets  []*Secret
 	Configs  []*Config
+	// Inactive holds the names of the services that are left out because their profiles are off.
+	Inactive []string
 
 	tree     *node // the merged files
 	verbatim bool  // the tree still has its variables

@@ -44,6 +44,7 @@ type loader struct {
 	compared                            int // the words that suggestions were searched among
 
 	dotEnv    string           // the file .env beside the first file, if no env file is named
+	inactive  []string         // the keys of the services whose profiles are off
 	including []string         // the files whose includes are being read
 	unread    bool             // some file could not be read, so undefined names prove nothing
 	dropped   map[string]bool  // the keys whose values had errors
@@ -189,6 +190,7 @@ func (l *loader) selectProfiles(tree *node) *node {
 		}
 		if services.keys[key] = service.clone(); !on {
 			delete(services.keys, key)
+			l.inactive = append(l.inactive, key)
 			continue
 		}
 		delete(services.keys[key].keys, "profiles")

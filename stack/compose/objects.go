@@ -27,6 +27,9 @@ type converter struct {
 func (l *loader) convert(name string, tree *node) *Stack {
 	c := &converter{loader: l, stack: name, tree: tree, users: map[[2]string]map[string]bool{}}
 	stack := &Stack{Name: name, tree: tree}
+	for _, key := range l.inactive {
+		stack.Inactive = append(stack.Inactive, name+"_"+key)
+	}
 	for key, n := range tree.get("services").entries() {
 		if service := c.service(key, n); service != nil {
 			stack.Services = append(stack.Services, service)
