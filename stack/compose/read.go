@@ -39,9 +39,9 @@ func (l *loader) readArgument(file string) *text {
 	case file == "-" && l.opt.Stdin == nil:
 		err = errors.New("there is no input")
 	case file == "-":
-		data, err = l.await(func() ([]byte, error) { return readAtMost(l.opt.Stdin, fileBytesMax) })
+		data, err = l.await(func() ([]byte, error) { return readAtMost(l.opt.Stdin, 0, fileBytesMax) })
 	case file == "/dev/stdin" || strings.HasPrefix(file, "/dev/fd/") || strings.HasPrefix(file, "/proc/self/fd/"):
-		data, err = l.await(func() ([]byte, error) { return readAny(file, fileBytesMax) })
+		data, err = l.await(func() ([]byte, error) { return readAny(file, 0, fileBytesMax) })
 	default:
 		data, err = readRegular(file, fileBytesMax)
 	}
@@ -118,7 +118,8 @@ func readRegular(path string, limit int) ([]byte, error) {
 	if path == os.DevNull {
 		return nil, nil
 	}
-	switch info, err := os.Stat(path); {
+	info, err := os.Stat(path)
+	switch {
 	case err != nil:
 		return nil, err
 	case info.IsDir():
@@ -128,24 +129,26 @@ func readRegular(path string, limit int) ([]byte, error) {
 	case info.Size() > int64(limit):
 		return nil, tooLargeError(limit)
 	}
-	return readAny(path, limit)
+	return readAny(path, int(info.Size()), limit)
 }
 
-func readAny(path string, limit int) ([]byte, error) {
+func readAny(path string, expected, limit int) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return readAtMost(f, limit)
+	return readAtMost(f, expected, limit)
 }
 
-func readAtMost(r io.Reader, limit int) ([]byte, error) {
-	data, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
-	if len(data) > limit {
+// readAtMost reads r to its end. It allocates only once if r has the expected number of bytes.
+func readAtMost(r io.Reader, expected, limit int) ([]byte, error) {
+	data := bytes.NewBuffer(make([]byte, 0, expected+bytes.MinRead))
+	_, err := data.ReadFrom(io.LimitReader(r, int64(limit)+1))
+	if data.Len() > limit {
 		return nil, tooLargeError(limit)
 	}
-	return data, err
+	return data.Bytes(), err
 }
 
 // cause returns the text of an error without the path, which may contain a variable's value.
