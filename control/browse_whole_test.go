@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"warden"
 	"warden/api"
@@ -84,5 +85,41 @@ func TestWholeTasksComeInBoundedPieces(t *testing.T) {
 	}})
 	if err != nil || tasks != 50 {
 		t.Errorf("Browse = %d tasks, %v; want 50", tasks, err)
+	}
+}
+
+// A list hides each spec once, and copies the tasks itself. The result must be that of View.Shown.
+func TestHiddenTasksKeepEveryField(t *testing.T) {
+	s := storetest.Service("web", "pci")
+	s.Spec.Task.Env = []string{"PASSWORD=sesame"}
+	vic := &api.Operator{Id: staffID("vic"), Name: "vic", Grants: typedGrants("viewer:pci"), Keys: []*api.OperatorKey{{Id: "key", Hash: storetest.Hash(), ExpiresNs: 1 << 62}}}
+	records := []store.Record{s, vic}
+	for slot := range uint64(3) {
+		task := storetest.Task(s, slot+1)
+		m := task.ProtoReflect()
+		for i, fields := 0, m.Descriptor().Fields(); i < fields.Len(); i++ {
+			switch f := fields.Get(i); {
+			case m.Has(f):
+			case f.IsList():
+				m.Mutable(f).List().AppendMutable()
+			case f.Message() != nil:
+				m.Mutable(f)
+			default:
+				m.Set(f, protoreflect.ValueOf(map[protoreflect.Kind]any{protoreflect.StringKind: warden.NewID(),
+					protoreflect.Int64Kind: int64(i), protoreflect.Uint64Kind: uint64(i), protoreflect.Uint32Kind: uint32(i), protoreflect.BoolKind: true}[f.Kind()]))
+			}
+		}
+		records = append(records, task)
+	}
+	viewer := newWorld(t, records...).As(staffActor("vic"))
+	lines, err := browse(t.Context(), viewer, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Whole: true})
+	list, listErr := viewer.List(t.Context(), &api.ListRequest{Kind: api.Kind_KIND_TASK})
+	if err != nil || listErr != nil || len(lines) != 3 {
+		t.Fatalf("Browse = %d tasks, %v; List = %v; want 3 tasks", len(lines), err, listErr)
+	}
+	for _, l := range lines {
+		if strings.Contains(l.String(), "sesame") || !slices.ContainsFunc(list.Objects, func(o *api.Object) bool { return proto.Equal(o, l.Object) }) {
+			t.Errorf("Browse gives the task %v, want one of %v", l.Object, list.Objects)
+		}
 	}
 }

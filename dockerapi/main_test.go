@@ -32,6 +32,9 @@ func TestMain(m *testing.M) { leaktest.Main(m) }
 // patience only ends a test that has failed.
 const patience = 2 * time.Minute
 
+// endless keeps a stalled machine from running into the timeouts of a server.
+var endless = timeouts{time.Hour, time.Hour, time.Hour, time.Hour, time.Hour, time.Hour}
+
 // world is a Server in front of a leading manager's control.Server, with a real store. Its zones
 // are default and pci. No daemon runs, so cluster stands in for the nodes.
 type world struct {
@@ -80,6 +83,7 @@ func newWorldOf(t testing.TB, version uint32, records ...store.Record) *world {
 		Address: func(string, string) (string, error) { return "10.0.0.9:2377", nil }}
 	w.restart()
 	w.server = NewServer(Config{Version: "test", Logger: logger, Accept: w.accept})
+	w.server.timeouts = endless
 	w.client = w.as(LocalCaller("uid:0", w.conn))
 	return w
 }

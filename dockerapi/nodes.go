@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/moby/moby/api/types/swarm"
-
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
@@ -35,19 +33,23 @@ func listNodes(r *request) error {
 	if err != nil {
 		return err
 	}
-	trust, nodes := r.trust(), make([]swarm.Node, 0, len(lines))
-	for _, line := range lines {
+	nodes, err := r.server.nodes.encode(lines, r.clusterOrNil())
+	if err != nil {
+		return err
+	}
+	list := r.list()
+	for i, line := range lines {
 		n := line.GetObject().GetNode()
 		// A node has a record only once it has been admitted, so none is pending.
-		if !f.prefix("id", n.GetId()) || !f.prefix("name", n.GetHostname()) || !f.equal("role", n.EffectiveRole().Word()) || !f.equal("membership", "accepted") {
+		if !f.prefix("id", n.GetId()) || !f.prefix("name", n.GetHostname()) || !f.equal("role", n.EffectiveRole().Word()) || !f.equal("membership", "accepted") ||
+			!f.labels("label", nodes[i].engineLabels) || !f.labels("node.label", nodes[i].labels) {
 			continue
 		}
-		node := dockerspec.FormatNode(n, line.GetNode(), trust)
-		if f.labels("label", node.Description.Engine.Labels) && f.labels("node.label", node.Spec.Labels) {
-			nodes = append(nodes, node)
+		if err := list.addEncoded(nodes[i].json); err != nil {
+			return err
 		}
 	}
-	return r.reply(http.StatusOK, nodes)
+	return list.end()
 }
 
 func inspectNode(r *request) error {
@@ -56,19 +58,19 @@ func inspectNode(r *request) error {
 		return err
 	}
 	n := line.GetObject().GetNode()
-	node := dockerspec.FormatNode(n, line.GetNode(), r.trust())
+	node := dockerspec.FormatNode(n, line.GetNode(), dockerspec.TrustOf(r.clusterOrNil()))
 	if r.Control != nil {
 		r.server.shown.note(n.GetId(), n.GetMeta(), node.Spec)
 	}
 	return r.reply(http.StatusOK, node)
 }
 
-// trust returns the cluster's CAs, or nil if the caller cannot read them. It reads the manager's
-// replica, which is up to date because the request has just read the nodes.
-func (r *request) trust() *dockerspec.Trust {
+// clusterOrNil returns the cluster's record, or nil if the caller cannot read it. It reads the
+// manager's replica, which is up to date because the request has just read the nodes.
+func (r *request) clusterOrNil() *api.Cluster {
 	if r.Control == nil {
 		return nil
 	}
 	c, _ := r.clusterRecord(r.ctx, true)
-	return dockerspec.TrustOf(c)
+	return c
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -98,20 +99,31 @@ func (r *request) stream(contentType string) (send func([]byte) error, err error
 // full, so an early error still gets its status.
 type listWriter struct {
 	r       *request
+	buffer  *listBuffer // returned to listBuffers by end
 	pending []byte
 	some    bool // the list has an element
 }
 
 func (r *request) list() *listWriter {
 	r.w.Header().Set("Content-Type", "application/json")
-	return &listWriter{r: r, pending: []byte{'['}}
+	buffer := listBuffers.Get().(*listBuffer)
+	return &listWriter{r: r, buffer: buffer, pending: append(buffer[:0], '[')}
 }
+
+// listBuffer holds a piece and the element that has filled it, unless that element is very large.
+type listBuffer [pieceBytes + 16<<10]byte
+
+var listBuffers = sync.Pool{New: func() any { return new(listBuffer) }}
 
 func (l *listWriter) add(v any) error {
 	element, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
+	return l.addEncoded(element)
+}
+
+func (l *listWriter) addEncoded(element []byte) error {
 	l.next()
 	l.pending = append(l.pending, element...)
 	return l.spill()
@@ -125,7 +137,7 @@ func (l *listWriter) next() {
 	l.some = true
 }
 
-// spill sends the whole pieces of what is pending.
+// spill sends all full pieces of l.pending.
 func (l *listWriter) spill() error {
 	n := len(l.pending) / pieceBytes * pieceBytes
 	if n == 0 {
@@ -136,7 +148,9 @@ func (l *listWriter) spill() error {
 	return err
 }
 
+// end sends the rest of the list. The listWriter must not be used afterwards.
 func (l *listWriter) end() error {
+	defer listBuffers.Put(l.buffer)
 	_, err := l.r.w.Write(append(l.pending, "]\n"...))
 	return err
 }

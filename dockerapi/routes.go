@@ -67,6 +67,9 @@ func (s *Server) serveHTTP(w http.ResponseWriter, hr *http.Request) {
 		r.fail(err)
 		return
 	}
+	if c.account.crowded() {
+		header.Set("Connection", "close")
+	}
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	defer context.AfterFunc(hr.Context(), cancel)()

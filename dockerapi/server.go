@@ -34,6 +34,7 @@ type Server struct {
 	cfg      Config
 	timeouts timeouts
 	accounts accounts
+	nodes    nodeEncoder
 
 	kept  keptSecrets // new join tokens and unlock keys
 	shown shownSpecs  // for updates of nodes and the cluster
@@ -98,10 +99,7 @@ func (all *connections) add(ctx context.Context, c net.Conn) context.Context {
 	all.ended.Add(1)
 	known := new(connection)
 	if known.ctx, known.caller, known.refusal = all.server.cfg.Accept(ctx, c); known.refusal == nil {
-		a, err := all.server.accounts.connect(known.caller)
-		a.charge(connectionCost)
-		a.settle(ctx)
-		known.account, known.refusal = a, err
+		known.account, known.refusal = all.server.accounts.admit(ctx, known.caller, all.server.timeouts.queue)
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -122,7 +120,7 @@ func (all *connections) remove(c net.Conn) {
 	defer all.mu.Unlock()
 	if a := all.accepted[c]; a != nil {
 		delete(all.accepted, c)
-		a.give(heldConnections)
+		a.disconnect()
 	}
 	all.refused = slices.DeleteFunc(all.refused, func(other net.Conn) bool { return other == c })
 }

@@ -16,12 +16,12 @@ const (
 	headerBytesMax = 64 << 10
 	bodyBytesMax   = 2 << 20 // holds the largest config in base64
 	bodyDepthMax   = 32
-	// bodyValuesMax bounds the memory of a decoded body, in which "{}" can take 200 bytes. It holds
-	// the most ports that a service may have.
+	// bodyValuesMax bounds the memory of a decoded body, in which "{}" can take 200 bytes. It is
+	// enough for a service with the largest allowed number of ports.
 	bodyValuesMax   = 32 << 10
 	filterValuesMax = 1024
 	pieceBytes      = 64 << 10 // the most that is written under one deadline
-	refusedMax      = 64       // refused connections of a listener that have not asked anything yet
+	refusedMax      = 64       // refused connections that a listener keeps open to tell them why
 )
 
 // timeouts holds how long a client may take.
@@ -30,12 +30,12 @@ type timeouts struct {
 	write        time.Duration // to read one piece of an answer
 	stream       time.Duration // the same for logs and events, which may go to a pager
 	idle         time.Duration // between two requests
-	queue        time.Duration // for its other requests to make room for a new one
+	queue        time.Duration // to end one of its requests or connections when a new one waits
 }
 
 var defaultTimeouts = timeouts{header: 10 * time.Second, body: 30 * time.Second, write: 30 * time.Second, stream: 5 * time.Minute, idle: 2 * time.Minute, queue: 30 * time.Second}
 
-// holding is something that a caller holds for a while.
+// holding is a kind of resource that a caller occupies for a while.
 type holding int
 
 const (
@@ -45,7 +45,7 @@ const (
 	holdings
 )
 
-// quotas says how much of each holding there is.
+// quotas holds the limits of each holding.
 var quotas = [holdings]struct {
 	noun           string
 	total          int // for all callers of a server
@@ -58,8 +58,8 @@ var quotas = [holdings]struct {
 	heldStreams:     {"streams of events or logs", 1024, 256, 8, 2},
 }
 
-// A caller of the read-only API is a task, and its work is not charged to its own cgroup. Its
-// requests therefore wait once it has used up its share of time.
+// A reader is a task that calls the read-only API. The daemon's work for a reader is not charged to
+// the task's cgroup, so a reader's requests wait once the reader has used up its share of time.
 const (
 	readerShare    = 10          // One reader gets a tenth of a core,
 	readersShare   = 2           // and all readers of the process together get half of one.
@@ -67,7 +67,7 @@ const (
 	requestCost    = 500 * time.Microsecond
 	connectionCost = 2 * time.Millisecond
 	streamCost     = 5 * time.Millisecond
-	// requestCostMax keeps a request that has waited for its Source from being charged for that.
+	// requestCostMax caps the cost of a request, whose duration may include waiting for its Source.
 	requestCostMax = 500 * time.Millisecond
 )
 
@@ -87,8 +87,46 @@ type account struct {
 	all    *accounts
 	reader bool
 	turns  chan struct{} // a semaphore, in front of which requests wait
+	closed chan struct{} // signals that a connection has ended
 	held   [holdings]int
 	rested time.Time // when a reader will have its whole burst again
+}
+
+// admit is like connect, but slows a reader down. If the reader is at its limit, admit waits for
+// another connection to end, so a burst of requests waits in the listener's queue and is not
+// refused. This delays no other caller, because each reader has its own listener.
+func (all *accounts) admit(ctx context.Context, c *Caller, patience time.Duration) (*account, error) {
+	a, err := all.connect(c)
+	for waits := a.reader; waits && err != nil; {
+		select {
+		case <-a.closed:
+			a, err = all.connect(c)
+		case <-ctx.Done():
+			waits = false
+		case <-time.After(patience):
+			waits = false
+		}
+	}
+	a.charge(connectionCost)
+	a.settle(ctx)
+	return a, err
+}
+
+// disconnect counts the end of a connection.
+func (a *account) disconnect() {
+	a.give(heldConnections)
+	select {
+	case a.closed <- struct{}{}:
+	default:
+	}
+}
+
+// crowded reports whether the caller holds more than half of the connections that it may have. The
+// server then closes each connection after its answer, so that idle ones do not keep new ones out.
+func (a *account) crowded() bool {
+	a.all.mu.Lock()
+	defer a.all.mu.Unlock()
+	return a.held[heldConnections] > a.most(heldConnections)/2
 }
 
 // connect counts a new connection. It returns the caller's account even if it refuses.
@@ -102,7 +140,7 @@ func (all *accounts) connect(c *Caller) (*account, error) {
 		if all.byID == nil {
 			all.byID = map[string]*account{}
 		}
-		a = &account{all: all, reader: c.Control == nil}
+		a = &account{all: all, reader: c.Control == nil, closed: make(chan struct{}, 1)}
 		a.turns = make(chan struct{}, a.most(heldRequests))
 		all.byID[c.ID] = a
 	}
@@ -146,13 +184,18 @@ func (a *account) give(h holding) {
 }
 
 // begin waits until the caller may have another request answered. Unless begin fails, the caller
-// must call end.
+// must call end. A reader waits for as long as it takes, because the server itself holds up the
+// reader's other requests.
 func (a *account) begin(ctx context.Context, patience time.Duration) error {
+	var tooLong <-chan time.Time
+	if !a.reader {
+		tooLong = time.After(patience)
+	}
 	select {
 	case a.turns <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(patience):
+	case <-tooLong:
 		return a.tooMany(heldRequests)
 	}
 	a.settle(ctx)

@@ -185,6 +185,7 @@ func TestSlowClientsAreCutOff(t *testing.T) {
 		cfg := w.server.cfg
 		cfg.Accept = other.accept
 		other.server = NewServer(cfg)
+		other.server.timeouts = endless
 		shorten(&other.server.timeouts)
 		return other.listing("a", lines)
 	}
@@ -227,6 +228,7 @@ func TestAThousandStreamsLockNobodyOut(t *testing.T) {
 
 func TestConnectionsAreLimited(t *testing.T) {
 	w := newWorld(t)
+	w.server.timeouts.queue = time.Millisecond
 	greedy := w.reader("greedy")
 	for range quotas[heldConnections].reader {
 		greedy.raw("")
@@ -322,4 +324,37 @@ func TestReadersPayForRefusalsToo(t *testing.T) {
 	if owed, least := w.server.accounts.byID["task"].rested.Sub(start), readerShare*(connectionCost+9*requestCost); owed < least {
 		t.Errorf("a connection with ten requests costs %v, want at least %v", owed, least)
 	}
+}
+
+// A proxy may ask for the tasks of all services at once, each on a connection of its own. It keeps
+// the connections open for later.
+func TestABurstOfAReaderIsNotRefused(t *testing.T) {
+	proxy := newWorld(t, storetest.Service("web", "default")).reader("proxy")
+	var conns []net.Conn
+	for range 3 * quotas[heldConnections].reader {
+		conns = append(conns, proxy.raw(""))
+	}
+	for i, conn := range conns {
+		io.WriteString(conn, rawGet("/tasks"+withFilters(`{"service":["web"]}`)))
+		if got := answerOn(conn); got != "200" {
+			t.Fatalf("the answer on connection %d = %s, want 200", i+1, got)
+		}
+	}
+}
+
+func TestASlowedReaderIsNotRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _ := new(accounts).connect(&Caller{ID: "proxy"})
+		var requests sync.WaitGroup
+		for range quotas[heldConnections].reader {
+			requests.Go(func() {
+				if err := a.begin(t.Context(), defaultTimeouts.queue); err != nil {
+					t.Errorf("a request behind costly ones = %v, want it to wait", err)
+					return
+				}
+				a.end(requestCostMax)
+			})
+		}
+		requests.Wait()
+	})
 }

@@ -3,6 +3,8 @@ package dockerapi
 import (
 	"net/http"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"warden/api"
 	"warden/dockerspec"
 )
@@ -34,7 +36,10 @@ func listServices(r *request) error {
 			len(wanted["label"]) > 0 && !wanted.labels("label", shownLabels(s)) {
 			continue
 		}
-		shown := dockerspec.FormatService(line, false)
+		shown, err := r.formatService(line, false)
+		if err != nil {
+			return err
+		}
 		if status {
 			shown.ServiceStatus = dockerspec.FormatServiceStatus(line)
 		}
@@ -55,7 +60,29 @@ func inspectService(r *request) error {
 	if err != nil {
 		return err
 	}
-	return r.reply(http.StatusOK, forVersion(dockerspec.FormatService(line, r.flag("insertDefaults")), r.version))
+	shown, err := r.formatService(line, r.flag("insertDefaults"))
+	if err != nil {
+		return err
+	}
+	return r.reply(http.StatusOK, forVersion(shown, r.version))
+}
+
+// formatService is like dockerspec.FormatService, but also reads the service's tasks if they decide
+// the state of its update. The read-only API skips that step, because it lacks the previous specs.
+func (r *request) formatService(line *api.Line, defaults bool) (swarm.Service, error) {
+	shown := dockerspec.FormatService(line, defaults)
+	if r.Control == nil || !dockerspec.MayFailUnnoticed(line, shown.UpdateStatus) {
+		return shown, nil
+	}
+	var tasks []*api.Task
+	for task, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{shown.ID}, Local: true}) {
+		if err != nil {
+			return shown, err
+		}
+		tasks = append(tasks, task.GetObject().GetTask())
+	}
+	dockerspec.NoteFailures(shown.UpdateStatus, line.GetObject().GetService(), tasks)
+	return shown, nil
 }
 
 func removeService(r *request) error {

@@ -56,7 +56,7 @@ func inspectDistribution(r *request) error {
 }
 
 // declineLogin answers `docker login`. It succeeds, because scripts log in before they deploy, and
-// the client prints the status.
+// must keep working once the cluster has a login of its own. The client prints the status.
 func declineLogin(r *request) error {
 	var posted struct {
 		registry.AuthConfig
@@ -69,7 +69,22 @@ func declineLogin(r *request) error {
 	if err != nil {
 		return err
 	}
-	return r.reply(http.StatusOK, registry.AuthResponse{Status: "Warden has neither checked nor stored this login. " + loginAdvice(host)})
+	status := "Warden has not checked this password, and nodes will not use it. "
+	if r.storedLogin(host) != nil {
+		status += "They pull from " + host + " with the cluster's login; `wardenctl registry login` replaces that login"
+	} else {
+		status += loginAdvice(host)
+	}
+	return r.reply(http.StatusOK, registry.AuthResponse{Status: status})
+}
+
+// storedLogin returns the cluster's login for a registry, or nil if the caller can see none.
+func (r *request) storedLogin(host string) *api.Secret {
+	line, _ := r.find(api.Kind_KIND_SECRET, taskspec.LoginName(host))
+	if s := line.GetObject().GetSecret(); s.GetLogin() != nil {
+		return s
+	}
+	return nil
 }
 
 func loginAdvice(host string) string {
@@ -77,17 +92,15 @@ func loginAdvice(host string) string {
 }
 
 // loginWarnings warns if the request has a password for the registry of a task's image, and the
-// task's zone has no login. The password would otherwise become available to all of the zone's
-// services without anybody having decided so.
+// task's zone has no login. The password is not stored, because all services of the zone could then
+// use it although nobody has decided so.
 func (r *request) loginWarnings(task *api.TaskSpec) []string {
 	host := taskspec.Registry(task.GetImage())
 	if host == "" || !hasPassword(r.http.Header.Get(registry.AuthHeader)) {
 		return nil
 	}
-	if line, err := r.find(api.Kind_KIND_SECRET, taskspec.LoginName(host)); err == nil {
-		if s := line.GetObject().GetSecret(); s.GetLogin() != nil && (len(s.GetZones()) == 0 || slices.Contains(s.GetZones(), task.GetZone())) {
-			return nil
-		}
+	if s := r.storedLogin(host); s != nil && (len(s.GetZones()) == 0 || slices.Contains(s.GetZones(), task.GetZone())) {
+		return nil
 	}
 	return []string{fmt.Sprintf("the password that came with the request is not stored, and zone %s has no login for registry %s. %s", task.GetZone(), host, loginAdvice(host))}
 }

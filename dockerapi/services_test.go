@@ -164,6 +164,34 @@ func TestUpdateStatusIsSwarms(t *testing.T) {
 	}
 }
 
+func TestAFailingUpdateOfAServiceThatNeverWorkedIsPaused(t *testing.T) {
+	w := newBusyWorld(t, runsUnlessBroken, "w1")
+	spec := webSpec("web")
+	spec.TaskTemplate.ContainerSpec.Env, spec.UpdateConfig.Monitor = []string{"BROKEN=1"}, time.Hour
+	ask[any](w.client, "POST /services/create", spec)
+	failed := func() swarm.Service {
+		w.await("a task of the current spec has failed", func(v *store.View) bool {
+			s := v.ServiceByName("web")
+			return slices.ContainsFunc(v.TasksByService(s.Id), func(t *api.Task) bool {
+				return t.SpecVersion == s.SpecVersion && t.Status.State == api.TaskState_TASK_FAILED
+			})
+		})
+		return w.service("web")
+	}
+	wantUpdate(t, "a failing creation", failed(), "", "")
+	w.changeService("web", func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ })
+	wantUpdate(t, "a failing update", failed(), swarm.UpdateStatePaused, "update paused due to failure: task: non-zero exit (3)")
+	w.changeService("web", func(s *swarm.ServiceSpec) {
+		s.TaskTemplate.ForceUpdate++
+		s.UpdateConfig.FailureAction = swarm.UpdateFailureActionContinue
+	})
+	wantUpdate(t, "a failing update that continues", failed(), swarm.UpdateStateUpdating, "")
+	w.changeService("web", func(s *swarm.ServiceSpec) {
+		s.TaskTemplate.ContainerSpec.Env, s.UpdateConfig.FailureAction = nil, swarm.UpdateFailureActionPause
+	})
+	wantUpdate(t, "an update that mends the service", w.service("web"), swarm.UpdateStateUpdating, "")
+}
+
 func TestJobsHaveIterationsAndSlots(t *testing.T) {
 	w := newBusyWorld(t, runsUnlessBroken, "w1", "w2")
 	spec := webSpec("job")
@@ -313,6 +341,9 @@ func TestRegistriesGetOnlyTheClustersLogin(t *testing.T) {
 	}
 	if _, err := api.NewControlClient(w.conn).LogIn(t.Context(), &api.LogInRequest{Registry: "127.0.0.1:5999", User: "u", Data: []byte("p")}); err != nil || warns(auth) {
 		t.Errorf("LogIn = %v; want no warning afterwards", err)
+	}
+	if status := ask[registry.AuthResponse](w.client, "POST /auth", `{"serveraddress":"127.0.0.1:5999"}`).Status; !strings.Contains(status, "with the cluster's login") {
+		t.Errorf("POST /auth once the cluster has a login = %q, want it to say so", status)
 	}
 	ask[any](w.client, "POST /v1.29/services/create", webSpec("old"))
 	if image := w.service("old").Spec.TaskTemplate.ContainerSpec.Image; image != testImage+"@"+digest {

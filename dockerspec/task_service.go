@@ -91,6 +91,33 @@ func updateStatus(s *api.Service, rollout *api.Rollout) *swarm.UpdateStatus {
 	return shown
 }
 
+// MayFailUnnoticed reports whether the tasks of a service may have failed although its update is
+// shown as in progress. Warden does not pause the update of a service that has never worked,
+// because there is no earlier spec to protect. The caller should then call NoteFailures.
+func MayFailUnnoticed(line *api.Line, shown *swarm.UpdateStatus) bool {
+	s := line.GetObject().GetService()
+	return shown != nil && shown.State == swarm.UpdateStateUpdating && s.GetPrevious() == nil && !line.GetRollout().Complete() &&
+		!s.GetUpdateStatus().GetSteady() && s.Policy().GetFailureAction() != api.FailureAction_FAILURE_ACTION_CONTINUE
+}
+
+// NoteFailures shows an update as paused if its tasks have failed in more slots than its policy
+// tolerates. Swarm pauses such an update, and the docker command would otherwise wait forever.
+func NoteFailures(shown *swarm.UpdateStatus, s *api.Service, tasks []*api.Task) {
+	failed, why := map[uint64]bool{}, ""
+	for _, t := range tasks {
+		switch t.GetStatus().GetState() {
+		case api.TaskState_TASK_COMPLETE, api.TaskState_TASK_FAILED, api.TaskState_TASK_REJECTED:
+			if t.GetSpecVersion() == s.GetSpecVersion() && !api.Finished(s.GetSpec().GetTask(), t) {
+				failed[t.GetSlot()] = true
+				why = cmp.Or(why, taskStatus(t, s).Err)
+			}
+		}
+	}
+	if float64(len(failed)) > s.Policy().GetMaxFailureRatio()*float64(s.Wanted()) {
+		shown.State, shown.Message = swarm.UpdateStatePaused, "update paused due to failure: "+cmp.Or(why, "a task has ended early")
+	}
+}
+
 // jobIteration numbers the runs of a job from 0.
 func jobIteration(specVersion uint64) swarm.Version {
 	return swarm.Version{Index: max(1, specVersion) - 1}
