@@ -64,7 +64,7 @@ a script the command returns at once. With --detach=false it waits there, too, a
 		return "", errors.New("want always, changed or never")
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		// All objects have the stack's name as their prefix, so a bad name would cause one error each.
+		// The name is the prefix of all objects, so a bad one would cause an error for each.
 		if err := warden.CheckNameAnyCase("stack", args[0]+"_x"); err != nil {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%q cannot be the name of a stack", warden.Clip(args[0])),
 				fmt.Sprintf("begin with a letter or a digit, and use a-z, A-Z, 0-9, '.', '_' and '-'; STACK_SERVICE may have %d characters", warden.NameMax))
