@@ -61,6 +61,9 @@ secrets: {s: {file: e}}
 			if slices.ContainsFunc(problems, func(p compose.Problem) bool { return !p.Warning }) {
 				return nil, ""
 			}
+			if stack != nil {
+				stack.Inactive = nil // The YAML leaves out the services whose profiles are off.
+			}
 			data, err := json.Marshal(stack)
 			if stack == nil || err != nil {
 				t.Fatalf("Load() = %v without an error, and its JSON gives %v", stack, err)
