@@ -23,13 +23,17 @@ type Field struct {
 // of a service do not see them either.
 var hidden = map[string]bool{"env": true, "command": true, "entrypoint": true, "health.test": true}
 
-// derived lists the fields that only repeat what other fields say.
-var derived = map[protoreflect.Name]bool{"secret_id": true, "network_id": true, "templated": true, "service_labels": true, "platforms": true}
+// derived lists the fields that only repeat what other fields say, or that have no effect.
+var derived = map[protoreflect.Name]bool{"secret_id": true, "network_id": true, "templated": true, "service_labels": true, "platforms": true, "docker_fields": true}
 
 // specFields returns the differences between two specs. It works on the descriptors, so that a new
 // field cannot be forgotten.
 func specFields(old, next *api.ServiceSpec) []Field {
-	return messageFields("", old.ProtoReflect(), next.ProtoReflect())
+	all := messageFields("", old.ProtoReflect(), next.ProtoReflect())
+	if len(all) == 0 && !maps.Equal(old.GetDockerFields(), next.GetDockerFields()) {
+		return []Field{{"settings without effect", "change"}}
+	}
+	return all
 }
 
 func messageFields(prefix string, old, next protoreflect.Message) (all []Field) {

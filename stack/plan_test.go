@@ -90,6 +90,7 @@ func TestFieldsOfAnUpdate(t *testing.T) {
 		{"password=one", "password=hunter2", " (new tasks); command: changes"},
 		{`test: "true", interval: 5s`, "test: hunter2, interval: 1m", " (new tasks); health.test: changes; health.interval: 5s -> 1m0s"},
 		{"8080:80", "8081:80", "; ports: - protocol=tcp,target=80,published=8080,mode=ingress; ports: + protocol=tcp,target=80,published=8081,mode=ingress"},
+		{"node.Labels.disk", "node.labels.disk", "; settings without effect: change"},
 		{`cpus: "0.5"`, `cpus: "2"`, " (new tasks); resources.limit_cpus: 0.5 -> 2"},
 	} {
 		changes := slices.DeleteFunc(w.plan(strings.Replace(shop, c.old, c.next, 1), Options{}).Changes(), func(c *Change) bool { return c.Action == Keep })
