@@ -27,8 +27,9 @@ type publicFile struct {
 // variable matches the ways in which the public files use a variable.
 var variable = regexp.MustCompile(`\$\{(\w+)(?::?-([^}]*)|:?\?[^}]*)?\}`)
 
-// copyPublicFile copies the stack file at path to DIR/stack.yml. The only change is that absolute
-// paths of files that the client reads become relative, so that the test writes only below DIR.
+// copyPublicFile copies the stack file at path to DIR/stack.yml, with two changes. Absolute paths
+// of files that the client reads become relative, so that the test writes only below DIR. A file
+// without a version gets one, because the docker command 20.10 refuses such a file.
 func copyPublicFile(t *testing.T, path, dir string) *publicFile {
 	t.Helper()
 	f := &publicFile{dir: dir}
@@ -37,6 +38,9 @@ func copyPublicFile(t *testing.T, path, dir string) *publicFile {
 		t.Fatal(err)
 	}
 	text = regexp.MustCompile(`(?m)^(\s*(?:env_)?file: *)([/$])`).ReplaceAll(text, []byte("$1./$2"))
+	if !regexp.MustCompile(`(?m)^version:`).Match(text) {
+		text = append(text, "\nversion: \"3.9\"\n"...)
+	}
 	write := func(name string, content []byte) {
 		if !filepath.IsLocal(name) {
 			t.Fatalf("%s names the file %s, which is outside its folder", path, name)
