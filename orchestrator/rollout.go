@@ -438,9 +438,10 @@ func (p *progress) add(x *slot, now int64, w *want) {
 		}
 	case x.up:
 		p.ran = p.ran || proves
-	// The update stops waiting for a task that finds no node within the monitor period.
+	// The update stops waiting for a task that finds no node within the monitor period. A task
+	// without a reason class has not looked for a node yet, because its predecessor was stopping.
 	case !state.Ended():
-		p.open = p.open || t.GetMeta() == nil || !waiting(t) || t.GetStartAfterNs() > 0 || slices.ContainsFunc(x.past, (*api.Task).Holds)
+		p.open = p.open || t.GetMeta() == nil || !waiting(t) || t.GetStatus().GetReasonClass() == "" || t.GetStartAfterNs() > 0 || slices.ContainsFunc(x.past, (*api.Task).Holds)
 		if at := t.GetMeta().GetCreatedNs() + int64(monitor); at > now {
 			p.waits = max(p.waits, at)
 		}
