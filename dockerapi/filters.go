@@ -24,7 +24,7 @@ func parseFilters(text string, allowed []string) (filters, error) {
 	if text != "" && json.Unmarshal([]byte(text), &f) != nil {
 		var sets map[string]map[string]bool
 		if json.Unmarshal([]byte(text), &sets) != nil {
-			return nil, dockerError(http.StatusBadRequest, "invalid filter")
+			return nil, dockerError(http.StatusBadRequest, `invalid filter: the parameter filters must be JSON such as {"name":["web"]}`)
 		}
 		f = filters{}
 		for key, set := range sets {
@@ -47,7 +47,7 @@ func (f filters) equal(key, value string) bool {
 	return len(f[key]) == 0 || slices.Contains(f[key], value)
 }
 
-// prefix reports whether the key is absent or has a prefix of this value.
+// prefix reports whether the key is absent, or value begins with one of the key's values.
 func (f filters) prefix(key, value string) bool {
 	return len(f[key]) == 0 || slices.ContainsFunc(f[key], func(p string) bool { return strings.HasPrefix(value, p) })
 }

@@ -25,7 +25,7 @@ type request struct {
 	values  url.Values // the query
 
 	account *account
-	began   time.Time // when the work began, moved forward by the time spent in idle
+	began   time.Time // when the work began, plus the time that the method idle has taken
 	streams bool      // the request counts as a stream
 }
 
@@ -64,7 +64,7 @@ func (r *request) idle(wait func()) {
 	r.began = r.began.Add(time.Since(start))
 }
 
-// release gives back what the request holds of its caller's account.
+// release returns the request's turn or stream to its caller's account.
 func (r *request) release() {
 	if r.streams {
 		r.account.give(heldStreams)

@@ -20,7 +20,7 @@ import (
 	"warden"
 )
 
-// decode reads the request's body into v, which an empty body leaves as it is. Its errors quote no
+// decode reads the request's body into v. An empty body does not change v. The errors quote no
 // value, because a body may hold secrets.
 func (r *request) decode(v any) error {
 	if r.http.ContentLength == 0 {
@@ -65,7 +65,7 @@ func parseBody(body []byte, v any) error {
 	}
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		kind, _, _ := strings.Cut(e.Value, " ")
-		return dockerError(http.StatusBadRequest, "invalid JSON: %s cannot be this %s", fieldPath(reflect.TypeOf(v), e.Field), kind)
+		return dockerError(http.StatusBadRequest, "invalid JSON: %s has the wrong type, or is out of range (got %s)", fieldPath(reflect.TypeOf(v), e.Field), kind)
 	} else if e, ok := errors.AsType[*json.SyntaxError](err); ok && int(e.Offset) >= len(body) && strings.Contains(e.Error(), "unexpected end") {
 		return dockerError(http.StatusBadRequest, "invalid JSON: unexpected EOF")
 	} else if ok {
@@ -118,7 +118,7 @@ func checkBodyShape(body []byte) error {
 			values++
 		}
 		if depth > bodyDepthMax {
-			return dockerError(http.StatusBadRequest, "invalid JSON: it is nested more than %d levels deep", bodyDepthMax)
+			return dockerError(http.StatusBadRequest, "invalid JSON: the body is nested more than %d levels deep", bodyDepthMax)
 		}
 		if values > bodyValuesMax {
 			return dockerError(http.StatusRequestEntityTooLarge, "the request's body has too many values; the limit is %d", bodyValuesMax)
@@ -127,8 +127,8 @@ func checkBodyShape(body []byte) error {
 	return nil
 }
 
-// unknownFields appends the paths of the first few fields that are not empty in a decoded value and
-// that the type lacks.
+// unknownFields appends the paths of the fields that a decoded value has and the type t lacks. It
+// skips empty fields, and stops after a few.
 func unknownFields(found []string, path string, value any, t reflect.Type) []string {
 	const shownMax = 8
 	for t.Kind() == reflect.Pointer {

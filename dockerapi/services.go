@@ -68,7 +68,7 @@ func inspectService(r *request) error {
 }
 
 // formatService is like dockerspec.FormatService, but also reads the service's tasks if they decide
-// the state of its update. The read-only API skips that step, because it lacks the previous specs.
+// the state of its update. The read-only API skips that step, as its clients wait for no update.
 func (r *request) formatService(line *api.Line, defaults bool) (swarm.Service, error) {
 	shown := dockerspec.FormatService(line, defaults)
 	if r.Control == nil || !dockerspec.MayFailUnnoticed(line, shown.UpdateStatus) {

@@ -143,7 +143,7 @@ func TestUpdateStatusIsSwarms(t *testing.T) {
 	wantUpdate(t, "scaling", w.service("web"), "", "")
 	wantUpdate(t, "scaling has ended", w.settled("web", api.UpdateState_UPDATE_COMPLETED), "", "")
 
-	w.changeService("web", func(s *swarm.ServiceSpec) { setEnv("BROKEN=1")(s); s.UpdateConfig.Monitor = time.Minute })
+	w.changeService("web", func(s *swarm.ServiceSpec) { setEnv("BROKEN=1")(s); s.UpdateConfig.Monitor = time.Hour })
 	s = w.settled("web", api.UpdateState_UPDATE_PAUSED)
 	wantUpdate(t, "a broken update", s, swarm.UpdateStatePaused, "update paused due to failure: web.")
 	w.fails("POST /services/web/update"+atVersion(1)+"&rollback=previous", s.Spec, http.StatusInternalServerError, "update out of sequence")

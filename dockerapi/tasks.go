@@ -19,8 +19,8 @@ var taskRoutes = []route{
 	{pattern: "GET /tasks/{id}/logs", handle: taskLogs},
 }
 
-// removalPause delays a list by label that has tasks of a removed service, because
-// `docker stack rm --detach=false` repeats its request without a pause.
+// removalPause delays a list that is filtered by label and has tasks of a removed service, because
+// `docker stack rm --detach=false` repeats that request without a pause.
 const removalPause = 100 * time.Millisecond
 
 var taskStates = strings.Fields("new pending assigned accepted preparing ready starting running complete shutdown failed rejected remove orphaned")
@@ -108,7 +108,7 @@ func (s *taskSearch) prepare() (*api.BrowseRequest, error) {
 	return browse, nil
 }
 
-// match shows a task as dockerspec.FormatTaskState does, and reports whether it is wanted.
+// match formats a task with dockerspec.FormatTaskState, and reports whether the filters match it.
 func (s *taskSearch) match(line *api.Line) (shown swarm.Task, ok bool, err error) {
 	t := line.GetObject().GetTask()
 	service := s.services[t.GetServiceId()]
@@ -144,7 +144,7 @@ func (s *taskSearch) match(line *api.Line) (shown swarm.Task, ok bool, err error
 }
 
 // hasLabels applies the label filter to the labels of the task's service. If the service is gone,
-// the task's own labels stand in for them, which also name its stack.
+// it uses the task's own labels, which also name the stack.
 func (s *taskSearch) hasLabels(t *api.Task, service *api.Service) bool {
 	if len(s.wanted["label"]) == 0 || service == nil {
 		return s.wanted.labels("label", t.GetSpec().GetLabels())
