@@ -330,6 +330,7 @@ func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool
 	done, lost := o.commit(ctx, steps)
 	if done {
 		o.remember(steps)
+		o.wakeUnplaced(v, steps, now.UnixNano())
 	}
 	if len(steps) > 0 { // the steps may have changed which slots are vacancies
 		for id := range o.short {
@@ -365,6 +366,24 @@ func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool
 		return retry, false
 	}
 	return wait, false
+}
+
+// wakeUnplaced wakes each service with an ongoing update if the steps say for the first time that
+// one of its tasks has found no node. The update may have waited only for that answer. v is the
+// view from before the steps.
+func (o *Orchestrator) wakeUnplaced(v *store.View, steps []Step, now int64) {
+	for _, step := range steps {
+		for _, op := range step {
+			t := op.GetPut().GetObject().GetTask()
+			if !waiting(t) || t.GetStatus().GetReasonClass() == "" {
+				continue
+			}
+			old := v.Task(t.GetId())
+			if old != nil && old.GetStatus().GetReasonClass() == "" && v.Service(t.GetServiceId()).GetUpdateStatus().GetState().Ongoing() {
+				o.wakes[t.GetServiceId()] = now
+			}
+		}
+	}
 }
 
 // reread discards the loop's cached state and rebuilds it from the view.
