@@ -72,6 +72,10 @@ func parseType(label string) (string, error) {
 
 // parseValue reads a value up to end, which is the separator between, '+', or 0 at the end of s.
 func parseValue(s string, between byte) (value string, end byte, rest string, err error) {
+	// Programs print the DER of a value in this form if they do not know the type (RFC 4514 §2.4).
+	if between == ',' && strings.HasPrefix(s, "#") {
+		return "", 0, "", errors.New("a value in hexadecimal, after #, must be given as text")
+	}
 	var b []byte
 	s, quoted := strings.CutPrefix(s, `"`)
 	for s != "" {

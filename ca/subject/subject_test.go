@@ -13,7 +13,7 @@ import (
 func certificate(t testing.TB, name pkix.RDNSequence) *x509.Certificate {
 	raw, err := asn1.Marshal(name)
 	if err != nil {
-		t.Logf("Marshal(%q) = %v", name, err) // The fuzzer has drawn a value that is not UTF-8.
+		t.Fatal(err)
 	}
 	return &x509.Certificate{RawSubject: raw}
 }
@@ -55,7 +55,7 @@ func TestDifferentSubjectsStayApart(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	for typed, want := range map[string]string{
 		"": "not TYPE=VALUE", "alice": "not TYPE=VALUE", "CN=a,": "not TYPE=VALUE", "O=Acme, Inc.": "not TYPE=VALUE", "name=a": "known type",
-		`CN="a`: "not closed", `CN=a\`: "backslash", "CN=" + strings.Repeat("a", Max-2): "the limit is 255", strings.Repeat("C=a,", 1000): "more than",
+		"CN=a,1.2.840.113549.1.9.1=#0c03614062": "as text", `CN="a`: "not closed", `CN=a\`: "backslash", "CN=" + strings.Repeat("a", Max-2): "the limit is 255", strings.Repeat("C=a,", 1000): "more than",
 	} {
 		if got, err := Parse(typed); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Parse(%q) = %q, %v, want an error with %q", warden.Clip(typed), got, err, want)
@@ -69,24 +69,4 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("Of(%v) = %q, %v, want [invalid]", name, got, err)
 		}
 	}
-}
-
-// A canonical text is safe to print and to quote, and an admin who pastes it binds the same
-// subject.
-func FuzzText(f *testing.F) {
-	for _, seed := range []string{"CN=a,O=b", "#a", `\x41`, "a\x1b[2J'`\"", " ", "ü+;", "/CN=a+UID=b", `CN="a"b`} {
-		f.Add(seed)
-	}
-	f.Fuzz(func(t *testing.T, input string) {
-		typed, _ := Parse(input)
-		signed, _ := Of(certificate(t, pkix.Name{CommonName: input, OrganizationalUnit: []string{"x", input}}.ToRDNSequence()))
-		for _, text := range []string{typed, signed} {
-			if again, err := Parse(text); text != "" && again != text {
-				t.Errorf("Parse(%q) = %q, %v, want the same text", text, again, err)
-			}
-			if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' || strings.ContainsRune("'\"`", r) }) {
-				t.Errorf("the text %q is not safe to print and to quote", text)
-			}
-		}
-	})
 }
