@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/ca"
 	"warden/ca/subject"
 	"warden/door"
 )
@@ -42,13 +43,26 @@ func (f *Files) Vouch(chain []*x509.Certificate, now time.Time) (door.Voucher, e
 	if err != nil { // The error's text can name the manager's trust anchors.
 		return refuse(warden.CodeDenied, exportHint+"; cert.pem must include any intermediate CA", "it has no valid chain for clients to a CA that this manager trusts")
 	}
-	path := chains[0]
+	i := slices.IndexFunc(chains, func(path []*x509.Certificate) bool { return !slices.ContainsFunc(path, signsForNodes) })
+	if i < 0 {
+		return refuse(warden.CodeDenied, exportHint, "it comes from the CA of a cluster's nodes, which cannot vouch for an operator")
+	}
+	path := chains[i]
 	v := door.Voucher{Anchor: sha256.Sum256(path[len(path)-1].Raw)}
 	v.NotAfter = slices.MinFunc(path, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
 	if v.Subject, err = subject.Of(leaf); err != nil {
 		return refuse(warden.CodeDenied, "ask your CA for a certificate with a subject such as CN=alice", "%v", err)
 	}
 	return v, nil
+}
+
+// signsForNodes reports whether c is a CA of a Warden cluster. Such a CA may stand below a trust
+// anchor, if the cluster has the user's own root. Every manager knows its key, so a removed manager
+// could otherwise issue itself a certificate with an admin's subject.
+func signsForNodes(c *x509.Certificate) bool {
+	_, err := ca.ClusterOf(c)
+	// The user's root may have changed the subject, but a cluster requires the name constraint.
+	return err == nil || slices.ContainsFunc(c.PermittedURIDomains, warden.ValidID)
 }
 
 // Trusts reports whether the CA that gave the voucher is still a trust anchor. f may be nil.

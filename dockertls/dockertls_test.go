@@ -150,10 +150,14 @@ func TestVouch(t *testing.T) {
 	}
 	bob := root.Issue("bob")
 	serversOnly := root.Issue("servers", testca.CA, testca.Server("10.0.0.1"))
+	issuing := root.Issue("issuing", testca.CA, func(c *x509.Certificate) { c.Subject.Organization = []string{warden.NewID()} })
+	renamed := root.Issue("renamed", testca.CA, func(c *x509.Certificate) { c.PermittedURIDomains = []string{warden.NewID()} })
 	for _, c := range []struct {
 		want  string
 		chain []testca.Holder
 	}{
+		{"CA of a cluster's nodes", []testca.Holder{issuing.Issue("alice"), issuing}},
+		{"CA of a cluster's nodes", []testca.Holder{renamed.Issue("alice"), renamed}},
 		{"no valid chain", []testca.Holder{alice}},
 		{"no valid chain", []testca.Holder{testca.New(t, "root").Issue("alice")}},
 		{"no valid chain", []testca.Holder{bob.Issue("alice"), bob}},

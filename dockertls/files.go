@@ -42,7 +42,7 @@ type loaded struct {
 	pool    *x509.CertPool
 	anchors map[[32]byte]bool
 	signer  []byte // the anchor that has signed cert, or nil
-	err     error  // why a file is newer than this content
+	err     error  // why a changed file was not taken over
 }
 
 // Open reads the files. It accepts a certificate that has expired, so that a manager still starts:
@@ -230,7 +230,7 @@ func (f *Files) Trouble(now time.Time) error {
 	l := f.loaded.Load()
 	switch leaf := l.cert.Leaf; {
 	case l.err != nil:
-		return warden.Hint(l.err, cmp.Or(warden.HintOf(l.err), "mend the file; until then, the manager uses its earlier content"))
+		return warden.Hint(l.err, cmp.Or(warden.HintOf(l.err), "correct the file; until then, the manager uses its earlier content"))
 	case now.After(leaf.NotAfter):
 		return warden.Hint(warden.Errorf(warden.CodeExpired, "", "the certificate in %s expired at %s", f.paths.Cert, warden.FormatTime(leaf.NotAfter)), hint)
 	case now.Before(leaf.NotBefore):
