@@ -17,6 +17,9 @@ import (
 // neither a node's leaf nor an IP address under the constrained issuing CA, so the API CA stands
 // outside the cluster's chain. No node trusts it.
 
+// APICAName is the common name of every API CA.
+const APICAName = "Warden API CA"
+
 // APILeafTTL is the lifetime of a certificate from the API CA.
 const APILeafTTL = 7 * 24 * time.Hour
 
@@ -27,7 +30,7 @@ func NewAPICA(clusterID string) (certDER []byte, key crypto.Signer, err error) {
 	if key, err = NewKey(); err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
-	t, err := caTemplate("Warden API CA", clusterID, key.Public(), time.Time{}, 0)
+	t, err := caTemplate(APICAName, clusterID, key.Public(), time.Time{}, 0)
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}

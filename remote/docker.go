@@ -78,10 +78,11 @@ func (c *Client) ExportDocker(ctx context.Context, dir string, ttl time.Duration
 	return record, writeDockerKey(dir, key)
 }
 
-// checkDockerFolder refuses a folder whose files are not an export from this cluster.
+// checkDockerFolder refuses a folder whose files are not an export from this cluster. Only the API
+// CA marks an export: beside the cluster's root certificate, key.pem may be the root key.
 func checkDockerFolder(dir, clusterID string) error {
 	if cert, err := x509.ParseCertificate(readPEM(filepath.Join(dir, dockerCA))); err == nil {
-		if id, _ := ca.ClusterOf(cert); id == clusterID {
+		if id, _ := ca.ClusterOf(cert); id == clusterID && cert.Subject.CommonName == ca.APICAName {
 			return nil
 		}
 	}
@@ -127,8 +128,13 @@ func (c *Client) exportKey(ctx context.Context, ttl time.Duration, old []byte) (
 	}
 	defer l.Close()
 	reply, err := api.NewControlClient(l).ExportKey(ctx, &api.ExportKeyRequest{Hash: hash, TtlNs: int64(ttl), Replaces: old})
-	if err != nil {
-		old = hash // Nobody will ever have the new key.
+	switch warden.CodeOf(api.FromError(err)) {
+	case "":
+	case warden.CodeLimited, warden.CodeTooLarge, warden.CodeDenied, warden.CodeInvalid, warden.CodeExpired, warden.CodeWrongKey:
+		old = hash // The cluster has refused the new key.
+	default:
+		// The cluster may have either key. A renewal would report a forgotten one as a thief's.
+		return nil, nil, err
 	}
 	c.note(context.WithoutCancel(ctx), func(stored *Context) bool {
 		before := len(stored.Exported)
@@ -145,9 +151,9 @@ func strangers(name string, removed []*api.OperatorKey) error {
 	}
 	var keys []string
 	for _, k := range removed {
-		keys = append(keys, fmt.Sprintf("%s of %s", k.GetId(), warden.FormatTime(time.Unix(0, k.GetIssuedNs()))))
+		keys = append(keys, fmt.Sprintf("%s (exported at %s)", k.GetId(), warden.FormatTime(time.Unix(0, k.GetIssuedNs()))))
 	}
-	return warden.Errorf(warden.CodeWrongKey, "", "removed keys for Docker's clients that context %s does not remember exporting: %s. "+
+	return warden.Errorf(warden.CodeWrongKey, "", "the renewal of context %s has removed keys for Docker's clients that were not exported from this copy of the context: %s. "+
 		"Unless you have used an older wardenctl since the export, somebody had a copy of the context: ask an admin to read `wardenctl audit ls --operator NAME`", name, strings.Join(keys, ", "))
 }
 

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,17 +15,25 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/ca"
 )
 
 func (m *manager) ExportKey(_ context.Context, r *api.ExportKeyRequest) (*api.ExportKeyReply, error) {
 	m.c.mu.Lock()
 	defer m.c.mu.Unlock()
-	if m.trouble != nil {
+	// A call that times out may still take effect.
+	if m.trouble != nil && warden.CodeOf(m.trouble) != warden.CodeTimeout {
 		return nil, api.Error(m.trouble)
 	}
 	key := &api.OperatorKey{Id: warden.NewID(), Hash: r.Hash}
 	m.c.exported = append(slices.DeleteFunc(m.c.exported, func(k *api.OperatorKey) bool { return k.Accepts(r.Replaces) }), key)
-	return &api.ExportKeyReply{Key: key}, nil
+	return &api.ExportKeyReply{Key: key}, api.Error(m.trouble)
+}
+
+// apiCA returns a new API CA of the cluster.
+func (c *cluster) apiCA() []byte {
+	cert, _, err := ca.NewAPICA(must(ca.ClusterOf(must(x509.ParseCertificate(c.root)))))
+	return must(cert, err)
 }
 
 func exportDocker(t *testing.T, f Folder, dir string, ttl time.Duration) error {
@@ -98,5 +108,33 @@ func TestExportDockerOfAStaticKey(t *testing.T) {
 	before := keyIn(dir)
 	if err := exportDocker(t, other.login(nil), dir, 0); warden.CodeOf(err) != warden.CodeExists || !bytes.Equal(keyIn(dir), before) {
 		t.Errorf("ExportDocker over the folder of another cluster = %v, want [exists] and the folder unchanged", err)
+	}
+}
+
+func TestExportDockerRemembersAKeyWithoutAnAnswer(t *testing.T) {
+	c := newCluster(t)
+	m := c.start("manager")
+	f := c.login(nil)
+	c.with(func() { m.trouble = warden.Errorf(warden.CodeTimeout, "", "no answer") })
+	if err := exportDocker(t, f, t.TempDir(), 0); warden.CodeOf(err) != warden.CodeTimeout {
+		t.Fatalf("ExportDocker = %v, want [timeout]", err)
+	}
+	named := must(f.Read("a")).Exported
+	c.with(func() {
+		if len(c.exported) != 1 || !slices.ContainsFunc(named, c.exported[0].Accepts) {
+			t.Errorf("the cluster has %v and the context names %x, want the same key", c.exported, named)
+		}
+	})
+}
+
+func TestExportDockerSparesTheRootKey(t *testing.T) {
+	c := newCluster(t)
+	c.start("manager")
+	dir, key := t.TempDir(), must(newKey())
+	if err := errors.Join(writePEM(filepath.Join(dir, dockerCA), "CERTIFICATE", c.root), writePEM(filepath.Join(dir, dockerKey), "PRIVATE KEY", key)); err != nil {
+		t.Fatal(err)
+	}
+	if err := exportDocker(t, c.login(nil), dir, 0); warden.CodeOf(err) != warden.CodeExists || !bytes.Equal(readPEM(filepath.Join(dir, dockerKey)), key) {
+		t.Errorf("ExportDocker beside the root certificate = %v, want [exists] and key.pem unchanged", err)
 	}
 }

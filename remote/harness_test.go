@@ -152,7 +152,7 @@ func (m *manager) WhoAmI(ctx context.Context, _ *api.WhoAmIRequest) (*api.WhoAmI
 	case !m.c.key.Accepts(hash):
 		return nil, api.Error(warden.Errorf(warden.CodeDenied, "", "the key is unknown"))
 	}
-	return &api.WhoAmIReply{NodeId: m.id, NoLeader: m.noLeader, Key: api.Clone(m.c.key), Managers: api.Clone(m.c.list), DockerCas: [][]byte{m.c.root}}, nil
+	return &api.WhoAmIReply{NodeId: m.id, NoLeader: m.noLeader, Key: api.Clone(m.c.key), Managers: api.Clone(m.c.list), DockerCas: [][]byte{m.c.apiCA()}}, nil
 }
 
 func (m *manager) RenewKey(ctx context.Context, r *api.RenewKeyRequest) (*api.RenewKeyReply, error) {
