@@ -32,7 +32,7 @@ func (o *dockerOptions) add(f *pflag.FlagSet) {
 	f.StringVar(&o.listen, "docker-listen", "", "address[:port] where a manager serves Docker's API to operators, with TLS only, such as 0.0.0.0:"+dockerPort+"; a worker does not listen there (default: off)")
 	f.StringVar(&o.files.Cert, "tls-cert", "", "file with the certificate for --docker-listen, from your own CA (default: a certificate from the cluster's API CA)")
 	f.StringVar(&o.files.Key, "tls-key", "", "file with the key of --tls-cert")
-	f.StringVar(&o.files.CA, "tls-ca", "", "file with the CAs whose clients may use --docker-listen, as the operator to whom their subject is bound")
+	f.StringVar(&o.files.CA, "tls-ca", "", "file with the CAs whose clients may use --docker-listen; an admin binds each client's subject to an operator")
 }
 
 // configureDocker checks the flags for Docker's API, reads the files that they name, and sets their
@@ -71,6 +71,17 @@ func (o *options) dockerSocket(stateDir string) (string, error) {
 	return path, nil
 }
 
+// guarded returns the paths that a bind mount must not expose. A task that can write --tls-ca can
+// act as any operator with a subject, and a task that can read --tls-key can pose as the manager.
+func (o dockerOptions) guarded() (paths []string) {
+	for _, path := range []string{o.socket, o.files.Key, o.files.CA} {
+		if path != "" {
+			paths = append(paths, placeOf(path))
+		}
+	}
+	return paths
+}
+
 // engineSocket returns the path at which the docker executor expects the Docker Engine.
 func engineSocket() string {
 	return strings.TrimPrefix(cmp.Or(os.Getenv("DOCKER_HOST"), docker.DefaultHost), "unix://")
@@ -79,16 +90,17 @@ func engineSocket() string {
 // placeOf returns the absolute path of a file that may not exist yet. The symlinks among the
 // folders that exist are resolved, such as /var/run.
 func placeOf(path string) string {
-	if abs, err := filepath.Abs(path); err == nil {
-		path = abs
+	// The path is not cleaned, because ".." after a symlink leads to the parent of the target.
+	if wd, err := os.Getwd(); err == nil && !filepath.IsAbs(path) {
+		path = wd + "/" + path
 	}
-	dir := filepath.Dir(path)
+	dir, name := filepath.Split(strings.TrimRight(path, "/"))
 	if real, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = real
-	} else if dir != path {
+	} else if dir != "" {
 		dir = placeOf(dir)
 	}
-	return filepath.Join(dir, filepath.Base(path))
+	return filepath.Join(dir, name)
 }
 
 // dockerAddress returns HOST:PORT for a value of --docker-listen, or "" if the value is empty.

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -73,5 +74,25 @@ func TestSocketsAreGuarded(t *testing.T) {
 	}
 	if lacks := taskspec.LacksPaths(run+"/api", []string{run, run + "/api/docker.sock"}, guarded); len(lacks) > 0 {
 		t.Errorf("a zone that allows the socket by its name lacks %v", lacks)
+	}
+}
+
+func TestGuardFollowsTheKernel(t *testing.T) {
+	run, link := linkedRun(t)
+	t.Chdir(link)
+	want := filepath.Join(filepath.Dir(run), "api", "docker.sock")
+	for _, path := range []string{"../api/docker.sock", link + "/../api/docker.sock", link + "/../api//docker.sock"} {
+		if got := placeOf(path); got != want {
+			t.Errorf("placeOf(%s) = %s, want %s", path, got, want)
+		}
+	}
+}
+
+func TestFilesOfTheOwnCAAreGuarded(t *testing.T) {
+	dir := t.TempDir()
+	o := options{socket: warden.DefaultSocket, docker: dockerOptions{files: dockertls.Paths{Cert: dir + "/cert.pem", Key: dir + "/key.pem", CA: dir + "/ca.pem"}}}
+	lacks := taskspec.LacksPaths(dir, []string{dir}, o.node(filepath.Join(t.TempDir(), "tasks")).Guarded)
+	if want := []string{dir + "/key.pem", dir + "/ca.pem"}; !slices.Equal(lacks, want) {
+		t.Errorf("a zone that allows %s lacks %v, want %v", dir, lacks, want)
 	}
 }

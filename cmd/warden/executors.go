@@ -95,10 +95,7 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 // node returns where this node keeps volumes, and which host paths are guarded against mounts. Both
 // executors share the volumes, so that a service finds its data whichever executor runs it.
 func (o options) node(tasks string) mounts.Node {
-	guarded := []string{filepath.Dir(tasks), placeOf(o.socket), engineSocket()}
-	if o.docker.socket != "" {
-		guarded = append(guarded, placeOf(o.docker.socket))
-	}
+	guarded := append([]string{filepath.Dir(tasks), placeOf(o.socket), engineSocket()}, o.docker.guarded()...)
 	return mounts.Node{Volumes: filepath.Join(tasks, volumesDir), Guarded: slices.Compact(guarded)}
 }
 
