@@ -39,7 +39,7 @@ func listenSocket(path, flag string, logger *slog.Logger) (net.Listener, error) 
 	l, err := unixsocket.Listen(path, 0o660)
 	switch {
 	case warden.CodeOf(err) == warden.CodeInUse:
-		return nil, warden.Hint(err, "stop it, or choose another with "+flag)
+		return nil, warden.Hint(err, "stop the other program, or choose another path with "+flag)
 	case err != nil:
 		return nil, warden.Hint(err, "choose another path with "+flag)
 	}

@@ -144,8 +144,8 @@ An operator's key renews itself. With --static, the key never changes, so "warde
 	return cmd
 }
 
-const subjectsHelp = `A subject names the certificates of your own CA whose holders act as the operator, at managers that run with --docker-listen and --tls-ca.
-Write it as 'CN=alice,O=Acme', or as OpenSSL prints it. A subject has one operator.`
+const subjectsHelp = `A client whose certificate has a bound subject acts as the operator, at managers that run with --docker-listen and trust the certificate's CA
+with --tls-ca. Write the subject as 'CN=alice,O=Acme', or as OpenSSL prints it. A subject has one operator.`
 
 func operatorCreateCommand(c *cli) *cobra.Command {
 	var (
