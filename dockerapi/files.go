@@ -1,8 +1,11 @@
 package dockerapi
 
 import (
+	"cmp"
 	"context"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 	"google.golang.org/grpc"
@@ -166,12 +169,41 @@ func (f files) change(r *request) error {
 	if update.Version = version; version != stored.Meta.GetVersion() {
 		return errOutOfSequence
 	}
-	if _, err := f.update(r.Control, r.ctx, update); warden.CodeOf(api.FromError(err)) == warden.CodeConflict {
+	if labels[dockerspec.ZonesLabel] == "" {
+		err = f.checkDestination(r, stored, update)
+	}
+	if err == nil {
+		_, err = f.update(r.Control, r.ctx, update)
+	}
+	if warden.CodeOf(api.FromError(err)) == warden.CodeConflict {
 		return errOutOfSequence
 	} else if err != nil {
 		return namedError(err, stored.Id, stored.Name)
 	}
 	return r.reply(http.StatusOK, nil)
+}
+
+// checkDestination refuses a new value if the stored secret or config is closed to the zone that
+// the request would give a new one. Names are unique in the whole cluster, so a deployer of another
+// zone may have taken the name in order to receive the value.
+func (f files) checkDestination(r *request, stored *api.Secret, update *api.UpdateSecretRequest) error {
+	if len(update.Data) == 0 || len(stored.Zones) == 0 {
+		return nil
+	}
+	opt, err := r.options()
+	zone := cmp.Or(opt.Zone, warden.DefaultZone)
+	if err != nil || slices.Contains(stored.Zones, zone) {
+		return err
+	}
+	trial := api.Shallow(update)
+	trial.DryRun = true
+	if reply, err := f.update(r.Control, r.ctx, trial); err != nil || reply.Rotation == nil {
+		return err
+	}
+	noun, zones := nounOf(f.kind), strings.Join(stored.Zones, ",")
+	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "updating "+noun+" "+stored.Name,
+		"the request is for zone %s, but the new value would go to the zones of the existing %s: %s", zone, noun, zones),
+		"if that is intended, set the label "+dockerspec.ZonesLabel+"="+zones+", or the header "+zoneHeader)
 }
 
 func (f files) delete(r *request) error {

@@ -94,3 +94,24 @@ func TestFilesObeyRoles(t *testing.T) {
 		w.reader("task").fails(line, nil, 403)
 	}
 }
+
+// A deployer of another zone can take a name before the stack's owner deploys.
+func TestADeploySendsNothingToAnotherZone(t *testing.T) {
+	w := newWorld(t, storetest.Zone("test"), operatorRecord("eve", "deployer:test"))
+	eve := w.operator("eve")
+	id := ask[swarm.SecretCreateResponse](eve, "POST /secrets/create", `{"Name":"shop_db","Data":"eA=="}`).ID
+	const update = "POST /secrets/shop_db/update?version=1"
+	ask[any](w.client, update, `{"Data":"eA=="}`)
+	w.fails(update, `{"Data":"eQ=="}`, 403, "for zone default", "warden.zones=test")
+	w.with(zoneHeader, "pci").fails(update, `{"Data":"eQ=="}`, 403, "for zone pci")
+	if n := w.store.View().Secret(id).CurrentVersion; n != 1 {
+		t.Errorf("the secret has version %d, want 1", n)
+	}
+	ask[any](w.with(zoneHeader, "test"), update, `{"Data":"eQ=="}`)
+	ask[any](w.client, "POST /secrets/shop_db/update?version=2", `{"Data":"eg==","Labels":{"warden.zones":"test"}}`)
+
+	const service = `{"Name":"shop_web","TaskTemplate":{"ContainerSpec":{"Image":"127.0.0.1:5999/web"}}}`
+	ask[any](eve, "POST /services/create", service)
+	w.with(zoneHeader, "pci").fails("POST /services/shop_web/update?version=1", service, 403, "zone pci", "warden.zone=test")
+	ask[any](w.with(zoneHeader, "pci"), "POST /services/shop_web/update?version=1", ask[swarm.Service](w.client, "GET /services/shop_web", nil).Spec)
+}

@@ -89,6 +89,12 @@ func (r *request) replaceSpec(current *api.Service, version uint64, posted *wire
 	case version != current.GetMeta().GetVersion():
 		return nil, errOutOfSequence
 	}
+	// A spec that was read has the label, unless its zone is the default. A spec without the label
+	// comes from a file, and its environment must not reach a zone that the client has not meant.
+	if zone := current.GetSpec().GetTask().GetZone(); r.zone() != "" && r.zone() != zone && zone != warden.DefaultZone && posted.Labels[dockerspec.ZoneLabel] == "" {
+		return nil, warden.Hint(warden.Errorf(warden.CodeWrongZone, "updating service "+name, "the header %s names zone %s, but the service is in zone %s", zoneHeader, warden.Clip(r.zone()), zone),
+			"set the label "+dockerspec.ZoneLabel+"="+zone+" to keep the service there, or set that label to another zone to move the service")
+	}
 	spec, warnings, err := r.serviceSpec("updating service "+name, posted, current.GetSpec())
 	if err != nil {
 		return nil, err
