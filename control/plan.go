@@ -13,8 +13,9 @@ import (
 
 // Bounds of CheckPlan.
 const (
-	planStepsMax  = 4096
-	planValuesMax = 64 << 20         // bytes of all secrets and configs whose values a plan leaves out
+	planStepsMax = 4096
+	// bytes of all secrets and configs whose values a plan leaves out
+	planValuesMax = 64 << 20
 	plansAtOnce   = 2                // further calls wait
 	planFor       = 30 * time.Second // how long one call may take, once it has its turn
 	// planTextsMax bounds the bytes of all findings, so that the reply fits into a message. Beyond

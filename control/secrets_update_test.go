@@ -17,7 +17,8 @@ func TestUpdateSecretChangesOnlyWhatDiffers(t *testing.T) {
 		labels := map[string]string{"a": "b"}
 		for _, c := range []struct {
 			request *api.UpdateSecretRequest
-			want    string // whether the labels change, the new version, and the record's two versions
+			// whether the labels change, the new version, and the record's two versions
+			want string
 		}{
 			{&api.UpdateSecretRequest{Data: []byte("one")}, "false 0 1 1"},
 			{&api.UpdateSecretRequest{Data: []byte("two"), Labels: labels, DryRun: true}, "true 2 1 1"},

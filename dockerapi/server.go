@@ -108,7 +108,8 @@ func (all *connections) add(ctx context.Context, c net.Conn) context.Context {
 		return context.WithValue(ctx, connectionKey{}, known)
 	}
 	if all.refused = append(all.refused, c); len(all.refused) > refusedMax {
-		go all.refused[0].Close() // Closing a TLS connection can wait for its peer for some seconds.
+		// Closing a TLS connection can wait for its peer for some seconds.
+		go all.refused[0].Close()
 		all.refused = slices.Delete(all.refused, 0, 1)
 	}
 	return context.WithValue(ctx, connectionKey{}, &connection{refusal: known.refusal})

@@ -110,7 +110,8 @@ func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, own *
 	if !h.control {
 		return info, nil
 	}
-	hidden := map[string]bool{} // Every operator knows the managers, even without seeing their nodes.
+	// Every operator knows the managers, even without seeing their nodes.
+	hidden := map[string]bool{}
 	for _, m := range info.RemoteManagers {
 		hidden[m.NodeID] = true
 	}

@@ -179,7 +179,8 @@ func TestLogs(t *testing.T) {
 	w.operator("vic").fails("GET /services/web/logs?stdout=1", nil, http.StatusForbidden, "vic may not")
 	w.reader("task").fails("GET /services/web/logs?stdout=1", nil, http.StatusForbidden, "read-only")
 
-	silent := w.open("GET /services/web/logs?stdout=1&follow=1", nil) // The headers come before any line.
+	// The headers come before any line.
+	silent := w.open("GET /services/web/logs?stdout=1&follow=1", nil)
 	close(speak)
 	frame := make([]byte, 13)
 	if _, err := io.ReadFull(silent.Body, frame); err != nil || string(frame) != "\x01\x00\x00\x00\x00\x00\x00\x05-1 0\n" {

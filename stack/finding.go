@@ -69,7 +69,8 @@ func (s *serviceChange) dockerField(f *api.StepFinding) (field string, uses key)
 	switch networks := t.GetNetwork().GetNetworks(); {
 	case container == nil:
 	case f.Field == "" && declared.Labels[dockerspec.ZoneLabel] != "" && (f.Code == string(warden.CodeNotFound) || f.Code == string(warden.CodeDenied)):
-		return "Labels." + dockerspec.ZoneLabel, key{} // Only a missing or forbidden zone has no field.
+		// Only a missing or forbidden zone has no field.
+		return "Labels." + dockerspec.ZoneLabel, key{}
 	case f.Field == "task.constraints":
 		return entry("TaskTemplate.Placement.Constraints", i), key{}
 	case f.Field == "ports" && i < len(s.spec.Ports) && declared.EndpointSpec != nil:

@@ -19,12 +19,13 @@ type serviceChange struct {
 	Change
 	declared *compose.Service
 	spec     *api.ServiceSpec
-	stored   *api.Service     // nil if the service is new
-	writes   bool             // The spec must be sent. A new version of a secret alone needs no call.
-	hold     *api.ServiceSpec // see followFiles
-	wave     int              // see orderServices
-	found    dockerspec.Findings
-	warned   []string // the managers' warnings that the plan has reported
+	stored   *api.Service // nil if the service is new
+	// The spec must be sent. A new version of a secret alone needs no call.
+	writes bool
+	hold   *api.ServiceSpec // see followFiles
+	wave   int              // see orderServices
+	found  dockerspec.Findings
+	warned []string // the managers' warnings that the plan has reported
 }
 
 // parseServices translates the services, and notes which objects they use.

@@ -94,7 +94,8 @@ func stackTasksCommand(c *cli) *cobra.Command {
 				return err
 			}
 			found, err := d.stackLines(ctx, api.Kind_KIND_SERVICE, args[0], flags.local)
-			if err == nil && len(found) == 0 { // The tasks of a removed stack may still be stopping.
+			// The tasks of a removed stack may still be stopping.
+			if err == nil && len(found) == 0 {
 				found, err = d.stackLines(ctx, api.Kind_KIND_TASK, args[0], flags.local)
 			}
 			if err != nil {

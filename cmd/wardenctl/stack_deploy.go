@@ -168,7 +168,8 @@ func (d *daemon) stopped(cmd *cobra.Command, failed []error, op, progress string
 	for _, err := range failed {
 		if err = d.explain(cmd.Context(), err); !seen[err.Error()] {
 			if api.Transient(err) {
-				err = warden.Errorf(warden.CodeOf(err), "", "%s", err.Error()) // This drops the hint; the last error has one.
+				// This drops the hint; the last error has one.
+				err = warden.Errorf(warden.CodeOf(err), "", "%s", err.Error())
 			}
 			seen[err.Error()], all = true, append(all, err)
 		}

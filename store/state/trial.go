@@ -42,7 +42,8 @@ func (t *Trial) Apply(cmd *api.Command) (*Trial, *api.Result, error) {
 	}
 	v := t.view
 	s := &State{db: v.db.Snapshot(), index: v.index + 1, time: v.time, counts: maps.Clone(t.counts), cursors: v.cursors, log: *v.log}
-	x := newTx(s, s.db.Txn(true), s.index, s.time, proto.CloneOf(cmd)) // The rules change the records.
+	// The rules change the records.
+	x := newTx(s, s.db.Txn(true), s.index, s.time, proto.CloneOf(cmd))
 	if err := x.run(); err != nil {
 		x.txn.Abort()
 		return nil, nil, err
