@@ -153,7 +153,7 @@ func TestKeptSecretsAreErased(t *testing.T) {
 		if _, text := k.show("0", "name"); text != "secret" {
 			t.Errorf("within the minute, show = %q", text)
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		synctest.Wait()
 		if _, text := k.show("0", "name"); text != "" || last.Len() != 0 || len(k.secrets) != 0 {
 			t.Errorf("after the minute, show = %q, and %d secrets are kept", text, len(k.secrets))
