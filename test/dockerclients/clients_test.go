@@ -19,7 +19,7 @@ var (
 )
 
 // TestClients runs the stories one after the other on one cluster. Each story removes what it has
-// created, because the next one lists whole kinds.
+// created, because the next one lists all objects of a kind.
 func TestClients(t *testing.T) {
 	t.Parallel()
 	bed.NeedEngine(t)
@@ -43,7 +43,7 @@ func testBothCommands(t *testing.T, c *cluster) {
 	const (
 		deploy = " stack deploy -c stack.yml shop"
 		tasks  = "docker stack ps -q --filter desired-state=running shop | sort"
-		// These lines are all the same after a deploy that replaces no task.
+		// This output stays the same after a deploy that replaces no task.
 		state = tasks + "; docker secret ls -q; docker config ls -q; docker service inspect -f '{{json .Spec}} {{json .UpdateStatus}}' shop_db shop_web"
 		isUp  = `test "$(docker stack services --format '{{.Replicas}}' shop | xargs)" = '1/1 2/2'`
 	)

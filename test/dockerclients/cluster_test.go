@@ -16,7 +16,7 @@ import (
 	"warden/test/testcluster"
 )
 
-// patience ends a command or a wait that has failed.
+// patience is how long a command or a wait may take before the test fails.
 const patience = 2 * time.Minute
 
 // cluster is Warden or Swarm, with a drained manager m1 and a worker w1. Its hosts can reach no

@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// accidents replaces what differs between any two clusters, even between two Swarms.
+// accidents lists the text that differs even between two Swarms, such as IDs and times, and the
+// placeholder for each.
 var accidents = []struct {
 	pattern *regexp.Regexp
 	with    string

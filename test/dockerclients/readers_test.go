@@ -20,7 +20,7 @@ import (
 	"warden/test/testcluster"
 )
 
-// get asks a published port of the worker from the worker itself. host is the header Host.
+// get sends a request from the worker to one of its published ports, with host as the Host header.
 func (c *cluster) get(port, host, path string) (status int, body string, err error) {
 	client := http.Client{Timeout: patience, Transport: &http.Transport{
 		DisableKeepAlives: true,
@@ -151,7 +151,8 @@ func TestTraefik(t *testing.T) {
 	answers("shop.example.org", notFound)
 	answers("blog.example.org", "200 blog-1")
 
-	// The provider logs each call that fails, also one during the manager's absence.
+	// The provider logs each failed call, so an empty log shows that no call failed, even while
+	// the manager was down.
 	if log := c.must(t, "docker service logs --raw proxy_traefik 2>&1"); strings.Contains(log, `"level"`) {
 		t.Errorf("Traefik has logged:\n%s", log)
 	}

@@ -55,7 +55,7 @@ func record(t *testing.T, dockerHost string) *recorder {
 	return r
 }
 
-// take returns the specs since the last call.
+// take returns the specs that were recorded since the last call.
 func (r *recorder) take() (specs []map[string]any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -57,7 +57,7 @@ func newRegistry(t *testing.T) *registry {
 	return r
 }
 
-// serve has the registry listen in these hosts until the test ends.
+// serve makes the registry listen on these hosts until the test ends.
 func (r *registry) serve(t *testing.T, hosts ...*bed.Host) {
 	t.Helper()
 	server := &http.Server{Handler: r}
@@ -77,7 +77,7 @@ func (r *registry) serve(t *testing.T, hosts ...*bed.Host) {
 // networkOf returns the path of a host's network namespace.
 func networkOf(h *bed.Host) string { return filepath.Join(filepath.Dir(h.Root()), "ns/net") }
 
-// RoundTrip answers a request without a network.
+// RoundTrip passes a request directly to the registry's handler.
 func (r *registry) RoundTrip(req *http.Request) (*http.Response, error) {
 	if req.Body == nil {
 		req.Body = http.NoBody

@@ -31,8 +31,8 @@ import (
 //	- PATTERN     only Swarm prints the lines that match
 //	+ PATTERN     only Warden prints the lines that match
 //
-// A comment with the reason must stand before a group of - and +. A difference that no longer
-// exists fails the test.
+// A comment with the reason must stand before a group of - and +. The test fails if a listed
+// difference does not occur.
 type step struct {
 	where, verb, command  string
 	both                  []*regexp.Regexp
@@ -94,7 +94,7 @@ func testScripts(t *testing.T, swarm, warden *cluster) {
 	}
 }
 
-// play runs the steps on a cluster, and appends one result for each. A wait that fails ends it.
+// play runs the steps on a cluster, and appends one result for each. It stops if a wait fails.
 func play(t *testing.T, c *cluster, steps []*step, results *[]result) {
 	defer c.clear(t)
 	dir := t.TempDir()
