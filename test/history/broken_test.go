@@ -92,6 +92,8 @@ func TestChecker(t *testing.T) {
 		{"revoked, and not used up", tokenModel, []event{{1, 2, mint(1), done}, {5, 6, call{Verb: "revoke"}, done}, {7, 8, join(2), refused(warden.CodeUsedUp)}}, false},
 		{"a purge revokes what has a use left", tokenModel, []event{{1, 2, mint(2), done}, {3, 4, join(1), done}, {5, 6, call{Verb: "purge"}, done}, {7, 8, look, saw(tokenState{Max: 2, Uses: 1, Revoked: true})}}, true},
 		{"a purge leaves one as it is", tokenModel, []event{{1, 2, mint(0), done}, {5, 6, call{Verb: "purge"}, done}, {7, 8, join(1), done}}, false},
+		{"a purge revokes what is used up", tokenModel, []event{{1, 2, mint(1), done}, {3, 4, join(1), done}, {5, 6, call{Verb: "purge"}, done}, {7, 8, join(2), refused(warden.CodeRevoked)}, {9, 10, look, saw(tokenState{Max: 1, Uses: 1, Revoked: true})}}, true},
+		{"what a purge has left is revoked later", tokenModel, []event{{1, 2, mint(1), done}, {3, 4, join(1), done}, {5, 6, call{Verb: "purge"}, done}, {7, 8, look, saw(tokenState{Max: 1, Uses: 1})}, {9, 10, look, saw(tokenState{Max: 1, Uses: 1, Revoked: true})}}, false},
 		{"a purge leaves what is used up", tokenModel, []event{{1, 2, mint(1), done}, {3, 4, join(1), done}, {5, 6, call{Verb: "purge"}, done}, {7, 8, look, saw(tokenState{Max: 1, Uses: 1})}}, true},
 
 		{"removed, and there again", nodeModel(worker), []event{{1, 2, rm, done}, {3, 4, look, saw(worker)}}, false},

@@ -172,6 +172,9 @@ type tokenState struct {
 	// " 17 18 ", sorted tags of the keys that joined: in whatever order, it is one state; no read
 	// sees it
 	keys string
+	// A purge has met the token when it was used up, and no call has shown the outcome yet. The
+	// purge revokes such a token only if one of its nodes could still withdraw its join.
+	undecided bool
 }
 
 // tokenModel is model but for reads, which see less than there is, and for joins at managers that
@@ -185,6 +188,7 @@ var tokenModel = func() porcupine.Model {
 			return tokenState{Max: c.Number}, 0, ""
 		case c.Verb == "purge": // of all tokens that still admit somebody
 			s.Revoked = s.Revoked || s.Max == 0 || s.Uses < s.Max
+			s.undecided = !s.Revoked
 			return s, 0, ""
 		case c.Verb == "revoke":
 			s.Revoked = true
@@ -207,6 +211,9 @@ var tokenModel = func() porcupine.Model {
 	step := m.Step
 	m.Step = func(state, input, output any) (bool, any) {
 		s, c, r := state.(tokenState), input.(call), output.(reply)
+		if seen, isRead := r.State.(tokenState); s.undecided && (isRead || r.Code == warden.CodeRevoked) {
+			s.Revoked, s.undecided = s.Revoked || seen.Revoked || !isRead, false
+		}
 		switch {
 		case c.Verb == read:
 			seen := s
@@ -219,7 +226,7 @@ var tokenModel = func() porcupine.Model {
 			// … and gives a key its node once more
 			return strings.Contains(s.keys, fmt.Sprintf(" %d ", c.Tag)), s
 		}
-		return step(state, input, output)
+		return step(s, input, output)
 	}
 	return m
 }()

@@ -466,7 +466,7 @@ func unlockWith(ctx context.Context, m *member, info *api.InfoReply, key string)
 	return err
 }
 
-// purge is the removal of a node that was a manager, which revokes all tokens that have a use left.
+// purge is the removal of a node that was a manager, which revokes all tokens that could be used.
 type purge struct{ began, ended int64 }
 
 // purged notes a purge that has just ended, and writes down what it means for each token: before is
