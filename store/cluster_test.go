@@ -76,6 +76,11 @@ func newClusterOver(t *testing.T, n int, change func(*store.Config), between fun
 		c.must(c.up[id].WaitApplied(t.Context(), s.CommitIndex()))
 		c.must(s.AddVoter(t.Context(), id))
 	}
+	// The last promotion can commit without one of the earlier voters. raft refuses its vote to a
+	// manager that it knows as a nonvoter, so no leader could follow the first one until then.
+	for _, other := range c.up {
+		c.must(other.WaitApplied(t.Context(), s.CommitIndex()))
+	}
 	return c
 }
 
