@@ -389,7 +389,9 @@ func (e *Executor) early(ctx context.Context, id string) error {
 // Timeouts. A healthy engine never reaches them.
 const (
 	callTime = 10 * time.Second // a query
-	workTime = time.Minute      // querying features; creating, starting or removing a container
+	// workTime is for querying features or an image, and for creating, starting or removing a
+	// container.
+	workTime = time.Minute
 	pullTime = 10 * time.Minute // pulling an image
 	undoTime = 20 * time.Second // cleaning up after a failed start
 	gateTime = time.Minute      // from the start of the gate to its release

@@ -175,7 +175,7 @@ func (i image) root() bool {
 }
 
 func (e *engine) lookUp(ctx context.Context, ref string) (img image, err error) {
-	err = e.call(ctx, callTime, "looking for image "+ref, func(ctx context.Context, cli *client.Client) error {
+	err = e.call(ctx, workTime, "looking for image "+ref, func(ctx context.Context, cli *client.Client) error {
 		r, err := cli.ImageInspect(ctx, ref)
 		if err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -34,6 +35,7 @@ type fakeEngine struct {
 	parts    []system.ComponentVersion
 	info     system.Info
 	infoTime time.Duration // how long the answer to /info takes
+	lookTime time.Duration // how long the description of the pulled image takes
 	pulls    []string      // one line of response for each future pull; "" means success
 	pulled   int
 	asked    []string // requested paths, without the version prefix
@@ -123,6 +125,7 @@ func (f *fakeEngine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f.removed = true
 		fmt.Fprintln(w, "[]")
 	case strings.HasPrefix(path, "/images/") && f.pulled > 0:
+		<-time.After(f.lookTime)
 		_ = json.NewEncoder(w).Encode(map[string]any{"Id": "sha256:1", "RepoTags": f.tags, "RepoDigests": []string{pulledByDigest}, "Config": map[string]any{"Cmd": []string{"run"}}})
 	case path == "/containers/create":
 		_ = json.NewEncoder(w).Encode(container.CreateResponse{ID: "c1", Warnings: f.warnings})
@@ -175,6 +178,20 @@ func TestBusyEngineIsNotHung(t *testing.T) {
 	if err := e.Look(t.Context()); err != nil {
 		t.Errorf("Look() = %v", err)
 	}
+}
+
+// TestBusyEngineFailsNoStart checks that a start goes on if the engine takes more than 10 s to find
+// the image.
+func TestBusyEngineFailsNoStart(t *testing.T) {
+	t.Parallel()
+	e, f := openFake(t)
+	f.change(func() { f.pulled, f.lookTime = 1, 11*time.Second })
+	_, err := e.Start(t.Context(), executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: "registry.example/a"}})
+	f.change(func() {
+		if !slices.Contains(f.asked, "/containers/create") {
+			t.Errorf("Start() = %v after %q, want an attempt to create the container", err, f.asked)
+		}
+	})
 }
 
 // TestWatch checks that the node's description is updated when the engine starts late, stops, and
