@@ -110,3 +110,18 @@ func (d *daemon) browse(ctx context.Context, r *api.BrowseRequest) (*lines, erro
 func addressed(piece []*api.Line) bool {
 	return slices.ContainsFunc(piece, func(l *api.Line) bool { return l.GetObject().GetTask().GetAddress() != "" })
 }
+
+// allLines returns a whole list.
+func (d *daemon) allLines(ctx context.Context, r *api.BrowseRequest) (all []*api.Line, err error) {
+	found, err := d.browse(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	for line, err := range found.each() {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, line)
+	}
+	return all, nil
+}

@@ -118,14 +118,11 @@ func (d *daemon) references(ctx context.Context, kind api.Kind, begun string) (w
 	if begun != "" {
 		r.Filters = []*api.Filter{{Key: map[bool]string{true: "id", false: "name"}[kind == api.Kind_KIND_TASK], Values: []string{begun}}}
 	}
-	found, err := d.browse(ctx, r)
+	found, err := d.allLines(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	for l, err := range found.each() {
-		if err != nil {
-			return nil, err
-		}
+	for _, l := range found {
 		o := l.GetObject()
 		if isLogin(l) {
 			continue // the commands for secrets and services refuse registry logins

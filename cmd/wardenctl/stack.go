@@ -128,21 +128,6 @@ func (d *daemon) stackLines(ctx context.Context, kind api.Kind, name string, loc
 	return d.allLines(ctx, &api.BrowseRequest{Kind: kind, Local: local, Filters: []*api.Filter{stack.Filter(name)}})
 }
 
-// allLines returns a whole list.
-func (d *daemon) allLines(ctx context.Context, r *api.BrowseRequest) (all []*api.Line, err error) {
-	found, err := d.browse(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	for line, err := range found.each() {
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, line)
-	}
-	return all, nil
-}
-
 // takesStacks is like takes for at least one name of a stack. An empty name usually comes from a
 // shell variable that is not set.
 func takesStacks(most int) cobra.PositionalArgs {
