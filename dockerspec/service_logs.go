@@ -40,8 +40,8 @@ func SetLogOption(limits *api.LogLimits, key, value string) (known bool, err err
 	return true, nil
 }
 
-// idleLogOptions lists the other options of the drivers local and json-file. They change how a log
-// is written, but not what a task does, and their values are no secrets.
+// idleLogOptions lists the options of the drivers local and json-file that have no effect in
+// Warden. They do not change what a task does, and their values are not secret.
 var idleLogOptions = []string{"compress", "env", "env-regex", "labels", "labels-regex", "max-buffer-size", "mode", "tag"}
 
 // logOptionMax bounds the value of a log option, in bytes.

@@ -120,9 +120,9 @@ func storedPortName(published, target uint32, protocol string) string {
 	return portsPath + "[" + strconv.Itoa(int(published)) + ":" + strconv.Itoa(int(target)) + "/" + protocol + "].Name"
 }
 
-// PruneFields removes the entries of spec.DockerFields that a change outside Docker's API has
-// outdated, such as those of a removed mount. It also removes the entries whose paths begin with
-// one of the prefixes.
+// PruneFields cleans up spec.DockerFields after wardenctl has changed the spec. It removes the
+// entries that do not fit the spec any more, such as those of a removed mount. It also removes the
+// entries whose paths begin with one of the prefixes.
 func PruneFields(spec *api.ServiceSpec, prefixes ...string) {
 	if len(spec.DockerFields) == 0 {
 		return

@@ -59,8 +59,8 @@ func (c *Copy) Apply(set *api.ViewSet, zone string) error {
 	return nil
 }
 
-// replace makes the full copy that has arrived the view, and notes how the two differ. The caller
-// holds mu.
+// replace swaps the current view for the complete view that has just arrived, and records the
+// differences as events. The caller holds mu.
 func (c *Copy) replace(index uint64) {
 	if c.now != nil {
 		for _, kind := range eventKinds {

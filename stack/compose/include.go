@@ -221,7 +221,8 @@ func (l *loader) base(doc *document, extends *node, depth int) *node {
 	return nil
 }
 
-// baseFile reads the file that extends names. Its relative paths start in its own folder.
+// baseFile reads the file that the key "extends" of a service refers to. Relative paths in that
+// file start in the file's own folder.
 func (l *loader) baseFile(file *node, s *scope) *document {
 	if file = l.localPath(file, s); file == nil {
 		return nil
