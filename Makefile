@@ -128,6 +128,8 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,dumb-init,dumb-init)
 	@$(call INSTALL,etcd,etcd-server)
 	@$(call INSTALL,etcdctl,etcd-client)
+	@$(call INSTALL,/usr/share/zookeeper/bin/zkServer.sh,zookeeper)
+	@$(call INSTALL,chromium,chromium fonts-dejavu-core fonts-inter)
 	@$(call INSTALL,groff,groff-base)
 	@$(call INSTALL,prometheus,prometheus)
 	@$(call INSTALL,ansible-community,ansible)

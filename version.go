@@ -8,7 +8,7 @@ package warden
 // effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
 // that writes a field or a value that an older rule would refuse or ignore must check that version
 // too. The leader raises the version in the record when every manager supports the new one.
-const ApplyVersion = 8
+const ApplyVersion = 9
 
 // Each constant is the first apply version that has a feature. In a cluster with a lower version,
 // an operator's request for the feature is refused. A node that knows only a lower version does not
@@ -107,4 +107,8 @@ const (
 	DockerTLSVersion = 8
 	// ReadAPIVersion lets a zone give its tasks a read-only API in place of the engine's socket.
 	ReadAPIVersion = 8
+
+	// RunVersion adds what `docker run` needs: services that behave like containers (api.Run), a
+	// standard input for programs, attaching to programs, signals, and removing an ended task.
+	RunVersion = 9
 )

@@ -7072,7 +7072,7 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xe1\x1f\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\x9f!\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -7124,7 +7124,12 @@ const file_control_proto_rawDesc = "" +
 	"\x06Status\x12\x18.warden.v1.StatusRequest\x1a\x16.warden.v1.StatusReply\x12S\n" +
 	"\x0eRevocationList\x12 .warden.v1.RevocationListRequest\x1a\x1d.warden.v1.RevocationListPart0\x01\x12<\n" +
 	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x127\n" +
-	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x126\n" +
+	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x129\n" +
+	"\x06Attach\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x12>\n" +
+	"\n" +
+	"SignalTask\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\x12A\n" +
+	"\n" +
+	"RemoveTask\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x126\n" +
 	"\x06Events\x12\x18.warden.v1.EventsRequest\x1a\x10.warden.v1.Event0\x01\x12R\n" +
 	"\x0eInviteOperator\x12 .warden.v1.InviteOperatorRequest\x1a\x1e.warden.v1.InviteOperatorReply\x12J\n" +
 	"\x0eUpdateOperator\x12 .warden.v1.UpdateOperatorRequest\x1a\x16.warden.v1.ChangeReply\x12E\n" +
@@ -7255,25 +7260,27 @@ var file_control_proto_goTypes = []any{
 	(*NetworkFinding)(nil),          // 98: warden.v1.NetworkFinding
 	(*ServiceSpec)(nil),             // 99: warden.v1.ServiceSpec
 	(*ExecInput)(nil),               // 100: warden.v1.ExecInput
-	(*InviteOperatorRequest)(nil),   // 101: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),   // 102: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),           // 103: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),         // 104: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),   // 105: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),        // 106: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),      // 107: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),      // 108: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),       // 109: warden.v1.CheckAuditRequest
-	(*ImagesReply)(nil),             // 110: warden.v1.ImagesReply
-	(*LogChunk)(nil),                // 111: warden.v1.LogChunk
-	(*ExecOutput)(nil),              // 112: warden.v1.ExecOutput
-	(*InviteOperatorReply)(nil),     // 113: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),             // 114: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),           // 115: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),          // 116: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),        // 117: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),              // 118: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),         // 119: warden.v1.CheckAuditReply
+	(*SignalRequest)(nil),           // 101: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),   // 102: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),   // 103: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),           // 104: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),         // 105: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),   // 106: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),        // 107: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),      // 108: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),      // 109: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),       // 110: warden.v1.CheckAuditRequest
+	(*ImagesReply)(nil),             // 111: warden.v1.ImagesReply
+	(*LogChunk)(nil),                // 112: warden.v1.LogChunk
+	(*ExecOutput)(nil),              // 113: warden.v1.ExecOutput
+	(*SignalReply)(nil),             // 114: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),     // 115: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),             // 116: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),           // 117: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),          // 118: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),        // 119: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),              // 120: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),         // 121: warden.v1.CheckAuditReply
 }
 var file_control_proto_depIdxs = []int32{
 	86,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -7400,76 +7407,82 @@ var file_control_proto_depIdxs = []int32{
 	78,  // 121: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
 	74,  // 122: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
 	100, // 123: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	75,  // 124: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	101, // 125: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	102, // 126: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	16,  // 127: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	103, // 128: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	104, // 129: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	105, // 130: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	106, // 131: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	107, // 132: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	108, // 133: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	109, // 134: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	4,   // 135: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	10,  // 136: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	15,  // 137: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	15,  // 138: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	15,  // 139: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	15,  // 140: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 141: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 142: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	15,  // 143: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	25,  // 144: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	27,  // 145: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	15,  // 146: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	15,  // 147: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	15,  // 148: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	30,  // 149: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	15,  // 150: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	15,  // 151: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	15,  // 152: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	15,  // 153: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	15,  // 154: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	35,  // 155: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	15,  // 156: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	15,  // 157: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	15,  // 158: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	15,  // 159: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	15,  // 160: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	15,  // 161: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	42,  // 162: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	44,  // 163: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	48,  // 164: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	110, // 165: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	15,  // 166: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	54,  // 167: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	15,  // 168: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	15,  // 169: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	15,  // 170: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	54,  // 171: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	15,  // 172: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	56,  // 173: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	56,  // 174: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	15,  // 175: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	15,  // 176: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	61,  // 177: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	79,  // 178: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	111, // 179: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	112, // 180: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	76,  // 181: warden.v1.Control.Events:output_type -> warden.v1.Event
-	113, // 182: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	15,  // 183: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	15,  // 184: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	114, // 185: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	115, // 186: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	15,  // 187: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	116, // 188: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	117, // 189: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	118, // 190: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	119, // 191: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	135, // [135:192] is the sub-list for method output_type
-	78,  // [78:135] is the sub-list for method input_type
+	100, // 124: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	101, // 125: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	16,  // 126: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	75,  // 127: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	102, // 128: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	103, // 129: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	16,  // 130: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	104, // 131: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	105, // 132: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	106, // 133: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	107, // 134: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	108, // 135: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	109, // 136: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	110, // 137: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	4,   // 138: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	10,  // 139: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	15,  // 140: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	15,  // 141: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	15,  // 142: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	15,  // 143: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 144: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 145: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	15,  // 146: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	25,  // 147: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	27,  // 148: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	15,  // 149: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	15,  // 150: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	15,  // 151: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	30,  // 152: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	15,  // 153: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	15,  // 154: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	15,  // 155: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	15,  // 156: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	15,  // 157: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	35,  // 158: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	15,  // 159: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	15,  // 160: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	15,  // 161: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	15,  // 162: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	15,  // 163: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	15,  // 164: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	42,  // 165: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	44,  // 166: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	48,  // 167: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	111, // 168: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	15,  // 169: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	54,  // 170: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	15,  // 171: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	15,  // 172: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	15,  // 173: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	54,  // 174: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	15,  // 175: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	56,  // 176: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	56,  // 177: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	15,  // 178: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	15,  // 179: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	61,  // 180: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	79,  // 181: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	112, // 182: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	113, // 183: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	113, // 184: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	114, // 185: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	15,  // 186: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	76,  // 187: warden.v1.Control.Events:output_type -> warden.v1.Event
+	115, // 188: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	15,  // 189: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	15,  // 190: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	116, // 191: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	117, // 192: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	15,  // 193: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	118, // 194: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	119, // 195: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	120, // 196: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	121, // 197: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	138, // [138:198] is the sub-list for method output_type
+	78,  // [78:138] is the sub-list for method input_type
 	78,  // [78:78] is the sub-list for extension type_name
 	78,  // [78:78] is the sub-list for extension extendee
 	0,   // [0:78] is the sub-list for field type_name

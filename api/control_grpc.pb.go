@@ -65,6 +65,9 @@ const (
 	Control_RevocationList_FullMethodName   = "/warden.v1.Control/RevocationList"
 	Control_Logs_FullMethodName             = "/warden.v1.Control/Logs"
 	Control_Exec_FullMethodName             = "/warden.v1.Control/Exec"
+	Control_Attach_FullMethodName           = "/warden.v1.Control/Attach"
+	Control_SignalTask_FullMethodName       = "/warden.v1.Control/SignalTask"
+	Control_RemoveTask_FullMethodName       = "/warden.v1.Control/RemoveTask"
 	Control_Events_FullMethodName           = "/warden.v1.Control/Events"
 	Control_InviteOperator_FullMethodName   = "/warden.v1.Control/InviteOperator"
 	Control_UpdateOperator_FullMethodName   = "/warden.v1.Control/UpdateOperator"
@@ -194,6 +197,16 @@ type ControlClient interface {
 	// Exec runs a command in a task, on whichever node the task runs. ExecInput describes the steps.
 	// Requires apply version 6.
 	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
+	// Attach connects the caller to the input and output of a task's program. It follows the steps of
+	// Exec, with a start that has no command. The task may still be waiting for its node or its image.
+	// If the call ends early, the program keeps running. This call and the next two require apply
+	// version 9.
+	Attach(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
+	// SignalTask sends a signal to the program of a task. If the program ends, the task's service
+	// treats that like any other end.
+	SignalTask(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalReply, error)
+	// RemoveTask removes the record of an ended task. The task's node then deletes its log.
+	RemoveTask(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// Events streams committed changes as this manager applies them.
 	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error)
 	// InviteOperator creates an invitation, with which an operator logs in once at the join door.
@@ -715,9 +728,42 @@ func (c *controlClient) Exec(ctx context.Context, opts ...grpc.CallOption) (grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_ExecClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
 
+func (c *controlClient) Attach(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[4], Control_Attach_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ExecInput, ExecOutput]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_AttachClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
+
+func (c *controlClient) SignalTask(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignalReply)
+	err := c.cc.Invoke(ctx, Control_SignalTask_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RemoveTask(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_RemoveTask_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[4], Control_Events_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_Events_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -806,7 +852,7 @@ func (c *controlClient) ExportKey(ctx context.Context, in *ExportKeyRequest, opt
 
 func (c *controlClient) SearchAudit(ctx context.Context, in *SearchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SearchAuditReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_SearchAudit_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_SearchAudit_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -825,7 +871,7 @@ type Control_SearchAuditClient = grpc.ServerStreamingClient[SearchAuditReply]
 
 func (c *controlClient) ExportAudit(ctx context.Context, in *ExportAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditLines], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_ExportAudit_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[7], Control_ExportAudit_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -968,6 +1014,16 @@ type ControlServer interface {
 	// Exec runs a command in a task, on whichever node the task runs. ExecInput describes the steps.
 	// Requires apply version 6.
 	Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
+	// Attach connects the caller to the input and output of a task's program. It follows the steps of
+	// Exec, with a start that has no command. The task may still be waiting for its node or its image.
+	// If the call ends early, the program keeps running. This call and the next two require apply
+	// version 9.
+	Attach(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
+	// SignalTask sends a signal to the program of a task. If the program ends, the task's service
+	// treats that like any other end.
+	SignalTask(context.Context, *SignalRequest) (*SignalReply, error)
+	// RemoveTask removes the record of an ended task. The task's node then deletes its log.
+	RemoveTask(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	// Events streams committed changes as this manager applies them.
 	Events(*EventsRequest, grpc.ServerStreamingServer[Event]) error
 	// InviteOperator creates an invitation, with which an operator logs in once at the join door.
@@ -1136,6 +1192,15 @@ func (UnimplementedControlServer) Logs(*ControlLogsRequest, grpc.ServerStreaming
 }
 func (UnimplementedControlServer) Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
 	return status.Error(codes.Unimplemented, "method Exec not implemented")
+}
+func (UnimplementedControlServer) Attach(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
+	return status.Error(codes.Unimplemented, "method Attach not implemented")
+}
+func (UnimplementedControlServer) SignalTask(context.Context, *SignalRequest) (*SignalReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SignalTask not implemented")
+}
+func (UnimplementedControlServer) RemoveTask(context.Context, *ReferenceRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveTask not implemented")
 }
 func (UnimplementedControlServer) Events(*EventsRequest, grpc.ServerStreamingServer[Event]) error {
 	return status.Error(codes.Unimplemented, "method Events not implemented")
@@ -1987,6 +2052,49 @@ func _Control_Exec_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_ExecServer = grpc.BidiStreamingServer[ExecInput, ExecOutput]
 
+func _Control_Attach_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ControlServer).Attach(&grpc.GenericServerStream[ExecInput, ExecOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_AttachServer = grpc.BidiStreamingServer[ExecInput, ExecOutput]
+
+func _Control_SignalTask_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignalRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).SignalTask(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_SignalTask_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).SignalTask(ctx, req.(*SignalRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RemoveTask_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReferenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RemoveTask(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RemoveTask_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RemoveTask(ctx, req.(*ReferenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_Events_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(EventsRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -2340,6 +2448,14 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Control_Status_Handler,
 		},
 		{
+			MethodName: "SignalTask",
+			Handler:    _Control_SignalTask_Handler,
+		},
+		{
+			MethodName: "RemoveTask",
+			Handler:    _Control_RemoveTask_Handler,
+		},
+		{
 			MethodName: "InviteOperator",
 			Handler:    _Control_InviteOperator_Handler,
 		},
@@ -2391,6 +2507,12 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Exec",
 			Handler:       _Control_Exec_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Attach",
+			Handler:       _Control_Attach_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

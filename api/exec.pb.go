@@ -167,7 +167,10 @@ type ExecStart struct {
 	// Identifies the command in the logs of the manager and of the node.
 	Id string `protobuf:"bytes,8,opt,name=id,proto3" json:"id,omitempty"`
 	// The raft index of the state in which the manager has checked the request.
-	Index         uint64 `protobuf:"varint,9,opt,name=index,proto3" json:"index,omitempty"`
+	Index uint64 `protobuf:"varint,9,opt,name=index,proto3" json:"index,omitempty"`
+	// If true, the call came through Control.Attach. The node connects the caller to the task's
+	// program and runs no command.
+	Attach        bool `protobuf:"varint,10,opt,name=attach,proto3" json:"attach,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -265,6 +268,133 @@ func (x *ExecStart) GetIndex() uint64 {
 	return 0
 }
 
+func (x *ExecStart) GetAttach() bool {
+	if x != nil {
+		return x.Attach
+	}
+	return false
+}
+
+// SignalRequest asks for a signal to be sent to the program of a task.
+type SignalRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A reference to the task. Managers pass on the task's full ID.
+	Reference string `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	// The name of a signal, such as "SIGHUP". SIGKILL ends all processes of the task. With stop, an
+	// empty name stands for the task's stop signal.
+	Signal string `protobuf:"bytes,2,opt,name=signal,proto3" json:"signal,omitempty"`
+	// If true, the node kills the task unless it ends within the grace period. The call does not wait
+	// for the end.
+	Stop bool `protobuf:"varint,3,opt,name=stop,proto3" json:"stop,omitempty"`
+	// The grace period. A negative value stands for the task's own.
+	GraceNs int64 `protobuf:"varint,4,opt,name=grace_ns,json=graceNs,proto3" json:"grace_ns,omitempty"`
+	// Set by the manager that the operator called.
+	Caller        *Actor `protobuf:"bytes,5,opt,name=caller,proto3" json:"caller,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignalRequest) Reset() {
+	*x = SignalRequest{}
+	mi := &file_exec_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignalRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignalRequest) ProtoMessage() {}
+
+func (x *SignalRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_exec_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignalRequest.ProtoReflect.Descriptor instead.
+func (*SignalRequest) Descriptor() ([]byte, []int) {
+	return file_exec_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SignalRequest) GetReference() string {
+	if x != nil {
+		return x.Reference
+	}
+	return ""
+}
+
+func (x *SignalRequest) GetSignal() string {
+	if x != nil {
+		return x.Signal
+	}
+	return ""
+}
+
+func (x *SignalRequest) GetStop() bool {
+	if x != nil {
+		return x.Stop
+	}
+	return false
+}
+
+func (x *SignalRequest) GetGraceNs() int64 {
+	if x != nil {
+		return x.GraceNs
+	}
+	return 0
+}
+
+func (x *SignalRequest) GetCaller() *Actor {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
+}
+
+type SignalReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignalReply) Reset() {
+	*x = SignalReply{}
+	mi := &file_exec_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignalReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignalReply) ProtoMessage() {}
+
+func (x *SignalReply) ProtoReflect() protoreflect.Message {
+	mi := &file_exec_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignalReply.ProtoReflect.Descriptor instead.
+func (*SignalReply) Descriptor() ([]byte, []int) {
+	return file_exec_proto_rawDescGZIP(), []int{3}
+}
+
 // TerminalSize is the size of a terminal in characters. Each number is at most 65535.
 type TerminalSize struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -276,7 +406,7 @@ type TerminalSize struct {
 
 func (x *TerminalSize) Reset() {
 	*x = TerminalSize{}
-	mi := &file_exec_proto_msgTypes[2]
+	mi := &file_exec_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -288,7 +418,7 @@ func (x *TerminalSize) String() string {
 func (*TerminalSize) ProtoMessage() {}
 
 func (x *TerminalSize) ProtoReflect() protoreflect.Message {
-	mi := &file_exec_proto_msgTypes[2]
+	mi := &file_exec_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -301,7 +431,7 @@ func (x *TerminalSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminalSize.ProtoReflect.Descriptor instead.
 func (*TerminalSize) Descriptor() ([]byte, []int) {
-	return file_exec_proto_rawDescGZIP(), []int{2}
+	return file_exec_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TerminalSize) GetRows() uint32 {
@@ -335,7 +465,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_exec_proto_msgTypes[3]
+	mi := &file_exec_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -347,7 +477,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_exec_proto_msgTypes[3]
+	mi := &file_exec_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -360,7 +490,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_exec_proto_rawDescGZIP(), []int{3}
+	return file_exec_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ExecOutput) GetOf() isExecOutput_Of {
@@ -436,7 +566,7 @@ type ExecExit struct {
 
 func (x *ExecExit) Reset() {
 	*x = ExecExit{}
-	mi := &file_exec_proto_msgTypes[4]
+	mi := &file_exec_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +578,7 @@ func (x *ExecExit) String() string {
 func (*ExecExit) ProtoMessage() {}
 
 func (x *ExecExit) ProtoReflect() protoreflect.Message {
-	mi := &file_exec_proto_msgTypes[4]
+	mi := &file_exec_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +591,7 @@ func (x *ExecExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecExit.ProtoReflect.Descriptor instead.
 func (*ExecExit) Descriptor() ([]byte, []int) {
-	return file_exec_proto_rawDescGZIP(), []int{4}
+	return file_exec_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ExecExit) GetCode() uint32 {
@@ -489,7 +619,7 @@ const file_exec_proto_rawDesc = "" +
 	"\x05stdin\x18\x02 \x01(\fH\x00R\x05stdin\x12#\n" +
 	"\fstdin_closed\x18\x03 \x01(\bH\x00R\vstdinClosed\x121\n" +
 	"\x06resize\x18\x04 \x01(\v2\x17.warden.v1.TerminalSizeH\x00R\x06resizeB\x04\n" +
-	"\x02of\"\x8a\x02\n" +
+	"\x02of\"\xa2\x02\n" +
 	"\tExecStart\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +
@@ -499,7 +629,16 @@ const file_exec_proto_rawDesc = "" +
 	"\bterminal\x18\x06 \x01(\v2\x17.warden.v1.TerminalSizeR\bterminal\x12(\n" +
 	"\x06caller\x18\a \x01(\v2\x10.warden.v1.ActorR\x06caller\x12\x0e\n" +
 	"\x02id\x18\b \x01(\tR\x02id\x12\x14\n" +
-	"\x05index\x18\t \x01(\x04R\x05index\"<\n" +
+	"\x05index\x18\t \x01(\x04R\x05index\x12\x16\n" +
+	"\x06attach\x18\n" +
+	" \x01(\bR\x06attach\"\x9e\x01\n" +
+	"\rSignalRequest\x12\x1c\n" +
+	"\treference\x18\x01 \x01(\tR\treference\x12\x16\n" +
+	"\x06signal\x18\x02 \x01(\tR\x06signal\x12\x12\n" +
+	"\x04stop\x18\x03 \x01(\bR\x04stop\x12\x19\n" +
+	"\bgrace_ns\x18\x04 \x01(\x03R\agraceNs\x12(\n" +
+	"\x06caller\x18\x05 \x01(\v2\x10.warden.v1.ActorR\x06caller\"\r\n" +
+	"\vSignalReply\"<\n" +
 	"\fTerminalSize\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\rR\x04rows\x12\x18\n" +
 	"\acolumns\x18\x02 \x01(\rR\acolumns\"q\n" +
@@ -526,26 +665,29 @@ func file_exec_proto_rawDescGZIP() []byte {
 	return file_exec_proto_rawDescData
 }
 
-var file_exec_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_exec_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_exec_proto_goTypes = []any{
-	(*ExecInput)(nil),    // 0: warden.v1.ExecInput
-	(*ExecStart)(nil),    // 1: warden.v1.ExecStart
-	(*TerminalSize)(nil), // 2: warden.v1.TerminalSize
-	(*ExecOutput)(nil),   // 3: warden.v1.ExecOutput
-	(*ExecExit)(nil),     // 4: warden.v1.ExecExit
-	(*Actor)(nil),        // 5: warden.v1.Actor
+	(*ExecInput)(nil),     // 0: warden.v1.ExecInput
+	(*ExecStart)(nil),     // 1: warden.v1.ExecStart
+	(*SignalRequest)(nil), // 2: warden.v1.SignalRequest
+	(*SignalReply)(nil),   // 3: warden.v1.SignalReply
+	(*TerminalSize)(nil),  // 4: warden.v1.TerminalSize
+	(*ExecOutput)(nil),    // 5: warden.v1.ExecOutput
+	(*ExecExit)(nil),      // 6: warden.v1.ExecExit
+	(*Actor)(nil),         // 7: warden.v1.Actor
 }
 var file_exec_proto_depIdxs = []int32{
 	1, // 0: warden.v1.ExecInput.start:type_name -> warden.v1.ExecStart
-	2, // 1: warden.v1.ExecInput.resize:type_name -> warden.v1.TerminalSize
-	2, // 2: warden.v1.ExecStart.terminal:type_name -> warden.v1.TerminalSize
-	5, // 3: warden.v1.ExecStart.caller:type_name -> warden.v1.Actor
-	4, // 4: warden.v1.ExecOutput.exit:type_name -> warden.v1.ExecExit
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	4, // 1: warden.v1.ExecInput.resize:type_name -> warden.v1.TerminalSize
+	4, // 2: warden.v1.ExecStart.terminal:type_name -> warden.v1.TerminalSize
+	7, // 3: warden.v1.ExecStart.caller:type_name -> warden.v1.Actor
+	7, // 4: warden.v1.SignalRequest.caller:type_name -> warden.v1.Actor
+	6, // 5: warden.v1.ExecOutput.exit:type_name -> warden.v1.ExecExit
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_exec_proto_init() }
@@ -560,7 +702,7 @@ func file_exec_proto_init() {
 		(*ExecInput_StdinClosed)(nil),
 		(*ExecInput_Resize)(nil),
 	}
-	file_exec_proto_msgTypes[3].OneofWrappers = []any{
+	file_exec_proto_msgTypes[5].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -571,7 +713,7 @@ func file_exec_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_exec_proto_rawDesc), len(file_exec_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -767,8 +767,10 @@ type InfoReply struct {
 	Troubles []*ErrorDetail `protobuf:"bytes,30,rep,name=troubles,proto3" json:"troubles,omitempty"`
 	// What the node reports about itself, and the managers that it knows. Set only if
 	// InfoRequest.host is true.
-	Description   *NodeDescription `protobuf:"bytes,31,opt,name=description,proto3" json:"description,omitempty"`
-	Managers      []*ManagerInfo   `protobuf:"bytes,32,rep,name=managers,proto3" json:"managers,omitempty"`
+	Description *NodeDescription `protobuf:"bytes,31,opt,name=description,proto3" json:"description,omitempty"`
+	Managers    []*ManagerInfo   `protobuf:"bytes,32,rep,name=managers,proto3" json:"managers,omitempty"`
+	// The daemon's --discovery setting, without passwords.
+	Discovery     string `protobuf:"bytes,33,opt,name=discovery,proto3" json:"discovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -978,6 +980,13 @@ func (x *InfoReply) GetManagers() []*ManagerInfo {
 	return nil
 }
 
+func (x *InfoReply) GetDiscovery() string {
+	if x != nil {
+		return x.Discovery
+	}
+	return ""
+}
+
 var File_local_proto protoreflect.FileDescriptor
 
 const file_local_proto_rawDesc = "" +
@@ -1038,7 +1047,7 @@ const file_local_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"7\n" +
 	"\vInfoRequest\x12\x14\n" +
 	"\x05facts\x18\x01 \x01(\bR\x05facts\x12\x12\n" +
-	"\x04host\x18\x02 \x01(\bR\x04host\"\xfa\x06\n" +
+	"\x04host\x18\x02 \x01(\bR\x04host\"\x98\a\n" +
 	"\tInfoReply\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1d\n" +
 	"\n" +
@@ -1066,7 +1075,8 @@ const file_local_proto_rawDesc = "" +
 	"\rapply_version\x18\x16 \x01(\rR\fapplyVersion\x122\n" +
 	"\btroubles\x18\x1e \x03(\v2\x16.warden.v1.ErrorDetailR\btroubles\x12<\n" +
 	"\vdescription\x18\x1f \x01(\v2\x1a.warden.v1.NodeDescriptionR\vdescription\x122\n" +
-	"\bmanagers\x18  \x03(\v2\x16.warden.v1.ManagerInfoR\bmanagers2\xed\x02\n" +
+	"\bmanagers\x18  \x03(\v2\x16.warden.v1.ManagerInfoR\bmanagers\x12\x1c\n" +
+	"\tdiscovery\x18! \x01(\tR\tdiscovery2\xed\x02\n" +
 	"\x05Local\x124\n" +
 	"\x04Init\x12\x16.warden.v1.InitRequest\x1a\x14.warden.v1.InitReply\x12>\n" +
 	"\x04Join\x12\x1b.warden.v1.LocalJoinRequest\x1a\x19.warden.v1.LocalJoinReply\x127\n" +

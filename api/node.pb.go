@@ -2720,7 +2720,7 @@ const file_node_proto_rawDesc = "" +
 	"\aLineEnd\x12\x14\n" +
 	"\x10LINE_END_UNKNOWN\x10\x00\x12\x14\n" +
 	"\x10LINE_END_NEWLINE\x10\x01\x12\x11\n" +
-	"\rLINE_END_NONE\x10\x022\xb6\x06\n" +
+	"\rLINE_END_NONE\x10\x022\xf2\x06\n" +
 	"\aSession\x12@\n" +
 	"\bDescribe\x12\x1a.warden.v1.DescribeRequest\x1a\x18.warden.v1.DescribeReply\x12@\n" +
 	"\x06Assign\x12\x18.warden.v1.AssignmentSet\x1a\x18.warden.v1.AssignmentAck(\x010\x01\x12;\n" +
@@ -2731,7 +2731,8 @@ const file_node_proto_rawDesc = "" +
 	"\fCheckNetwork\x12\x1e.warden.v1.CheckNetworkRequest\x1a\x1c.warden.v1.CheckNetworkReply\x12:\n" +
 	"\x06Images\x12\x18.warden.v1.ImagesRequest\x1a\x16.warden.v1.ImagesReply\x125\n" +
 	"\x04Logs\x12\x16.warden.v1.LogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x127\n" +
-	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x12L\n" +
+	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x12:\n" +
+	"\x06Signal\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\x12L\n" +
 	"\fDeleteVolume\x12\x1e.warden.v1.DeleteVolumeRequest\x1a\x1c.warden.v1.DeleteVolumeReply\x124\n" +
 	"\x04Wipe\x12\x16.warden.v1.WipeRequest\x1a\x14.warden.v1.WipeReply\x127\n" +
 	"\x05Evict\x12\x17.warden.v1.EvictRequest\x1a\x15.warden.v1.EvictReplyB\fZ\n" +
@@ -2802,7 +2803,9 @@ var file_node_proto_goTypes = []any{
 	(*TunnelKey)(nil),           // 47: warden.v1.TunnelKey
 	(*PortConfig)(nil),          // 48: warden.v1.PortConfig
 	(*ExecInput)(nil),           // 49: warden.v1.ExecInput
-	(*ExecOutput)(nil),          // 50: warden.v1.ExecOutput
+	(*SignalRequest)(nil),       // 50: warden.v1.SignalRequest
+	(*ExecOutput)(nil),          // 51: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 52: warden.v1.SignalReply
 }
 var file_node_proto_depIdxs = []int32{
 	1,  // 0: warden.v1.ManagerList.managers:type_name -> warden.v1.ManagerInfo
@@ -2844,24 +2847,26 @@ var file_node_proto_depIdxs = []int32{
 	34, // 36: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
 	18, // 37: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
 	49, // 38: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
-	20, // 39: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
-	11, // 40: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
-	22, // 41: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
-	4,  // 42: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
-	7,  // 43: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
-	9,  // 44: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
-	14, // 45: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	17, // 46: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	30, // 47: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	32, // 48: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	35, // 49: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
-	19, // 50: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	50, // 51: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
-	21, // 52: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
-	12, // 53: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
-	23, // 54: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
-	42, // [42:55] is the sub-list for method output_type
-	29, // [29:42] is the sub-list for method input_type
+	50, // 39: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
+	20, // 40: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
+	11, // 41: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
+	22, // 42: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
+	4,  // 43: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
+	7,  // 44: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
+	9,  // 45: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
+	14, // 46: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
+	17, // 47: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	30, // 48: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	32, // 49: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	35, // 50: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	19, // 51: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	51, // 52: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
+	52, // 53: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
+	21, // 54: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	12, // 55: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
+	23, // 56: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	43, // [43:57] is the sub-list for method output_type
+	29, // [29:43] is the sub-list for method input_type
 	29, // [29:29] is the sub-list for extension type_name
 	29, // [29:29] is the sub-list for extension extendee
 	0,  // [0:29] is the sub-list for field type_name

@@ -29,6 +29,7 @@ const (
 	Session_Images_FullMethodName       = "/warden.v1.Session/Images"
 	Session_Logs_FullMethodName         = "/warden.v1.Session/Logs"
 	Session_Exec_FullMethodName         = "/warden.v1.Session/Exec"
+	Session_Signal_FullMethodName       = "/warden.v1.Session/Signal"
 	Session_DeleteVolume_FullMethodName = "/warden.v1.Session/DeleteVolume"
 	Session_Wipe_FullMethodName         = "/warden.v1.Session/Wipe"
 	Session_Evict_FullMethodName        = "/warden.v1.Session/Evict"
@@ -70,6 +71,9 @@ type SessionClient interface {
 	// Exec runs a command in one of the node's tasks, unless the task policy in the last assignment
 	// set forbids that. ExecInput describes the steps. Nodes of older versions answer Unimplemented.
 	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
+	// Signal sends a signal to the program of one of the node's tasks. Nodes of older versions answer
+	// Unimplemented.
+	Signal(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalReply, error)
 	// DeleteVolume deletes one of the node's volumes, including its data. A manager makes this call
 	// only when an operator removes the volume.
 	DeleteVolume(ctx context.Context, in *DeleteVolumeRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error)
@@ -211,6 +215,16 @@ func (c *sessionClient) Exec(ctx context.Context, opts ...grpc.CallOption) (grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Session_ExecClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
 
+func (c *sessionClient) Signal(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignalReply)
+	err := c.cc.Invoke(ctx, Session_Signal_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *sessionClient) DeleteVolume(ctx context.Context, in *DeleteVolumeRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DeleteVolumeReply)
@@ -277,6 +291,9 @@ type SessionServer interface {
 	// Exec runs a command in one of the node's tasks, unless the task policy in the last assignment
 	// set forbids that. ExecInput describes the steps. Nodes of older versions answer Unimplemented.
 	Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
+	// Signal sends a signal to the program of one of the node's tasks. Nodes of older versions answer
+	// Unimplemented.
+	Signal(context.Context, *SignalRequest) (*SignalReply, error)
 	// DeleteVolume deletes one of the node's volumes, including its data. A manager makes this call
 	// only when an operator removes the volume.
 	DeleteVolume(context.Context, *DeleteVolumeRequest) (*DeleteVolumeReply, error)
@@ -326,6 +343,9 @@ func (UnimplementedSessionServer) Logs(*LogsRequest, grpc.ServerStreamingServer[
 }
 func (UnimplementedSessionServer) Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
 	return status.Error(codes.Unimplemented, "method Exec not implemented")
+}
+func (UnimplementedSessionServer) Signal(context.Context, *SignalRequest) (*SignalReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Signal not implemented")
 }
 func (UnimplementedSessionServer) DeleteVolume(context.Context, *DeleteVolumeRequest) (*DeleteVolumeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteVolume not implemented")
@@ -486,6 +506,24 @@ func _Session_Exec_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Session_ExecServer = grpc.BidiStreamingServer[ExecInput, ExecOutput]
 
+func _Session_Signal_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignalRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SessionServer).Signal(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Session_Signal_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SessionServer).Signal(ctx, req.(*SignalRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Session_DeleteVolume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DeleteVolumeRequest)
 	if err := dec(in); err != nil {
@@ -566,6 +604,10 @@ var Session_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Images",
 			Handler:    _Session_Images_Handler,
+		},
+		{
+			MethodName: "Signal",
+			Handler:    _Session_Signal_Handler,
 		},
 		{
 			MethodName: "DeleteVolume",

@@ -600,6 +600,59 @@ func (Confinement) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{9}
 }
 
+// Stdin says whether attached clients can write to the standard input of a task's program.
+type Stdin int32
+
+const (
+	// Nothing writes to the input.
+	Stdin_STDIN_UNSPECIFIED Stdin = 0
+	// The input stays open while clients come and go.
+	Stdin_STDIN_OPEN Stdin = 1
+	// The input ends when the first client that writes to it closes it or detaches.
+	Stdin_STDIN_ONCE Stdin = 2
+)
+
+// Enum value maps for Stdin.
+var (
+	Stdin_name = map[int32]string{
+		0: "STDIN_UNSPECIFIED",
+		1: "STDIN_OPEN",
+		2: "STDIN_ONCE",
+	}
+	Stdin_value = map[string]int32{
+		"STDIN_UNSPECIFIED": 0,
+		"STDIN_OPEN":        1,
+		"STDIN_ONCE":        2,
+	}
+)
+
+func (x Stdin) Enum() *Stdin {
+	p := new(Stdin)
+	*p = x
+	return p
+}
+
+func (x Stdin) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Stdin) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[10].Descriptor()
+}
+
+func (Stdin) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[10]
+}
+
+func (x Stdin) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Stdin.Descriptor instead.
+func (Stdin) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{10}
+}
+
 // Init says which program is process 1 of a task.
 type Init int32
 
@@ -638,11 +691,11 @@ func (x Init) String() string {
 }
 
 func (Init) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[10].Descriptor()
+	return file_objects_proto_enumTypes[11].Descriptor()
 }
 
 func (Init) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[10]
+	return &file_objects_proto_enumTypes[11]
 }
 
 func (x Init) Number() protoreflect.EnumNumber {
@@ -651,7 +704,7 @@ func (x Init) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Init.Descriptor instead.
 func (Init) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 type NetworkMode int32
@@ -693,11 +746,11 @@ func (x NetworkMode) String() string {
 }
 
 func (NetworkMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[11].Descriptor()
+	return file_objects_proto_enumTypes[12].Descriptor()
 }
 
 func (NetworkMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[11]
+	return &file_objects_proto_enumTypes[12]
 }
 
 func (x NetworkMode) Number() protoreflect.EnumNumber {
@@ -706,7 +759,7 @@ func (x NetworkMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NetworkMode.Descriptor instead.
 func (NetworkMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 type PublishMode int32
@@ -745,11 +798,11 @@ func (x PublishMode) String() string {
 }
 
 func (PublishMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[12].Descriptor()
+	return file_objects_proto_enumTypes[13].Descriptor()
 }
 
 func (PublishMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[12]
+	return &file_objects_proto_enumTypes[13]
 }
 
 func (x PublishMode) Number() protoreflect.EnumNumber {
@@ -758,7 +811,7 @@ func (x PublishMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PublishMode.Descriptor instead.
 func (PublishMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 type EndpointMode int32
@@ -797,11 +850,11 @@ func (x EndpointMode) String() string {
 }
 
 func (EndpointMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[13].Descriptor()
+	return file_objects_proto_enumTypes[14].Descriptor()
 }
 
 func (EndpointMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[13]
+	return &file_objects_proto_enumTypes[14]
 }
 
 func (x EndpointMode) Number() protoreflect.EnumNumber {
@@ -810,7 +863,7 @@ func (x EndpointMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use EndpointMode.Descriptor instead.
 func (EndpointMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 // FailureAction says what happens to an update when too many new tasks fail.
@@ -852,11 +905,11 @@ func (x FailureAction) String() string {
 }
 
 func (FailureAction) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[14].Descriptor()
+	return file_objects_proto_enumTypes[15].Descriptor()
 }
 
 func (FailureAction) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[14]
+	return &file_objects_proto_enumTypes[15]
 }
 
 func (x FailureAction) Number() protoreflect.EnumNumber {
@@ -865,7 +918,7 @@ func (x FailureAction) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FailureAction.Descriptor instead.
 func (FailureAction) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 type UpdateOrder int32
@@ -903,11 +956,11 @@ func (x UpdateOrder) String() string {
 }
 
 func (UpdateOrder) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[15].Descriptor()
+	return file_objects_proto_enumTypes[16].Descriptor()
 }
 
 func (UpdateOrder) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[15]
+	return &file_objects_proto_enumTypes[16]
 }
 
 func (x UpdateOrder) Number() protoreflect.EnumNumber {
@@ -916,7 +969,7 @@ func (x UpdateOrder) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateOrder.Descriptor instead.
 func (UpdateOrder) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 type PlacementStrategy int32
@@ -959,11 +1012,11 @@ func (x PlacementStrategy) String() string {
 }
 
 func (PlacementStrategy) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[16].Descriptor()
+	return file_objects_proto_enumTypes[17].Descriptor()
 }
 
 func (PlacementStrategy) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[16]
+	return &file_objects_proto_enumTypes[17]
 }
 
 func (x PlacementStrategy) Number() protoreflect.EnumNumber {
@@ -972,7 +1025,7 @@ func (x PlacementStrategy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementStrategy.Descriptor instead.
 func (PlacementStrategy) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 // ServiceMode determines how many tasks a service has. The mode and the fields that depend on it
@@ -1020,11 +1073,11 @@ func (x ServiceMode) String() string {
 }
 
 func (ServiceMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[17].Descriptor()
+	return file_objects_proto_enumTypes[18].Descriptor()
 }
 
 func (ServiceMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[17]
+	return &file_objects_proto_enumTypes[18]
 }
 
 func (x ServiceMode) Number() protoreflect.EnumNumber {
@@ -1033,7 +1086,7 @@ func (x ServiceMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ServiceMode.Descriptor instead.
 func (ServiceMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 type UpdateState int32
@@ -1085,11 +1138,11 @@ func (x UpdateState) String() string {
 }
 
 func (UpdateState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[18].Descriptor()
+	return file_objects_proto_enumTypes[19].Descriptor()
 }
 
 func (UpdateState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[18]
+	return &file_objects_proto_enumTypes[19]
 }
 
 func (x UpdateState) Number() protoreflect.EnumNumber {
@@ -1098,7 +1151,7 @@ func (x UpdateState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateState.Descriptor instead.
 func (UpdateState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 type TaskState int32
@@ -1164,11 +1217,11 @@ func (x TaskState) String() string {
 }
 
 func (TaskState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[19].Descriptor()
+	return file_objects_proto_enumTypes[20].Descriptor()
 }
 
 func (TaskState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[19]
+	return &file_objects_proto_enumTypes[20]
 }
 
 func (x TaskState) Number() protoreflect.EnumNumber {
@@ -1177,7 +1230,7 @@ func (x TaskState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TaskState.Descriptor instead.
 func (TaskState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 // Health is the result of a task's health checks. A task with a health check stays in the state
@@ -1220,11 +1273,11 @@ func (x Health) String() string {
 }
 
 func (Health) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[20].Descriptor()
+	return file_objects_proto_enumTypes[21].Descriptor()
 }
 
 func (Health) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[20]
+	return &file_objects_proto_enumTypes[21]
 }
 
 func (x Health) Number() protoreflect.EnumNumber {
@@ -1233,7 +1286,7 @@ func (x Health) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Health.Descriptor instead.
 func (Health) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 // Meta holds the version and the timestamps of a record. The store sets Meta when it applies a
@@ -4830,8 +4883,12 @@ type Container struct {
 	// Keeps set-uid programs from gaining privileges even if the task's zone allows them. Requires
 	// apply version 8.
 	NoNewPrivileges bool `protobuf:"varint,19,opt,name=no_new_privileges,json=noNewPrivileges,proto3" json:"no_new_privileges,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Requires apply version 9.
+	Stdin Stdin `protobuf:"varint,20,opt,name=stdin,proto3,enum=warden.v1.Stdin" json:"stdin,omitempty"`
+	// If true, the node fills in TaskStatus.exposed. Requires apply version 9.
+	ReportExposed bool `protobuf:"varint,21,opt,name=report_exposed,json=reportExposed,proto3" json:"report_exposed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Container) Reset() {
@@ -4993,6 +5050,20 @@ func (x *Container) GetInit() Init {
 func (x *Container) GetNoNewPrivileges() bool {
 	if x != nil {
 		return x.NoNewPrivileges
+	}
+	return false
+}
+
+func (x *Container) GetStdin() Stdin {
+	if x != nil {
+		return x.Stdin
+	}
+	return Stdin_STDIN_UNSPECIFIED
+}
+
+func (x *Container) GetReportExposed() bool {
+	if x != nil {
+		return x.ReportExposed
 	}
 	return false
 }
@@ -5419,7 +5490,9 @@ type ServiceSpec struct {
 	Placement *Placement `protobuf:"bytes,11,opt,name=placement,proto3" json:"placement,omitempty"`
 	// The fields of a Docker spec that have no effect in Warden, by their path in that spec. Only
 	// package dockerspec interprets them. Requires apply version 8.
-	DockerFields  map[string]string `protobuf:"bytes,12,rep,name=docker_fields,json=dockerFields,proto3" json:"docker_fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	DockerFields map[string]string `protobuf:"bytes,12,rep,name=docker_fields,json=dockerFields,proto3" json:"docker_fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Set if `docker run` or `docker create` made the service. Requires apply version 9.
+	Run           *Run `protobuf:"bytes,13,opt,name=run,proto3" json:"run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5538,6 +5611,78 @@ func (x *ServiceSpec) GetDockerFields() map[string]string {
 	return nil
 }
 
+func (x *ServiceSpec) GetRun() *Run {
+	if x != nil {
+		return x.Run
+	}
+	return nil
+}
+
+// Run makes a replicated service with one replica behave like a container of a Docker Engine.
+type Run struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If true, the service starts no task, and its running task is shut down. Its ended tasks stay,
+	// with their logs and exit codes. A container that was created and never started is stopped.
+	Stopped bool `protobuf:"varint,1,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// If true, the leader removes the service soon after its task has ended.
+	AutoRemove bool `protobuf:"varint,2,opt,name=auto_remove,json=autoRemove,proto3" json:"auto_remove,omitempty"`
+	// If true, the first task of each spec version gets Task.await_client.
+	AwaitClient   bool `protobuf:"varint,3,opt,name=await_client,json=awaitClient,proto3" json:"await_client,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Run) Reset() {
+	*x = Run{}
+	mi := &file_objects_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Run) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Run) ProtoMessage() {}
+
+func (x *Run) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Run.ProtoReflect.Descriptor instead.
+func (*Run) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *Run) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
+}
+
+func (x *Run) GetAutoRemove() bool {
+	if x != nil {
+		return x.AutoRemove
+	}
+	return false
+}
+
+func (x *Run) GetAwaitClient() bool {
+	if x != nil {
+		return x.AwaitClient
+	}
+	return false
+}
+
 // Placement says how to choose among the nodes that can run a service's tasks. The settings apply
 // when a task is placed, so changing them does not replace running tasks.
 type Placement struct {
@@ -5560,7 +5705,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5572,7 +5717,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5585,7 +5730,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -5648,7 +5793,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5660,7 +5805,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5673,7 +5818,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Service) GetId() string {
@@ -5749,7 +5894,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5761,7 +5906,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5774,7 +5919,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -5816,7 +5961,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5828,7 +5973,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5841,7 +5986,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -5907,7 +6052,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5919,7 +6064,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5932,7 +6077,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -5978,14 +6123,17 @@ type TaskStatus struct {
 	Health Health `protobuf:"varint,9,opt,name=health,proto3,enum=warden.v1.Health" json:"health,omitempty"`
 	// The target ports of the service's published ports on which the task does not listen. Requires
 	// apply version 5.
-	Silent        []*HostPort `protobuf:"bytes,10,rep,name=silent,proto3" json:"silent,omitempty"`
+	Silent []*HostPort `protobuf:"bytes,10,rep,name=silent,proto3" json:"silent,omitempty"`
+	// The ports that the task's image declares with EXPOSE. Nodes report them for a task whose
+	// container has report_exposed. Requires apply version 9.
+	Exposed       []*HostPort `protobuf:"bytes,11,rep,name=exposed,proto3" json:"exposed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5997,7 +6145,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6010,7 +6158,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -6083,6 +6231,13 @@ func (x *TaskStatus) GetSilent() []*HostPort {
 	return nil
 }
 
+func (x *TaskStatus) GetExposed() []*HostPort {
+	if x != nil {
+		return x.Exposed
+	}
+	return nil
+}
+
 type Task struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -6127,14 +6282,18 @@ type Task struct {
 	MovingSinceNs int64 `protobuf:"varint,22,opt,name=moving_since_ns,json=movingSinceNs,proto3" json:"moving_since_ns,omitempty"`
 	// The store sets this field when it places a task that has placeholders or templates. The values
 	// never change, so that the node and all managers get the same names. Requires apply version 6.
-	Node          *TaskNode `protobuf:"bytes,23,opt,name=node,proto3" json:"node,omitempty"`
+	Node *TaskNode `protobuf:"bytes,23,opt,name=node,proto3" json:"node,omitempty"`
+	// If true, the node holds the program back until a client has attached, so that the client misses
+	// no output. After ClientWait, the program starts without a client. Requires apply
+	// version 9.
+	AwaitClient   bool `protobuf:"varint,24,opt,name=await_client,json=awaitClient,proto3" json:"await_client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6146,7 +6305,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6159,7 +6318,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Task) GetId() string {
@@ -6316,6 +6475,13 @@ func (x *Task) GetNode() *TaskNode {
 	return nil
 }
 
+func (x *Task) GetAwaitClient() bool {
+	if x != nil {
+		return x.AwaitClient
+	}
+	return false
+}
+
 // TaskNode holds the values of the placeholders that describe a task's node. The node reported
 // them, so they are not trusted.
 type TaskNode struct {
@@ -6329,7 +6495,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6341,7 +6507,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6354,7 +6520,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -6390,7 +6556,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6402,7 +6568,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6415,7 +6581,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -6458,7 +6624,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6470,7 +6636,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6483,7 +6649,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{47}
+	return file_objects_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Secret) GetId() string {
@@ -6562,7 +6728,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6574,7 +6740,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6587,7 +6753,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{48}
+	return file_objects_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -6629,7 +6795,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6641,7 +6807,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6654,7 +6820,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{49}
+	return file_objects_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -6752,7 +6918,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6764,7 +6930,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6777,7 +6943,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{50}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Exposure) GetId() string {
@@ -6886,7 +7052,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6898,7 +7064,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6911,7 +7077,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Volume) GetId() string {
@@ -7005,7 +7171,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7017,7 +7183,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7030,7 +7196,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -7672,7 +7838,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x0ewritable_below\x18\f \x01(\bR\rwritableBelow\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xef\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbe\x06\n" +
 	"\tContainer\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12\x1b\n" +
 	"\tread_only\x18\x02 \x01(\bR\breadOnly\x12\x12\n" +
@@ -7698,7 +7864,9 @@ const file_objects_proto_rawDesc = "" +
 	"dnsOptions\x12*\n" +
 	"\x05hosts\x18\x11 \x03(\v2\x14.warden.v1.HostEntryR\x05hosts\x12#\n" +
 	"\x04init\x18\x12 \x01(\x0e2\x0f.warden.v1.InitR\x04init\x12*\n" +
-	"\x11no_new_privileges\x18\x13 \x01(\bR\x0fnoNewPrivileges\x1a:\n" +
+	"\x11no_new_privileges\x18\x13 \x01(\bR\x0fnoNewPrivileges\x12&\n" +
+	"\x05stdin\x18\x14 \x01(\x0e2\x10.warden.v1.StdinR\x05stdin\x12%\n" +
+	"\x0ereport_exposed\x18\x15 \x01(\bR\rreportExposed\x1a:\n" +
 	"\fSysctlsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"D\n" +
@@ -7731,7 +7899,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"monitor_ns\x18\x04 \x01(\x03R\tmonitorNs\x12*\n" +
 	"\x11max_failure_ratio\x18\x05 \x01(\x01R\x0fmaxFailureRatio\x12,\n" +
-	"\x05order\x18\x06 \x01(\x0e2\x16.warden.v1.UpdateOrderR\x05order\"\xc5\x05\n" +
+	"\x05order\x18\x06 \x01(\x0e2\x16.warden.v1.UpdateOrderR\x05order\"\xe7\x05\n" +
 	"\vServiceSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x06labels\x18\x02 \x03(\v2\".warden.v1.ServiceSpec.LabelsEntryR\x06labels\x12\x1a\n" +
@@ -7745,13 +7913,19 @@ const file_objects_proto_rawDesc = "" +
 	"\x0emax_concurrent\x18\n" +
 	" \x01(\x04R\rmaxConcurrent\x122\n" +
 	"\tplacement\x18\v \x01(\v2\x14.warden.v1.PlacementR\tplacement\x12M\n" +
-	"\rdocker_fields\x18\f \x03(\v2(.warden.v1.ServiceSpec.DockerFieldsEntryR\fdockerFields\x1a9\n" +
+	"\rdocker_fields\x18\f \x03(\v2(.warden.v1.ServiceSpec.DockerFieldsEntryR\fdockerFields\x12 \n" +
+	"\x03run\x18\r \x01(\v2\x0e.warden.v1.RunR\x03run\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
 	"\x11DockerFieldsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdb\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"c\n" +
+	"\x03Run\x12\x18\n" +
+	"\astopped\x18\x01 \x01(\bR\astopped\x12\x1f\n" +
+	"\vauto_remove\x18\x02 \x01(\bR\n" +
+	"autoRemove\x12!\n" +
+	"\fawait_client\x18\x03 \x01(\bR\vawaitClient\"\xdb\x01\n" +
 	"\tPlacement\x12\x18\n" +
 	"\aspreads\x18\x01 \x03(\tR\aspreads\x121\n" +
 	"\x15replicas_max_per_node\x18\x02 \x01(\rR\x12replicasMaxPerNode\x12\x1e\n" +
@@ -7789,7 +7963,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xcd\x02\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xfc\x02\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -7802,7 +7976,8 @@ const file_objects_proto_rawDesc = "" +
 	"\trefreshes\x18\b \x01(\rR\trefreshes\x12)\n" +
 	"\x06health\x18\t \x01(\x0e2\x11.warden.v1.HealthR\x06health\x12+\n" +
 	"\x06silent\x18\n" +
-	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\"\x8f\x06\n" +
+	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12-\n" +
+	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\"\xb2\x06\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -7828,7 +8003,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x05login\x18\x14 \x01(\v2\x1a.warden.v1.SecretReferenceR\x05login\x12,\n" +
 	"\x06states\x18\x15 \x03(\v2\x14.warden.v1.StateTimeR\x06states\x12&\n" +
 	"\x0fmoving_since_ns\x18\x16 \x01(\x03R\rmovingSinceNs\x12'\n" +
-	"\x04node\x18\x17 \x01(\v2\x13.warden.v1.TaskNodeR\x04node\"J\n" +
+	"\x04node\x18\x17 \x01(\v2\x13.warden.v1.TaskNodeR\x04node\x12!\n" +
+	"\fawait_client\x18\x18 \x01(\bR\vawaitClient\"J\n" +
 	"\bTaskNode\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -7975,7 +8151,13 @@ const file_objects_proto_rawDesc = "" +
 	"\vConfinement\x12\x1b\n" +
 	"\x17CONFINEMENT_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12CONFINEMENT_STRICT\x10\x01\x12\x18\n" +
-	"\x14CONFINEMENT_ORDINARY\x10\x02*=\n" +
+	"\x14CONFINEMENT_ORDINARY\x10\x02*>\n" +
+	"\x05Stdin\x12\x15\n" +
+	"\x11STDIN_UNSPECIFIED\x10\x00\x12\x0e\n" +
+	"\n" +
+	"STDIN_OPEN\x10\x01\x12\x0e\n" +
+	"\n" +
+	"STDIN_ONCE\x10\x02*=\n" +
 	"\x04Init\x12\x14\n" +
 	"\x10INIT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vINIT_ALWAYS\x10\x01\x12\x0e\n" +
@@ -8056,8 +8238,8 @@ func file_objects_proto_rawDescGZIP() []byte {
 	return file_objects_proto_rawDescData
 }
 
-var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 22)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -8069,211 +8251,216 @@ var file_objects_proto_goTypes = []any{
 	(RestartCondition)(0),     // 7: warden.v1.RestartCondition
 	(MountType)(0),            // 8: warden.v1.MountType
 	(Confinement)(0),          // 9: warden.v1.Confinement
-	(Init)(0),                 // 10: warden.v1.Init
-	(NetworkMode)(0),          // 11: warden.v1.NetworkMode
-	(PublishMode)(0),          // 12: warden.v1.PublishMode
-	(EndpointMode)(0),         // 13: warden.v1.EndpointMode
-	(FailureAction)(0),        // 14: warden.v1.FailureAction
-	(UpdateOrder)(0),          // 15: warden.v1.UpdateOrder
-	(PlacementStrategy)(0),    // 16: warden.v1.PlacementStrategy
-	(ServiceMode)(0),          // 17: warden.v1.ServiceMode
-	(UpdateState)(0),          // 18: warden.v1.UpdateState
-	(TaskState)(0),            // 19: warden.v1.TaskState
-	(Health)(0),               // 20: warden.v1.Health
-	(*Meta)(nil),              // 21: warden.v1.Meta
-	(*Cluster)(nil),           // 22: warden.v1.Cluster
-	(*AuditKey)(nil),          // 23: warden.v1.AuditKey
-	(*Operator)(nil),          // 24: warden.v1.Operator
-	(*Grant)(nil),             // 25: warden.v1.Grant
-	(*OperatorKey)(nil),       // 26: warden.v1.OperatorKey
-	(*RootChain)(nil),         // 27: warden.v1.RootChain
-	(*OldRoot)(nil),           // 28: warden.v1.OldRoot
-	(*RootRotation)(nil),      // 29: warden.v1.RootRotation
-	(*NodeDescription)(nil),   // 30: warden.v1.NodeDescription
-	(*NetworkReport)(nil),     // 31: warden.v1.NetworkReport
-	(*TunnelKey)(nil),         // 32: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 33: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 34: warden.v1.Ability
-	(*Node)(nil),              // 35: warden.v1.Node
-	(*IssuedCertificate)(nil), // 36: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 37: warden.v1.Tombstone
-	(*Zone)(nil),              // 38: warden.v1.Zone
-	(*TaskPolicy)(nil),        // 39: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 40: warden.v1.HostPort
-	(*Network)(nil),           // 41: warden.v1.Network
-	(*AddressBlock)(nil),      // 42: warden.v1.AddressBlock
-	(*Token)(nil),             // 43: warden.v1.Token
-	(*SecretReference)(nil),   // 44: warden.v1.SecretReference
-	(*Resources)(nil),         // 45: warden.v1.Resources
-	(*TaskSpec)(nil),          // 46: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 47: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 48: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 49: warden.v1.HealthCheck
-	(*Mount)(nil),             // 50: warden.v1.Mount
-	(*Container)(nil),         // 51: warden.v1.Container
-	(*Ulimit)(nil),            // 52: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 53: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 54: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 55: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 56: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 57: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 58: warden.v1.ServiceSpec
-	(*Placement)(nil),         // 59: warden.v1.Placement
-	(*Service)(nil),           // 60: warden.v1.Service
-	(*VirtualIP)(nil),         // 61: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 62: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 63: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 64: warden.v1.TaskStatus
-	(*Task)(nil),              // 65: warden.v1.Task
-	(*TaskNode)(nil),          // 66: warden.v1.TaskNode
-	(*StateTime)(nil),         // 67: warden.v1.StateTime
-	(*Secret)(nil),            // 68: warden.v1.Secret
-	(*RegistryLogin)(nil),     // 69: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 70: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 71: warden.v1.Exposure
-	(*Volume)(nil),            // 72: warden.v1.Volume
-	(*Object)(nil),            // 73: warden.v1.Object
-	nil,                       // 74: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 75: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 76: warden.v1.Node.LabelsEntry
-	nil,                       // 77: warden.v1.Network.LabelsEntry
-	nil,                       // 78: warden.v1.Network.OptionsEntry
-	nil,                       // 79: warden.v1.Resources.GenericEntry
-	nil,                       // 80: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 81: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 82: warden.v1.Mount.LabelsEntry
-	nil,                       // 83: warden.v1.Container.SysctlsEntry
-	nil,                       // 84: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 85: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 86: warden.v1.Secret.LabelsEntry
-	nil,                       // 87: warden.v1.Volume.LabelsEntry
+	(Stdin)(0),                // 10: warden.v1.Stdin
+	(Init)(0),                 // 11: warden.v1.Init
+	(NetworkMode)(0),          // 12: warden.v1.NetworkMode
+	(PublishMode)(0),          // 13: warden.v1.PublishMode
+	(EndpointMode)(0),         // 14: warden.v1.EndpointMode
+	(FailureAction)(0),        // 15: warden.v1.FailureAction
+	(UpdateOrder)(0),          // 16: warden.v1.UpdateOrder
+	(PlacementStrategy)(0),    // 17: warden.v1.PlacementStrategy
+	(ServiceMode)(0),          // 18: warden.v1.ServiceMode
+	(UpdateState)(0),          // 19: warden.v1.UpdateState
+	(TaskState)(0),            // 20: warden.v1.TaskState
+	(Health)(0),               // 21: warden.v1.Health
+	(*Meta)(nil),              // 22: warden.v1.Meta
+	(*Cluster)(nil),           // 23: warden.v1.Cluster
+	(*AuditKey)(nil),          // 24: warden.v1.AuditKey
+	(*Operator)(nil),          // 25: warden.v1.Operator
+	(*Grant)(nil),             // 26: warden.v1.Grant
+	(*OperatorKey)(nil),       // 27: warden.v1.OperatorKey
+	(*RootChain)(nil),         // 28: warden.v1.RootChain
+	(*OldRoot)(nil),           // 29: warden.v1.OldRoot
+	(*RootRotation)(nil),      // 30: warden.v1.RootRotation
+	(*NodeDescription)(nil),   // 31: warden.v1.NodeDescription
+	(*NetworkReport)(nil),     // 32: warden.v1.NetworkReport
+	(*TunnelKey)(nil),         // 33: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 34: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 35: warden.v1.Ability
+	(*Node)(nil),              // 36: warden.v1.Node
+	(*IssuedCertificate)(nil), // 37: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 38: warden.v1.Tombstone
+	(*Zone)(nil),              // 39: warden.v1.Zone
+	(*TaskPolicy)(nil),        // 40: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 41: warden.v1.HostPort
+	(*Network)(nil),           // 42: warden.v1.Network
+	(*AddressBlock)(nil),      // 43: warden.v1.AddressBlock
+	(*Token)(nil),             // 44: warden.v1.Token
+	(*SecretReference)(nil),   // 45: warden.v1.SecretReference
+	(*Resources)(nil),         // 46: warden.v1.Resources
+	(*TaskSpec)(nil),          // 47: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 48: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 49: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 50: warden.v1.HealthCheck
+	(*Mount)(nil),             // 51: warden.v1.Mount
+	(*Container)(nil),         // 52: warden.v1.Container
+	(*Ulimit)(nil),            // 53: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 54: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 55: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 56: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 57: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 58: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 59: warden.v1.ServiceSpec
+	(*Run)(nil),               // 60: warden.v1.Run
+	(*Placement)(nil),         // 61: warden.v1.Placement
+	(*Service)(nil),           // 62: warden.v1.Service
+	(*VirtualIP)(nil),         // 63: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 64: warden.v1.UpdateStatus
+	(*PreviousSpec)(nil),      // 65: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 66: warden.v1.TaskStatus
+	(*Task)(nil),              // 67: warden.v1.Task
+	(*TaskNode)(nil),          // 68: warden.v1.TaskNode
+	(*StateTime)(nil),         // 69: warden.v1.StateTime
+	(*Secret)(nil),            // 70: warden.v1.Secret
+	(*RegistryLogin)(nil),     // 71: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 72: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 73: warden.v1.Exposure
+	(*Volume)(nil),            // 74: warden.v1.Volume
+	(*Object)(nil),            // 75: warden.v1.Object
+	nil,                       // 76: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 77: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 78: warden.v1.Node.LabelsEntry
+	nil,                       // 79: warden.v1.Network.LabelsEntry
+	nil,                       // 80: warden.v1.Network.OptionsEntry
+	nil,                       // 81: warden.v1.Resources.GenericEntry
+	nil,                       // 82: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 83: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 84: warden.v1.Mount.LabelsEntry
+	nil,                       // 85: warden.v1.Container.SysctlsEntry
+	nil,                       // 86: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 87: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 88: warden.v1.Secret.LabelsEntry
+	nil,                       // 89: warden.v1.Volume.LabelsEntry
 }
 var file_objects_proto_depIdxs = []int32{
-	21,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
-	16,  // 1: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	36,  // 2: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	22,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
+	17,  // 1: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	37,  // 2: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
 	3,   // 3: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
-	28,  // 4: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
-	29,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
-	27,  // 6: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
-	23,  // 7: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	21,  // 8: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	25,  // 9: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	26,  // 10: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	29,  // 4: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
+	30,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
+	28,  // 6: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
+	24,  // 7: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
+	22,  // 8: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	26,  // 9: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	27,  // 10: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
 	4,   // 11: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	74,  // 12: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	34,  // 13: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	31,  // 14: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	75,  // 15: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	32,  // 16: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	32,  // 17: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	21,  // 18: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	76,  // 12: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	35,  // 13: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	32,  // 14: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	77,  // 15: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	33,  // 16: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	33,  // 17: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	22,  // 18: warden.v1.Node.meta:type_name -> warden.v1.Meta
 	1,   // 19: warden.v1.Node.role:type_name -> warden.v1.Role
 	1,   // 20: warden.v1.Node.desired_role:type_name -> warden.v1.Role
 	2,   // 21: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	76,  // 22: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	30,  // 23: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	78,  // 22: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	31,  // 23: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
 	1,   // 24: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	33,  // 25: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	36,  // 26: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	21,  // 27: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	34,  // 25: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	37,  // 26: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 27: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
 	1,   // 28: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	36,  // 29: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	21,  // 30: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	40,  // 31: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	39,  // 32: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	37,  // 29: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 30: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	41,  // 31: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	40,  // 32: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
 	9,   // 33: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
 	5,   // 34: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	21,  // 35: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	77,  // 36: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	78,  // 37: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	21,  // 38: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	21,  // 39: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	22,  // 35: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	79,  // 36: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	80,  // 37: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	22,  // 38: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	22,  // 39: warden.v1.Token.meta:type_name -> warden.v1.Meta
 	1,   // 40: warden.v1.Token.role:type_name -> warden.v1.Role
 	6,   // 41: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	79,  // 42: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	80,  // 43: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	44,  // 44: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	45,  // 45: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	81,  // 42: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	82,  // 43: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	45,  // 44: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	46,  // 45: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
 	7,   // 46: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	54,  // 47: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	51,  // 48: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	44,  // 49: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	50,  // 50: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	49,  // 51: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	48,  // 52: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	47,  // 53: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	81,  // 54: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	55,  // 47: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	52,  // 48: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	45,  // 49: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	51,  // 50: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	50,  // 51: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	49,  // 52: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	48,  // 53: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	83,  // 54: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
 	8,   // 55: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	82,  // 56: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	84,  // 56: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
 	9,   // 57: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	83,  // 58: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	52,  // 59: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	53,  // 60: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	10,  // 61: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 62: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	55,  // 63: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 64: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	12,  // 65: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	14,  // 66: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	15,  // 67: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	84,  // 68: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	46,  // 69: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	57,  // 70: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	56,  // 71: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	13,  // 72: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	57,  // 73: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	17,  // 74: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	59,  // 75: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	85,  // 76: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	16,  // 77: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	21,  // 78: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	58,  // 79: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	62,  // 80: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	63,  // 81: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	61,  // 82: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	56,  // 83: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	18,  // 84: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	58,  // 85: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	19,  // 86: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	20,  // 87: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	40,  // 88: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	21,  // 89: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	19,  // 90: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	64,  // 91: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	46,  // 92: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	44,  // 93: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	67,  // 94: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	66,  // 95: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	19,  // 96: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	21,  // 97: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	86,  // 98: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	69,  // 99: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	21,  // 100: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	21,  // 101: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	21,  // 102: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	87,  // 103: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	22,  // 104: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	35,  // 105: warden.v1.Object.node:type_name -> warden.v1.Node
-	37,  // 106: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	38,  // 107: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	43,  // 108: warden.v1.Object.token:type_name -> warden.v1.Token
-	60,  // 109: warden.v1.Object.service:type_name -> warden.v1.Service
-	65,  // 110: warden.v1.Object.task:type_name -> warden.v1.Task
-	68,  // 111: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	70,  // 112: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	71,  // 113: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	41,  // 114: warden.v1.Object.network:type_name -> warden.v1.Network
-	42,  // 115: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	68,  // 116: warden.v1.Object.config:type_name -> warden.v1.Secret
-	70,  // 117: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	72,  // 118: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	24,  // 119: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	120, // [120:120] is the sub-list for method output_type
-	120, // [120:120] is the sub-list for method input_type
-	120, // [120:120] is the sub-list for extension type_name
-	120, // [120:120] is the sub-list for extension extendee
-	0,   // [0:120] is the sub-list for field type_name
+	85,  // 58: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	53,  // 59: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	54,  // 60: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	11,  // 61: warden.v1.Container.init:type_name -> warden.v1.Init
+	10,  // 62: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	12,  // 63: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	56,  // 64: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 65: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	13,  // 66: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	15,  // 67: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	16,  // 68: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	86,  // 69: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	47,  // 70: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	58,  // 71: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	57,  // 72: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	14,  // 73: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	58,  // 74: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	18,  // 75: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	61,  // 76: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	87,  // 77: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	60,  // 78: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	17,  // 79: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	22,  // 80: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	59,  // 81: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	64,  // 82: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	65,  // 83: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	63,  // 84: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	57,  // 85: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	19,  // 86: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	59,  // 87: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	20,  // 88: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	21,  // 89: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	41,  // 90: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	41,  // 91: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	22,  // 92: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	20,  // 93: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	66,  // 94: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	47,  // 95: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	45,  // 96: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	69,  // 97: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	68,  // 98: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	20,  // 99: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	22,  // 100: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	88,  // 101: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	71,  // 102: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	22,  // 103: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	22,  // 104: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	22,  // 105: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	89,  // 106: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	23,  // 107: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	36,  // 108: warden.v1.Object.node:type_name -> warden.v1.Node
+	38,  // 109: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	39,  // 110: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	44,  // 111: warden.v1.Object.token:type_name -> warden.v1.Token
+	62,  // 112: warden.v1.Object.service:type_name -> warden.v1.Service
+	67,  // 113: warden.v1.Object.task:type_name -> warden.v1.Task
+	70,  // 114: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	72,  // 115: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	73,  // 116: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	42,  // 117: warden.v1.Object.network:type_name -> warden.v1.Network
+	43,  // 118: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	70,  // 119: warden.v1.Object.config:type_name -> warden.v1.Secret
+	72,  // 120: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	74,  // 121: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	25,  // 122: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	123, // [123:123] is the sub-list for method output_type
+	123, // [123:123] is the sub-list for method input_type
+	123, // [123:123] is the sub-list for extension type_name
+	123, // [123:123] is the sub-list for extension extendee
+	0,   // [0:123] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -8281,7 +8468,7 @@ func file_objects_proto_init() {
 	if File_objects_proto != nil {
 		return
 	}
-	file_objects_proto_msgTypes[52].OneofWrappers = []any{
+	file_objects_proto_msgTypes[53].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -8304,8 +8491,8 @@ func file_objects_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
-			NumEnums:      21,
-			NumMessages:   67,
+			NumEnums:      22,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1037,7 +1037,7 @@ const file_peer_proto_rawDesc = "" +
 	"\fcommit_index\x18\x01 \x01(\x04R\vcommitIndex\x12%\n" +
 	"\x0eclose_sessions\x18\x02 \x03(\tR\rcloseSessions\x12\x17\n" +
 	"\atime_ns\x18\x03 \x01(\x03R\x06timeNs\x12\x1b\n" +
-	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\xd0\x05\n" +
+	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\x91\x06\n" +
 	"\x04Peer\x12=\n" +
 	"\aForward\x12\x19.warden.v1.ForwardRequest\x1a\x17.warden.v1.ForwardReply\x12:\n" +
 	"\x06Report\x12\x18.warden.v1.ReportRequest\x1a\x16.warden.v1.ReportReply\x126\n" +
@@ -1046,7 +1046,8 @@ const file_peer_proto_rawDesc = "" +
 	"RelayCheck\x12\x1c.warden.v1.RelayCheckRequest\x1a\x1c.warden.v1.CheckNetworkReply\x12J\n" +
 	"\vRelayDelete\x12\x1d.warden.v1.RelayDeleteRequest\x1a\x1c.warden.v1.DeleteVolumeReply\x12D\n" +
 	"\vRelayImages\x12\x1d.warden.v1.RelayImagesRequest\x1a\x16.warden.v1.ImagesReply\x12<\n" +
-	"\tRelayExec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x120\n" +
+	"\tRelayExec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x12?\n" +
+	"\vRelaySignal\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\x120\n" +
 	"\aPropose\x12\x12.warden.v1.Command\x1a\x11.warden.v1.Result\x12>\n" +
 	"\tRecipient\x12\x1b.warden.v1.RecipientRequest\x1a\x14.warden.v1.LockState\x12D\n" +
 	"\x0eCheckAuditCopy\x12\x1c.warden.v1.CheckAuditRequest\x1a\x14.warden.v1.AuditCopy\x12C\n" +
@@ -1092,16 +1093,18 @@ var file_peer_proto_goTypes = []any{
 	(*TaskReport)(nil),          // 21: warden.v1.TaskReport
 	(*LogsRequest)(nil),         // 22: warden.v1.LogsRequest
 	(*ExecInput)(nil),           // 23: warden.v1.ExecInput
-	(*Command)(nil),             // 24: warden.v1.Command
-	(*CheckAuditRequest)(nil),   // 25: warden.v1.CheckAuditRequest
-	(*LogChunk)(nil),            // 26: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 27: warden.v1.CheckNetworkReply
-	(*DeleteVolumeReply)(nil),   // 28: warden.v1.DeleteVolumeReply
-	(*ImagesReply)(nil),         // 29: warden.v1.ImagesReply
-	(*ExecOutput)(nil),          // 30: warden.v1.ExecOutput
-	(*Result)(nil),              // 31: warden.v1.Result
-	(*LockState)(nil),           // 32: warden.v1.LockState
-	(*AuditCopy)(nil),           // 33: warden.v1.AuditCopy
+	(*SignalRequest)(nil),       // 24: warden.v1.SignalRequest
+	(*Command)(nil),             // 25: warden.v1.Command
+	(*CheckAuditRequest)(nil),   // 26: warden.v1.CheckAuditRequest
+	(*LogChunk)(nil),            // 27: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 28: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 29: warden.v1.DeleteVolumeReply
+	(*ImagesReply)(nil),         // 30: warden.v1.ImagesReply
+	(*ExecOutput)(nil),          // 31: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 32: warden.v1.SignalReply
+	(*Result)(nil),              // 33: warden.v1.Result
+	(*LockState)(nil),           // 34: warden.v1.LockState
+	(*AuditCopy)(nil),           // 35: warden.v1.AuditCopy
 }
 var file_peer_proto_depIdxs = []int32{
 	16, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
@@ -1123,23 +1126,25 @@ var file_peer_proto_depIdxs = []int32{
 	5,  // 16: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
 	6,  // 17: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
 	23, // 18: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
-	24, // 19: warden.v1.Peer.Propose:input_type -> warden.v1.Command
-	0,  // 20: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	25, // 21: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
-	1,  // 22: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
-	8,  // 23: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	13, // 24: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	26, // 25: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	27, // 26: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	28, // 27: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
-	29, // 28: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
-	30, // 29: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
-	31, // 30: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	32, // 31: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	33, // 32: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
-	2,  // 33: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
-	23, // [23:34] is the sub-list for method output_type
-	12, // [12:23] is the sub-list for method input_type
+	24, // 19: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
+	25, // 20: warden.v1.Peer.Propose:input_type -> warden.v1.Command
+	0,  // 21: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
+	26, // 22: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
+	1,  // 23: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
+	8,  // 24: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	13, // 25: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	27, // 26: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	28, // 27: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	29, // 28: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	30, // 29: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	31, // 30: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
+	32, // 31: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
+	33, // 32: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	34, // 33: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	35, // 34: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
+	2,  // 35: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
+	24, // [24:36] is the sub-list for method output_type
+	12, // [12:24] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name

@@ -26,6 +26,7 @@ const (
 	Peer_RelayDelete_FullMethodName    = "/warden.v1.Peer/RelayDelete"
 	Peer_RelayImages_FullMethodName    = "/warden.v1.Peer/RelayImages"
 	Peer_RelayExec_FullMethodName      = "/warden.v1.Peer/RelayExec"
+	Peer_RelaySignal_FullMethodName    = "/warden.v1.Peer/RelaySignal"
 	Peer_Propose_FullMethodName        = "/warden.v1.Peer/Propose"
 	Peer_Recipient_FullMethodName      = "/warden.v1.Peer/Recipient"
 	Peer_CheckAuditCopy_FullMethodName = "/warden.v1.Peer/CheckAuditCopy"
@@ -59,6 +60,9 @@ type PeerClient interface {
 	// RelayExec runs a command in a task. The task's node must have its session with the called
 	// manager.
 	RelayExec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
+	// RelaySignal sends a signal to a task. The task's node must have its session with the called
+	// manager.
+	RelaySignal(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalReply, error)
 	// Propose commits one command on the leader on behalf of another manager, for example for a join
 	// or a renewal.
 	Propose(ctx context.Context, in *Command, opts ...grpc.CallOption) (*Result, error)
@@ -163,6 +167,16 @@ func (c *peerClient) RelayExec(ctx context.Context, opts ...grpc.CallOption) (gr
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_RelayExecClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
 
+func (c *peerClient) RelaySignal(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignalReply)
+	err := c.cc.Invoke(ctx, Peer_RelaySignal_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) Propose(ctx context.Context, in *Command, opts ...grpc.CallOption) (*Result, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Result)
@@ -239,6 +253,9 @@ type PeerServer interface {
 	// RelayExec runs a command in a task. The task's node must have its session with the called
 	// manager.
 	RelayExec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
+	// RelaySignal sends a signal to a task. The task's node must have its session with the called
+	// manager.
+	RelaySignal(context.Context, *SignalRequest) (*SignalReply, error)
 	// Propose commits one command on the leader on behalf of another manager, for example for a join
 	// or a renewal.
 	Propose(context.Context, *Command) (*Result, error)
@@ -281,6 +298,9 @@ func (UnimplementedPeerServer) RelayImages(context.Context, *RelayImagesRequest)
 }
 func (UnimplementedPeerServer) RelayExec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
 	return status.Error(codes.Unimplemented, "method RelayExec not implemented")
+}
+func (UnimplementedPeerServer) RelaySignal(context.Context, *SignalRequest) (*SignalReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RelaySignal not implemented")
 }
 func (UnimplementedPeerServer) Propose(context.Context, *Command) (*Result, error) {
 	return nil, status.Error(codes.Unimplemented, "method Propose not implemented")
@@ -423,6 +443,24 @@ func _Peer_RelayExec_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_RelayExecServer = grpc.BidiStreamingServer[ExecInput, ExecOutput]
 
+func _Peer_RelaySignal_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignalRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).RelaySignal(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_RelaySignal_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).RelaySignal(ctx, req.(*SignalRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_Propose_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(Command)
 	if err := dec(in); err != nil {
@@ -514,6 +552,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RelayImages",
 			Handler:    _Peer_RelayImages_Handler,
+		},
+		{
+			MethodName: "RelaySignal",
+			Handler:    _Peer_RelaySignal_Handler,
 		},
 		{
 			MethodName: "Propose",

@@ -61,10 +61,23 @@ func (i Init) Word() string {
 	return i.String()
 }
 
+// Word returns the value for taskspec.Container.Stdin.
+func (s Stdin) Word() string {
+	switch s {
+	case Stdin_STDIN_UNSPECIFIED:
+		return ""
+	case Stdin_STDIN_OPEN:
+		return taskspec.StdinOpen
+	case Stdin_STDIN_ONCE:
+		return taskspec.StdinOnce
+	}
+	return s.String()
+}
+
 func (s *TaskSpec) container() taskspec.Container {
 	c := s.GetContainer()
 	v := taskspec.Container{
-		Init: c.GetInit().Word(), Edition: s.GetEdition(), NoNewPrivileges: c.GetNoNewPrivileges(),
+		Init: c.GetInit().Word(), Edition: s.GetEdition(), NoNewPrivileges: c.GetNoNewPrivileges(), Stdin: c.GetStdin().Word(),
 		Confinement: c.GetConfinement().Word(), ReadOnly: c.GetReadOnly(), User: c.GetUser(), Groups: c.GetGroups(),
 		CapabilityAdd: c.GetCapabilityAdd(), CapabilityDrop: c.GetCapabilityDrop(), Hostname: c.GetHostname(), Workdir: c.GetWorkdir(), Entrypoint: c.GetEntrypoint(),
 		TTY: c.GetTty(), StopSignal: c.GetStopSignal(), Sysctls: c.GetSysctls(),

@@ -27,7 +27,8 @@ type route struct {
 }
 
 func routes() []route {
-	return slices.Concat(systemRoutes, swarmRoutes, nodeRoutes, eventRoutes, serviceRoutes, taskRoutes, fileRoutes, networkRoutes)
+	return slices.Concat(systemRoutes, swarmRoutes, nodeRoutes, eventRoutes, serviceRoutes, taskRoutes, fileRoutes, networkRoutes,
+		containerRoutes, runRoutes, streamRoutes)
 }
 
 // router matches requests with routes. Its ResponseWriter must be a *routeMatch.

@@ -49,6 +49,11 @@ type Spec struct {
 	// later, the namespace and its devices are removed. If Connect is nil, the task has only the
 	// loopback device.
 	Connect func(ctx context.Context, netns string) error
+
+	// Attach, unless it is nil, is called by Start when the image is ready and the program has not
+	// run yet. A client that attaches during the call misses none of the program's output. The
+	// program runs when Attach returns nil. If Attach fails, Start fails.
+	Attach func(ctx context.Context, a Attacher) error
 }
 
 // Nameserver is the address of the DNS server inside the network namespace of a task with

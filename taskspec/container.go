@@ -41,7 +41,15 @@ type Container struct {
 	// Setuid lets set-uid programs gain privileges. It is not part of a stored spec: the node sets
 	// it if the task's zone allows such programs.
 	Setuid bool
+	// Stdin is StdinOpen or StdinOnce if attached clients can write to the program's input.
+	Stdin string
 }
+
+// Choices of a program's standard input; see api.Stdin.
+const (
+	StdinOpen = "open"
+	StdinOnce = "once"
+)
 
 // Choices of a task's process 1.
 const (

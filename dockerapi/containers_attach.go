@@ -1,0 +1,3 @@
+package dockerapi
+
+var streamRoutes = []route{}
