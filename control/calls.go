@@ -203,16 +203,20 @@ func (c caller) Logs(r *api.ControlLogsRequest, to grpc.ServerStreamingServer[ap
 	return stream(c, api.Control_Logs_FullMethodName, r, to, (*call).logs)
 }
 
-func (c caller) Exec(from grpc.BidiStreamingServer[api.ExecInput, api.ExecOutput]) error {
-	first, err := from.Recv()
-	if err != nil {
-		return api.Error(err)
-	}
-	s, err := c.server.decide(c.actor, api.Control_Exec_FullMethodName, first.GetStart())
-	if err == nil {
-		err = s.recordDenial(api.Control_Exec_FullMethodName, first.GetStart(), s.exec(from, first.GetStart()))
-	}
-	return api.Error(err)
+func (c caller) Exec(from execStream) error {
+	return converse(c, api.Control_Exec_FullMethodName, from, (*call).exec)
+}
+
+func (c caller) Attach(from execStream) error {
+	return converse(c, api.Control_Attach_FullMethodName, from, (*call).attach)
+}
+
+func (c caller) SignalTask(ctx context.Context, r *api.SignalRequest) (*api.SignalReply, error) {
+	return answer(ctx, c, api.Control_SignalTask_FullMethodName, r, (*call).signalTask)
+}
+
+func (c caller) RemoveTask(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_RemoveTask_FullMethodName, r, (*call).removeTask)
 }
 
 func (c caller) Events(r *api.EventsRequest, to grpc.ServerStreamingServer[api.Event]) error {
@@ -280,6 +284,22 @@ func stream[Q proto.Message, R any](c caller, method string, r Q, to grpc.Server
 	s, err := c.server.decide(c.actor, method, r)
 	if err == nil {
 		err = s.recordDenial(method, r, do(s, to.Context(), r, to.Send))
+	}
+	return api.Error(err)
+}
+
+// execStream is the manager's end of a call of Exec or Attach.
+type execStream = grpc.BidiStreamingServer[api.ExecInput, api.ExecOutput]
+
+// converse authorises a call of Exec or Attach by its first message, and runs it on this manager.
+func converse(c caller, method string, from execStream, do func(*call, execStream, *api.ExecStart) error) error {
+	first, err := from.Recv()
+	if err != nil {
+		return api.Error(err)
+	}
+	s, err := c.server.decide(c.actor, method, first.GetStart())
+	if err == nil {
+		err = s.recordDenial(method, first.GetStart(), do(s, from, first.GetStart()))
 	}
 	return api.Error(err)
 }

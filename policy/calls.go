@@ -54,6 +54,7 @@ var table = map[string]need{
 	control + "Images":           {inZone, View, "list images"},
 	control + "RevocationList":   {inCluster, View, "get the revocation list"},
 	control + "Logs":             {inZone, Read, "read logs"},
+	control + "Attach":           {inZone, Read, "attach to tasks"},
 
 	control + "CreateService":    {inZone, Deploy, "create services"},
 	control + "UpdateService":    {inZone, Deploy, "update services"},
@@ -64,6 +65,8 @@ var table = map[string]need{
 	control + "CheckPlan":        {inZone, Deploy, "deploy stacks"},
 	control + "ResolveImage":     {inZone, Deploy, "deploy images"},
 	control + "Exec":             {inZone, Deploy, "run commands in tasks"},
+	control + "SignalTask":       {inZone, Deploy, "send signals to tasks"},
+	control + "RemoveTask":       {inZone, Deploy, "remove tasks"},
 	control + "CreateSecret":     {inZone, Deploy, "create secrets"},
 	control + "RotateSecret":     {inZone, Deploy, "rotate secrets"},
 	control + "UpdateSecret":     {inZone, Deploy, "update secrets"},

@@ -45,8 +45,8 @@ func TestWhoMayCallWhat(t *testing.T) {
 	want := map[string]string{
 		"none viewer deployer maintainer auditor admin": "ExportKey RenewKey WhoAmI",
 		"viewer deployer maintainer auditor admin":      "Browse Events ExplainPlacement Images List Status",
-		"deployer maintainer admin": "CheckPlan CreateConfig CreateNetwork CreateSecret CreateService CreateVolume DiagnoseNetwork Exec LogIn Logs RebalanceService " +
-			"RemoveConfig RemoveNetwork RemoveSecret RemoveService RemoveVolume ResolveImage RollBackService RotateConfig RotateSecret ScaleService UpdateConfig UpdateSecret UpdateService",
+		"deployer maintainer admin": "Attach CheckPlan CreateConfig CreateNetwork CreateSecret CreateService CreateVolume DiagnoseNetwork Exec LogIn Logs RebalanceService " +
+			"RemoveConfig RemoveNetwork RemoveSecret RemoveService RemoveTask RemoveVolume ResolveImage RollBackService RotateConfig RotateSecret ScaleService SignalTask UpdateConfig UpdateSecret UpdateService",
 		"maintainer admin": "ApproveNode CreateToken RemoveNode RevokeToken UpdateNode",
 		"auditor admin":    "CheckAudit ExportAudit RevocationList SearchAudit",
 		"":                 "ResetTime Info Init Join Leave Reconnect Unlock",
