@@ -1,0 +1,249 @@
+package dashboard
+
+// This file defines all that the page gets. No record of the cluster is sent as it is: a field
+// reaches the page only if a type here names it.
+//
+// Times are Unix milliseconds. Empty fields are left out, so the page reads a missing field as "",
+// 0, false or an empty list. Any text may come from a user or a node, and must be shown as text.
+
+// update is one line of the stream. The page first drops all rows if Reset is set, then applies Set
+// and Remove. An update without rows is a heartbeat.
+type update struct {
+	Now    int64                     `json:"now"` // the clock of wardenctl
+	Link   link                      `json:"link"`
+	Reset  bool                      `json:"reset,omitempty"`
+	Set    map[string]map[string]any `json:"set,omitempty"`    // rows by table and key
+	Remove map[string][]string       `json:"remove,omitempty"` // keys by table
+}
+
+// The tables of the stream, with their keys and rows.
+const (
+	tableCluster  = "cluster"  // the one key "cluster": clusterRow
+	tableZones    = "zones"    // name: zoneRow
+	tableNodes    = "nodes"    // ID: nodeRow
+	tableTasks    = "tasks"    // ID: taskRow
+	tableServices = "services" // ID: serviceRow
+	tableNetworks = "networks" // ID: networkRow
+	tableFindings = "findings" // any text: findingRow
+	tableExpiries = "expiries" // any text: expiryRow
+	tableSecrets  = "secrets"  // ID: secretRow
+	tableAudit    = "audit"    // the record's number: auditRow
+)
+
+// link says whether the rows are current.
+type link struct {
+	State string `json:"state"`
+	Since int64  `json:"since,omitempty"` // when the state began
+	Text  string `json:"text,omitempty"`  // why the rows are not live
+	Hint  string `json:"hint,omitempty"`
+}
+
+// The states of the link.
+const (
+	linkConnecting = "connecting" // There are no rows yet.
+	linkLive       = "live"
+	linkStale      = "stale"  // The rows may be out of date: no manager or no leader answers.
+	linkDenied     = "denied" // The operator has lost access, and all rows are gone.
+)
+
+type clusterRow struct {
+	ID      string   `json:"id"`
+	Source  string   `json:"source,omitempty"`  // the context or the socket that wardenctl uses
+	Manager string   `json:"manager,omitempty"` // the host name of the manager that answers
+	Leader  string   `json:"leader,omitempty"`  // a host name
+	Version string   `json:"version,omitempty"`
+	Caller  string   `json:"caller,omitempty"`
+	Grants  []string `json:"grants,omitempty"` // empty at a socket, which has all rights
+
+	Autolock          bool   `json:"autolock,omitempty"`
+	Managers          uint32 `json:"managers,omitempty"`
+	ManagersReachable uint32 `json:"managersReachable,omitempty"`
+	Workers           uint32 `json:"workers,omitempty"`
+	WorkersReady      uint32 `json:"workersReady,omitempty"`
+	TasksWanted       uint32 `json:"tasksWanted,omitempty"`
+	TasksRunning      uint32 `json:"tasksRunning,omitempty"`
+
+	// Limits has a sentence for each section that the role sees in part or not at all. The keys are
+	// "zones", "tokens", "operators", "secrets" and "audit".
+	Limits map[string]string `json:"limits,omitempty"`
+}
+
+type zoneRow struct {
+	Name      string   `json:"name"`
+	HostPorts []string `json:"hostPorts,omitempty"` // ports of its nodes that tasks may call: "53/udp"
+}
+
+type nodeRow struct {
+	Name         string            `json:"name"`
+	Zone         string            `json:"zone"`
+	Role         string            `json:"role"`         // "manager" or "worker"
+	State        string            `json:"state"`        // "ready", "down" or "unknown"
+	Availability string            `json:"availability"` // "active", "pause" or "drain"
+	Leader       bool              `json:"leader,omitempty"`
+	Message      string            `json:"message,omitempty"` // a problem, or a move between zones
+	Address      string            `json:"address,omitempty"`
+	Platform     string            `json:"platform,omitempty"` // "linux/amd64"
+	Version      string            `json:"version,omitempty"`
+	CPUs         float64           `json:"cpus,omitempty"`
+	Memory       int64             `json:"memory,omitempty"` // bytes
+	Labels       map[string]string `json:"labels,omitempty"`
+
+	// Lock is set for managers: "off" (no autolock), "unlocked", "resealing", "old-key", "locked"
+	// (the manager itself says so) or "silent". A silent manager is locked or down: a locked manager
+	// has no key with which it could tell the others. LockText says the same in a sentence.
+	Lock     string `json:"lock,omitempty"`
+	LockText string `json:"lockText,omitempty"`
+}
+
+// taskRow is a task that should run or has not ended yet.
+type taskRow struct {
+	Service  string `json:"service"`        // a key of tableServices, unless the service is gone
+	Node     string `json:"node,omitempty"` // empty while the task waits for a node
+	Slot     uint64 `json:"slot,omitempty"`
+	State    string `json:"state"` // "pending", "preparing", "running", "failed" and so on
+	Stopping bool   `json:"stopping,omitempty"`
+	Outdated bool   `json:"outdated,omitempty"` // An update will replace the task.
+	Why      string `json:"why,omitempty"`      // why the task does not run
+}
+
+type serviceRow struct {
+	Name    string     `json:"name"`
+	Zone    string     `json:"zone"`
+	Stack   string     `json:"stack,omitempty"`
+	Image   string     `json:"image"`
+	Mode    string     `json:"mode"` // "replicated", "global", "replicated job" or "global job"
+	Wanted  uint64     `json:"wanted,omitempty"`
+	Running uint64     `json:"running,omitempty"`
+	Done    uint64     `json:"done,omitempty"` // tasks that have completed and stay so
+	Ports   []portRow  `json:"ports,omitempty"`
+	Update  *updateRow `json:"update,omitempty"` // absent unless an update runs, is paused or was undone
+	Waits   []waitRow  `json:"waits,omitempty"`
+
+	// Two services can call each other if their Networks have a key in common. Anybody who reaches a
+	// node can call the service's Ports, or any of its ports if Net is "host". Egress says whether
+	// the service can call hosts outside the cluster. Reach says the rest in sentences.
+	Net      string   `json:"net"`                // "own", "host", "none" or "bridge"
+	Networks []string `json:"networks,omitempty"` // keys of tableNetworks
+	Egress   bool     `json:"egress,omitempty"`
+	Reach    []string `json:"reach,omitempty"`
+}
+
+type portRow struct {
+	Published uint32   `json:"published"`
+	Target    uint32   `json:"target"`
+	Protocol  string   `json:"protocol"`
+	Mode      string   `json:"mode"`  // "ingress" or "host"
+	Zones     []string `json:"zones"` // the zones whose nodes serve the port
+}
+
+type updateRow struct {
+	State   string `json:"state"` // as `wardenctl service ls` words it, such as "updating"
+	Paused  bool   `json:"paused,omitempty"`
+	Updated uint64 `json:"updated,omitempty"`
+	Total   uint64 `json:"total,omitempty"`
+	Started int64  `json:"started,omitempty"`
+	Message string `json:"message,omitempty"`
+}
+
+// waitRow counts the tasks of a service that do not run for the same reason.
+type waitRow struct {
+	Tasks int    `json:"tasks"`
+	State string `json:"state"`
+	Why   string `json:"why,omitempty"`
+}
+
+type networkRow struct {
+	Name     string   `json:"name"`
+	Zones    []string `json:"zones,omitempty"`
+	Internal bool     `json:"internal,omitempty"`
+	Partial  bool     `json:"partial,omitempty"` // It may have members in zones that the role hides.
+}
+
+// findingRow is something that is unwell, or a weakness. Text may have commands between backticks.
+type findingRow struct {
+	Order   int    `json:"order"` // The page sorts by Order, then by Text.
+	Level   string `json:"level"` // "unwell" or "note"
+	Text    string `json:"text"`
+	Steps   []step `json:"steps,omitempty"`
+	Node    string `json:"node,omitempty"`    // the key of the node that the finding is about
+	Service string `json:"service,omitempty"` // the key of the service that it is about
+}
+
+// step is what the operator can do. Command is safe to paste into a POSIX shell, and may be empty.
+type step struct {
+	Text    string `json:"text"`
+	Command string `json:"command,omitempty"`
+}
+
+// expiryRow is a certificate, a key or a token that can still be used, or that should be usable.
+type expiryRow struct {
+	// Kind is "root CA", "issuing CA", "API CA", "node", "operator key", "join token" or
+	// "invitation".
+	Kind    string `json:"kind"`
+	Name    string `json:"name"`
+	Detail  string `json:"detail,omitempty"`
+	Expires int64  `json:"expires"`
+	Warn    int64  `json:"warn,omitempty"`   // from when on the expiry needs attention; 0 for never
+	Renews  bool   `json:"renews,omitempty"` // It is replaced automatically.
+	Node    string `json:"node,omitempty"`
+	Step    *step  `json:"step,omitempty"`
+}
+
+// secretRow is a secret or a registry login.
+type secretRow struct {
+	Name      string   `json:"name"` // for a login, the registry
+	Login     bool     `json:"login,omitempty"`
+	Zones     []string `json:"zones,omitempty"` // empty for any zone
+	Version   uint64   `json:"version"`
+	Changed   int64    `json:"changed"`             // when the current version was made
+	Services  []string `json:"services,omitempty"`  // keys of tableServices
+	Nodes     []string `json:"nodes,omitempty"`     // keys of the nodes whose tasks have the secret
+	PastNodes int      `json:"pastNodes,omitempty"` // the number of other nodes that once had it
+	Step      *step    `json:"step,omitempty"`
+}
+
+type auditRow struct {
+	Number  uint64   `json:"number"`
+	Time    int64    `json:"time"`
+	Actor   string   `json:"actor"`
+	Action  string   `json:"action"`
+	Objects []string `json:"objects,omitempty"` // such as "service web"
+	Refused string   `json:"refused,omitempty"` // the error code of a refusal
+	Count   uint64   `json:"count,omitempty"`   // the number of calls, if more than 1
+	Address string   `json:"address,omitempty"`
+	Via     string   `json:"via,omitempty"` // a manager's host name
+}
+
+// theft says what an attacker who controls a node would get.
+type theft struct {
+	Node       string `json:"node"`
+	Name       string `json:"name"`
+	Everything bool   `json:"everything,omitempty"` // The node is or was a manager.
+	Summary    string `json:"summary"`
+	Limit      string `json:"limit,omitempty"` // what the role does not see
+
+	Secrets   []stolenSecret `json:"secrets,omitempty"`
+	Configs   []string       `json:"configs,omitempty"`   // names
+	Volumes   []string       `json:"volumes,omitempty"`   // names
+	Services  []string       `json:"services,omitempty"`  // keys of the services with tasks there
+	Networks  []string       `json:"networks,omitempty"`  // keys of these services' networks
+	Reachable []string       `json:"reachable,omitempty"` // keys of the other services in them
+	Steps     []step         `json:"steps,omitempty"`
+}
+
+type stolenSecret struct {
+	Name     string   `json:"name"` // for a login, the registry
+	Login    bool     `json:"login,omitempty"`
+	Versions []uint64 `json:"versions,omitempty"` // empty if the node has every version
+	Older    uint64   `json:"older,omitempty"`    // the number of further, deleted versions
+	Current  bool     `json:"current,omitempty"`  // The node had the value that is in use.
+	Removed  bool     `json:"removed,omitempty"`  // The secret has been removed since.
+	First    int64    `json:"first,omitempty"`
+	Last     int64    `json:"last,omitempty"`
+}
+
+// refusal is the body of every answer with an error status.
+type refusal struct {
+	Error string `json:"error"`
+	Hint  string `json:"hint,omitempty"`
+}
