@@ -1,6 +1,18 @@
 package dockerapi
 
-import "warden/api"
+import (
+	"net/http"
+	"strconv"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+)
+
+// taskPrefixMin is the length of the shortest ID prefix that finds a task of a service. IDs use all
+// letters, so among 10,000 tasks `docker rm -f web` would otherwise hit one in five times.
+const taskPrefixMin = 6
 
 // container is what Docker's clients see as one container: either a service that has an api.Run,
 // together with its newest task, or one task of any other service.
@@ -20,4 +32,167 @@ func (c *container) id() string {
 		return c.service.Id
 	}
 	return c.task.GetId()
+}
+
+// name returns the container's name without its node.
+func (c *container) name() string { return dockerspec.ContainerName(c.service, c.task) }
+
+// fullName returns NODE/NAME, or only the name while the container has no node.
+func (c *container) fullName() string {
+	if c.hostname == "" {
+		return c.name()
+	}
+	return c.hostname + "/" + c.name()
+}
+
+// container returns the container that the route's {id} names.
+func (r *request) container() (*container, error) { return r.containerOf(r.id()) }
+
+// containerOf returns the container that ref names: by ID, by name, or by a unique prefix of its
+// ID. A name may begin with a slash and with NODE/. SERVICE.SLOT names the newest task of a slot.
+// The errors have Docker's words.
+func (r *request) containerOf(ref string) (*container, error) {
+	name := strings.ToValidUTF8(strings.TrimPrefix(ref, "/"), "?")
+	node, rest, hasNode := strings.Cut(name, "/")
+	if hasNode {
+		name = rest
+	}
+	found, err := r.containersOf(name)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(found) > 1:
+		return nil, dockerError(http.StatusBadRequest, "multiple IDs found with provided prefix: %s", warden.Clip(name))
+	case len(found) == 0, hasNode && !strings.EqualFold(node, found[0].hostname) && node != found[0].task.GetNodeId():
+		return nil, dockerError(http.StatusNotFound, "No such container: %s", warden.Clip(ref))
+	}
+	return found[0], nil
+}
+
+// containersOf returns the containers that a name without a node may mean. It stops at the second.
+func (r *request) containersOf(name string) (found []*container, err error) {
+	if name == "" {
+		return nil, nil
+	}
+	// This read makes the replica catch up with the leader, so all later reads are local.
+	var prefixed []*api.Service
+	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Reference: name}) {
+		s := line.GetObject().GetService()
+		exact := s.GetId() == name || s.GetSpec().GetName() == name
+		switch {
+		case err != nil:
+			return nil, err
+		case exact && s.GetSpec().GetRun() == nil: // `docker inspect` goes on to the service.
+			return r.slotContainer(name)
+		case exact:
+			return listOf(r.runContainer(s))
+		case s.GetSpec().GetRun() != nil && len(prefixed) < 2:
+			prefixed = append(prefixed, s)
+		}
+	}
+	if strings.Contains(name, ".") {
+		return r.slotContainer(name)
+	}
+	for _, s := range prefixed {
+		c, err := r.runContainer(s)
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, c)
+	}
+	if len(name) < taskPrefixMin {
+		return found, nil
+	}
+	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Reference: name, Local: true}) {
+		if err != nil || len(found) > 1 {
+			return found, err
+		}
+		c, err := r.taskContainer(line)
+		if err != nil {
+			return nil, err
+		}
+		if c != nil {
+			found = append(found, c)
+		}
+	}
+	return found, nil
+}
+
+// listOf turns the result of a search for one container into a list.
+func listOf(c *container, err error) ([]*container, error) {
+	if c == nil || err != nil {
+		return nil, err
+	}
+	return []*container{c}, nil
+}
+
+// runContainer returns the container of a service that has an api.Run. It reads this replica.
+func (r *request) runContainer(s *api.Service) (*container, error) {
+	c := &container{service: s}
+	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{s.GetId()}, Local: true}) {
+		c.task, c.hostname = line.GetObject().GetTask(), line.GetHostname() // The newest task comes first.
+		return c, err
+	}
+	return c, nil
+}
+
+// taskContainer returns the container that a task belongs to. It returns nil for an ended task of a
+// removed service.
+func (r *request) taskContainer(line *api.Line) (*container, error) {
+	t := line.GetObject().GetTask()
+	s, err := r.serviceOf(t)
+	switch {
+	case err != nil, s == nil && t.GetStatus().GetState().Ended():
+		return nil, err
+	case s.GetSpec().GetRun() != nil:
+		return r.runContainer(s)
+	}
+	return &container{service: s, task: t, hostname: line.GetHostname()}, nil
+}
+
+// slotContainer finds the task with the name SERVICE.SLOT.ID, or the newest task of SERVICE.SLOT.
+// For a global service, a node's ID takes the place of the slot.
+func (r *request) slotContainer(name string) ([]*container, error) {
+	dot := strings.LastIndexByte(name, '.')
+	if dot <= 0 {
+		return nil, nil
+	}
+	serviceName, last := name[:dot], name[dot+1:]
+	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Local: true}
+	slot, err := strconv.ParseUint(last, 10, 32)
+	if warden.ValidID(last) {
+		for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Reference: last, Local: true}) {
+			if err != nil {
+				return nil, err
+			}
+			if c, err := r.taskContainer(line); err != nil || c != nil && c.name() == name {
+				return listOf(c, err)
+			}
+		}
+		tasks.Nodes = []string{last}
+	} else if err != nil {
+		return nil, nil
+	}
+	var service *api.Service
+	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Reference: serviceName, Local: true}) {
+		if err != nil {
+			return nil, err
+		}
+		service = line.GetObject().GetService()
+		break
+	}
+	if service.GetSpec().GetName() != serviceName {
+		return nil, nil
+	}
+	tasks.Services = []string{service.GetId()}
+	for line, err := range r.Source.Browse(r.ctx, tasks) {
+		t := line.GetObject().GetTask()
+		if err != nil || tasks.Nodes == nil && t.GetSlot() > slot+1 { // Docker counts a job's slots from 0.
+			return nil, err
+		}
+		if c := (&container{service: service, task: t, hostname: line.GetHostname()}); c.name() == name+"."+t.GetId() {
+			return listOf(c, nil)
+		}
+	}
+	return nil, nil
 }

@@ -3,6 +3,7 @@ package dockerapi
 import (
 	"context"
 	"net/http"
+	"net/url"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -98,7 +99,7 @@ func (r *request) dispatch() (err error) {
 		return err
 	}
 	target := *r.http.URL
-	target.Path, target.RawPath = path, ""
+	target.Path, target.RawPath = path, escapeName(r.http.Method, path)
 	r.http = r.http.WithContext(r.ctx)
 	r.http.URL, r.values = &target, target.Query()
 	var match routeMatch
@@ -134,4 +135,18 @@ func splitVersion(path string) (minor int, rest string, err error) {
 		err = dockerError(http.StatusBadRequest, "client version %s is too old. Minimum supported API version is 1.%d, please upgrade your client to a newer version", warden.Clip(version), versionMin)
 	}
 	return minor, "/" + rest, err
+}
+
+// escapeName returns a path in which the name of a container, image or volume is one element,
+// although such names have slashes. For all other paths it returns "".
+func escapeName(method, path string) string {
+	area, name, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
+	action := ""
+	switch last := strings.LastIndexByte(name, '/'); {
+	case last < 0, area != "containers" && area != "images" && area != "volumes":
+		return ""
+	case area != "volumes" && method != http.MethodDelete:
+		name, action = name[:last], "/"+url.PathEscape(name[last+1:])
+	}
+	return "/" + area + "/" + url.PathEscape(name) + action
 }

@@ -29,17 +29,10 @@ func FormatTask(line *api.Line, service *api.Service) swarm.Task {
 func FormatTaskState(line *api.Line, service *api.Service) swarm.Task {
 	t := line.GetObject().GetTask()
 	shown := swarm.Task{
-		ID: t.GetId(), Meta: FormatMeta(t.GetMeta()), ServiceID: t.GetServiceId(), Slot: int(t.GetSlot()), NodeID: cmp.Or(t.GetNodeId(), t.GetOnlyNode()),
+		ID: t.GetId(), Meta: FormatMeta(t.GetMeta()), ServiceID: t.GetServiceId(), Slot: shownSlot(t, service), NodeID: cmp.Or(t.GetNodeId(), t.GetOnlyNode()),
 		Annotations: swarm.Annotations{Labels: map[string]string{}}, Status: taskStatus(t, service), DesiredState: desiredTaskState(t, service),
 	}
-	mode := service.GetSpec().GetMode()
-	switch {
-	case t.GetOnlyNode() != "":
-		shown.Slot = 0
-	case mode.Job():
-		shown.Slot-- // Swarm counts the slots of a job from 0.
-	}
-	if mode.Job() {
+	if service.GetSpec().GetMode().Job() {
 		// A change such as a new constraint raises the spec's version, but does not repeat the job.
 		version := t.GetSpecVersion()
 		if line.GetCurrent() && t.GetDesiredState() == api.TaskState_TASK_RUNNING {
@@ -48,6 +41,16 @@ func FormatTaskState(line *api.Line, service *api.Service) swarm.Task {
 		shown.JobIteration = new(jobIteration(version))
 	}
 	return shown
+}
+
+func shownSlot(t *api.Task, service *api.Service) int {
+	switch {
+	case t.GetOnlyNode() != "":
+		return 0
+	case service.GetSpec().GetMode().Job():
+		return int(t.GetSlot()) - 1 // Swarm counts the slots of a job from 0.
+	}
+	return int(t.GetSlot())
 }
 
 // TaskName returns the name that Swarm gives a task, such as web.1.ID.
