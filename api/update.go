@@ -194,6 +194,8 @@ func (s *Service) MayRebalance() error {
 	switch mode := s.GetSpec().GetMode(); {
 	case s == nil:
 		return warden.Errorf(warden.CodeNotFound, "", "it does not exist")
+	case s.GetSpec().GetRun() != nil:
+		return warden.Errorf(warden.CodeInvalid, "", "it is a container of `docker run`, which gets a node only when it starts")
 	case mode.Job():
 		return warden.Errorf(warden.CodeInvalid, "", "it is a job, and the tasks of a job never move")
 	case mode.Global():
@@ -212,8 +214,12 @@ func (s *Service) MayRebalance() error {
 }
 
 // Wanted returns the number of tasks that the service should have. All code that creates, counts or
-// waits for tasks calls Wanted, so that global services need a special case only here.
+// waits for tasks calls Wanted, so that global services and stopped containers need a special case
+// only here.
 func (s *Service) Wanted() uint64 {
+	if s.GetSpec().GetRun().GetStopped() {
+		return 0
+	}
 	if s.GetSpec().GetMode().Global() {
 		return s.GetNodes()
 	}
@@ -253,8 +259,12 @@ func (m ServiceMode) Word() string {
 // ignored, so a task that differs only in its constraints counts as updated.
 func RolloutOf(s *Service, tasks iter.Seq[*Task], current func(secretID string) uint64, fits func(*Task) bool) *Rollout {
 	r := &Rollout{Total: s.Wanted()}
-	old := Outdated(Resolve(s.GetSpec().GetTask(), current))
+	old := s.Outdated(Resolve(s.GetSpec().GetTask(), current))
 	for t := range tasks {
+		if s.Exited(t) {
+			r.Total = 0
+			continue
+		}
 		if t.GetDesiredState() != TaskState_TASK_RUNNING {
 			continue
 		}

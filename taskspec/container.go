@@ -291,6 +291,8 @@ func checkAskedContainer(c Container, image, network string) error {
 		return warden.Hint(invalid("%q is not a hostname", warden.Clip(c.Hostname)), "use up to 63 letters, digits, '-' and '.'")
 	case c.Init != "" && c.Init != InitAlways && c.Init != InitNever:
 		return invalid("the choice of process 1 is neither always nor never")
+	case c.Stdin != "" && c.Stdin != StdinOpen && c.Stdin != StdinOnce:
+		return invalid("the choice of the standard input is neither open nor once")
 	case c.Workdir != "" && !path.IsAbs(c.Workdir):
 		return warden.Hint(invalid("the working directory %q is not absolute", warden.Clip(c.Workdir)), "begin it with /")
 	case c.StopSignal != "" && SignalNumber(c.StopSignal) == 0:

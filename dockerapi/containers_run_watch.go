@@ -1,0 +1,99 @@
+package dockerapi
+
+import (
+	"context"
+	"iter"
+	"net/http"
+	"strings"
+
+	"warden/api"
+)
+
+// history is the state of a container together with its earlier tasks.
+type history struct {
+	*container
+	tasks   []*api.Task // the newest first; only one for a task of an ordinary service
+	removed bool        // the container's record is gone; the field service holds its last state
+}
+
+// watchContainer yields the current state of a container, and then its state after each change.
+// Changes in quick succession may be merged, and a state may be repeated. A nil container means
+// that the container was removed; the end of its last task is yielded before that. A nil container
+// or an error is the last value.
+func (r *request) watchContainer(c *container) iter.Seq2[*container, error] {
+	return func(yield func(*container, error) bool) {
+		for h, err := range r.watchHistory(r.ctx, c) {
+			if !yield(h.container, err) || err != nil {
+				return
+			}
+		}
+		yield(nil, nil)
+	}
+}
+
+// watchHistory is like watchContainer. The sequence ends without an error when the container was
+// removed and no task of it runs. All reads are local, so a watch survives a change of leader.
+func (r *request) watchHistory(ctx context.Context, c *container) iter.Seq2[history, error] {
+	return func(yield func(history, error) bool) {
+		h := history{container: c}
+		for e, err := range r.Source.Events(ctx, &api.EventsRequest{Kinds: []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_TASK}, Detailed: true}) {
+			if err == nil && !concerns(e, c) {
+				continue
+			}
+			if err == nil {
+				h, err = r.readHistory(ctx, h.container)
+			}
+			if err != nil {
+				yield(history{}, err)
+				return
+			}
+			if !yield(h, nil) || h.removed && (len(h.tasks) == 0 || !h.task.Holds()) {
+				return
+			}
+		}
+		err := context.Cause(ctx)
+		if err == nil {
+			err = dockerError(http.StatusServiceUnavailable, "the manager has stopped while it watched container %s", c.name())
+		}
+		yield(history{}, err)
+	}
+}
+
+// concerns reports whether an event may have changed the container.
+func concerns(e *api.Event, c *container) bool {
+	return e.GetAction() == api.EventStart || e.GetAction() == api.EventResync || e.GetId() == c.id() ||
+		c.run() != nil && strings.HasPrefix(e.GetName(), c.service.Spec.Name+".")
+}
+
+// readHistory reads a container again from this replica. It reads the tasks before the service, so
+// that a task that has ended for a restart is never paired with the spec from before the restart.
+func (r *request) readHistory(ctx context.Context, last *container) (history, error) {
+	h := history{container: &container{service: last.service}}
+	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Reference: last.id(), Local: true}
+	if last.run() != nil {
+		tasks.Reference, tasks.Services = "", []string{last.id()}
+	}
+	for line, err := range r.Source.Browse(ctx, tasks) {
+		if err != nil {
+			return h, err
+		}
+		if h.tasks = append(h.tasks, line.GetObject().GetTask()); h.task == nil {
+			h.task, h.hostname = h.tasks[0], line.GetHostname()
+		}
+	}
+	if last.run() == nil {
+		h.removed = h.task == nil
+	} else {
+		h.removed = true
+		for line, err := range r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Services: []string{last.id()}, Local: true}) {
+			if err != nil {
+				return h, err
+			}
+			h.service, h.removed = line.GetObject().GetService(), false
+		}
+	}
+	if h.removed && h.task == nil {
+		h.container = last
+	}
+	return h, nil
+}
