@@ -29,6 +29,7 @@ type Image struct {
 	Entrypoint, Command, Env  []string
 	User, Workdir, StopSignal string
 	Volumes                   []string
+	Exposed                   []string // such as "80/tcp"
 	Health                    taskspec.Health
 }
 
@@ -80,7 +81,8 @@ var recipes = map[string]struct {
 	"debian": {basics, Image{Workdir: "/tmp"}},
 	"tools":  {[]string{"iputils-ping", "busybox", "sudo"}, Image{}},
 	"nginx": {[]string{"nginx-light"}, Image{Entrypoint: []string{"/usr/local/bin/entrypoint"}, Command: []string{"nginx", "-g", "daemon off;"}, StopSignal: "SIGQUIT",
-		Health: taskspec.Health{Test: []string{"CMD-SHELL", `perl -MIO::Socket::INET -e 'exit !IO::Socket::INET->new("127.0.0.1:80")'`}, Interval: time.Second, StartPeriod: patience}}},
+		Exposed: []string{"80/tcp", "443/udp"},
+		Health:  taskspec.Health{Test: []string{"CMD-SHELL", `perl -MIO::Socket::INET -e 'exit !IO::Socket::INET->new("127.0.0.1:80")'`}, Interval: time.Second, StartPeriod: patience}}},
 	"redis": {[]string{"redis-server"}, Image{Entrypoint: []string{"entrypoint"}, Command: []string{"redis-server", "--protected-mode", "no"}, Workdir: "/data",
 		Volumes: []string{"/data"}}},
 	"postgres": {[]string{"postgresql"}, Image{Entrypoint: []string{"entrypoint"}, Command: []string{"postgres"}, StopSignal: "SIGINT",

@@ -45,15 +45,6 @@ func (s suite) under(init, script string) executor.Spec {
 	return spec
 }
 
-func execer(t *testing.T, task executor.Task) executor.Execer {
-	t.Helper()
-	e, ok := task.(executor.Execer)
-	if !ok {
-		t.Fatalf("%T is not an executor.Execer", task)
-	}
-	return e
-}
-
 func script(text string) executor.Command {
 	return executor.Command{Args: []string{"sh", "-c", text}}
 }
@@ -65,7 +56,7 @@ func execute(t *testing.T, task executor.Task, c executor.Command) (exit executo
 	defer cancel()
 	var out, errs bytes.Buffer
 	c.Stdout, c.Stderr = &out, &errs
-	exit, err := execer(t, task).Exec(ctx, c)
+	exit, err := as[executor.Execer](t, task).Exec(ctx, c)
 	if err != nil {
 		_, log := output(t, task)
 		t.Fatalf("Exec(%q) = %v\n%s", c.Args, err, log)
@@ -88,7 +79,7 @@ func converse(t *testing.T, task executor.Task, c executor.Command) dialogue {
 	c.Stdin, c.Stdout = stdin, stdout
 	var exit executor.Exit
 	var err error
-	e, done := execer(t, task), make(chan struct{})
+	e, done := as[executor.Execer](t, task), make(chan struct{})
 	go func() { // ends with the command
 		defer close(done)
 		exit, err = e.Exec(ctx, c)
@@ -200,7 +191,7 @@ func testExec(t *testing.T, s suite, init string) {
 	if exit, err := last.end(); err != nil || exit.Signal != "SIGKILL" {
 		t.Errorf("Exec() while the task ends = %+v, %v", exit, err)
 	}
-	if _, err := execer(t, task).Exec(t.Context(), script("true")); warden.CodeOf(err) != warden.CodeConflict {
+	if _, err := as[executor.Execer](t, task).Exec(t.Context(), script("true")); warden.CodeOf(err) != warden.CodeConflict {
 		t.Errorf("Exec() in a task that has ended = %v, want code %s", err, warden.CodeConflict)
 	}
 }

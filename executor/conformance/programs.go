@@ -4,6 +4,7 @@ import (
 	"net"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,6 +58,16 @@ func testNginx(t *testing.T, s suite) {
 	health(t, task, executor.HealthHealthy) // the image defines the health check
 	if got := ask(t, n.dial(t, task, 80), "GET / HTTP/1.0\r\n\r\n"); !strings.Contains(got, "200 OK") || !strings.HasSuffix(got, "hello from nginx\n") {
 		t.Errorf("nginx answered %q", got)
+	}
+	tasks, err := adopt(t, s.Reopen(t, s.e))
+	if err != nil || len(tasks) != 1 {
+		t.Fatalf("Adopt() = %d tasks, %v", len(tasks), err)
+	}
+	for _, task := range append(tasks, task) {
+		want := []string{"443/udp", "80/tcp"}
+		if got, err := as[executor.Exposer](t, task).Exposed(t.Context()); err != nil || !slices.Equal(got, want) {
+			t.Errorf("Exposed() = %q, %v, want %q", got, err, want)
+		}
 	}
 	stop(t, task)
 	if out, _ := output(t, task); !strings.Contains(out, `"GET / HTTP/1.0" 200`) {
