@@ -5622,11 +5622,13 @@ func (x *ServiceSpec) GetRun() *Run {
 type Run struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If true, the service starts no task, and its running task is shut down. Its ended tasks stay,
-	// with their logs and exit codes. A container that was created and never started is stopped.
+	// with their logs and exit codes. A container that was created and never started is stopped. The
+	// leader sets the field when the container has ended for good, unless auto_remove is set. Each
+	// start raises TaskSpec.force, so the tasks of one start have the same force.
 	Stopped bool `protobuf:"varint,1,opt,name=stopped,proto3" json:"stopped,omitempty"`
 	// If true, the leader removes the service soon after its task has ended.
 	AutoRemove bool `protobuf:"varint,2,opt,name=auto_remove,json=autoRemove,proto3" json:"auto_remove,omitempty"`
-	// If true, the first task of each spec version gets Task.await_client.
+	// If true, the first task of each start gets Task.await_client.
 	AwaitClient   bool `protobuf:"varint,3,opt,name=await_client,json=awaitClient,proto3" json:"await_client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6286,7 +6288,11 @@ type Task struct {
 	// If true, the node holds the program back until a client has attached, so that the client misses
 	// no output. After ClientWait, the program starts without a client. Requires apply
 	// version 9.
-	AwaitClient   bool `protobuf:"varint,24,opt,name=await_client,json=awaitClient,proto3" json:"await_client,omitempty"`
+	AwaitClient bool `protobuf:"varint,24,opt,name=await_client,json=awaitClient,proto3" json:"await_client,omitempty"`
+	// True if the task's service has a Run. The record of such a task outlives its service by a few
+	// seconds, so that a client that waits for the container can read the exit code. Requires apply
+	// version 9.
+	OfRun         bool `protobuf:"varint,25,opt,name=of_run,json=ofRun,proto3" json:"of_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6478,6 +6484,13 @@ func (x *Task) GetNode() *TaskNode {
 func (x *Task) GetAwaitClient() bool {
 	if x != nil {
 		return x.AwaitClient
+	}
+	return false
+}
+
+func (x *Task) GetOfRun() bool {
+	if x != nil {
+		return x.OfRun
 	}
 	return false
 }
@@ -7977,7 +7990,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x06health\x18\t \x01(\x0e2\x11.warden.v1.HealthR\x06health\x12+\n" +
 	"\x06silent\x18\n" +
 	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12-\n" +
-	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\"\xb2\x06\n" +
+	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\"\xc9\x06\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -8004,7 +8017,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06states\x18\x15 \x03(\v2\x14.warden.v1.StateTimeR\x06states\x12&\n" +
 	"\x0fmoving_since_ns\x18\x16 \x01(\x03R\rmovingSinceNs\x12'\n" +
 	"\x04node\x18\x17 \x01(\v2\x13.warden.v1.TaskNodeR\x04node\x12!\n" +
-	"\fawait_client\x18\x18 \x01(\bR\vawaitClient\"J\n" +
+	"\fawait_client\x18\x18 \x01(\bR\vawaitClient\x12\x15\n" +
+	"\x06of_run\x18\x19 \x01(\bR\x05ofRun\"J\n" +
 	"\bTaskNode\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
