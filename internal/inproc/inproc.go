@@ -18,7 +18,7 @@ import (
 
 // Conn is both a grpc.ServiceRegistrar and a grpc.ClientConnInterface. Register all services before
 // the first call. A handler sees the values of the caller's context, and the caller's outgoing
-// metadata as incoming metadata. Streams from the client to the server are not supported.
+// metadata as incoming metadata.
 type Conn struct {
 	// Interceptor, if not nil, is passed to the handlers of calls with one reply.
 	Interceptor grpc.UnaryServerInterceptor
@@ -30,6 +30,7 @@ type method struct {
 	service any
 	unary   grpc.MethodHandler
 	stream  grpc.StreamHandler
+	duplex  bool // the client sends a stream of requests
 }
 
 // RegisterService implements grpc.ServiceRegistrar.
@@ -41,9 +42,7 @@ func (c *Conn) RegisterService(desc *grpc.ServiceDesc, service any) {
 		c.methods["/"+desc.ServiceName+"/"+m.MethodName] = method{service: service, unary: m.Handler}
 	}
 	for _, m := range desc.Streams {
-		if !m.ClientStreams {
-			c.methods["/"+desc.ServiceName+"/"+m.StreamName] = method{service: service, stream: m.Handler}
-		}
+		c.methods["/"+desc.ServiceName+"/"+m.StreamName] = method{service: service, stream: m.Handler, duplex: m.ClientStreams}
 	}
 }
 
@@ -53,7 +52,11 @@ func (c *Conn) Invoke(ctx context.Context, name string, request, reply any, _ ..
 	if m.unary == nil {
 		return status.Errorf(codes.Unimplemented, "unknown method %s", name)
 	}
-	answer, err := m.unary(m.service, incoming(ctx), func(into any) error { return transfer(into, request) }, c.Interceptor)
+	wire, err := encode(request)
+	if err != nil {
+		return err
+	}
+	answer, err := m.unary(m.service, incoming(ctx), func(into any) error { return decode(into, wire) }, c.Interceptor)
 	if err == nil {
 		share(reply, answer)
 	}
@@ -67,7 +70,7 @@ func (c *Conn) NewStream(ctx context.Context, _ *grpc.StreamDesc, name string, _
 	if m.stream == nil {
 		return nil, status.Errorf(codes.Unimplemented, "unknown method %s", name)
 	}
-	return &clientStream{method: m, server: serverStream{ctx: incoming(ctx), replies: make(chan any), started: make(chan struct{})}}, nil
+	return newStream(ctx, m), nil
 }
 
 func incoming(ctx context.Context) context.Context {
@@ -75,15 +78,19 @@ func incoming(ctx context.Context) context.Context {
 	return metadata.NewIncomingContext(metadata.NewOutgoingContext(ctx, nil), md)
 }
 
-// transfer copies a request through its wire format. A request that a network would not carry, such
-// as one with invalid UTF-8 or nil elements, therefore never reaches a handler as it is.
-func transfer(to, from any) error {
-	wire, err := proto.Marshal(from.(proto.Message))
-	if err == nil {
-		err = proto.Unmarshal(wire, to.(proto.Message))
-	}
+// encode returns the wire format of a request. A request that a network would not carry, such as one
+// with invalid UTF-8 or nil elements, therefore never reaches a handler as it is.
+func encode(request any) ([]byte, error) {
+	wire, err := proto.Marshal(request.(proto.Message))
 	if err != nil {
-		return status.Errorf(codes.Internal, "encoding the request: %v", err)
+		return nil, status.Errorf(codes.Internal, "encoding the request: %v", err)
+	}
+	return wire, nil
+}
+
+func decode(into any, wire []byte) error {
+	if err := proto.Unmarshal(wire, into.(proto.Message)); err != nil {
+		return status.Errorf(codes.Internal, "decoding the request: %v", err)
 	}
 	return nil
 }

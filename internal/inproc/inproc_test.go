@@ -54,8 +54,8 @@ func TestCall(t *testing.T) {
 	if _, err := client().CreateSecret(t.Context(), &api.CreateSecretRequest{Name: "\xff"}); err == nil {
 		t.Error("a request with invalid UTF-8 reached the handler")
 	}
-	if _, err := client().Exec(t.Context()); status.Code(err) != codes.Unimplemented {
-		t.Errorf("Exec = %v, want Unimplemented", err)
+	if _, err := api.NewLocalClient(&inproc.Conn{}).Info(t.Context(), &api.InfoRequest{}); status.Code(err) != codes.Unimplemented {
+		t.Errorf("Info = %v, want Unimplemented", err)
 	}
 }
 
@@ -78,6 +78,53 @@ func TestStream(t *testing.T) {
 		}
 		if _, err := stream.Recv(); until == 0 && status.Code(err) != codes.Canceled || until != 0 && !errors.Is(err, io.EOF) {
 			t.Errorf("with until %d, the stream ends with %v", until, err)
+		}
+	}
+}
+
+// Exec returns its input as output, and refuses a start.
+func (service) Exec(stream grpc.BidiStreamingServer[api.ExecInput, api.ExecOutput]) error {
+	for {
+		in, err := stream.Recv()
+		switch {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return err
+		case in.GetStart() != nil:
+			return status.Error(codes.PermissionDenied, "no")
+		}
+		if err := stream.Send(&api.ExecOutput{Of: &api.ExecOutput_Stdout{Stdout: in.GetStdin()}}); err != nil {
+			return err
+		}
+	}
+}
+
+func TestStreamOfRequests(t *testing.T) {
+	for _, refused := range []bool{false, true} {
+		stream, err := client().Exec(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, word := range []string{"one", "two"} {
+			stream.Send(&api.ExecInput{Of: &api.ExecInput_Stdin{Stdin: []byte(word)}})
+			if out, err := stream.Recv(); string(out.GetStdout()) != word {
+				t.Errorf("Recv = %v, %v, want %q", out, err, word)
+			}
+		}
+		if !refused {
+			stream.CloseSend()
+			if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
+				t.Errorf("Recv after CloseSend = %v, want EOF", err)
+			}
+			continue
+		}
+		stream.Send(&api.ExecInput{Of: &api.ExecInput_Start{Start: &api.ExecStart{}}})
+		if err := stream.Send(&api.ExecInput{}); !errors.Is(err, io.EOF) {
+			t.Errorf("Send after the handler's end = %v, want EOF", err)
+		}
+		if _, err := stream.Recv(); status.Code(err) != codes.PermissionDenied {
+			t.Errorf("Recv = %v, want the handler's error", err)
 		}
 	}
 }
