@@ -1,3 +1,190 @@
 package dockerapi
 
-var streamRoutes = []route{}
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"warden"
+	"warden/api"
+)
+
+// detachAfter is how long a client stays attached after its input has ended, if that end does not
+// close the program's input. The time lets the last input reach the program.
+const detachAfter = time.Second
+
+var errDetached = errors.New("the client has detached")
+
+var streamRoutes = []route{
+	{pattern: "POST /containers/{id}/attach", handle: (*request).attach},
+	{pattern: "POST /containers/{id}/resize", handle: (*request).resizeContainer},
+	{pattern: "POST /containers/{id}/exec", handle: (*request).createExec},
+	{pattern: "POST /exec/{id}/start", handle: (*request).startExec},
+	{pattern: "POST /exec/{id}/resize", handle: (*request).resizeExec},
+	{pattern: "GET /exec/{id}/json", handle: (*request).inspectExec},
+}
+
+// attach connects the client to a container's program. If the container does not run, the client
+// waits for the next start: `docker run` attaches first, so that it misses no output.
+func (r *request) attach() error {
+	c, err := r.container()
+	if err != nil {
+		return err
+	}
+	idle := c.task == nil || c.task.GetStatus().GetState().Ended() || c.run().GetStopped()
+	if idle && c.run() == nil && r.flag("stream") {
+		return dockerError(http.StatusConflict, "container %s is not running, and a task of a service never starts again; use `docker logs`", c.id())
+	}
+	settings := cmp.Or(c.task.GetSpec(), c.service.GetSpec().GetTask()).GetContainer()
+	a := &attachment{size: newTerminal(nil), early: idle && r.flag("stream")}
+	// The client starts the container as soon as it has the answer.
+	defer r.server.attached.add(r.ID, c.id(), a)()
+	format := logFormat{raw: settings.GetTty(), stdout: r.flag("stdout"), stderr: r.flag("stderr")}
+	return r.hijack(format, func(to *console) {
+		r.ctx = to.ctx
+		var err error
+		if r.flag("logs") && c.task != nil {
+			err = r.replayLog(to, c.task)
+		}
+		task := c.task
+		if err == nil && a.early {
+			task, err = r.nextTask(c)
+			r.server.attached.begin(a)
+		}
+		if err == nil && task != nil && r.flag("stream") {
+			err = r.attachTo(to, task, a.size)
+		}
+		if err != nil && !errors.Is(err, errDetached) {
+			to.report(frameError, err)
+		}
+	})
+}
+
+// replayLog sends the output that a task has written so far.
+func (r *request) replayLog(to *console, task *api.Task) error {
+	for chunk, err := range replies(r.ctx, r.Control.Logs, &api.ControlLogsRequest{References: []string{task.Id}, Tail: -1}) {
+		if err == nil {
+			err = to.send(r.appendChunk(nil, to.format, chunk))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// nextTask waits until the container has a newer task. It returns nil if the container is removed.
+func (r *request) nextTask(old *container) (*api.Task, error) {
+	for c, err := range r.watchContainer(old) {
+		if err != nil || c == nil {
+			return nil, err
+		}
+		if c.task != nil && c.task.Id != old.task.GetId() {
+			return c.task, nil
+		}
+	}
+	return nil, nil
+}
+
+// attachTo relays between the client and a task's program until one of them ends. The client learns
+// the exit code from a request of its own.
+func (r *request) attachTo(to *console, task *api.Task, size *terminal) error {
+	settings := task.GetSpec().GetContainer()
+	start := &api.ExecStart{Reference: task.Id, Stdin: r.flag("stdin") && settings.GetStdin() != api.Stdin_STDIN_UNSPECIFIED}
+	if settings.GetTty() {
+		start.Terminal = size.get()
+	}
+	call, err := api.OpenExec(to.ctx, r.Control.Attach, start, 0)
+	if err == nil {
+		var inputEnded func() bool
+		if start.Stdin {
+			inputEnded = func() bool {
+				closes := settings.GetStdin() == api.Stdin_STDIN_ONCE && !settings.GetTty()
+				if !closes {
+					time.AfterFunc(detachAfter, func() { to.end(errDetached) })
+				}
+				return closes
+			}
+		}
+		_, err = to.relay(call, size, inputEnded)
+	}
+	if warden.CodeOf(api.FromError(err)) == warden.CodeConflict {
+		return nil // The task has ended. The request that starts or awaits the container says how.
+	}
+	return err
+}
+
+// resizeContainer sets the size of a container's terminal through the caller's attachments.
+func (r *request) resizeContainer() error {
+	size, err := r.terminalSize()
+	if err != nil {
+		return err
+	}
+	c, err := r.container()
+	if err != nil {
+		return err
+	}
+	if !r.server.attached.resize(r.ID, c.id(), size) {
+		return dockerError(http.StatusConflict, "cannot resize the terminal of container %s: attach to the container first, through the same manager", c.id())
+	}
+	return r.reply(http.StatusOK, nil)
+}
+
+// attachment is one client that is attached to a container.
+type attachment struct {
+	size  *terminal
+	early bool // the client waits for the container's next task; written under attachments.mu
+}
+
+type attachmentKey struct{ caller, container string }
+
+// attachments holds the attached clients of a server. The zero value is ready to use.
+type attachments struct {
+	mu  sync.Mutex // guards all
+	all map[attachmentKey][]*attachment
+}
+
+func (as *attachments) add(caller, container string, a *attachment) (remove func()) {
+	key := attachmentKey{caller, container}
+	as.mu.Lock()
+	defer as.mu.Unlock()
+	if as.all == nil {
+		as.all = map[attachmentKey][]*attachment{}
+	}
+	as.all[key] = append(as.all[key], a)
+	return func() {
+		as.mu.Lock()
+		defer as.mu.Unlock()
+		if as.all[key] = slices.DeleteFunc(as.all[key], func(other *attachment) bool { return other == a }); len(as.all[key]) == 0 {
+			delete(as.all, key)
+		}
+	}
+}
+
+// begin notes that the client has stopped waiting for a task.
+func (as *attachments) begin(a *attachment) {
+	as.mu.Lock()
+	defer as.mu.Unlock()
+	a.early = false
+}
+
+// waiting reports whether a client of the caller waits for the container's next task.
+func (as *attachments) waiting(caller, container string) bool {
+	as.mu.Lock()
+	defer as.mu.Unlock()
+	return slices.ContainsFunc(as.all[attachmentKey{caller, container}], func(a *attachment) bool { return a.early })
+}
+
+// resize passes the size to the caller's attachments, and reports whether there are any.
+func (as *attachments) resize(caller, container string, size *api.TerminalSize) bool {
+	as.mu.Lock()
+	defer as.mu.Unlock()
+	list := as.all[attachmentKey{caller, container}]
+	for _, a := range list {
+		a.size.set(size)
+	}
+	return len(list) > 0
+}

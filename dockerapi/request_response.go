@@ -2,6 +2,7 @@ package dockerapi
 
 import (
 	"encoding/json"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -43,6 +44,18 @@ func (w *response) flush() error {
 	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
+// hijack takes the connection over from the HTTP server. It also returns the bytes that the server
+// has read beyond the request.
+func (w *response) hijack() (conn net.Conn, buffered []byte, err error) {
+	conn, rw, err := http.NewResponseController(w.ResponseWriter).Hijack()
+	if err != nil {
+		return nil, nil, err
+	}
+	w.begun = true
+	buffered, _ = rw.Peek(rw.Reader.Buffered())
+	return conn, buffered, nil
+}
+
 // extend gives the client time to read the next piece. It fails only if the connection is closed,
 // which the write then reports.
 func (w *response) extend() {
@@ -78,12 +91,9 @@ func (a jsonAnswer) Write(body []byte) (int, error) {
 // one piece of it at once. After stream, a handler's error breaks the connection. stream fails if
 // the caller has too many streams.
 func (r *request) stream(contentType string) (send func([]byte) error, err error) {
-	if err := r.account.take(heldStreams); err != nil {
+	if err := r.becomeStream(); err != nil {
 		return nil, err
 	}
-	r.account.charge(streamCost)
-	r.release()
-	r.streams, r.w.patience = true, r.server.timeouts.stream
 	if contentType != "" {
 		r.w.Header().Set("Content-Type", contentType)
 	}
@@ -93,6 +103,21 @@ func (r *request) stream(contentType string) (send func([]byte) error, err error
 		}
 		return r.w.flush()
 	}, r.w.flush()
+}
+
+// becomeStream makes the request count as one of its caller's streams, and gives up its turn. It
+// fails if the caller has too many streams.
+func (r *request) becomeStream() error {
+	if r.streams {
+		return nil
+	}
+	if err := r.account.take(heldStreams); err != nil {
+		return err
+	}
+	r.account.charge(streamCost)
+	r.release()
+	r.streams, r.w.patience = true, r.server.timeouts.stream
+	return nil
 }
 
 // listWriter sends a JSON array without holding all of it. Nothing is sent until the first piece is

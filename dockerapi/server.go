@@ -1,4 +1,4 @@
-// Package dockerapi serves the swarm part of the Docker Engine API.
+// Package dockerapi serves the Docker Engine API: its swarm part, and the cluster as one engine.
 //
 // The package decides nothing. It translates each request into the calls that wardenctl would make,
 // in the name of the same caller, so permissions and the audit log are those of package control.
@@ -38,6 +38,9 @@ type Server struct {
 
 	kept  keptSecrets // new join tokens and unlock keys
 	shown shownSpecs  // for updates of nodes and the cluster
+
+	attached attachments
+	execs    execs
 }
 
 // NewServer returns a server that serves nothing until Serve is called.
@@ -49,6 +52,8 @@ type connection struct {
 	ctx     context.Context
 	caller  *Caller
 	account *account
+	// closed counts the end of a hijacked connection, which the HTTP server does not report.
+	closed func()
 }
 
 type connectionKey struct{}
@@ -97,7 +102,7 @@ type connections struct {
 // its own socket with connections is slowed down here.
 func (all *connections) add(ctx context.Context, c net.Conn) context.Context {
 	all.ended.Add(1)
-	known := new(connection)
+	known := &connection{closed: func() { all.remove(c) }}
 	if known.ctx, known.caller, known.refusal = all.server.cfg.Accept(ctx, c); known.refusal == nil {
 		known.account, known.refusal = all.server.accounts.admit(ctx, known.caller, all.server.timeouts.queue)
 	}

@@ -1,0 +1,162 @@
+package dockerapi
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"time"
+
+	"warden"
+	"warden/api"
+)
+
+// probePeriod is how often the server checks whether the client of a console is still there.
+const probePeriod = time.Second
+
+var errClientGone = errors.New("the client has gone")
+
+// console is a connection that has stopped speaking HTTP. It carries the input and output of a
+// program or a command.
+type console struct {
+	conn     net.Conn
+	format   logFormat // uses only raw, stdout and stderr
+	patience time.Duration
+	// ctx ends with the request, or when the client has gone.
+	ctx context.Context
+	end context.CancelCauseFunc
+	// input delivers what the client writes, in pieces of at most api.ExecChunkMax bytes. It is
+	// closed when the client has closed its side of the connection.
+	input chan []byte
+	frame []byte // the buffer of write
+}
+
+// hijack answers the request, and passes its connection to use as a console. It closes the
+// connection when use returns. hijack fails only while the client can still get an HTTP status.
+func (r *request) hijack(format logFormat, use func(*console)) error {
+	if err := r.becomeStream(); err != nil {
+		return err
+	}
+	conn, buffered, err := r.w.hijack()
+	if err != nil {
+		return err
+	}
+	defer r.http.Context().Value(connectionKey{}).(*connection).closed()
+	defer conn.Close()
+	// A caller who loses access must not keep the connection by not reading from it.
+	defer context.AfterFunc(r.ctx, func() { conn.SetDeadline(time.Now().Add(probePeriod)) })()
+
+	c := &console{conn: conn, format: format, patience: r.server.timeouts.stream, input: make(chan []byte)}
+	c.ctx, c.end = context.WithCancelCause(r.ctx)
+	defer c.end(nil)
+	head := "HTTP/1.1 200 OK\r\n"
+	if r.http.Header.Get("Upgrade") != "" {
+		head = "HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
+	}
+	if c.send([]byte(head+"Content-Type: "+format.contentType(r.version)+"\r\n\r\n")) != nil {
+		return nil
+	}
+	drained := make(chan struct{})
+	go func() { // ends with the connection
+		defer close(drained)
+		c.read(io.MultiReader(bytes.NewReader(buffered), conn))
+	}()
+	go c.probe() // ends with c.ctx
+	use(c)
+
+	// Closing a connection with unread input resets it, and the client could lose the last output.
+	c.end(nil)
+	if half, ok := conn.(interface{ CloseWrite() error }); ok && r.ctx.Err() == nil && half.CloseWrite() == nil {
+		conn.SetReadDeadline(time.Now().Add(r.server.timeouts.write))
+		<-drained
+	}
+	return nil
+}
+
+// read passes the client's input to c.input. Once the console has ended, it drops the input.
+func (c *console) read(from io.Reader) {
+	for buffer := make([]byte, api.ExecChunkMax); ; {
+		n, err := from.Read(buffer)
+		if n > 0 {
+			select {
+			case c.input <- bytes.Clone(buffer[:n]):
+			case <-c.ctx.Done():
+			}
+		}
+		// A program must not take a part of its input for the whole, so only a clean end closes the
+		// input.
+		if errors.Is(err, io.EOF) {
+			close(c.input)
+			return
+		} else if err != nil {
+			c.end(errClientGone)
+			return
+		}
+	}
+}
+
+// probe ends the console when the client has gone. Reading cannot tell, because clients also close
+// their side of the connection when they only have no more input. An empty write sends nothing, but
+// fails once the kernel knows that the peer has closed both sides. For TCP, the kernel learns that
+// from its keep-alive packets.
+func (c *console) probe() {
+	conn := c.conn
+	if secured, ok := conn.(interface{ NetConn() net.Conn }); ok {
+		conn = secured.NetConn()
+	}
+	for warden.Sleep(c.ctx, probePeriod) {
+		if _, err := conn.Write(nil); err != nil {
+			c.end(errClientGone)
+		}
+	}
+}
+
+// send writes bytes as they are.
+func (c *console) send(b []byte) error {
+	patience := c.patience
+	if c.ctx.Err() != nil {
+		patience = probePeriod
+	}
+	c.conn.SetWriteDeadline(time.Now().Add(patience))
+	if _, err := c.conn.Write(b); err != nil {
+		c.end(errClientGone)
+		return errClientGone
+	}
+	if c.ctx.Err() == nil {
+		c.conn.SetWriteDeadline(time.Time{}) // An expired deadline would fail the probe.
+	}
+	return nil
+}
+
+// write sends output of one of the streams, such as frameStdout, unless the client has not asked
+// for that stream.
+func (c *console) write(stream byte, data []byte) error {
+	if len(data) == 0 || stream == frameStdout && !c.format.stdout || stream == frameStderr && !c.format.stderr {
+		return nil
+	}
+	return c.writeFrame(stream, data)
+}
+
+func (c *console) writeFrame(stream byte, data []byte) error {
+	if c.format.raw {
+		return c.send(data)
+	}
+	c.frame = append(appendFrameHeader(c.frame[:0], stream, len(data)), data...)
+	return c.send(c.frame)
+}
+
+// report shows an error to the user, on frameStderr or frameError.
+func (c *console) report(stream byte, err error) {
+	if errors.Is(err, errClientGone) {
+		return
+	}
+	_, text := explainError(err)
+	switch {
+	case c.format.raw:
+		text = "warden: " + text + "\r\n"
+	case stream == frameStderr:
+		text = "warden: " + text + "\n"
+	}
+	c.writeFrame(stream, []byte(text))
+}
