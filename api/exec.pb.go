@@ -170,7 +170,10 @@ type ExecStart struct {
 	Index uint64 `protobuf:"varint,9,opt,name=index,proto3" json:"index,omitempty"`
 	// If true, the call came through Control.Attach. The node connects the caller to the task's
 	// program and runs no command.
-	Attach        bool `protobuf:"varint,10,opt,name=attach,proto3" json:"attach,omitempty"`
+	Attach bool `protobuf:"varint,10,opt,name=attach,proto3" json:"attach,omitempty"`
+	// With attach: the caller has the right to run commands in the task. Only such a caller resizes
+	// the program's terminal, and ends the wait of a task that has await_client.
+	Steers        bool `protobuf:"varint,11,opt,name=steers,proto3" json:"steers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -275,6 +278,13 @@ func (x *ExecStart) GetAttach() bool {
 	return false
 }
 
+func (x *ExecStart) GetSteers() bool {
+	if x != nil {
+		return x.Steers
+	}
+	return false
+}
+
 // SignalRequest asks for a signal to be sent to the program of a task.
 type SignalRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -289,7 +299,10 @@ type SignalRequest struct {
 	// The grace period. A negative value stands for the task's own.
 	GraceNs int64 `protobuf:"varint,4,opt,name=grace_ns,json=graceNs,proto3" json:"grace_ns,omitempty"`
 	// Set by the manager that the operator called.
-	Caller        *Actor `protobuf:"bytes,5,opt,name=caller,proto3" json:"caller,omitempty"`
+	Caller *Actor `protobuf:"bytes,5,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The call's request ID, set by the same manager. The node ignores a request that it has already
+	// carried out.
+	Id            string `protobuf:"bytes,6,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -357,6 +370,13 @@ func (x *SignalRequest) GetCaller() *Actor {
 		return x.Caller
 	}
 	return nil
+}
+
+func (x *SignalRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
 }
 
 type SignalReply struct {
@@ -619,7 +639,7 @@ const file_exec_proto_rawDesc = "" +
 	"\x05stdin\x18\x02 \x01(\fH\x00R\x05stdin\x12#\n" +
 	"\fstdin_closed\x18\x03 \x01(\bH\x00R\vstdinClosed\x121\n" +
 	"\x06resize\x18\x04 \x01(\v2\x17.warden.v1.TerminalSizeH\x00R\x06resizeB\x04\n" +
-	"\x02of\"\xa2\x02\n" +
+	"\x02of\"\xba\x02\n" +
 	"\tExecStart\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +
@@ -631,13 +651,15 @@ const file_exec_proto_rawDesc = "" +
 	"\x02id\x18\b \x01(\tR\x02id\x12\x14\n" +
 	"\x05index\x18\t \x01(\x04R\x05index\x12\x16\n" +
 	"\x06attach\x18\n" +
-	" \x01(\bR\x06attach\"\x9e\x01\n" +
+	" \x01(\bR\x06attach\x12\x16\n" +
+	"\x06steers\x18\v \x01(\bR\x06steers\"\xae\x01\n" +
 	"\rSignalRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\tR\x06signal\x12\x12\n" +
 	"\x04stop\x18\x03 \x01(\bR\x04stop\x12\x19\n" +
 	"\bgrace_ns\x18\x04 \x01(\x03R\agraceNs\x12(\n" +
-	"\x06caller\x18\x05 \x01(\v2\x10.warden.v1.ActorR\x06caller\"\r\n" +
+	"\x06caller\x18\x05 \x01(\v2\x10.warden.v1.ActorR\x06caller\x12\x0e\n" +
+	"\x02id\x18\x06 \x01(\tR\x02id\"\r\n" +
 	"\vSignalReply\"<\n" +
 	"\fTerminalSize\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\rR\x04rows\x12\x18\n" +
