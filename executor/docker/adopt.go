@@ -80,7 +80,8 @@ func (e *Executor) adopt(id string) (*task, error) {
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	t := &task{e: e, id: id, record: r, done: make(chan struct{})}
+	t := &task{e: e, id: id, record: r, done: make(chan struct{}), running: make(chan struct{}), over: make(chan struct{})}
+	close(t.running)
 	if r.Exit == nil {
 		if t.pidfd, err = r.findProcess(); err != nil {
 			return nil, warden.Recode(warden.CodeInternal, op, err)

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -59,6 +60,12 @@ func receiveDuties(conn net.Conn) (d duties, word string, err error) {
 			return d, "", err
 		}
 		words := strings.Split(string(b[:n]), "\x00")
+		if words[0] == wordWait {
+			if err := conn.SetDeadline(time.Time{}); err != nil {
+				return d, "", err
+			}
+			continue
+		}
 		if rn == 0 {
 			return d, words[0], nil
 		}

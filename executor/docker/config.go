@@ -173,6 +173,7 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 	cfg := &container.Config{
 		Hostname: cmp.Or(k.Hostname, spec.TaskID[:12]), User: k.User, WorkingDir: k.Workdir, Tty: k.TTY, StopSignal: k.StopSignal, Image: spec.Image, Env: slices.Clone(spec.Env), Entrypoint: []string{gatePath, gateVerb}, Cmd: command,
 		Labels: maps.Clone(spec.Labels), Healthcheck: &container.HealthConfig{Test: []string{"NONE"}},
+		OpenStdin: k.Stdin != "", StdinOnce: endsInput(k),
 	}
 	if cfg.Labels == nil {
 		cfg.Labels = map[string]string{}

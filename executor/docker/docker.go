@@ -13,7 +13,7 @@
 // the daemon dies before it has recorded the task, the gate exits and the container ends. A
 // container that is restarted by hand finds no socket and does not run. The gate also runs health
 // checks and operators' commands. If the program is to be process 1, the gate leaves that work to a
-// child and becomes the program (first.go).
+// child and becomes the program (first.go). Attached clients go through the engine (attach.go).
 //
 // The package does not build images, store logins, publish ports or connect networks, and it keeps
 // no container that the engine could restart. Anyone with access to the engine's API is root on
@@ -24,7 +24,8 @@
 //   - No program runs before its secrets are in place.
 //   - Every task has Warden's seccomp filter. It lies on top of the engine's, with no_new_privs,
 //     unless the task may run set-uid programs. Then it replaces the engine's (privileges.go).
-//   - Every call to the engine has a timeout.
+//   - Every call to the engine has a timeout. The stream of an attached client lasts as long as the
+//     task.
 //   - The executor does not guess at the state of a container. A task has ended when the kernel
 //     reports that its process has exited.
 //   - With strict confinement, a task does not run as uid 0 of the host, has no capabilities, and
@@ -297,10 +298,12 @@ func (e *Executor) launch(ctx context.Context, spec executor.Spec, plan plan, im
 	}
 	defer g.Close()
 	g.hasOwnUID = uid != 0
-	t := &task{e: e, id: spec.TaskID, pidfd: g.pidfd, done: make(chan struct{})}
+	t := &task{e: e, id: spec.TaskID, pidfd: g.pidfd, done: make(chan struct{}), running: make(chan struct{}), over: make(chan struct{})}
 	if err := e.release(ctx, g, t, id, img, plan, spec, sources); err != nil {
+		close(t.over)
 		return nil, err
 	}
+	close(t.running)
 	g.pidfd = nil // the task owns the pidfd from here on
 	return t, nil
 }
@@ -324,7 +327,8 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the image's user %.100q is root on the host", img.user),
 			"give the image a user other than root, or none: then the task gets a user of its own")
 	}
-	t.record = record{Container: id, Service: spec.ServiceName, PID: g.pid, Boot: bootID(), StartedAt: c.State.StartedAt, UID: g.uid, StopSignal: c.Config.StopSignal, HostNetwork: c.HostConfig.NetworkMode.IsHost(), TTY: c.Config.Tty, Setuid: spec.RunsSetuid(), StopGrace: spec.StopGrace}
+	t.record = record{Container: id, Service: spec.ServiceName, PID: g.pid, Boot: bootID(), StartedAt: c.State.StartedAt, UID: g.uid, StopSignal: c.Config.StopSignal, HostNetwork: c.HostConfig.NetworkMode.IsHost(), TTY: c.Config.Tty, Setuid: spec.RunsSetuid(), StopGrace: spec.StopGrace,
+		Stdin: c.Config.OpenStdin, StdinOnce: c.Config.StdinOnce}
 	if t.record.Ticks, err = startTicks(g.pid); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
@@ -365,6 +369,9 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 		}
 	}
 	if err := e.giveChecks(g, spec, img); err != nil {
+		return err
+	}
+	if err := t.awaitClient(ctx, g, spec); err != nil {
 		return err
 	}
 	err = t.run(ctx, g, spec.Program, c.Config.Cmd)

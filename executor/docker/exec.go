@@ -21,7 +21,7 @@ import (
 // used, because its commands would lack Warden's seccomp filter.
 func (t *task) Exec(ctx context.Context, c executor.Command) (executor.Exit, error) {
 	exit, err := runner.Exec(ctx, t.e.taskDir(t.id), c)
-	if errors.Is(err, runner.ErrGone) && t.record.First && t.pidfd != nil && !hasEnded(t.pidfd) {
+	if errors.Is(err, runner.ErrGone) && t.record.First && t.isAlive() {
 		err = warden.Hint(warden.Errorf(warden.CodeConflict, "", "the task is ending, or has killed %s", runnerName),
 			"if the task keeps running, replace it: wardenctl service update --force SERVICE")
 	}

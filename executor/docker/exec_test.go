@@ -18,6 +18,12 @@ func TestProcesses(t *testing.T) {
 	conformance.RunProcesses(t, func(t *testing.T) executor.Executor { return l.executor(t, tasksDir(t)) }, l.conforms(t))
 }
 
+func TestAttach(t *testing.T) {
+	t.Parallel()
+	l := engineLab(t)
+	conformance.RunAttach(t, func(t *testing.T) executor.Executor { return l.executor(t, tasksDir(t)) }, l.conforms(t))
+}
+
 // TestRunnerKilled checks that a program that is process 1 cannot look into its runner. If the
 // program kills the runner and lives on, the task is unhealthy, and Exec says why it cannot work.
 func TestRunnerKilled(t *testing.T) {

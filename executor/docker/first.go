@@ -171,7 +171,7 @@ func (t *task) followFirst(ctx context.Context, f func(executor.Health)) error {
 	t.mu.Lock()
 	stopping := !t.record.StopBy.IsZero()
 	t.mu.Unlock()
-	if ctx.Err() == nil && !stopping && t.pidfd != nil && !hasEnded(t.pidfd) {
+	if ctx.Err() == nil && !stopping && t.isAlive() {
 		f(executor.Health{State: executor.HealthUnhealthy, Failure: "the health check could not run: " + runnerName + " has been killed"})
 	}
 	return nil

@@ -42,6 +42,8 @@ const (
 	// The daemon sends the health check, if the task has one. Each argument of the command follows
 	// after a zero byte, and the socket for health.Runner is attached.
 	wordChecks = "checks"
+	// The daemon waits for a client, if the task asks for one. The gate then drops its deadline.
+	wordWait = "wait"
 	// If the program is to be process 1, the daemon asks for a runner, and the gate answers with
 	// wordHere. After wordRun, the gate becomes the program, which closes the connection.
 	wordRunner = "runner"

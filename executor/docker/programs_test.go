@@ -82,6 +82,9 @@ func instructions(t *testing.T, img conformance.Image) (lines []string) {
 	say("ENTRYPOINT", img.Entrypoint)
 	say("CMD", img.Command)
 	say("VOLUME", img.Volumes)
+	for _, port := range img.Exposed {
+		lines = append(lines, "EXPOSE "+port)
+	}
 	for _, v := range img.Env {
 		lines = append(lines, "ENV "+v)
 	}

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/health"
+	"warden/executor/internal/runner"
 	"warden/executor/refresh"
 	"warden/internal/durable"
 	"warden/internal/netns"
@@ -51,6 +53,8 @@ type record struct {
 	UID         uint32        // the task's uid on the host
 	HostNetwork bool          `json:",omitempty"` // whether the task uses the host's network
 	TTY         bool          `json:",omitempty"` // whether the task has a terminal
+	Stdin       bool          `json:",omitempty"` // whether clients can write to the program
+	StdinOnce   bool          `json:",omitempty"` // whether the end of a client's input ends the program's
 	First       bool          `json:",omitempty"` // whether the program is process 1
 	Setuid      bool          `json:",omitempty"` // whether set-uid programs gain their privileges
 	StopSignal  string        // the container's stop signal, or ""
@@ -66,9 +70,11 @@ type task struct {
 	id string
 	// pidfd refers to the container's process 1. It is nil if that process had already exited when
 	// the task was adopted.
-	pidfd *os.File
-	done  chan struct{}
-	exit  executor.Exit // valid once done is closed
+	pidfd   *os.File
+	running chan struct{} // closed when the start has succeeded
+	over    chan struct{} // closed when process 1 has exited, or when the start has failed
+	done    chan struct{} // closed when the exit status is known
+	exit    executor.Exit // valid once done is closed
 
 	// mu guards record.StopBy, record.Exit and the fields below. It is held while the record is
 	// written.
@@ -84,7 +90,7 @@ func (t *task) ID() string { return t.id }
 // Netns returns the path of the network namespace of the container's process 1.
 func (t *task) Netns() string {
 	// Once the process has exited, its PID may belong to another process.
-	if t.record.HostNetwork || t.pidfd == nil || hasEnded(t.pidfd) {
+	if t.record.HostNetwork || !t.isAlive() {
 		return ""
 	}
 	return netns.Of(t.record.PID)
@@ -186,6 +192,7 @@ func (t *task) watch() {
 				_ = conn.Read(readable) // blocks in the runtime's poller, not in a thread
 			}
 		}
+		close(t.over)
 		t.end(t.settle())
 		if t.pidfd != nil {
 			_ = t.pidfd.Close() // later calls of signal do nothing
@@ -300,7 +307,7 @@ func (t *task) Remount(_ context.Context, socket string) error {
 
 // refresh calls f with the container's process 1, unless the container has ended.
 func (t *task) refresh(f func(refresh.Init) error) error {
-	if t.pidfd == nil || hasEnded(t.pidfd) {
+	if !t.isAlive() {
 		return nil
 	}
 	op := "refreshing task " + t.id
@@ -377,7 +384,7 @@ func (t *task) kill() {
 			return
 		case <-timer.C:
 		}
-		if t.pidfd != nil && !hasEnded(t.pidfd) {
+		if t.isAlive() {
 			t.e.logger.Error("a task did not end when it was killed", "task_id", t.id)
 			ctx, cancel := context.WithTimeout(context.Background(), callTime)
 			if err := t.e.engine.kill(ctx, t.record.Container); err != nil {
@@ -395,18 +402,57 @@ func (t *task) kill() {
 // set-uid programs, because a gate of another user may not signal a program that has become root.
 // signal does nothing if the task has ended.
 func (t *task) signal(s unix.Signal) {
+	t.withInit(func(init refresh.Init) {
+		if s == unix.SIGKILL || forwards(s) && !t.record.Setuid {
+			_ = unix.PidfdSendSignal(init.FD, s, nil, 0)
+		} else {
+			_ = init.Signal(s)
+		}
+	})
+}
+
+// withInit calls f with the container's process 1, unless the task has no open pidfd.
+func (t *task) withInit(f func(refresh.Init)) {
 	if t.pidfd == nil {
 		return
 	}
 	if conn, err := t.pidfd.SyscallConn(); err == nil {
-		_ = conn.Control(func(fd uintptr) {
-			if s == unix.SIGKILL || forwards(s) && !t.record.Setuid {
-				_ = unix.PidfdSendSignal(int(fd), s, nil, 0)
-			} else {
-				_ = refresh.Init{PID: t.record.PID, FD: int(fd), IsProgram: t.record.First}.Signal(s)
-			}
-		})
+		_ = conn.Control(func(fd uintptr) { f(refresh.Init{PID: t.record.PID, FD: int(fd), IsProgram: t.record.First}) })
 	}
+}
+
+// Signal implements executor.Signaller, without the engine. Signals other than SIGKILL go directly
+// to the program, because a gate cannot catch and forward every signal.
+func (t *task) Signal(_ context.Context, name string) (err error) {
+	op := "sending a signal to task " + t.id
+	switch s := unix.Signal(taskspec.SignalNumber(name)); {
+	case s == 0:
+		return warden.Errorf(warden.CodeInvalid, op, "there is no signal %.40q", name)
+	case !t.isAlive():
+		return warden.Recode(warden.CodeConflict, op, runner.ErrGone)
+	case s == unix.SIGKILL:
+		t.order(time.Now().UTC(), false)
+	default:
+		t.withInit(func(init refresh.Init) { err = init.Signal(s) })
+	}
+	return warden.Wrap(op, err)
+}
+
+// isAlive reports whether the container's process 1 has not exited yet.
+func (t *task) isAlive() bool { return t.pidfd != nil && !hasEnded(t.pidfd) }
+
+// Exposed implements executor.Exposer. A container has exactly the ports of its image, because the
+// executor publishes none through the engine.
+func (t *task) Exposed(ctx context.Context) (ports []string, err error) {
+	c, err := t.e.engine.inspect(ctx, t.record.Container)
+	if err != nil {
+		return nil, warden.Wrap("task "+t.id, err)
+	}
+	for port := range c.Config.ExposedPorts {
+		ports = append(ports, port.String())
+	}
+	slices.Sort(ports)
+	return ports, nil
 }
 
 // stopSignal parses an image's STOPSIGNAL, which is a name or a number. It returns SIGTERM if text
