@@ -1,0 +1,53 @@
+// Findings, the steps that mend them, and commands with a button that copies them.
+
+import { announce } from './announce.js';
+import { h, visible } from './dom.js';
+import { icon } from './icons.js';
+import { tables } from './model.js';
+import { mark, nodeLink, prose, serviceLink } from './parts.js';
+import { redraw } from './redraw.js';
+
+// copied is the command that was copied in the last two seconds.
+let copied = null;
+let timer;
+
+export function command(text) {
+  const done = copied === text;
+  const onclick = (event) => copy(text, event.currentTarget.previousSibling);
+  return h('div.command',
+    h('code', text),
+    h('button', { type: 'button', 'aria-label': `Copy ${text}`, onclick },
+      icon(done ? 'check' : 'copy'), done ? 'Copied' : 'Copy'));
+}
+
+async function copy(text, shown) {
+  try {
+    // The clipboard gets exactly what the operator sees, so no control character reaches a terminal.
+    await navigator.clipboard.writeText(visible(text));
+  } catch {
+    getSelection().selectAllChildren(shown);
+    announce('The browser forbids copying. The command is selected.');
+    return;
+  }
+  copied = text;
+  announce('Copied');
+  redraw();
+  clearTimeout(timer);
+  timer = setTimeout(() => {
+    copied = null;
+    announce('');
+    redraw();
+  }, 2000);
+}
+
+export const step = ({ text, command: line }) =>
+  h('div.step', text && h('p', prose(text)), line && command(line));
+
+export function finding({ key, level, text, steps = [], node, service }) {
+  const [ofNode, ofService] = [tables.nodes.get(node), tables.services.get(service)];
+  return h('article.finding', { key },
+    mark(level === 'unwell' ? { tone: 'bad', text: 'Problem' } : { tone: 'info', text: 'Advice' }),
+    h('div',
+      h('div.subject', h('p.strong', prose(text)), ofNode && nodeLink(ofNode), ofService && serviceLink(ofService)),
+      steps.map(step)));
+}

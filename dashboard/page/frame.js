@@ -1,0 +1,51 @@
+// What surrounds every view: the navigation, the operator's name, the heading and the filter.
+
+import { h, patch, visible } from './dom.js';
+import { icon } from './icons.js';
+import { linkBanner, linkStatus } from './link.js';
+import { cluster, problems } from './model.js';
+import { facts, name, several, unseen } from './parts.js';
+import { href } from './route.js';
+import { VIEWS } from './views.js';
+import { count, number } from './words.js';
+
+const part = (id) => document.getElementById(id);
+
+export function drawFrame(view, page, at) {
+  const known = cluster();
+  document.body.classList.toggle('bare', !known);
+  document.title = visible(`${page.title} · Warden`);
+
+  patch(part('link'), linkStatus());
+  patch(part('nav'), known && navigation(view));
+  patch(part('who'), known && caller(known));
+  patch(part('banner'), known && linkBanner());
+  patch(part('title'),
+    known && at.id && h('a.back', { href: href(view.name) }, icon('arrow'), view.label),
+    h('div.line', h('h1', { tabindex: -1 }, name(page.title)), page.badge),
+    page.summary && h('p.muted', page.summary));
+
+  part('search').hidden = !page.search;
+  part('filter').placeholder = part('filter').ariaLabel = page.search ?? '';
+}
+
+function navigation(current) {
+  const { length } = problems();
+  const alarm = length > 0 && [
+    h('span.alarm', { 'aria-hidden': 'true' }, number(length)),
+    unseen(`, ${count(length, 'problem')}`),
+  ];
+  return [...Map.groupBy(VIEWS, (view) => view.group)].map(([group, views]) => [
+    h('p.group', group),
+    views.map((view) => h('a', { href: href(view.name), 'aria-current': view === current && 'page' },
+      icon(view.name), view.label, view.name === 'overview' && alarm)),
+  ]);
+}
+
+function caller({ caller: who, grants = [], manager }) {
+  return facts([
+    ['Signed in as', who && name(who)],
+    ['Rights', several(grants, name, { most: 3, none: 'All, at a local socket' })],
+    ['Manager', manager && name(manager)],
+  ]);
+}

@@ -1,0 +1,52 @@
+// What the page calls the state of each kind of row. A state is { tone, text }. The tone is 'good',
+// 'busy', 'idle', 'warn' or 'bad', and chooses both a colour and an icon.
+
+import { now } from './model.js';
+import { capital } from './words.js';
+
+const state = (tone, text) => ({ tone, text });
+
+export function nodeState(node) {
+  if (node.lock === 'locked') return state('bad', 'Locked');
+  if (node.state === 'down') return state('bad', 'Down');
+  if (node.state !== 'ready') return state('warn', capital(node.state));
+  if (node.availability === 'drain') return state('idle', 'Drained');
+  if (node.availability === 'pause') return state('idle', 'Paused');
+  return state('good', 'Ready');
+}
+
+export const nodeRole = (node) => (node.leader ? 'Leader' : capital(node.role));
+
+const LOCKS = new Map([
+  ['off', state('idle', 'No autolock')],
+  ['unlocked', state('good', 'Unlocked')],
+  ['resealing', state('busy', 'Resealing')],
+  ['old-key', state('warn', 'Old unlock key')],
+  ['locked', state('bad', 'Locked')],
+  ['silent', state('bad', 'Locked or down')],
+]);
+
+export const lockState = (manager) => LOCKS.get(manager.lock) ?? nodeState(manager);
+
+export function taskState(task) {
+  if (task.stopping) return state('idle', 'Stopping');
+  if (task.state === 'running') return state('good', 'Running');
+  if (task.state === 'complete') return state('idle', 'Complete');
+  if (['failed', 'rejected', 'orphaned'].includes(task.state)) return state('bad', capital(task.state));
+  return state(task.node ? 'busy' : 'warn', capital(task.state));
+}
+
+export function serviceState({ update, waits, wanted = 0, running = 0, done = 0 }) {
+  if (update) return state(update.paused ? 'warn' : 'busy', capital(update.state));
+  if (done && done >= wanted) return state('good', 'Complete');
+  if (!wanted) return state('idle', 'No tasks');
+  if (running + done >= wanted) return state('good', 'Running');
+  if (!waits?.some((wait) => wait.why)) return state('busy', 'Starting');
+  return running ? state('warn', 'Degraded') : state('bad', 'Not running');
+}
+
+export function expiryState({ expires, warn, renews }) {
+  if (expires <= now()) return state('bad', 'Expired');
+  if (warn && warn <= now()) return state('warn', renews ? 'Renewal is late' : 'Expires soon');
+  return state('good', renews ? 'Renews itself' : 'Valid');
+}

@@ -1,0 +1,107 @@
+// The first view: what is unwell and what mends it, and the start of the other views.
+
+import { blocks } from '../blocks.js';
+import { finding } from '../commands.js';
+import { link } from '../connection.js';
+import { h } from '../dom.js';
+import * as model from '../model.js';
+import { empty, limits, meter, muted, name, nodeLink, note, onward, panel, status, when } from '../parts.js';
+import { href } from '../route.js';
+import { expiryState, lockState, nodeRole, serviceState } from '../states.js';
+import { capital, count, number } from '../words.js';
+import { expiryKind } from './expiry.js';
+
+export function overview() {
+  const advice = model.findings().filter(({ level }) => level !== 'unwell');
+  const { zones, nodes, services } = model.tables;
+  return {
+    title: 'Overview',
+    badge: status(verdict()),
+    summary: `${count(services.size, 'service')} on ${count(nodes.size, 'node')} in ${count(zones.size, 'zone')}`,
+    body: [
+      limits('zones'),
+      figures(),
+      h('div.split',
+        h('div.stack', attention(), advice.length > 0 && panel('Advice', list('advice', advice)), zoneList()),
+        h('div.stack', managers(), expiring(), activity())),
+    ],
+  };
+}
+
+function verdict() {
+  const { length } = model.problems();
+  if (length) return { tone: 'bad', text: count(length, 'problem') };
+  return link.state === 'live' ? { tone: 'good', text: 'Healthy' } : { tone: 'warn', text: 'Health unknown' };
+}
+
+function figures() {
+  const cluster = model.cluster();
+  const nodes = model.nodes();
+  const services = model.services();
+  const sum = (field) => services.reduce((total, service) => total + (service[field] ?? 0), 0);
+  const settled = services.filter((service) => ['good', 'idle'].includes(serviceState(service).tone));
+  return h('div.figures',
+    figure('Nodes ready', ready(nodes), nodes.length, href('nodes')),
+    cluster.managers > 0 &&
+      figure('Managers reachable', cluster.managersReachable ?? 0, cluster.managers, href('nodes', '', 'manager')),
+    figure('Services settled', settled.length, services.length, href('services')),
+    figure('Tasks running', sum('running'), sum('wanted') - sum('done'), href('services')));
+}
+
+const ready = (nodes) => nodes.filter((node) => node.state === 'ready').length;
+
+const figure = (label, value, total, to) => h('a.figure', { key: label, href: to },
+  muted(label),
+  h('span.value', h('b', number(value)), ` of ${number(total)}`),
+  meter(value, total, value < total ? 'warn' : 'good'));
+
+const list = (label, items) => blocks({ name: label, selector: 'div.findings', items, draw: finding, itemHeight: 130 });
+
+function attention() {
+  const problems = model.problems();
+  const calm = link.state === 'live'
+    ? empty('good', 'Nothing needs your attention', h('p', 'A problem would appear here, with the command that mends it.'))
+    : empty('warn', 'Nothing was unwell when the page last had news');
+  return panel('Needs attention', problems.length ? list('problems', problems) : calm);
+}
+
+const entry = (key, left, right) => h('li', { key }, h('div', left), h('div.end', right));
+
+function zoneList() {
+  const all = model.zones();
+  return panel('Zones', h('ul.entries', all.slice(0, 8).map((zone) => {
+    const nodes = model.nodesIn(zone.name);
+    const tasks = nodes.reduce((total, node) => total + model.tasksOn(node.key).length, 0);
+    const tone = ready(nodes) < nodes.length ? 'warn' : 'good';
+    return entry(zone.key,
+      [h('a', { href: href('nodes', '', `zone:${zone.name}`) }, name(zone.name)), ' ', muted(count(tasks, 'task'))],
+      nodes.length ? status({ tone, text: `${number(ready(nodes))} of ${count(nodes.length, 'node')} ready` }) : muted('No nodes'));
+  })), onward(href('nodes'), all.length > 8 ? `All ${number(all.length)} zones` : 'All nodes'));
+}
+
+function managers() {
+  const all = model.nodes().filter((node) => node.role === 'manager');
+  if (!all.length) return null;
+  return panel('Managers', h('ul.entries', all.map((node) => entry(node.key,
+    [nodeLink(node), ' ', node.leader && muted(nodeRole(node))],
+    status(lockState(node))))),
+  muted(model.cluster().autolock ? 'Autolock is on' : 'Autolock is off'));
+}
+
+function expiring() {
+  const next = model.expiries().slice(0, 4);
+  return next.length > 0 && panel('Expires next', h('ul.entries', next.map((row) => {
+    const state = expiryState(row);
+    return entry(row.key,
+      [name(row.name), note(expiryKind(row))],
+      [when(row.expires), note(state.tone === 'good' ? row.renews && state.text : status(state))]);
+  })), onward(href('expiry'), 'All certificates'));
+}
+
+function activity() {
+  const newest = model.audit().slice(0, 4);
+  return newest.length > 0 && panel('Latest activity', h('ul.entries', newest.map((row) => entry(row.key,
+    [capital(row.action), note(name(row.actor), row.objects && [' · ', name(row.objects[0])])],
+    [muted(when(row.time)), row.refused && note(status({ tone: 'bad', text: 'Refused' }))]))),
+  onward(href('audit'), 'Audit log'));
+}

@@ -1,0 +1,62 @@
+// Secrets by age, and one secret with all who have it. The page never gets a secret's value.
+
+import { step } from '../commands.js';
+import { h } from '../dom.js';
+import { cluster, now, rowsOf, secrets, tables } from '../model.js';
+import {
+  empty, facts, gone, limits, name, noMatch, nodeLink, note, panel, secretLink, serviceLink, several, tag,
+} from '../parts.js';
+import { href } from '../route.js';
+import { table } from '../table.js';
+import { count, date, duration } from '../words.js';
+
+const kind = (secret) => (secret.login ? 'Registry login' : 'Secret');
+const users = (secret) => rowsOf(tables.services, secret.services);
+const holders = (secret) => rowsOf(tables.nodes, secret.nodes);
+const zones = (secret) => several(secret.zones ?? [], tag, { none: 'Any zone' });
+const age = (secret) => [duration(now() - secret.changed), note(date(secret.changed))];
+const past = ({ pastNodes }) => pastNodes > 0 && note(`${count(pastNodes, 'other node')} once had it`);
+
+export function secretsView({ filter, matches }) {
+  const names = (rows, keys = []) => keys.map((key) => rows.get(key)?.name);
+  const rows = !filter ? secrets() : secrets().filter((secret) => matches(
+    secret.name, kind(secret), secret.zones?.map((zone) => `zone:${zone}`),
+    names(tables.services, secret.services), names(tables.nodes, secret.nodes)));
+  const nothing = filter
+    ? noMatch(filter)
+    : empty('secrets', cluster().limits?.secrets ? 'Your role shows no secrets' : 'No secrets yet');
+  const all = (secret) => ({ most: 4, to: href('secrets', secret.key) });
+  return {
+    title: 'Secrets',
+    summary: 'The oldest value comes first. The dashboard never reads a value.',
+    search: 'Filter by secret, service or node',
+    body: [limits('secrets'), h('div.panel', !rows.length ? nothing : table('Secrets', rows, [
+      { title: 'Secret', cell: (secret) => [secretLink(secret), note(secret.login && 'Registry login, ', `version ${secret.version}`)] },
+      { title: 'Age', width: 'medium', cell: age },
+      { title: 'Zones', width: 'narrow', cell: zones },
+      { title: 'Services', cell: (secret) => several(users(secret), serviceLink, { ...all(secret), none: 'Not in use' }) },
+      { title: 'Nodes', cell: (secret) => [several(holders(secret), nodeLink, all(secret)), past(secret)] },
+    ]))],
+  };
+}
+
+export function secretView({ id }) {
+  const secret = tables.secrets.get(id);
+  if (!secret) return gone('secret');
+  const nodes = holders(secret);
+  return {
+    title: secret.name,
+    summary: `${kind(secret)}, version ${secret.version}`,
+    body: h('div.split',
+      h('div.stack',
+        panel('Services that use it', h('div.padded', several(users(secret), serviceLink, { most: Infinity }))),
+        panel('Nodes that have it', !nodes.length ? h('p.padded.muted', 'None') : table('Nodes', nodes, [
+          { title: 'Node', cell: nodeLink },
+          { title: 'Zone', cell: (node) => tag(node.zone) },
+          { title: 'Exposure', cell: (node) => h('a', { href: href('theft', node.key) }, 'If ', name(node.name), ' were stolen') },
+        ]), past(secret))),
+      h('div.stack',
+        panel('Details', facts([['Age', age(secret)], ['Zones', zones(secret)], ['ID', h('code', id)]])),
+        secret.step && panel('Change it', h('div.padded', step(secret.step))))),
+  };
+}

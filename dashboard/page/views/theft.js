@@ -1,0 +1,111 @@
+// What the theft of a node would expose: a list to choose from, and the report on one node.
+
+import { step } from '../commands.js';
+import { get, link } from '../connection.js';
+import { h } from '../dom.js';
+import { icon } from '../icons.js';
+import { derived, nodes, rowsOf, secretsOn, tables, tasksOn } from '../model.js';
+import {
+  empty, facts, gone, limit, limits, muted, name, noMatch, note, onward, panel, prose, secretLink, serviceLink,
+  several, status, tag, when,
+} from '../parts.js';
+import { redraw } from '../redraw.js';
+import { href } from '../route.js';
+import { nodeRole } from '../states.js';
+import { table } from '../table.js';
+import { count, number, sentence } from '../words.js';
+
+const weight = (node) => (node.role === 'manager' ? Number.MAX_SAFE_INTEGER : secretsOn(node.key).length);
+const targets = derived(() => nodes().toSorted((a, b) => weight(b) - weight(a)));
+
+export function targetsView({ filter, matches }) {
+  const rows = targets().filter((node) =>
+    matches(node.name, `zone:${node.zone}`, node.role, secretsOn(node.key).map((secret) => secret.name)));
+  const nothing = filter ? noMatch(filter) : empty('nodes', 'Your zones have no nodes');
+  const held = (node) => (node.role === 'manager'
+    ? status({ tone: 'warn', text: 'Every secret of the cluster' })
+    : several(secretsOn(node.key), secretLink, { most: 4, to: href('theft', node.key) }));
+  return {
+    title: 'Exposure',
+    summary: 'Choose a node to see what its theft would expose, and what to do then.',
+    search: 'Filter by node or secret',
+    body: [limits('zones'), h('div.panel', !rows.length ? nothing : table('Nodes to choose from', rows, [
+      { title: 'Node', cell: (node) => onward(href('theft', node.key), name(node.name)) },
+      { title: 'Role', width: 'narrow', cell: nodeRole },
+      { title: 'Zone', width: 'narrow', cell: (node) => tag(node.zone) },
+      { title: 'Tasks', width: 'narrow', cell: (node) => number(tasksOn(node.key).length) },
+      { title: 'Secrets that it has now', width: 'wide', cell: held },
+    ]))],
+  };
+}
+
+// asked is the latest question to wardenctl: { id, link, busy, report, error }.
+let asked = {};
+
+// reportOn returns the latest answer about a node. Each line of the stream brings a new `link`, and
+// the question is then asked again.
+function reportOn(id) {
+  if (asked.id !== id) asked = { id };
+  const question = asked;
+  if (!question.busy && question.link !== link) {
+    Object.assign(question, { busy: true, link });
+    get(`api/theft?${new URLSearchParams({ node: id })}`)
+      .then((report) => Object.assign(question, { report }), (error) => Object.assign(question, { error }))
+      .finally(() => {
+        question.busy = false;
+        redraw();
+      });
+  }
+  return question;
+}
+
+export function theftView({ id }) {
+  const node = tables.nodes.get(id);
+  if (!node) return gone('node');
+  const { report, error } = reportOn(id);
+  const waiting = error
+    ? empty('warn', 'The report is not available', h('p', error.status ? sentence(error.message) : 'wardenctl does not answer.'))
+    : empty('busy', 'Reading the report…');
+  return {
+    title: `If ${node.name} were stolen`,
+    summary: [`${nodeRole(node)} in the zone `, name(node.zone), ' · ', h('a', { href: href('nodes', id) }, 'Show the node')],
+    body: report ? reportBody(report) : h('div.panel', waiting),
+  };
+}
+
+function reportBody(report) {
+  const tone = report.everything ? 'bad' : 'busy';
+  const services = (keys) => several(rowsOf(tables.services, keys), serviceLink, { most: 100 });
+  const names = (list = []) => several(list, tag, { most: 100 });
+  return [
+    h('div.banner', { class: tone }, icon('theft'), h('p.strong', prose(report.summary))),
+    limit(report.limit),
+    h('div.split',
+      h('div.stack',
+        secretsPanel(report.secrets ?? []),
+        panel('What else the thief gets', facts([
+          ['Runs tasks of', services(report.services)],
+          ['Can call', services(report.reachable)],
+          ['Networks', names(rowsOf(tables.networks, report.networks).map((network) => network.name))],
+          ['Configs', names(report.configs)],
+          ['Volumes', names(report.volumes)],
+        ]))),
+      report.steps && panel('What to do after a theft', h('ol.steps', report.steps.map((one) => h('li', step(one)))))),
+  ];
+}
+
+function secretsPanel(secrets) {
+  const versions = ({ versions: list, older }) =>
+    [list ? list.join(', ') : 'All', older > 0 && note(`and ${count(older, 'deleted version')}`)];
+  const value = ({ current, removed }) => {
+    if (removed) return status({ tone: 'idle', text: 'Removed since' });
+    return status(current ? { tone: 'warn', text: 'Still in use' } : { tone: 'good', text: 'Rotated since' });
+  };
+  return panel('Secrets that the thief gets',
+    !secrets.length ? empty('good', 'This node has had no secret that you can see') : table('Exposed secrets', secrets, [
+      { title: 'Secret', cell: (secret) => [name(secret.name), secret.login && note('Registry login')] },
+      { title: 'Versions', cell: versions },
+      { title: 'First received', cell: (secret) => (secret.first ? when(secret.first) : muted('At creation')) },
+      { title: 'Value', cell: value },
+    ]), muted(number(secrets.length)));
+}
