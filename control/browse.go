@@ -458,7 +458,7 @@ func (p *page) of(serviceID string) {
 	}
 	p.service, p.behind = serviceID, nil
 	if s := p.v.Service(serviceID); s != nil {
-		p.behind = api.Outdated(api.Resolve(s.GetSpec().GetTask(), p.current))
+		p.behind = s.Outdated(api.Resolve(s.GetSpec().GetTask(), p.current))
 	}
 }
 

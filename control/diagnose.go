@@ -164,6 +164,8 @@ func (d *diagnosis) service(s *api.Service, called bool) (tasks []*api.Task) {
 		d.find(nil, "host-network", fmt.Sprintf("put it into a network: `wardenctl service update --network-add NAME %s`", name), "service %s uses the host network, so it has no virtual IP and no name in DNS", name)
 	case !t.OwnNetwork():
 		d.find(nil, "no-network", fmt.Sprintf("put it into a network: `wardenctl service update --network-add NAME %s`", name), "service %s has no network", name)
+	case s.GetSpec().GetRun().GetStopped():
+		d.find(nil, "no-task", fmt.Sprintf("`docker start %s`", name), "container %s is stopped", name)
 	case s.Wanted() == 0:
 		d.find(nil, "no-task", fmt.Sprintf("`wardenctl service scale %s=1`", name), "service %s has 0 replicas", name)
 	case running == 0:

@@ -439,7 +439,7 @@ func (l *logCall) over(v *store.View, tasks []*api.Task, ended map[string]time.T
 		}
 	}
 	for _, id := range l.chosen.services {
-		if s := v.Service(id); s != nil && (current[id] < s.Wanted() || s.Wanted() == 0) {
+		if s := v.Service(id); s != nil && (current[id] < s.Wanted() || s.Wanted() == 0 && s.Spec.Run == nil) {
 			return false
 		}
 	}

@@ -211,7 +211,9 @@ func rotation(v *store.View, id string, version, index uint64) *api.RotateSecret
 		switch {
 		case sv.Wanted() == 0 || !follows(sv, id):
 		case slices.ContainsFunc(sv.Spec.Task.Files(), func(r *api.SecretReference) bool { return r.SecretId == id && r.Version == 0 && !r.InPlace() }):
-			reply.Services = append(reply.Services, sv.Spec.Name)
+			if !sv.RunsOnce() { // Such a container gets the version at its next start.
+				reply.Services = append(reply.Services, sv.Spec.Name)
+			}
 		default:
 			reply.Refreshed = append(reply.Refreshed, sv.Spec.Name)
 		}

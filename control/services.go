@@ -77,6 +77,7 @@ func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the spec is missing")
 	}
 	stale := false
+	var warnings []string
 	reply, err = s.alter(ctx, func(v *store.View) (change, error) {
 		c := change{kind: api.Kind_KIND_SERVICE, action: "update service", name: r.Reference}
 		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
@@ -99,6 +100,7 @@ func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (
 			return c, warden.Hint(warden.Errorf(warden.CodeConflict, op, "somebody else changed it: it has version %d, and this update is based on version %d", now.Meta.Version, r.Version),
 				"read it again, and repeat the update")
 		}
+		keepRun(now.Spec, next.Spec)
 		if err := cmp.Or(s.placeSpec(next.Spec), s.checkNothingHidden(now.Spec.Task, next.Spec.Task)); err != nil {
 			return c, warden.Wrap(op, err)
 		}
@@ -108,9 +110,12 @@ func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (
 		if proto.Equal(now.Spec, next.Spec) && !now.UpdateStatus.GetState().Paused() {
 			c.already = now.Meta
 		}
-		c.ops = []*api.Operation{store.Put(next, r.Version)}
+		c.ops, warnings = []*api.Operation{store.Put(next, r.Version)}, runWarnings(now, next)
 		return c, nil
 	})
+	if reply != nil {
+		reply.Warnings = append(reply.Warnings, warnings...)
+	}
 	if stale { // an earlier call with this request ID may have changed the version
 		if res := s.request.effect(s.view()); res != nil {
 			id, err := s.view().Resolve(api.Kind_KIND_SERVICE, r.Reference)
@@ -229,6 +234,9 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 		return warden.Wrap(op, err)
 	}
 	if err := checkPolicies(v, op, spec); err != nil {
+		return err
+	}
+	if err := checkRun(v, op, spec); err != nil {
 		return err
 	}
 	if v.ApplyVersion() < warden.DockerFieldsVersion {

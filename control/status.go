@@ -311,7 +311,10 @@ func (r report) tasks(v *store.View) {
 	for _, sv := range v.Services() {
 		wanted, running := int(sv.Wanted()), 0
 		for _, t := range v.TasksByService(sv.Id) {
-			if t.DesiredState != api.TaskState_TASK_RUNNING {
+			if sv.Exited(t) {
+				wanted = 0
+			}
+			if t.DesiredState != api.TaskState_TASK_RUNNING || sv.Exited(t) {
 				continue
 			}
 			switch t.GetStatus().GetState() {

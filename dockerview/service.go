@@ -52,7 +52,7 @@ func UpdateState(s *api.Service, r *api.Rollout) string {
 
 // ServiceSpec shows a service's spec.
 func ServiceSpec(spec *api.ServiceSpec) Object {
-	return Object{
+	view := Object{
 		{"Name", spec.GetName()},
 		{"Labels", labelsOf(spec.GetLabels())},
 		{"TaskTemplate", taskSpec(spec.GetTask(), placement(spec.GetPlacement()))},
@@ -61,6 +61,10 @@ func ServiceSpec(spec *api.ServiceSpec) Object {
 		{"RollbackConfig", updatePolicy(spec.GetRollback())},
 		{"EndpointSpec", endpointSpec(spec)},
 	}
+	if run := spec.GetRun(); run != nil {
+		view = append(view, Member{"Run", Object{{"Stopped", run.GetStopped()}, {"AutoRemove", run.GetAutoRemove()}, {"AwaitClient", run.GetAwaitClient()}}})
+	}
+	return view
 }
 
 func updatePolicy(p *api.UpdatePolicy) Object {

@@ -49,6 +49,12 @@ func Task(t *api.Task) Object {
 	if len(st.GetSilent()) > 0 {
 		view = append(view, Member{"SilentPorts", portTexts(st.GetSilent())})
 	}
+	if len(st.GetExposed()) > 0 {
+		view = append(view, Member{"ExposedPorts", portTexts(st.GetExposed())})
+	}
+	if t.GetOfRun() {
+		view = append(view, Member{"Run", Object{{"AwaitClient", t.GetAwaitClient()}}})
+	}
 	if at := t.GetMovingSinceNs(); at != 0 {
 		view = append(view, Member{"MovingSince", Stamp(at)})
 	}
@@ -198,6 +204,12 @@ func container(c *api.Container) Object {
 	}
 	if c.GetNoNewPrivileges() {
 		view = append(view, Member{"Privileges", Object{{"NoNewPrivileges", true}}})
+	}
+	if stdin := c.GetStdin(); stdin != api.Stdin_STDIN_UNSPECIFIED {
+		view = append(view, Member{"OpenStdin", true}, Member{"StdinOnce", stdin == api.Stdin_STDIN_ONCE})
+	}
+	if c.GetReportExposed() {
+		view = append(view, Member{"PublishAllPorts", true})
 	}
 	if c.GetInit() != api.Init_INIT_UNSPECIFIED { // as in Docker, the member is absent by default
 		view = append(view, Member{"Init", c.GetInit() == api.Init_INIT_ALWAYS})

@@ -49,6 +49,9 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	if container.NoNewPrivileges {
 		all |= scheduler.ForbidSetuid
 	}
+	if container.Stdin != "" || spec.GetContainer().GetReportExposed() {
+		all |= scheduler.Attach
+	}
 	if container.HighestID() > lowIDsMax {
 		all |= scheduler.HighIDs
 	}
@@ -93,6 +96,9 @@ func knowledge(d *api.NodeDescription) (can scheduler.Needs) {
 	}
 	if d.GetApplyVersion() >= warden.NoNewPrivilegesVersion {
 		can |= scheduler.ForbidSetuid
+	}
+	if d.GetApplyVersion() >= warden.RunVersion {
+		can |= scheduler.Attach
 	}
 	if d.GetApplyVersion() >= warden.ReadAPIVersion {
 		can |= scheduler.ReadAPI

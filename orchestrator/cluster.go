@@ -204,6 +204,9 @@ func (c *cluster) group(t *api.Task) *group {
 		Needs:    needsOf(spec),
 		NanoCPUs: spec.GetResources().GetReserveNanoCpus(), MemoryBytes: spec.GetResources().GetReserveMemoryBytes()}}
 	g.Ports, g.Remedy = c.portsOf(t.GetServiceId()), c.remedy(t)
+	if c.service(t.GetServiceId()).GetSpec().GetRun().GetAwaitClient() {
+		g.Needs |= scheduler.Attach
+	}
 	if t.NeedsCapitals() {
 		g.Needs |= scheduler.Capitals
 	}

@@ -98,7 +98,7 @@ func (o *Orchestrator) command(steps ...Step) *api.Command {
 	return store.Command(store.System("orchestrator", o.cfg.NodeID), slices.Concat(steps...)...)
 }
 
-// current returns the steps whose tasks still have the expected version. The next pass decides
+// current returns the steps whose tasks and services still have the expected version. The next pass decides
 // again about the steps that are left out.
 func (o *Orchestrator) current(steps []Step) []Step {
 	view := o.cfg.Store.View()
@@ -106,11 +106,17 @@ func (o *Orchestrator) current(steps []Step) []Step {
 	for _, s := range steps {
 		ok := true
 		for _, op := range s {
-			id, expect := op.GetDelete().GetId(), op.GetDelete().GetExpect()
+			kind, id, expect := op.GetDelete().GetKind(), op.GetDelete().GetId(), op.GetDelete().GetExpect()
 			if p := op.GetPut(); p != nil {
-				id, expect = p.GetObject().GetTask().GetId(), p.GetExpect()
+				var record store.Record
+				kind, record = store.Unwrap(p.GetObject())
+				id, expect = record.GetId(), p.GetExpect()
 			}
-			ok = ok && view.Task(id).GetMeta().GetVersion() == expect
+			if kind == api.Kind_KIND_SERVICE {
+				ok = ok && view.Service(id).GetMeta().GetVersion() == expect
+			} else {
+				ok = ok && view.Task(id).GetMeta().GetVersion() == expect
+			}
 		}
 		if ok {
 			out = append(out, s)

@@ -239,7 +239,7 @@ func (o *Orchestrator) noteTask(id string, t *api.Task, todo *work) {
 		delete(o.waiting, id)
 	}
 	switch state := t.GetStatus().GetState(); {
-	case t == nil: // only this loop deletes tasks, so there is nothing to do
+	case t == nil: // others delete only tasks that are history, so there is nothing to do
 	case waiting(t):
 		if o.waiting[id] != t.GetMeta().GetVersion() {
 			o.waiting[id] = t.GetMeta().GetVersion()

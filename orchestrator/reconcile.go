@@ -102,6 +102,8 @@ type Step []*api.Operation
 //     place, even a task that is about to be replaced.
 //   - Each slot keeps its newest TaskHistoryPerSlot ended tasks. A removed slot or service keeps
 //     none.
+//   - A container of `docker run` has rules of its own (see container). Without a restart policy,
+//     its task is never replaced once it has a node.
 //
 // Steps that take a task off a node come first. Once the steps are applied, a second call at the
 // same time only deletes orphaned tasks. Delays are measured from the command times in the records,
@@ -123,12 +125,16 @@ func reconcile(in Input, c *cluster) *reconciler {
 	r := &reconciler{in: in, cluster: c, wakes: make(map[string]int64), rolling: make(map[string]bool), global: make(map[string]bool), short: make(map[string]bool)}
 	tasks := byService(in.Tasks)
 	for _, s := range in.Services {
-		r.service(s, tasks[s.GetId()])
+		if s.GetSpec().GetRun() != nil {
+			r.container(s, tasks[s.GetId()])
+		} else {
+			r.service(s, tasks[s.GetId()])
+		}
 		delete(tasks, s.GetId())
 	}
 	if len(tasks) > 0 {
 		for _, t := range in.Tasks {
-			if _, gone := tasks[t.GetServiceId()]; gone {
+			if _, gone := tasks[t.GetServiceId()]; gone && !r.keepsExit(t) {
 				r.drop(nil, t, "the service was removed")
 			}
 		}
@@ -607,7 +613,7 @@ func (r *reconciler) task(w *want, slot uint64) *api.Task {
 	return &api.Task{
 		Id: r.in.NewID(), ServiceId: w.service.GetId(), ServiceName: w.service.GetSpec().GetName(), Slot: slot,
 		DesiredState: api.TaskState_TASK_RUNNING, Status: &api.TaskStatus{State: api.TaskState_TASK_PENDING, TimeNs: r.in.Now},
-		Spec: w.spec, SpecVersion: w.version,
+		Spec: w.spec, SpecVersion: w.version, OfRun: w.service.GetSpec().GetRun() != nil,
 	}
 }
 
@@ -621,7 +627,8 @@ func edit(t *api.Task) *api.Task {
 		DesiredState: t.GetDesiredState(), Spec: t.GetSpec(), SpecVersion: t.GetSpecVersion(), StartAfterNs: t.GetStartAfterNs(), Restarts: t.GetRestarts(), RunningNs: t.GetRunningNs(),
 		OnlyNode: t.GetOnlyNode(), Attempts: t.GetAttempts(), AttemptsSinceNs: t.GetAttemptsSinceNs(), MovingSinceNs: t.GetMovingSinceNs(),
 		Address: t.GetAddress(), Refreshes: t.GetRefreshes(), Login: t.GetLogin(), States: t.GetStates(), Node: t.GetNode(),
-		Status: &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(), Health: s.GetHealth(), Silent: s.GetSilent()},
+		AwaitClient: t.GetAwaitClient(), OfRun: t.GetOfRun(),
+		Status: &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(), Health: s.GetHealth(), Silent: s.GetSilent(), Exposed: s.GetExposed()},
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())
 	out.Status.ProtoReflect().SetUnknown(s.ProtoReflect().GetUnknown())

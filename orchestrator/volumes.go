@@ -1,6 +1,7 @@
 package orchestrator
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -130,9 +131,11 @@ func (c *cluster) shut(v *api.Volume) bool {
 }
 
 // home returns the ID of the node whose copy of a volume t should return to, or "" if there is
-// none. before is the last task of the same slot that had a node.
+// none. before is the last task of the same slot that had a node. A container without a copy of
+// its own goes to the oldest copy that its constraints allow, because containers that name the same
+// volume expect the same data.
 func (c *cluster) home(t, before *api.Task, copies []*api.Volume) string {
-	var mine *api.Volume
+	var mine, oldest *api.Volume
 	for _, v := range copies {
 		if t.GetOnlyNode() != "" && t.GetOnlyNode() != v.GetNodeId() {
 			continue
@@ -146,6 +149,11 @@ func (c *cluster) home(t, before *api.Task, copies []*api.Volume) string {
 		if v.GetServiceName() == t.GetServiceName() && v.GetSlot() == t.GetSlot() && (mine == nil || v.GetMeta().GetCreatedNs() > mine.GetMeta().GetCreatedNs()) {
 			mine = v
 		}
+		if t.GetOfRun() && !v.GetRemoving() && (oldest == nil || v.GetMeta().GetCreatedNs() < oldest.GetMeta().GetCreatedNs()) {
+			if fits, _ := scheduler.Belongs(c.host(v.GetNodeId()).Node, c.group(t).Group); fits {
+				oldest = v
+			}
+		}
 	}
-	return mine.GetNodeId()
+	return cmp.Or(mine, oldest).GetNodeId()
 }

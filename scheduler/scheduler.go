@@ -56,6 +56,8 @@ const (
 	ReadAPI       Needs = 1 << (iota - 1) // serve the read-only API in place of the engine's socket
 	// ForbidSetuid is the ability to honour api.Container.NoNewPrivileges.
 	ForbidSetuid Needs = 1 << (iota - 1)
+	// Attach is the ability to connect clients to a program, and to report the ports of its image.
+	Attach Needs = 1 << (iota - 1)
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -78,6 +80,7 @@ var needs = []struct {
 	{Capitals, "accept capitals in the name or the aliases of a service: its warden is older", ClassAbility},
 	{ReadAPI, "serve the read-only API in place of the Docker socket: its warden is older", ClassAbility},
 	{ForbidSetuid, "honour no-new-privileges: its warden is older", ClassAbility},
+	{Attach, "attach clients or publish all ports of an image: its warden is older", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }
 

@@ -19,7 +19,8 @@ var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 	"Meta": {shown: "version index created_ns updated_ns"},
 
 	"Service":      {"id meta spec spec_version update_status virtual_ips ports nodes", "previous"},
-	"ServiceSpec":  {"name labels replicas task update ports endpoint_mode rollback mode max_concurrent placement", "docker_fields"},
+	"ServiceSpec":  {"name labels replicas task update ports endpoint_mode rollback mode max_concurrent placement run", "docker_fields"},
+	"Run":          {"stopped auto_remove", "await_client"},
 	"UpdatePolicy": {shown: "parallelism delay_ns failure_action monitor_ns max_failure_ratio order"},
 	"UpdateStatus": {"state index started_ns ended_ns steady rebalances", "message"},
 	"Placement":    {"spreads replicas_max_per_node strategy", "affinities anti_affinities"},
@@ -29,15 +30,15 @@ var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 	"TaskSpec": {"image labels zone constraints resources restart stop_grace_ns restart_delay_ns restart_attempts_max restart_window_ns force network container platforms edition",
 		"command env secrets configs mounts health templates logs service_labels"},
 	"Container": {"confinement read_only hostname init",
-		"user groups capability_add capability_drop workdir entrypoint tty stop_signal sysctls ulimits dns_servers dns_searches dns_options hosts no_new_privileges"},
+		"user groups capability_add capability_drop workdir entrypoint tty stop_signal sysctls ulimits dns_servers dns_searches dns_options hosts no_new_privileges stdin report_exposed"},
 	"Resources":         {shown: "reserve_nano_cpus reserve_memory_bytes limit_nano_cpus limit_memory_bytes limit_pids generic"},
 	"TaskNetwork":       {shown: "mode networks"},
 	"NetworkAttachment": {shown: "network_id network_name aliases"},
 	"ImagePlatforms":    {shown: "image names"},
 
 	"Task": {"id meta service_id service_name slot node_id desired_state status spec spec_version running_ns address only_node states",
-		"start_after_ns restarts attempts attempts_since_ns refreshes login moving_since_ns node"},
-	"TaskStatus": {"state exit_code time_ns ready health", "message error reason_class refreshes silent"},
+		"start_after_ns restarts attempts attempts_since_ns refreshes login moving_since_ns node await_client of_run"},
+	"TaskStatus": {"state exit_code time_ns ready health", "message error reason_class refreshes silent exposed"},
 	"StateTime":  {shown: "state time_ns"},
 
 	"Node": {"id meta hostname role desired_role zone availability labels description address ip",

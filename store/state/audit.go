@@ -105,10 +105,21 @@ func (x *tx) changeRecords() []*api.AuditRecord {
 		}
 	}
 	// The orchestrator and the reports of nodes name no action.
-	if tasks > 0 && x.cmd.GetAction() != "" {
+	if t := x.removedTask(); t != nil {
+		add("", &api.AuditObject{Kind: api.Kind_KIND_TASK, Id: t.GetId(), Name: t.Name(), Zones: []string{t.GetSpec().GetZone()}, Change: changeOf(t, nil), Version: t.GetMeta().GetVersion()})
+	} else if tasks > 0 && x.cmd.GetAction() != "" {
 		add("", &api.AuditObject{Kind: api.Kind_KIND_TASK, Fields: []*api.AuditField{{Name: "count", Values: []string{strconv.Itoa(tasks)}}}})
 	}
 	return append(records, x.noted...)
+}
+
+// removedTask returns the task whose removal is all that a command with an action asks for, or nil.
+func (x *tx) removedTask() *api.Task {
+	ops := x.cmd.GetOperations()
+	if x.version() < warden.RunVersion || x.cmd.GetAction() == "" || len(ops) != 1 || ops[0].GetDelete().GetKind() != api.Kind_KIND_TASK {
+		return nil
+	}
+	return as[*api.Task](x.before(Key{api.Kind_KIND_TASK, ops[0].GetDelete().GetId()}))
 }
 
 // before returns the record as it was before the command, or nil.

@@ -208,6 +208,11 @@ func (x *tx) facts(r Record) facts {
 		f.flag("revoked", r.GetRevokedNs() != 0)
 	case *api.Service:
 		f.service(r)
+		if x.stopped(r) {
+			f.add("container", "stopped")
+		} else if x.isContainer(r) {
+			f.add("container", "started")
+		}
 	case *api.Secret:
 		f.number("current_version", r.GetCurrentVersion())
 		f.add("allowed_zones", r.GetZones()...)

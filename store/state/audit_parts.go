@@ -24,7 +24,7 @@ var (
 	nodeParts = partsOf(&api.Node{}, `hostname role desired_role zone next_zone availability labels description address ip added_ips key_hash
 		next_key_hash leaf issued network was_manager approved_ns`)
 	containerParts = partsOf(&api.Container{}, `confinement read_only user groups capability_add capability_drop hostname workdir entrypoint tty
-		stop_signal sysctls ulimits dns_servers dns_searches dns_options hosts init no_new_privileges`)
+		stop_signal sysctls ulimits dns_servers dns_searches dns_options hosts init no_new_privileges stdin report_exposed`)
 	secretParts  = partsOf(&api.Secret{}, `labels zones current_version login template_driver`)
 	versionParts = partsOf(&api.SecretVersion{}, `ciphertext wrapped_key keyset_generation`)
 	networkParts = partsOf(&api.Network{}, `labels zones`)
@@ -64,6 +64,7 @@ func (list parts) changed(names []string, old, next proto.Message) []string {
 var partVersions = map[string]uint32{
 	"docker_fields": warden.DockerFieldsVersion, "no_new_privileges": warden.NoNewPrivilegesVersion,
 	"api_ca_cert": warden.DockerTLSVersion, "sealed_api_ca_key": warden.DockerTLSVersion,
+	"run": warden.RunVersion, "stdin": warden.RunVersion, "report_exposed": warden.RunVersion,
 }
 
 // knownParts removes the names that a manager of the apply version would not write.
@@ -114,6 +115,7 @@ func changedSpec(old, next *api.ServiceSpec) (names []string) {
 		{"max_concurrent", old.GetMaxConcurrent() == next.GetMaxConcurrent()},
 		{"placement", same(old.GetPlacement(), next.GetPlacement())},
 		{"docker_fields", maps.Equal(old.GetDockerFields(), next.GetDockerFields())},
+		{"run", same(old.GetRun(), next.GetRun())},
 		{"image", a.GetImage() == b.GetImage()},
 		{"command", slices.Equal(a.GetCommand(), b.GetCommand())},
 		{"env", slices.Equal(a.GetEnv(), b.GetEnv())},

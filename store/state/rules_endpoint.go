@@ -88,10 +88,13 @@ func assignVirtualIPs(x *tx, old, next *api.Service) error {
 }
 
 // assignPorts copies the ports of the spec to next.Ports and chooses a published port for each
-// entry that has none. A port that the cluster chose earlier is kept if it is still free.
+// entry that has none. A port that the cluster chose earlier is kept if it is still free. As in
+// Docker, a stopped container has no ports.
 func assignPorts(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
-	next.Ports = nil
+	if next.Ports = nil; x.stopped(next) {
+		return nil
+	}
 	own := map[string]bool{}
 	for _, p := range spec.GetPorts() {
 		c := api.Clone(p)

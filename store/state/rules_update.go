@@ -10,8 +10,13 @@ import (
 
 // ruleUpdate maintains the update status and the previous spec of a service. An update begins when
 // the task spec changes. A paused update starts again if the proposer leaves out the update status.
+// A container has no updates, because a rollback would start it again.
 func ruleUpdate(x *tx, old, next *api.Service) {
 	if x.version() < warden.UpdatesVersion {
+		return
+	}
+	if x.isContainer(next) {
+		next.UpdateStatus, next.Previous = nil, nil
 		return
 	}
 	resumed := next.GetUpdateStatus() == nil && old.GetUpdateStatus().GetState().Paused()
@@ -36,7 +41,7 @@ func updateFollowers(x *tx, secretID string) {
 		return r.GetSecretId() == secretID && r.GetVersion() == 0 && (x.version() < warden.RefreshVersion || !r.InPlace())
 	}
 	for _, s := range followers(x, secretID) {
-		if !slices.ContainsFunc(s.GetSpec().GetTask().Files(), replaces) {
+		if x.isContainer(s) || !slices.ContainsFunc(s.GetSpec().GetTask().Files(), replaces) {
 			continue
 		}
 		next := api.Shallow(s)

@@ -47,6 +47,9 @@ func ruleService(x *tx, old, next *api.Service) error {
 			return err
 		}
 	}
+	if err := ruleRun(x, old, next); err != nil {
+		return err
+	}
 	if old == nil {
 		next.SpecVersion = 1
 		ruleUpdate(x, nil, next)
@@ -73,7 +76,8 @@ func ruleService(x *tx, old, next *api.Service) error {
 // tasks must satisfy the current policy of their zone, even if older tasks that violate it are
 // still running. Other changes, such as fewer replicas, are always allowed.
 func starts(x *tx, old, next *api.Service) bool {
-	return old == nil || next.GetSpec().GetReplicas() > old.GetSpec().GetReplicas() || x.changes(next.GetSpec().GetTask())(old.GetSpec().GetTask())
+	return old == nil || next.GetSpec().GetReplicas() > old.GetSpec().GetReplicas() || x.stopped(old) && !x.stopped(next) ||
+		x.changes(next.GetSpec().GetTask())(old.GetSpec().GetTask())
 }
 
 // changes is api.Changes under the rules in force. An older manager stores the fields that it does
@@ -228,7 +232,7 @@ func placeTask(x *tx, next *api.Task) error {
 		return warden.Errorf(warden.CodeWrongZone, "", "node %s is in zone %s, the task is for zone %s",
 			node.GetHostname(), node.GetZone(), warden.Clip(next.GetSpec().GetZone()))
 	}
-	if err := firstError(checkCapitals(x, node, next), checkCapacity(x, node, next)); err != nil {
+	if err := firstError(checkStart(x, next), checkCapitals(x, node, next), checkCapacity(x, node, next)); err != nil {
 		return err
 	}
 	if err := noteNodeFacts(x, node, next); err != nil {

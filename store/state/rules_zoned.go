@@ -28,6 +28,10 @@ func (g *guard) write(old, next Record) error {
 		return nil
 	case *api.Service:
 		return g.service(as[*api.Service](old), as[*api.Service](next))
+	case *api.Task:
+		if next == nil && r.GetStatus().GetState().Ended() && g.version() >= warden.RunVersion {
+			return g.require(policy.Deploy, r.GetSpec().GetZone())
+		}
 	case *api.Secret:
 		return both(old, next, g.file, func(old, next *api.Secret) error {
 			if old == nil || next == nil || old.GetCurrentVersion() == next.GetCurrentVersion() {
@@ -57,6 +61,11 @@ func (g *guard) write(old, next Record) error {
 		}
 	}
 	return g.require(policy.Administer, "")
+}
+
+// version returns the cluster's apply version.
+func (g *guard) version() uint32 {
+	return first[*api.Cluster](g.txn, api.Kind_KIND_CLUSTER, byID+"_prefix", "").GetApplyVersion()
 }
 
 // both checks old and next, unless they are nil, and then the change between them if change is not

@@ -195,7 +195,7 @@ func (w *view) service(v *store.View, id string) (judge bool) {
 	if !judge { // The tasks go on sharing the spec.
 		shown.Spec.Task = s.shown.Spec.Task
 	}
-	s.shown, s.resolved, s.behind = shown, resolved, api.Outdated(resolved.Spec.Task)
+	s.shown, s.resolved, s.behind = shown, resolved, resolved.Outdated(resolved.Spec.Task)
 	return judge
 }
 

@@ -1,0 +1,109 @@
+package orchestrator
+
+import (
+	"slices"
+	"time"
+
+	"warden/api"
+	"warden/store"
+)
+
+// A container is a service with an api.Run. It has one slot and no rolling updates.
+
+const (
+	// RemovalDelay is how long a container with auto_remove stays after its end. A client that
+	// starts the container again, or removes it itself, gets there first.
+	RemovalDelay = 5 * time.Second
+	// ExitKept is how long the record of a removed container's task stays after the task's end. A
+	// client that waits for the container on any manager reads the exit code in that time.
+	ExitKept = 5 * time.Second
+)
+
+// container reconciles a service that has an api.Run.
+func (r *reconciler) container(s *api.Service, tasks []*api.Task) {
+	w, x := r.want(s), &slot{number: 1}
+	w.free = -1
+	slots := r.cluster.slotsOf(tasks)
+	defer clear(slots)
+	if len(slots) > 0 {
+		x = &slots[0]
+		r.pair(w, x)
+		r.inUse(w, slots)
+	}
+	var last *api.Task
+	if len(tasks) > 0 {
+		last = slices.MinFunc(tasks, newest)
+	}
+	run := s.GetSpec().GetRun()
+	ran := slices.ContainsFunc(tasks, func(t *api.Task) bool { return s.Started(t) && t.GetNodeId() != "" })
+	over := run.GetStopped()
+	switch {
+	case over:
+		r.halt(w, x, "the container was stopped")
+	case ran && s.RunsOnce():
+		if over = last.GetStatus().GetState().Ended(); x.moves != "" || waiting(x.current) {
+			r.halt(w, x, x.moves)
+		}
+	case x.current == nil:
+		x.current = r.task(w, 1)
+		x.current.AwaitClient = run.GetAwaitClient() && !ran
+		r.starts = append(r.starts, Step{put(x.current)})
+	case !s.Started(x.current):
+		r.replace(w, x, "the container was started again").AwaitClient = run.GetAwaitClient()
+	case w.over(x.current):
+		over = true
+	case x.changed && !x.current.GetStatus().GetState().Ended():
+		r.replace(w, x, updated).AwaitClient = run.GetAwaitClient() && !ran
+	default:
+		r.keep(w, x)
+	}
+	if !over {
+		r.refresh(w, x.current)
+	} else if !slices.ContainsFunc(tasks, func(t *api.Task) bool { return !t.GetStatus().GetState().Ended() }) {
+		r.exited(s, last)
+	}
+	if x.current == nil { // The slot keeps its history, as if its newest task were still current.
+		x.current = &api.Task{}
+	}
+	r.tidy(w, x)
+}
+
+// halt ends the slot's task without a replacement. A task that has a node stays as history.
+func (r *reconciler) halt(w *want, x *slot, why string) {
+	if x.current == nil {
+		return
+	}
+	if waiting(x.current) { // The deletion of a task causes no further pass.
+		r.wake(w.service, r.in.Now)
+	}
+	r.ends = append(r.ends, Step{r.end(w, x.current, why)})
+	x.current = nil
+}
+
+// exited removes or stops a container whose tasks have all ended, and which gets no further task. A
+// stopped container holds no ports and wants no task. last is the newest task, or nil.
+func (r *reconciler) exited(s *api.Service, last *api.Task) {
+	switch run := s.GetSpec().GetRun(); {
+	case last == nil:
+	case run.GetAutoRemove():
+		if at := last.GetMeta().GetUpdatedNs() + int64(RemovalDelay); at > r.in.Now {
+			r.wake(s, at)
+		} else {
+			r.deletes = append(r.deletes, Step{store.Delete(s)})
+		}
+	case !run.GetStopped():
+		next := api.Clone(s)
+		next.Spec.Run.Stopped = true
+		r.ends = append(r.ends, Step{store.Put(next, s.GetMeta().GetVersion())})
+	}
+}
+
+// keepsExit reports whether the task of a removed service must stay for now; see ExitKept.
+func (r *reconciler) keepsExit(t *api.Task) bool {
+	at := t.GetMeta().GetUpdatedNs() + int64(ExitKept)
+	if !t.GetOfRun() || !t.GetStatus().GetState().Ended() || at <= r.in.Now {
+		return false
+	}
+	r.wake(&api.Service{Id: t.GetServiceId()}, at)
+	return true
+}
