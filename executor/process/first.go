@@ -31,13 +31,24 @@ type (
 		Report  report
 		Workdir string
 	}
-	// launch allows the program to start. Terminal is the path of its terminal, or "".
-	launch struct{ Terminal string }
+	// launch allows the program to start.
+	launch struct {
+		Terminal string // the path of the program's terminal, or ""
+		Pipe     int    // the forerunner's descriptor of the program's input, or 0
+	}
 )
 
 // runFirst starts the program as process 1 of a new PID namespace. It is otherwise like run.
 func (j initJob) runFirst(filled func()) (pid int, drained func(), err error) {
 	const op = "starting the task's process 1"
+	var l launch
+	if j.hasPipe() {
+		// The forerunner inherits this copy, because its own standard input is the socket.
+		if l.Pipe, err = unix.Dup(0); err != nil {
+			return 0, nil, warden.Recode(warden.CodeInternal, op, os.NewSyscallError("dup", err))
+		}
+		defer unix.Close(l.Pipe)
+	}
 	ours, pid, err := j.startForerunner()
 	if err != nil {
 		return 0, nil, warden.Recode(warden.CodeInternal, op, err)
@@ -63,7 +74,6 @@ func (j initJob) runFirst(filled func()) (pid int, drained func(), err error) {
 		return 0, nil, err
 	}
 	defer terminal.Close() // closing a nil file is harmless
-	var l launch
 	if terminal != nil {
 		l.Terminal = terminal.Name()
 	}
@@ -119,13 +129,13 @@ func runForerunner() int {
 	if writeFrame(toInit, e) != nil || readFrame(toInit, &l) != nil {
 		return 1
 	}
-	_ = writeFrame(toInit, reportOf(j.become(l.Terminal)))
+	_ = writeFrame(toInit, reportOf(j.become(l)))
 	return 1
 }
 
 // become replaces this process with the program. It returns only on failure.
-func (j initJob) become(terminal string) error {
-	if err := errors.Join(j.retire(), takeInput(terminal)); err != nil {
+func (j initJob) become(l launch) error {
+	if err := errors.Join(j.retire(), takeInput(l)); err != nil {
 		return warden.Recode(warden.CodeInternal, "starting the command", err)
 	}
 	path, err := runner.Find(j.Command[0], "", j.Env)
@@ -138,14 +148,17 @@ func (j initJob) become(terminal string) error {
 	return j.refused(err)
 }
 
-// takeInput makes the terminal at path this process's controlling terminal, input and output. If
-// path is "", the input is /dev/null.
-func takeInput(path string) error {
-	if path == "" {
-		fd, err := unix.Open(os.DevNull, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-		return errors.Join(err, unix.Dup3(fd, 0, 0))
+// takeInput makes the terminal of l this process's controlling terminal, input and output. Without a
+// terminal, the input is the pipe of l, or else /dev/null.
+func takeInput(l launch) error {
+	if l.Pipe != 0 {
+		return unix.Dup3(l.Pipe, 0, 0)
 	}
-	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
+	if l.Terminal == "" {
+		fd, err := unix.Open(os.DevNull, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		return errors.Join(err, unix.Dup3(fd, 0, 0), unix.Close(fd))
+	}
+	fd, err := unix.Open(l.Terminal, unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package process
 
 import (
-	"errors"
 	"fmt"
 	"os"
 
@@ -86,14 +85,6 @@ func detachedSysfs() (*os.File, error) {
 }
 
 // socketPair returns a pair of connected sockets that can pass file descriptors.
-func socketPair() (ours, theirs *os.File, err error) {
-	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, nil, err
-	}
-	return os.NewFile(uintptr(fds[0]), "mounts"), os.NewFile(uintptr(fds[1]), "mounts"), nil
-}
-
 func (m imageMounts) all() []*os.File {
 	return []*os.File{m.root, m.secrets, m.configs, m.sys, m.cgroups}
 }
@@ -106,36 +97,10 @@ func (m imageMounts) close() {
 
 // send passes the mounts' file descriptors over the socket to. The message has one byte for each
 // mount, which tells whether the task has that mount.
-func (m imageMounts) send(to *os.File) error {
-	var has []byte
-	var fds []int
-	for _, f := range m.all() {
-		if f == nil {
-			has = append(has, 0)
-			continue
-		}
-		has, fds = append(has, 1), append(fds, int(f.Fd()))
-	}
-	return os.NewSyscallError("sendmsg", unix.Sendmsg(int(to.Fd()), has, unix.UnixRights(fds...), nil, 0))
-}
+func (m imageMounts) send(to *os.File) error { return sendFiles(int(to.Fd()), m.all()...) }
 
 // receiveMounts is the inverse of send.
 func receiveMounts(from int) (m imageMounts, err error) {
-	into := []**os.File{&m.root, &m.secrets, &m.configs, &m.sys, &m.cgroups}
-	has, rights := make([]byte, len(into)), make([]byte, unix.CmsgSpace(4*len(into)))
-	n, rn, _, _, err := unix.Recvmsg(from, has, rights, unix.MSG_CMSG_CLOEXEC)
-	if err != nil {
-		return m, os.NewSyscallError("recvmsg", err)
-	}
-	messages, err := unix.ParseSocketControlMessage(rights[:rn])
-	if err != nil || n != len(into) || len(messages) != 1 {
-		return m, errors.Join(err, errors.New("the supervisor sent no mounts"))
-	}
-	fds, err := unix.ParseUnixRights(&messages[0])
-	for i, f := range into {
-		if has[i] == 1 && len(fds) > 0 {
-			*f, fds = os.NewFile(uintptr(fds[0]), "mount"), fds[1:]
-		}
-	}
+	err = receiveFiles(from, &m.root, &m.secrets, &m.configs, &m.sys, &m.cgroups)
 	return m, err
 }

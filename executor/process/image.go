@@ -1,11 +1,14 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 
 	"warden"
 	"warden/executor"
@@ -24,6 +27,7 @@ type Unpacked struct {
 	Health                    taskspec.Health
 	Shell                     []string // runs a health check in shell form; empty means /bin/sh -c
 	Volumes                   []string // directories that stay writable under a read-only root
+	Exposed                   []string // the ports that the image declares, such as "80/tcp" or "80"
 	Hold                      *os.File // while open, keeps the image from being removed; may be nil
 }
 
@@ -106,7 +110,7 @@ func (j *job) fromImage(img Unpacked) error {
 		return err
 	}
 	j.Check = j.Health.Command(img.Shell)
-	j.Layers = img.Layers
+	j.Layers, j.Exposed = img.Layers, exposedPorts(img.Exposed)
 	c.ReadOnly = c.ReadOnly || c.IsStrict()
 	if c.ReadOnly {
 		// A mount of the service replaces an image volume at the same path.
@@ -120,6 +124,19 @@ func (j *job) fromImage(img Unpacked) error {
 		}
 	}
 	return nil
+}
+
+// exposedPorts returns an image's ports in the form "80/tcp", sorted. It leaves out malformed ones.
+func exposedPorts(declared []string) (ports []string) {
+	for _, text := range declared {
+		number, protocol, _ := strings.Cut(strings.ToLower(text), "/")
+		protocol = cmp.Or(protocol, "tcp")
+		if n, err := strconv.ParseUint(number, 10, 16); err == nil && n > 0 && slices.Contains([]string{"tcp", "udp", "sctp"}, protocol) {
+			ports = append(ports, fmt.Sprintf("%d/%s", n, protocol))
+		}
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports)
 }
 
 // checkContainer rejects container settings that this executor does not support. Errors:

@@ -82,3 +82,10 @@ func TestSysctlPath(t *testing.T) {
 		}
 	}
 }
+
+func TestExposedPorts(t *testing.T) {
+	declared := []string{"80", "80/tcp", "53/UDP", "080/tcp", "9/sctp", "0", "65536", "65535", "", "http", "7/icmp", "-1/tcp"}
+	if got, want := exposedPorts(declared), []string{"53/udp", "65535/tcp", "80/tcp", "9/sctp"}; !slices.Equal(got, want) {
+		t.Errorf("exposedPorts(%q) = %q, want %q", declared, got, want)
+	}
+}

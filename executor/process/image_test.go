@@ -30,7 +30,7 @@ func (all images) Get(_ context.Context, spec executor.Spec) (process.Unpacked, 
 		return process.Unpacked{}, err
 	}
 	return process.Unpacked{Layers: img.Layers, Entrypoint: img.Entrypoint, Command: img.Command, Env: img.Env, User: img.User, Workdir: img.Workdir,
-		StopSignal: img.StopSignal, Volumes: img.Volumes, Health: img.Health}, nil
+		StopSignal: img.StopSignal, Volumes: img.Volumes, Health: img.Health, Exposed: img.Exposed}, nil
 }
 
 var shared struct {

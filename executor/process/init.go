@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/health"
 	"warden/executor/internal/runner"
@@ -260,7 +261,7 @@ func (j initJob) run(filled func()) (pid int, drained func(), err error) {
 		defer terminal.Close()
 		fd := terminal.Fd()
 		attr.Files, attr.Sys.Setctty = []uintptr{fd, fd, fd}, true
-	} else {
+	} else if !j.hasPipe() {
 		null, err := os.Open("/dev/null")
 		if err != nil {
 			return 0, nil, warden.Recode(warden.CodeInternal, "starting the command", err)
@@ -285,15 +286,31 @@ func (j initJob) terminal() (program *os.File, drained func(), err error) {
 		return nil, func() {}, nil
 	}
 	t, err := runner.OpenTerminal()
+	if err == nil {
+		runner.Resize(t.Ours, j.TerminalSize)
+		err = shareTerminal(t.Ours)
+	}
 	if err != nil {
 		return nil, nil, warden.Recode(warden.CodeInternal, "opening the task's terminal", err)
 	}
 	return t.Program, drain.Copy(os.Stdout, t.Ours), nil
 }
 
-// refused converts an error from starting the program into an error for the user, with a code and a
-// hint.
+// refused converts an error from starting the program into an error for the user. If the program is
+// at fault, the result is an executor.ProgramError.
 func (j initJob) refused(err error) error {
+	switch explained := j.explainRefusal(err); {
+	case warden.CodeOf(explained) != warden.CodeInvalid:
+		return explained
+	case errors.Is(err, fs.ErrNotExist):
+		return &executor.ProgramError{Code: executor.CodeNotFound, Err: explained}
+	default:
+		return &executor.ProgramError{Code: executor.CodeCannotRun, Err: explained}
+	}
+}
+
+// explainRefusal gives an error from starting the program a code and a hint.
+func (j initJob) explainRefusal(err error) error {
 	const op = "starting the command"
 	switch {
 	case err == nil:
@@ -329,18 +346,18 @@ func (j initJob) environment() []string {
 	return runner.Merge(defaults, j.Env)
 }
 
-// reap reaps children until the program exits. It then waits for the remaining output and reports
-// the exit status to the supervisor.
+// reap reaps children until the program exits. It then reports the exit status to the supervisor,
+// and copies the remaining output. In the other order, a slow client would delay the report.
 func reap(reaper *confine.Reaper, program int, reports io.Writer, drained func()) int {
 	status, err := reaper.Until(program)
 	if err != nil {
 		return 1
 	}
-	drained()
 	e := ended{Code: status.ExitStatus()}
 	if status.Signaled() {
 		e = ended{Signal: int(status.Signal())}
 	}
 	_ = writeFrame(reports, report{Exit: &e})
+	drained()
 	return 0
 }

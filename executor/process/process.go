@@ -2,7 +2,7 @@
 //
 // Each task consists of a supervisor, an init and the program. The first two are parts of this
 // binary (see Self). The supervisor runs in its own session and outlives the daemon. It owns the
-// task's output, exit status and cgroup, and records how the task ended. Init is process 1 of the
+// task's input, output, exit status and cgroup, serves attached clients (attach.go), and records how the task ended. Init is process 1 of the
 // task. It builds the root, drops its privileges, starts the program as its child, forwards signals
 // and reaps children. It also runs health checks and operators' commands. If the program is to be
 // process 1 itself, init stays outside its PID namespace (first.go). If the supervisor dies, init
@@ -302,7 +302,7 @@ func (e *Executor) job(spec executor.Spec) (job, error) {
 	if len(spec.Mounts) > 0 && e.mounts != tmpfsmount.Detached {
 		return job{}, warden.Errorf(warden.CodeUnsupported, op, "mounts need Linux 5.12 or later")
 	}
-	j := job{Node: e.node, TaskID: spec.TaskID, Service: spec.ServiceName, Program: spec.Program, Check: spec.Health.Command(nil), UserNS: e.userNS, SecretMounts: e.mounts, FromImage: warden.KindOf(spec.Image) == warden.KindImage}
+	j := job{Node: e.node, TaskID: spec.TaskID, Service: spec.ServiceName, Program: spec.Program, Check: spec.Health.Command(nil), AwaitClient: spec.Attach != nil, UserNS: e.userNS, SecretMounts: e.mounts, FromImage: warden.KindOf(spec.Image) == warden.KindImage}
 	if j.FromImage {
 		a, able := e.Ability(warden.KindImage)
 		switch {
@@ -380,7 +380,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		return nil, warden.Recode(warden.CodeInternal, "creating the task's directory", err)
 	}
 	j.Cgroup = e.cgroupOf(j.TaskID)
-	t := &task{e: e, id: j.TaskID, dir: j.Dir, idBase: j.IDBase, netns: j.ownNetns(), cgroup: j.Cgroup, grace: j.StopGrace, done: make(chan struct{})}
+	t := &task{e: e, id: j.TaskID, dir: j.Dir, idBase: j.IDBase, netns: j.ownNetns(), cgroup: j.Cgroup, grace: j.StopGrace, exposed: j.Exposed, done: make(chan struct{})}
 	defer func() {
 		if err == nil {
 			return
@@ -464,17 +464,21 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 	return t, nil
 }
 
-// instruct sends the job to the supervisor and connects the task's network namespace if the
-// supervisor asks for that. It returns the error that the supervisor reports, or nil once the
-// program runs.
+// instruct sends the job to the supervisor. When the supervisor asks for that, it attaches the first
+// clients and connects the task's network namespace. It returns the error that the supervisor
+// reports, or nil once the program runs.
 func (t *task) instruct(ctx context.Context, j job, spec executor.Spec, jobs io.Writer, reports io.Reader) error {
 	const op = "sending the job to the task's supervisor"
 	spec, _ = asJob(spec)
 	sendErr := j.send(jobs, slices.Concat(spec.Secrets, spec.Configs))
 	var r report
 	err := readFrame(reports, &r)
-	if err == nil && r.Netns {
-		if spec.Connect != nil {
+	for err == nil && (r.Console || r.Netns) {
+		if r.Console {
+			if err := spec.Attach(ctx, t); err != nil {
+				return warden.Wrap("waiting for a client to attach", err)
+			}
+		} else if spec.Connect != nil {
 			if err := spec.Connect(ctx, netns.Of(t.pid)); err != nil {
 				return warden.Wrap("connecting the task's network", err)
 			}
@@ -599,7 +603,7 @@ func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 		}
 		return nil, t.wipe()
 	}
-	t.idBase, t.pid, t.netns, t.grace = r.IDBase, r.PID, r.Netns, r.StopGrace
+	t.idBase, t.pid, t.netns, t.grace, t.exposed = r.IDBase, r.PID, r.Netns, r.StopGrace, r.Exposed
 	if r.Cgroup != nil {
 		t.cgroup = *r.Cgroup
 	}

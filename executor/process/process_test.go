@@ -148,7 +148,7 @@ func TestConformanceOldKernel(t *testing.T) {
 }
 
 // daemon reads a secret from standard input and starts a task that runs script with that secret. It
-// then prints the task's ID and waits to be killed.
+// then attaches a client, prints the task's ID and waits to be killed.
 func daemon(dir, script string) {
 	fail := func(err error) {
 		fmt.Println("error", err)
@@ -165,6 +165,11 @@ func daemon(dir, script string) {
 	task, err := e.Start(context.Background(), executor.Spec{TaskID: warden.NewID(), Program: taskspec.Program{Image: process.Image, Command: []string{"/bin/sh", "-c", script}},
 		Secrets: []executor.SecretFile{{Target: "password", Mode: 0o400, Data: sensitive.New(value)}}})
 	if err != nil {
+		fail(err)
+	}
+	// This client never takes its output.
+	_, stalled := io.Pipe()
+	if _, err := task.(executor.Attacher).Attach(context.Background(), executor.Streams{Stdout: stalled}); err != nil && warden.CodeOf(err) != warden.CodeConflict {
 		fail(err)
 	}
 	fmt.Println("started", task.ID())

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -19,6 +20,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/confine"
+	"warden/executor/internal/runner"
 	"warden/internal/cgroups"
 	"warden/tmpfsmount"
 )
@@ -60,10 +62,16 @@ func supervise() int {
 	}
 	s := &supervisor{job: j, daemon: daemon, answers: jobs}
 	if err == nil {
-		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase, Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup, StopGrace: j.StopGrace})
+		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase, Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup, StopGrace: j.StopGrace, Exposed: j.Exposed})
+	}
+	if err == nil {
+		err = s.openConsole()
 	}
 	if err == nil {
 		err = s.start(files)
+	}
+	if err == nil {
+		err = s.takeTerminal()
 	}
 	wipe()
 	exit := executor.Exit{At: time.Now().UTC()}
@@ -79,6 +87,7 @@ func supervise() int {
 		daemon.Close()
 		jobs.Close()
 		exit = s.attend(orders)
+		defer s.console.Close()
 	}
 	if err := j.Cgroup.remove(); err != nil {
 		fmt.Fprintln(os.Stderr, err) // the next Adopt or Remove tries again
@@ -92,14 +101,16 @@ func supervise() int {
 
 // supervisor holds the state of a supervisor process while its task runs.
 type supervisor struct {
-	job      job
-	daemon   *os.File // carries reports to the daemon
-	answers  *os.File // carries the daemon's answers
-	init     *exec.Cmd
-	lifeline *os.File // init exits when this pipe is closed
-	reports  *bufio.Reader
-	logs     sync.WaitGroup
-	outputs  []*os.File
+	job       job
+	daemon    *os.File // carries reports to the daemon
+	answers   *os.File // carries the daemon's answers
+	init      *exec.Cmd
+	lifeline  *os.File // init exits when this pipe is closed
+	reports   *bufio.Reader
+	logs      sync.WaitGroup
+	outputs   []*os.File
+	console   *runner.Console
+	terminals *os.File // delivers the program's terminal; nil if there is none
 }
 
 // start sets up the task and returns when its program is running. An error is sent to the daemon,
@@ -185,7 +196,7 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	for _, c := range s.job.Configs {
 		ij.Configs = append(ij.Configs, c.Target)
 	}
-	ij.SecretsApart = s.job.SecretsApart
+	ij.SecretsApart, ij.TerminalSize = s.job.SecretsApart, s.console.Size()
 	restore, err := s.setLimits()
 	if err != nil {
 		return err
@@ -216,8 +227,8 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	}
 }
 
-// spawn starts init in new namespaces and starts copying the task's output to the log. Init does
-// nothing until it receives its job through toInit.
+// spawn starts init in new namespaces and starts copying the task's output to the clients and the
+// log. Init does nothing until it receives its job through toInit.
 func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File, err error) {
 	var theirs []*os.File
 	defer func() {
@@ -238,18 +249,14 @@ func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File,
 	if err != nil {
 		return nil, err
 	}
-	theirs = []*os.File{jobR, reportW, outW, errW}
-	// The task must own the pipes. Otherwise it could write to them but could not open /dev/stdout
-	// and /dev/stderr.
-	for _, f := range []*os.File{outW, errW} {
-		if err := f.Chown(int(s.job.IDBase), int(s.job.IDBase)); err != nil {
-			return nil, err
-		}
-		if s.job.FromImage { // the program of an image may switch to another user
-			if err := f.Chmod(0o666); err != nil {
-				return nil, err
-			}
-		}
+	input, err := s.openInput()
+	theirs = []*os.File{jobR, reportW, outW, errW, input}
+	if err := errors.Join(err, s.giveToTask(outW), s.giveToTask(errW)); err != nil {
+		return nil, err
+	}
+	var stdin io.Reader // a nil interface gives init /dev/null
+	if input != nil {
+		stdin = input
 	}
 	// For a nil file, init gets a closed descriptor.
 	extra := append([]*os.File{jobR, reportW}, passed...)
@@ -264,7 +271,7 @@ func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File,
 			attr.UidMappings, attr.GidMappings = ids, ids
 			attr.GidMappingsEnableSetgroups = true // lets init drop the daemon's groups
 		}
-		return &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", initVerb}, Stdout: outW, Stderr: errW, Dir: "/", Env: []string{"GOMAXPROCS=1"},
+		return &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", initVerb}, Stdin: stdin, Stdout: outW, Stderr: errW, Dir: "/", Env: []string{"GOMAXPROCS=1"},
 			ExtraFiles: extra, SysProcAttr: attr}
 	})
 	if cmd == nil {
@@ -277,9 +284,18 @@ func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File,
 	}
 	s.init, s.lifeline, s.reports, s.outputs = cmd, jobW, bufio.NewReader(reportR), []*os.File{outR, errR}
 	// Each goroutine ends when the last writer closes its pipe, or when s.drain times out.
-	s.logs.Go(func() { log.copy(outR, 'o') })
-	s.logs.Go(func() { log.copy(errR, 'e') })
+	s.logs.Go(func() { log.copy(io.TeeReader(outR, s.console.Stdout()), 'o') })
+	s.logs.Go(func() { log.copy(io.TeeReader(errR, s.console.Stderr()), 'e') })
 	return jobW, nil
+}
+
+// giveToTask makes the task the owner of a pipe. Otherwise the task could use the pipe, but could
+// not open it as /dev/stdin, /dev/stdout or /dev/stderr.
+func (s *supervisor) giveToTask(pipe *os.File) error {
+	if err := pipe.Chown(int(s.job.IDBase), int(s.job.IDBase)); err != nil || !s.job.FromImage {
+		return err
+	}
+	return pipe.Chmod(0o666) // the program of an image may switch to another user
 }
 
 // attend waits for the task to end, and handles stop requests in the meantime.
@@ -334,6 +350,7 @@ func (s *supervisor) exit(r report) executor.Exit {
 // drain waits for init to exit, which ends all processes of the task, and then for the remaining
 // output.
 func (s *supervisor) drain() {
+	s.console.End()
 	_ = s.init.Wait()
 	s.lifeline.Close()
 	timer := time.AfterFunc(drainTime, func() {

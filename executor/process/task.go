@@ -31,6 +31,7 @@ type task struct {
 	netns   bool // whether the task has its own network namespace
 	cgroup  cgroup
 	grace   time.Duration // for executor.OwnGrace; 0 means the default
+	exposed []string      // the ports that the image declares
 	pid     int           // the supervisor's PID
 	process *os.Process   // the supervisor; nil if it had exited before the task was adopted
 	done    chan struct{}
@@ -40,15 +41,24 @@ type task struct {
 // ID returns the task's ID.
 func (t *task) ID() string { return t.id }
 
-// Netns returns the path of the supervisor's network namespace, which the task shares.
-func (t *task) Netns() string {
+// hasEnded reports whether the supervisor has exited.
+func (t *task) hasEnded() bool {
 	select {
 	case <-t.done:
-		return ""
+		return true
 	default:
+		return false
 	}
+}
+
+// Exposed returns the ports that the image declares; see executor.Exposer. It returns none for a
+// task that an older version started.
+func (t *task) Exposed(context.Context) ([]string, error) { return slices.Clone(t.exposed), nil }
+
+// Netns returns the path of the supervisor's network namespace, which the task shares.
+func (t *task) Netns() string {
 	// Once the supervisor has been reaped, its PID may belong to another process.
-	if !t.netns || t.process.Signal(unix.Signal(0)) != nil {
+	if t.hasEnded() || !t.netns || t.process.Signal(unix.Signal(0)) != nil {
 		return ""
 	}
 	return netns.Of(t.pid)
@@ -115,10 +125,8 @@ func (t *task) Wait(ctx context.Context) (executor.Exit, error) {
 // Stop sends SIGTERM to the program and kills the whole task after grace. The supervisor runs the
 // timer, so the task is stopped even if this daemon dies.
 func (t *task) Stop(ctx context.Context, grace time.Duration) error {
-	select {
-	case <-t.done:
+	if t.hasEnded() {
 		return nil
-	default:
 	}
 	if grace == executor.OwnGrace {
 		grace = cmp.Or(t.grace, warden.StopGraceDefault)
@@ -159,12 +167,21 @@ func (t *task) Remount(_ context.Context, socket string) error {
 	return t.refresh(func(init refresh.Init) error { return refresh.Socket(init.FD, socket) })
 }
 
-// refresh calls f with init, which is the supervisor's only child, unless the task has ended.
+// refresh calls f with init, unless the task has ended.
 func (t *task) refresh(f func(refresh.Init) error) error {
-	op := "refreshing task " + t.id
+	_, err := t.withInit(f)
+	return warden.Wrap("refreshing task "+t.id, err)
+}
+
+// withInit calls f with init, which is the supervisor's only child. found is false if the task has
+// ended.
+func (t *task) withInit(f func(refresh.Init) error) (found bool, err error) {
+	if t.hasEnded() {
+		return false, nil
+	}
 	children, err := refresh.Children(t.pid)
 	if err != nil {
-		return warden.Wrap(op, err)
+		return false, err
 	}
 	for _, pid := range children {
 		fd, err := unix.PidfdOpen(pid, 0)
@@ -175,9 +192,9 @@ func (t *task) refresh(f func(refresh.Init) error) error {
 		if now, err := refresh.Children(t.pid); err != nil || !slices.Contains(now, pid) || t.process.Signal(unix.Signal(0)) != nil {
 			continue // the PID may have been reused before the pidfd was opened
 		}
-		return warden.Wrap(op, f(refresh.Init{PID: pid, FD: fd}))
+		return true, f(refresh.Init{PID: pid, FD: fd})
 	}
-	return nil
+	return false, nil
 }
 
 // Health runs the task's health checks through its init.

@@ -46,6 +46,8 @@ type job struct {
 	SecretsApart int            // how many of the last Configs are secrets; see asJob
 	ProbeOnly    bool           // if true, build the root but run no program
 	Check        []string       // the health check command; empty if there is none
+	AwaitClient  bool           // whether the daemon attaches clients before the program starts
+	Exposed      []string       // the ports that the image declares
 
 	hold      *os.File // keeps the image on the node while the supervisor has it open
 	FromImage bool     // whether the root is an image rather than the host's files
@@ -94,6 +96,7 @@ type initJob struct {
 	Mounted      []mounted
 	Check        []string
 	Limited      []string // the controllers in which the task has a cgroup of its own
+	TerminalSize executor.TerminalSize
 	// HasCgroupNS is set by init, if it could make a cgroup namespace.
 	HasCgroupNS bool
 }
@@ -102,6 +105,8 @@ type initJob struct {
 // that the program is running or why it could not start. Later, init sends another report with the
 // program's exit status.
 type report struct {
+	// Console means that clients can attach. The supervisor then waits for a connected message.
+	Console bool `json:",omitempty"`
 	// Netns means that the task's network namespace exists. The supervisor then waits for a
 	// connected message.
 	Netns bool `json:",omitempty"`
@@ -114,10 +119,11 @@ type report struct {
 	Cause   string      `json:",omitempty"`
 	Hint    string      `json:",omitempty"`
 	Denied  bool        `json:",omitempty"` // whether the error is a permission error
+	Program int         `json:",omitempty"` // the code of an executor.ProgramError, or 0
 	Exit    *ended      `json:",omitempty"`
 }
 
-// connected is the daemon's answer to report.Netns. It allows the program to start.
+// connected is the daemon's answer to report.Console and report.Netns. It lets the start go on.
 type connected struct{}
 
 // ended is the program's exit code or fatal signal, as reported by wait(2).
@@ -127,7 +133,11 @@ func reportOf(err error) report {
 	if err == nil {
 		return report{Running: true}
 	}
-	return report{Code: warden.CodeOf(err), Cause: err.Error(), Hint: warden.HintOf(err), Denied: errors.Is(err, fs.ErrPermission)}
+	r := report{Code: warden.CodeOf(err), Cause: err.Error(), Hint: warden.HintOf(err), Denied: errors.Is(err, fs.ErrPermission)}
+	if p, ok := errors.AsType[*executor.ProgramError](err); ok {
+		r.Program = p.Code
+	}
+	return r
 }
 
 func (r report) err() error {
@@ -140,6 +150,9 @@ func (r report) err() error {
 	}
 	if r.Hint != "" {
 		err = warden.Hint(err, r.Hint)
+	}
+	if r.Program != 0 {
+		err = &executor.ProgramError{Code: r.Program, Err: err}
 	}
 	return err
 }
@@ -270,6 +283,7 @@ type record struct {
 
 	StopGrace time.Duration `json:",omitempty"` // 0 means the default
 	Service   string        `json:",omitempty"` // "" in records of older daemons
+	Exposed   []string      `json:",omitempty"` // nil in records of older daemons
 }
 
 // stopOrder tells the supervisor how long the program may take to exit after SIGTERM.

@@ -35,7 +35,7 @@ func Exec(ctx context.Context, dir string, c executor.Command) (executor.Exit, e
 	if err != nil {
 		return executor.Exit{}, err
 	}
-	l, err := dial(dir)
+	l, err := dial(dir, socketFile)
 	if err != nil {
 		return executor.Exit{}, err
 	}
@@ -82,11 +82,11 @@ func requestOf(c executor.Command) ([]byte, error) {
 	return b, err
 }
 
-// dial connects to the runner of the task whose directory is dir.
-func dial(dir string) (*link, error) {
+// dial connects to a socket of the task whose directory is dir.
+func dial(dir, name string) (*link, error) {
 	var l link
 	found := false
-	err := at(dir, func(address *net.UnixAddr) (err error) {
+	err := at(dir, name, func(address *net.UnixAddr) (err error) {
 		found = true
 		l.Conn, err = net.DialUnix(address.Net, nil, address)
 		return err
@@ -101,7 +101,7 @@ func dial(dir string) (*link, error) {
 	return &l, warden.Recode(warden.CodeInternal, "", err)
 }
 
-// session is the daemon's side of one command.
+// session is the daemon's side of one command, or of one attached client.
 type session struct {
 	link    *link
 	command executor.Command
@@ -126,10 +126,7 @@ func (s *session) follow(ctx context.Context) (r result, err error) {
 			go s.sendInput(ctx) // ends with ctx, after the Read in progress
 			go s.sendSizes(ctx) // ends with ctx
 		case kind == kindTaken:
-			select {
-			case s.taken <- struct{}{}:
-			default:
-			}
+			s.noteTaken()
 		case kind == kindStdout:
 			to = s.command.Stdout
 		case kind == kindStderr:
@@ -145,6 +142,14 @@ func (s *session) follow(ctx context.Context) (r result, err error) {
 				return r, err
 			}
 		}
+	}
+}
+
+// noteTaken lets sendInput send the next input.
+func (s *session) noteTaken() {
+	select {
+	case s.taken <- struct{}{}:
+	default:
 	}
 }
 

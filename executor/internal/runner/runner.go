@@ -1,14 +1,17 @@
 // Package runner runs an operator's commands in a task. It implements executor.Execer for all
-// executors.
+// executors. It also implements executor.Attacher for tasks without an engine.
 //
 // The runner is the process of Warden that has the program's namespaces, cgroup, user, capabilities
 // and seccomp filter, and that also runs the health checks. A command is its child, so a command
 // can have no more rights than the program. The daemon (Exec) and the runner (Server) talk over a
 // socket in the task's directory, with one connection for each command.
 //
+// Clients of the program itself use a second socket with the same frames. Its ends are the daemon
+// (Attach) and a Console, which runs outside the task.
+//
 // Invariants:
-//   - The socket has no path inside the task, and no command inherits it.
-//   - Only bytes cross the socket, never a file descriptor.
+//   - The sockets have no path inside the task, and no command inherits them.
+//   - Only bytes cross the sockets, never a file descriptor.
 //   - The daemon does not trust the runner: it bounds each frame, and acts on none of them.
 //   - A command and its process group are killed when the daemon hangs up.
 //
@@ -18,48 +21,78 @@ package runner
 import (
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"warden"
 	"warden/executor"
 )
 
-// socketFile is the runner's socket in a task's directory.
-const socketFile = "exec.sock"
+// The sockets in a task's directory.
+const (
+	socketFile  = "exec.sock"   // the runner's
+	consoleFile = "attach.sock" // the console's
+)
 
 // Listen creates the runner's socket in a task's directory, and returns the listening socket for
 // Server.Serve. The caller must close the socket.
 func Listen(dir string) (socket *os.File, err error) {
-	err = at(dir, func(address *net.UnixAddr) error {
-		l, err := net.ListenUnix(address.Net, address)
-		if err != nil {
-			return err
-		}
+	l, err := listen(dir, socketFile)
+	if err == nil {
 		defer l.Close()
-		l.SetUnlinkOnClose(false)
-		if err := os.Chmod(filepath.Join(dir, socketFile), 0o600); err != nil {
-			return err
-		}
 		socket, err = l.File()
-		return err
-	})
+	}
 	return socket, warden.Recode(warden.CodeInternal, "creating the task's socket for commands", err)
 }
 
-// at calls f with the address of the socket in a task's directory. The address goes through
+// listen creates a socket in a task's directory. The file stays when the listener is closed, which
+// tells an ended task from a task of an older version.
+func listen(dir, name string) (l *net.UnixListener, err error) {
+	err = at(dir, name, func(address *net.UnixAddr) error {
+		if l, err = net.ListenUnix(address.Net, address); err != nil {
+			return err
+		}
+		l.SetUnlinkOnClose(false)
+		if err := os.Chmod(filepath.Join(dir, name), 0o600); err != nil {
+			return errors.Join(err, l.Close())
+		}
+		return nil
+	})
+	return l, err
+}
+
+// accept calls answer in a new goroutine for each connection, until the listener fails.
+func accept(l net.Listener, answer func(*link)) error {
+	for {
+		conn, err := l.Accept()
+		switch {
+		case errors.Is(err, unix.EMFILE), errors.Is(err, unix.ENFILE), errors.Is(err, unix.ENOBUFS), errors.Is(err, unix.ENOMEM):
+			time.Sleep(time.Second)
+		case err != nil:
+			return err
+		default:
+			go answer(&link{Conn: conn}) // ends with the connection at the latest
+		}
+	}
+}
+
+// at calls f with the address of a socket in a task's directory. The address goes through
 // /proc/self/fd because a socket path is limited to 107 bytes.
-func at(dir string, f func(*net.UnixAddr) error) error {
+func at(dir, name string, f func(*net.UnixAddr) error) error {
 	d, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
 	defer d.Close()
-	return f(&net.UnixAddr{Net: "unix", Name: fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), socketFile)})
+	return f(&net.UnixAddr{Net: "unix", Name: fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), name)})
 }
 
 // A frame is a byte for its kind, a four-byte length and the data. A task keeps its runner across
@@ -77,6 +110,11 @@ const (
 	kindStdout  = 'o'
 	kindStderr  = 'e'
 	kindResult  = 'x' // a result; the last frame
+
+	// A console answers a request with one of these or with kindStarted, which refuses input. The
+	// daemon sends kindTaken for each frame of output that it has written. kindResult has no data.
+	kindWritable = 'w' // the client is attached, and may send input
+	kindFull     = 'f' // the console has ClientsMax clients
 )
 
 // Limits on the data of a frame, in bytes.
@@ -106,6 +144,11 @@ type link struct {
 func (l *link) send(kind byte, data []byte) error {
 	l.sending.Lock()
 	defer l.sending.Unlock()
+	return l.write(kind, data)
+}
+
+// write is like send, for a caller that holds l.sending.
+func (l *link) write(kind byte, data []byte) error {
 	frame := net.Buffers{binary.BigEndian.AppendUint32([]byte{kind}, uint32(len(data))), data}
 	_, err := frame.WriteTo(l.Conn)
 	return err

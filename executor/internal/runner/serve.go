@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -38,17 +37,7 @@ func (s *Server) Serve(socket *os.File) error {
 		return err
 	}
 	defer l.Close()
-	for {
-		conn, err := l.Accept()
-		switch {
-		case errors.Is(err, unix.EMFILE), errors.Is(err, unix.ENFILE), errors.Is(err, unix.ENOBUFS), errors.Is(err, unix.ENOMEM):
-			time.Sleep(time.Second)
-		case err != nil:
-			return err
-		default:
-			go s.answer(&link{Conn: conn}) // ends with the command or the connection
-		}
-	}
+	return accept(l, s.answer)
 }
 
 // Exit codes of a command that never ran, as in a shell.
@@ -168,7 +157,7 @@ func openFiles(r request) (f files, err error) {
 		if err != nil {
 			return f, err
 		}
-		resize(t.Ours, *r.Terminal)
+		Resize(t.Ours, *r.Terminal)
 		return files{theirs: [3]*os.File{t.Program, t.Program, t.Program}, input: t.Ours, stdout: t.Ours}, nil
 	}
 	if r.Input {
@@ -211,7 +200,7 @@ func (f files) obey(l *link) {
 		case kind == kindInput:
 			input <- data
 		case kind == kindSize && f.isTerminal() && json.Unmarshal(data, &size) == nil:
-			resize(f.input, size)
+			Resize(f.input, size)
 		}
 	}
 }

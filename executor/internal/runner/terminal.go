@@ -36,8 +36,8 @@ func OpenTerminal() (t Terminal, err error) {
 	return t, nil
 }
 
-// resize sets the size of a terminal. The kernel sends SIGWINCH to the terminal's foreground job.
-func resize(terminal *os.File, size executor.TerminalSize) {
+// Resize sets the size of a terminal. The kernel sends SIGWINCH to the terminal's foreground job.
+func Resize(terminal *os.File, size executor.TerminalSize) {
 	if raw, err := terminal.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
 			_ = unix.IoctlSetWinsize(int(fd), unix.TIOCSWINSZ, &unix.Winsize{Row: size.Rows, Col: size.Columns})
