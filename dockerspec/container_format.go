@@ -2,11 +2,30 @@ package dockerspec
 
 import (
 	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"warden"
 	"warden/api"
 )
+
+// Container holds the records that Docker's clients see as one container: a service that has an
+// api.Run with its newest task, or one task of any other service.
+type Container struct {
+	Service  *api.Service // nil if the task's service was removed
+	Task     *api.Task    // nil if the container was never started
+	Previous *api.Task    // the task before Task in a container of `docker run`; may be nil
+	Node     *api.Node    // nil if the task has no node, or the caller cannot see the node
+}
 
 // ContainerName returns the name of a container without its node: the service's name if `docker
 // run` has made the service, and otherwise the task's name. service is nil if it was removed.
@@ -15,4 +34,167 @@ func ContainerName(service *api.Service, t *api.Task) string {
 		return service.GetSpec().GetName()
 	}
 	return TaskName(t, &swarm.Task{ID: t.GetId(), Slot: shownSlot(t, service), NodeID: cmp.Or(t.GetNodeId(), t.GetOnlyNode())})
+}
+
+// IsTask reports whether the container is a task of a service that `docker run` has not made.
+func (c Container) IsTask() bool { return c.Service.GetSpec().GetRun() == nil }
+
+// Identity returns the container's ID, and the time of its creation in nanoseconds since 1970.
+func (c Container) Identity() (id string, createdNs int64) {
+	if c.IsTask() {
+		return c.Task.GetId(), c.Task.GetMeta().GetCreatedNs()
+	}
+	return c.Service.GetId(), c.Service.GetMeta().GetCreatedNs()
+}
+
+func (c Container) spec() *api.TaskSpec {
+	return cmp.Or(c.Task.GetSpec(), c.Service.GetSpec().GetTask())
+}
+
+// ExitCode returns the code with which the container's program last ended.
+func (c Container) ExitCode() int {
+	if ContainerPhase(c.Service, c.Task) == container.StateRestarting {
+		return exitCode(c.Previous)
+	}
+	return exitCode(c.Task)
+}
+
+// Summary shows the container as `docker ps` lists it.
+func (c Container) Summary(now time.Time) container.Summary {
+	id, created := c.Identity()
+	spec, name, phase := c.spec(), ContainerName(c.Service, c.Task), ContainerPhase(c.Service, c.Task)
+	s := container.Summary{
+		ID: id, Names: []string{"/" + name}, Image: spec.GetImage(), ImageID: imageDigest(spec.GetImage()), Created: timeOf(created).Unix(),
+		Command: commandText(spec), Ports: c.ports(phase), Labels: c.labels(name), State: phase, Status: c.statusText(phase, now),
+		NetworkSettings: &container.NetworkSettingsSummary{Networks: c.networks(phase)}, Mounts: mountPoints(spec),
+	}
+	if c.Node != nil {
+		s.Names[0] = "/" + c.Node.GetHostname() + "/" + name
+	}
+	if health := healthOf(c.Task); health != container.NoHealthcheck && phase == container.StateRunning {
+		s.Health = &container.HealthSummary{Status: health}
+	}
+	s.HostConfig.NetworkMode = networkModeOf(spec)
+	return s
+}
+
+// imageDigest returns the digest to which an image is pinned, or "".
+func imageDigest(image string) string {
+	_, digest, _ := strings.Cut(image, "@")
+	return digest
+}
+
+// commandText joins the words of the command line. It is empty if the image supplies them all.
+func commandText(spec *api.TaskSpec) string {
+	words := slices.Concat(spec.GetContainer().GetEntrypoint(), spec.GetCommand())
+	for i, word := range words {
+		if strings.Contains(word, " ") {
+			words[i] = "'" + word + "'"
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// labels adds the zone, and to the task of a service the labels that Swarm adds.
+func (c Container) labels(name string) map[string]string {
+	spec := c.spec()
+	labels := make(map[string]string, len(spec.GetLabels())+7)
+	maps.Copy(labels, spec.GetLabels())
+	labels[ZoneLabel] = cmp.Or(spec.GetZone(), warden.DefaultZone)
+	if t := c.Task; c.IsTask() {
+		labels["com.docker.swarm.node.id"], labels["com.docker.swarm.service.id"], labels["com.docker.swarm.service.name"] = t.GetNodeId(), t.GetServiceId(), t.GetServiceName()
+		labels["com.docker.swarm.task"], labels["com.docker.swarm.task.id"], labels["com.docker.swarm.task.name"] = "", t.GetId(), name
+	}
+	return labels
+}
+
+// ports returns the ports of a running container. The published ones have the address of its node.
+func (c Container) ports(phase container.ContainerState) []container.PortSummary {
+	ports := []container.PortSummary{}
+	if phase != container.StateRunning {
+		return ports
+	}
+	address, err := netip.ParseAddr(c.Node.GetIp())
+	if err != nil {
+		address = netip.IPv4Unspecified()
+	}
+	for _, p := range c.Service.GetPorts() {
+		ports = append(ports, container.PortSummary{IP: address, PrivatePort: uint16(p.GetTarget()), PublicPort: uint16(p.GetPublished()), Type: p.GetProtocol().Word()})
+	}
+	for _, p := range c.onlyExposed() {
+		ports = append(ports, container.PortSummary{PrivatePort: p.Num(), Type: string(p.Proto())})
+	}
+	return ports
+}
+
+// onlyExposed returns the ports that `docker run --expose` has named and not published.
+func (c Container) onlyExposed() (ports []network.Port) {
+	for text := range strings.FieldsSeq(c.Service.GetSpec().GetDockerFields()[exposedPath]) {
+		if p, err := network.ParsePort(text); err == nil {
+			ports = append(ports, p)
+		}
+	}
+	return ports
+}
+
+// networkModeOf returns the name of the first network. A network of the task's own is "bridge".
+func networkModeOf(spec *api.TaskSpec) string {
+	switch net := spec.GetNetwork(); {
+	case spec.SharesHostNetwork():
+		return network.NetworkHost
+	case net.GetMode() == api.NetworkMode_NETWORK_MODE_NONE:
+		return network.NetworkNone
+	case len(net.GetNetworks()) > 0:
+		return net.GetNetworks()[0].GetNetworkName()
+	}
+	return network.NetworkBridge
+}
+
+func (c Container) networks(phase container.ContainerState) map[string]*network.EndpointSettings {
+	var own network.EndpointSettings
+	if p := AddressPrefix(c.Task.GetAddress()); p.IsValid() && phase == container.StateRunning {
+		own.IPAddress, own.IPPrefixLen = p.Addr(), p.Bits()
+	}
+	attached := c.spec().GetNetwork().GetNetworks()
+	if len(attached) == 0 {
+		return map[string]*network.EndpointSettings{networkModeOf(c.spec()): &own}
+	}
+	all := make(map[string]*network.EndpointSettings, len(attached))
+	for _, a := range attached {
+		own.NetworkID, own.Aliases = a.GetNetworkId(), a.GetAliases()
+		all[a.GetNetworkName()] = new(own)
+	}
+	return all
+}
+
+func mountPoints(spec *api.TaskSpec) []container.MountPoint {
+	points := []container.MountPoint{}
+	for _, m := range spec.GetMounts() {
+		p := container.MountPoint{Type: mount.Type(m.GetType().Word()), Destination: m.GetTarget(), RW: !m.GetReadOnly()}
+		switch p.Type {
+		case mount.TypeVolume:
+			p.Name, p.Driver = m.GetSource(), localDriver
+		case mount.TypeBind:
+			p.Source, p.Propagation = m.GetSource(), mount.Propagation(cmp.Or(m.GetPropagation(), string(mount.PropagationRPrivate)))
+		}
+		if m.GetReadOnly() {
+			p.Mode = "ro"
+		}
+		points = append(points, p)
+	}
+	return points
+}
+
+// portOf returns the port on which the task listens, in Docker's form.
+func portOf(number uint32, protocol string) network.Port {
+	p, _ := network.PortFrom(uint16(number), network.IPProtocol(protocol))
+	return p
+}
+
+// hostPort returns the number of a published port, or "" if the cluster chooses it.
+func hostPort(number uint32) string {
+	if number == 0 {
+		return ""
+	}
+	return strconv.Itoa(int(number))
 }

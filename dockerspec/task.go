@@ -76,7 +76,7 @@ func taskStatus(t *api.Task, service *api.Service) swarm.TaskStatus {
 	// Clients show only Err, so it must say why a task waits or has failed.
 	switch state := st.GetState(); {
 	case state == api.TaskState_TASK_FAILED && st.GetExitCode() != 0 && (shown.Err == "" || shown.Err == "exit code "+strconv.Itoa(int(st.GetExitCode()))):
-		shown.Err = fmt.Sprintf("task: non-zero exit (%d)", st.GetExitCode())
+		shown.Err = nonZeroExit(st.GetExitCode())
 	case shown.Err != "":
 	case state == api.TaskState_TASK_PENDING && st.GetReasonClass() != "":
 		shown.Message, shown.Err = "pending task scheduling", shown.Message
@@ -96,6 +96,9 @@ func taskStatus(t *api.Task, service *api.Service) swarm.TaskStatus {
 	}
 	return shown
 }
+
+// nonZeroExit returns Swarm's words for a program that has failed.
+func nonZeroExit(code int32) string { return fmt.Sprintf("task: non-zero exit (%d)", code) }
 
 func desiredTaskState(t *api.Task, service *api.Service) swarm.TaskState {
 	switch desired := t.ShownDesiredState(); {

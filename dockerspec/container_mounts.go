@@ -1,0 +1,103 @@
+package dockerspec
+
+import (
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/docker/go-units"
+	"github.com/moby/moby/api/types/mount"
+)
+
+// shmBytes is the size of /dev/shm in every task.
+const shmBytes = 64 << 20
+
+// volumes turns all ways to ask for a mount into the mounts of a service.
+func (p *containerParser) volumes() {
+	h := p.host
+	if h.VolumeDriver != "" && h.VolumeDriver != localDriver {
+		p.refuse("--volume-driver", "there is no volume driver "+quote(h.VolumeDriver), useShare)
+	}
+	if !p.fits("--volume", len(h.Mounts)+len(h.Binds)+len(h.Tmpfs)+len(p.config.Volumes), listMax) {
+		return
+	}
+	mounts := slices.Clone(h.Mounts)
+	for _, bind := range h.Binds {
+		mounts = append(mounts, p.bind(bind))
+	}
+	for _, target := range slices.Sorted(maps.Keys(h.Tmpfs)) {
+		mounts = append(mounts, p.tmpfs(target, h.Tmpfs[target]))
+	}
+	if h.ShmSize != 0 && h.ShmSize != shmBytes {
+		mounts = append(mounts, mount.Mount{Type: mount.TypeTmpfs, Target: "/dev/shm", TmpfsOptions: &mount.TmpfsOptions{SizeBytes: h.ShmSize}})
+	}
+	// Libraries also list the targets of the other mounts here.
+	for _, target := range slices.Sorted(maps.Keys(p.config.Volumes)) {
+		if !slices.ContainsFunc(mounts, func(m mount.Mount) bool { return cleanPath(m.Target) == cleanPath(target) }) {
+			mounts = append(mounts, mount.Mount{Type: mount.TypeVolume, Target: target})
+		}
+	}
+	p.program.Mounts = mounts
+}
+
+// bind reads TARGET, or SOURCE:TARGET with optional options after another colon.
+func (p *containerParser) bind(text string) mount.Mount {
+	flag := "--volume " + quote(text)
+	source, rest, hasSource := strings.Cut(text, ":")
+	if !hasSource {
+		return mount.Mount{Type: mount.TypeVolume, Target: text}
+	}
+	target, options, _ := strings.Cut(rest, ":")
+	m := mount.Mount{Type: mount.TypeVolume, Source: source, Target: target}
+	switch {
+	case source == "":
+		p.refuse(flag, "the source is empty", "name a volume or a path on the node, or leave out the colon")
+	case strings.HasPrefix(source, "/"):
+		m.Type = mount.TypeBind
+	}
+	list := strings.FieldsFunc(options, func(r rune) bool { return r == ',' })
+	for _, option := range list {
+		switch {
+		case option == "ro":
+			m.ReadOnly = true
+		case option == "rw":
+		case option == "nocopy":
+			m.VolumeOptions = &mount.VolumeOptions{NoCopy: true}
+		case option == "z", option == "Z":
+			p.warn(flag, "nodes do not change SELinux labels, so the option "+option+" has no effect", leaveItOut)
+		case option == "cached", option == "delegated", option == "consistent":
+			m.Consistency = mount.Consistency(option)
+		case slices.Contains(mount.Propagations, mount.Propagation(option)):
+			m.BindOptions = &mount.BindOptions{Propagation: mount.Propagation(option)}
+		default:
+			p.refuse(flag, quote(option)+" is not an option of a mount", "use ro, rw or nocopy")
+		}
+	}
+	if m.ReadOnly && slices.Contains(list, "rw") {
+		p.refuse(flag, "the options ro and rw contradict each other", "keep one of them")
+	}
+	return m
+}
+
+func (p *containerParser) tmpfs(target, options string) mount.Mount {
+	m := mount.Mount{Type: mount.TypeTmpfs, Target: target, TmpfsOptions: &mount.TmpfsOptions{}}
+	for option := range strings.SplitSeq(options, ",") {
+		key, value, _ := strings.Cut(option, "=")
+		size, sizeErr := units.RAMInBytes(value)
+		mode, modeErr := strconv.ParseUint(value, 8, 12)
+		switch {
+		case option == "", option == "noexec", option == "nosuid", option == "nodev": // Every tmpfs has these.
+		case option == "ro", option == "rw":
+			m.ReadOnly = option == "ro"
+		case key == "size" && sizeErr == nil:
+			m.TmpfsOptions.SizeBytes = size
+		case key == "mode" && modeErr == nil && mode != 0:
+			m.TmpfsOptions.Mode = os.FileMode(mode)
+		default:
+			p.refuse("--tmpfs "+quote(target), "the option "+quote(option)+" is not supported", "use ro, rw, size=64m or mode=1777; programs can run from a volume")
+		}
+	}
+	return m
+}
