@@ -45,6 +45,7 @@ func testRefusals(t *testing.T, s suite) {
 			}
 		}
 	}
+	exitCodes := map[string]int{"missing command": executor.CodeNotFound, "missing path": executor.CodeNotFound, "no program": executor.CodeCannotRun, "a directory": executor.CodeCannotRun}
 	for name, spec := range map[string]executor.Spec{
 		"malformed ID":    with(func(p *executor.Spec) { p.TaskID = "../x" }),
 		"unknown image":   with(func(p *executor.Spec) { p.Image = s.NoImage }),
@@ -66,6 +67,13 @@ func testRefusals(t *testing.T, s suite) {
 			_, err := s.e.Start(t.Context(), spec)
 			if warden.CodeOf(err) != warden.CodeInvalid {
 				t.Errorf("Start(%s) = %v, want code %s", name, err, warden.CodeInvalid)
+			}
+			want, got := exitCodes[name], 0
+			if e, ok := errors.AsType[*executor.ProgramError](err); ok {
+				got = e.Code
+			}
+			if got != want {
+				t.Errorf("Start(%s) = %v with the exit code %d, want %d", name, err, got, want)
 			}
 			if warden.ValidID(spec.TaskID) {
 				if left := s.Residue(t, s.e, spec.TaskID); len(left) > 0 {

@@ -63,7 +63,7 @@ func (t *task) releaseFirst(ctx context.Context, g *gateConn) error {
 // with the program. It returns only on failure.
 func becomeProgram(conn net.Conn, d duties, command []string) (refusal, error) {
 	if err := startRunner(d); err != nil {
-		return refusal{warden.CodeInternal, "starting " + runnerName + ": " + err.Error(), "check whether the task's limits on processes and memory are too low"}, nil
+		return refusal{warden.CodeInternal, "starting " + runnerName + ": " + err.Error(), "check whether the task's limits on processes and memory are too low", 0}, nil
 	}
 	if _, err := conn.Write([]byte(wordHere)); err != nil {
 		return refusal{}, err

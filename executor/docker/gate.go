@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/health"
 	"warden/executor/internal/runner"
@@ -63,12 +64,16 @@ const (
 type refusal struct {
 	Code       warden.Code
 	Text, Hint string
+	Exit       int // the code of an executor.ProgramError, or 0
 }
 
 func (r refusal) err() error {
 	err := warden.Errorf(r.Code, "starting the command", "%s", r.Text)
 	if r.Hint != "" {
 		err = warden.Hint(err, r.Hint)
+	}
+	if r.Exit == executor.CodeNotFound || r.Exit == executor.CodeCannotRun {
+		err = &executor.ProgramError{Code: r.Exit, Err: err}
 	}
 	return err
 }
@@ -135,7 +140,7 @@ func gate(command []string) (code int, err error) {
 	_ = os.Chdir(dir)
 	// From here on, the gate needs none of the system calls that the filter denies.
 	if err := confine.Apply(); err != nil {
-		return refuse(refusal{warden.CodeInternal, "installing the seccomp filter: " + err.Error(), "the kernel and the engine must allow seccomp(2)"})
+		return refuse(refusal{warden.CodeInternal, "installing the seccomp filter: " + err.Error(), "the kernel and the engine must allow seccomp(2)", 0})
 	}
 	if word == wordRunner {
 		r, err := becomeProgram(conn, duties, command)
@@ -248,16 +253,16 @@ func refused(name string, err error) refusal {
 	name = fmt.Sprintf("%.200q", name)
 	switch {
 	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
-		return refusal{warden.CodeInvalid, name + ": the image does not have this program or its interpreter", "check the command and the image's PATH"}
+		return refusal{warden.CodeInvalid, name + ": the image does not have this program or its interpreter", "check the command and the image's PATH", executor.CodeNotFound}
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, unix.EISDIR):
 		return refusal{warden.CodeInvalid, name + ": the task's user may not run this program",
-			"the file and its directories need the x permission for the image's user, or for others if the image has no user"}
+			"the file and its directories need the x permission for the image's user, or for others if the image has no user", executor.CodeCannotRun}
 	case errors.Is(err, unix.ENOEXEC):
-		return refusal{warden.CodeInvalid, name + ": the program or its interpreter is not an executable for " + nodePlatform, "a script must begin with #! and the path of its interpreter"}
+		return refusal{warden.CodeInvalid, name + ": the program or its interpreter is not an executable for " + nodePlatform, "a script must begin with #! and the path of its interpreter", executor.CodeCannotRun}
 	case errors.Is(err, unix.E2BIG):
-		return refusal{warden.CodeInvalid, "the arguments and the environment are too long", ""}
+		return refusal{warden.CodeInvalid, "the arguments and the environment are too long", "", executor.CodeCannotRun}
 	}
-	return refusal{warden.CodeInternal, name + ": " + err.Error(), ""}
+	return refusal{warden.CodeInternal, name + ": " + err.Error(), "", 0}
 }
 
 // reap reaps children until the program exits, and returns the program's exit code. If a signal
