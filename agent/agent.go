@@ -104,7 +104,7 @@ type Agent struct {
 	// supervises the tasks.
 	life     context.Context
 	runEnded chan struct{} // closed when the Run that set life has ended
-	changed  chan struct{} // closed and replaced when a task ends or is removed; see wake
+	changed  chan struct{} // closed and replaced when the tasks change; see wake
 	parting  parting
 	tasks    map[string]*task
 	watchers map[*watcher]struct{}
@@ -299,6 +299,7 @@ func (a *Agent) Session() (managerID string, since time.Time) {
 func (a *Agent) StopAll(ctx context.Context) error {
 	a.mu.Lock()
 	a.closed, a.viewRefusal = true, errViewGone
+	a.wake()
 	a.mu.Unlock()
 	a.ruleView()
 	if err := a.adopt(ctx); err != nil {

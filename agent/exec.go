@@ -2,10 +2,12 @@ package agent
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -20,9 +22,10 @@ const execConfirmFor = time.Minute
 
 type execStream = grpc.BidiStreamingServer[api.ExecInput, api.ExecOutput]
 
-// Exec runs a command in a task, and logs the command or its refusal. The command is killed if the
-// call or the session ends, or if the zone forbids exec meanwhile. The errors do not name the task,
-// because the manager adds the name.
+// Exec runs a command in a task or attaches the caller to the task's program, and logs the request
+// or its refusal. The command is killed, or the caller is detached, if the call or the session
+// ends, or if the zone forbids what the caller does. The errors do not name the task, because the
+// manager adds the name.
 func (s *session) Exec(stream execStream) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -32,9 +35,12 @@ func (s *session) Exec(stream execStream) error {
 	log := api.ExecLog(s.a.cfg.Logger).With(start.LogAttrs()...).With("manager_id", s.manager)
 	ctx, end := context.WithCancelCause(stream.Context())
 	defer end(nil)
-	t, execer, err := s.admitExec(start, end)
+	if start.GetAttach() {
+		s.awaitArrival(ctx, start.GetReference())
+	}
+	run, dropped, err := s.admitExec(start, end)
 	if err != nil {
-		log.Warn("refused exec", "error", err)
+		log.Warn("refused "+start.Word(), "error", err)
 		return err
 	}
 	defer s.forgetExec(start)
@@ -42,7 +48,7 @@ func (s *session) Exec(stream execStream) error {
 		select {
 		case <-s.over:
 			end(warden.Errorf(warden.CodeUnavailable, "", "the node's session has ended"))
-		case <-t.drop:
+		case <-dropped:
 			end(warden.Errorf(warden.CodeConflict, "", "the task is being removed"))
 		case <-ctx.Done():
 		}
@@ -58,25 +64,25 @@ func (s *session) Exec(stream execStream) error {
 		return err
 	}
 
-	log.Info("began exec")
+	log.Info("began " + start.Word())
 	var exit executor.Exit
 	var failed error
 	go func() { // ends with ctx at the latest
 		defer close(c.ended)
 		begun := time.Now()
-		exit, failed = execer.Exec(ctx, c.Command)
+		exit, failed = run(c)
 		if ctx.Err() != nil {
 			failed = context.Cause(ctx)
 		}
 		log := log.With("duration", time.Since(begun).Round(time.Millisecond))
 		switch {
 		case stream.Context().Err() != nil:
-			log.Info("ended exec", "error", "the caller has gone")
+			log.Info("ended "+start.Word(), "error", "the caller has gone")
 		case failed != nil:
-			log.Info("ended exec", "error", failed)
+			log.Info("ended "+start.Word(), "error", failed)
 		default:
 			// The exit's error may quote the command.
-			log.Info("ended exec", "exit_code", exit.Code)
+			log.Info("ended "+start.Word(), "exit_code", exit.Code)
 		}
 	}()
 	c.send(stream, end)
@@ -89,43 +95,81 @@ func (s *session) Exec(stream execStream) error {
 	return stream.Send(&api.ExecOutput{Of: &api.ExecOutput_Exit{Exit: &api.ExecExit{Code: uint32(exit.Code), Error: reportable(exit.Error)}}})
 }
 
-// admitExec decides whether the command may run. If so, it records end as the way to kill the
-// command, and the caller must call forgetExec.
-func (s *session) admitExec(start *api.ExecStart, end context.CancelCauseFunc) (*task, executor.Execer, error) {
+// admitExec decides whether the request may be served. If so, it records end as the way to end the
+// call, and the caller must call forgetExec. run serves the request. dropped is closed if the call
+// must end because the task is being removed.
+func (s *session) admitExec(start *api.ExecStart, end context.CancelCauseFunc) (run func(*command) (executor.Exit, error), dropped <-chan struct{}, err error) {
 	if err := start.Check(); err != nil {
 		return nil, nil, err
-	}
-	if start.GetCaller().GetName() == "" {
-		return nil, nil, warden.Errorf(warden.CodeDenied, "", "the request does not say who runs the command")
 	}
 	a := s.a
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	// A daemon that has just started has adopted tasks, but does not know the zone's policy yet.
-	if a.session != s || !s.ruled {
-		return nil, nil, warden.Errorf(warden.CodeUnavailable, "", "the node has not received its zone's policy in this session")
+	if err := s.checkCaller(start.GetCaller()); err != nil {
+		return nil, nil, err
 	}
-	if err := a.taskPolicy.CheckExec(s.zone); err != nil {
+	if err := a.taskPolicy.CheckExec(s.zone); err != nil && start.Acts() {
 		return nil, nil, err
 	}
 	t := a.tasks[start.GetReference()]
-	switch {
-	case t != nil && (t.dropping || t.status.GetState().Ended()):
-		return nil, nil, warden.Errorf(warden.CodeConflict, "", "the task has ended")
-	case t == nil || t.exec == nil || t.record == nil:
-		return nil, nil, warden.Hint(warden.Errorf(warden.CodeConflict, "", "the task has not started yet"), "see `wardenctl service ps`")
-	case len(s.execs) >= api.ExecsPerNode:
-		return nil, nil, warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d commands are running on the node already; that is the limit", api.ExecsPerNode), "end one of these commands")
+	if start.GetAttach() {
+		run, err = func(c *command) (executor.Exit, error) { return t.serve(c, start) }, t.checkAssigned()
+	} else if err = t.checkRunning(); err == nil {
+		execer, able := t.exec.(executor.Execer)
+		if !able {
+			err = warden.Errorf(warden.CodeUnsupported, "", "the node's executor cannot run commands in tasks")
+		}
+		run, dropped = func(c *command) (executor.Exit, error) { return execer.Exec(c.ctx, c.Command) }, t.drop
 	}
-	execer, able := t.exec.(executor.Execer)
-	if !able {
-		return nil, nil, warden.Errorf(warden.CodeUnsupported, "", "the node's executor cannot run commands in tasks")
+	alike := 1
+	for other := range s.execs {
+		if other.GetAttach() == start.GetAttach() {
+			alike++
+		}
+	}
+	if err := cmp.Or(err, start.CheckCount(alike)); err != nil {
+		return nil, nil, err
 	}
 	if s.execs == nil {
 		s.execs = map[*api.ExecStart]context.CancelCauseFunc{}
 	}
 	s.execs[start] = end
-	return t, execer, nil
+	return run, dropped, nil
+}
+
+// checkCaller returns why the session cannot serve an operator's request about a task. The caller
+// holds Agent.mu.
+func (s *session) checkCaller(who *api.Actor) error {
+	switch {
+	case who.GetName() == "":
+		return warden.Errorf(warden.CodeDenied, "", "the request does not name its caller")
+	// A daemon that has just started has adopted tasks, but does not know the zone's policy yet.
+	case s.a.session != s || !s.ruled:
+		return warden.Errorf(warden.CodeUnavailable, "", "the node has not received its zone's policy in this session")
+	}
+	return nil
+}
+
+// checkAssigned returns an error unless the task is assigned to this node and has not ended. t may
+// be nil. The caller holds Agent.mu.
+func (t *task) checkAssigned() error {
+	switch {
+	case t != nil && (t.dropping || t.status.GetState().Ended()):
+		return warden.Errorf(warden.CodeConflict, "", "%s", strings.TrimSuffix("the task has ended: "+t.status.GetError(), ": "))
+	case t == nil || t.record == nil:
+		return warden.Errorf(warden.CodeUnavailable, "", "the node has not received the task yet")
+	}
+	return nil
+}
+
+// checkRunning returns CodeConflict unless the task's program runs. t may be nil. The caller holds
+// Agent.mu.
+func (t *task) checkRunning() error {
+	err := t.checkAssigned()
+	if warden.CodeOf(err) == warden.CodeUnavailable || err == nil && t.exec == nil {
+		return warden.Hint(warden.Errorf(warden.CodeConflict, "", "the task has not started yet"), "see `wardenctl service ps`")
+	}
+	return err
 }
 
 func (s *session) forgetExec(start *api.ExecStart) {
@@ -134,7 +178,7 @@ func (s *session) forgetExec(start *api.ExecStart) {
 	delete(s.execs, start)
 }
 
-// ruleExecs applies the policy of an assignment set to the commands of the current session s. It
+// ruleExecs applies the policy of an assignment set to the calls of the current session s. It
 // logs each change of the rule, so that the node's log shows when a manager has lifted the ban. The
 // caller holds mu, and has not replaced a.taskPolicy yet.
 func (a *Agent) ruleExecs(s *session, policy *api.TaskPolicy) {
@@ -143,13 +187,18 @@ func (a *Agent) ruleExecs(s *session, policy *api.TaskPolicy) {
 		api.ExecLog(a.cfg.Logger).Info("received the zone's rule for exec", "zone", s.zone, "forbidden", forbidden, "manager_id", s.manager)
 	}
 	if err := policy.CheckExec(s.zone); err != nil {
-		for _, end := range s.execs {
-			end(warden.Wrap("the node has killed the command", err))
+		for start, end := range s.execs {
+			switch {
+			case !start.GetAttach():
+				end(warden.Wrap("the node has killed the command", err))
+			case start.Acts():
+				end(warden.Wrap("the node has detached the client", err))
+			}
 		}
 	}
 }
 
-// command connects the streams of an executor's command to a call of Exec. It buffers nothing, so
+// command connects the streams of a command or a program to a call of Exec. It buffers nothing, so
 // gRPC's window for the call is all that a slow reader costs, and other calls are not held up.
 type command struct {
 	executor.Command
@@ -164,7 +213,7 @@ type command struct {
 
 func newCommand(ctx context.Context, start *api.ExecStart) *command {
 	c := &command{ctx: ctx, sizes: make(chan executor.TerminalSize, 1), output: make(chan *api.ExecOutput), ended: make(chan struct{}), confirmed: make(chan struct{})}
-	c.Command = executor.Command{Args: start.GetCommand(), Env: start.GetEnv(), Workdir: start.GetWorkdir(), Stdout: outlet{c, false}, Stderr: outlet{c, true}}
+	c.Command = executor.Command{Args: start.GetCommand(), Env: start.GetEnv(), Workdir: start.GetWorkdir(), Stdout: outlet{ctx, c.output, false}, Stderr: outlet{ctx, c.output, true}}
 	if c.stdin, c.feed = io.Pipe(); start.GetStdin() {
 		c.Stdin = c.stdin
 	} else {
@@ -253,7 +302,8 @@ func (c *command) send(stream execStream, end context.CancelCauseFunc) {
 
 // outlet is the standard output or standard error of a command.
 type outlet struct {
-	c      *command
+	ctx    context.Context
+	to     chan<- *api.ExecOutput
 	stderr bool
 }
 
@@ -266,10 +316,10 @@ func (o outlet) Write(p []byte) (n int, err error) {
 			out.Of = &api.ExecOutput_Stderr{Stderr: data}
 		}
 		select {
-		case o.c.output <- out:
+		case o.to <- out:
 			n += len(chunk)
-		case <-o.c.ctx.Done():
-			return n, context.Cause(o.c.ctx)
+		case <-o.ctx.Done():
+			return n, context.Cause(o.ctx)
 		}
 	}
 	return n, nil

@@ -16,8 +16,9 @@ import (
 	"warden/executor"
 )
 
-// callsMax limits the concurrent calls of a manager. It exceeds the number of logs and commands
-// that package dispatcher asks of one node at once, so that other calls always have room.
+// callsMax limits the concurrent calls of a manager. It exceeds the number of logs, commands and
+// attached clients that package dispatcher asks of one node at once, so that other calls always have
+// room.
 const callsMax = 1024
 
 // windowSize is the flow control window of a stream, in bytes. It is large enough for an assignment
@@ -56,7 +57,7 @@ type session struct {
 
 	// The fields below are guarded by Agent.mu.
 	ruled bool // the session has delivered the zone's task policy
-	// execs holds a function that ends the command, for each call of Exec that was accepted.
+	// execs holds a function that ends the call, for each call of Exec that was accepted.
 	execs map[*api.ExecStart]context.CancelCauseFunc
 }
 
@@ -369,7 +370,8 @@ func (a *Agent) put(record *api.Task) {
 }
 
 func newTask(a *Agent, id string, record *api.Task) *task {
-	return &task{a: a, id: id, record: record, stop: make(chan struct{}), drop: make(chan struct{}), ill: make(chan struct{}), news: make(chan struct{}, 1), grace: graceOf(record)}
+	return &task{a: a, id: id, record: record, stop: make(chan struct{}), drop: make(chan struct{}), ill: make(chan struct{}), news: make(chan struct{}, 1), grace: graceOf(record),
+		begun: make(chan struct{}), exited: make(chan struct{}), callers: make(chan *client)}
 }
 
 // reportsBytesMax is the size at which a message of reports is sent. The last report may exceed it,

@@ -33,6 +33,16 @@ type task struct {
 	// the lock. All other readers hold Agent.mu.
 	exec executor.Task
 
+	callers chan *client // unbuffered; read while the program waits for a client
+	// begun is closed when the task has started, or has ended without a program. exec does not
+	// change afterwards.
+	begun chan struct{}
+	// exited is closed when the program has ended, after exit and waitError are set.
+	exited              chan struct{}
+	exit                executor.Exit
+	waitError           error
+	beginOnce, exitOnce sync.Once // close begun and exited
+
 	// The fields below are guarded by Agent.mu.
 	record             *api.Task       // nil for an adopted task until a manager assigns it
 	status             *api.TaskStatus // replaced, never modified
@@ -50,6 +60,11 @@ type task struct {
 	health    executor.Health
 	isIll     bool // whether ill is closed
 	cut       *Cut // the cut because of which the task was told to stop, or nil
+
+	clients  int  // attached clients to which the executor may still write
+	released bool // the program has waited for a client, and is about to run
+	signals  signals
+	exposed  []*api.HostPort // the ports that the image declares, if the record asks for them
 }
 
 // order tells the task to stop. If drop is true, the task is also wiped and removed. The caller
@@ -81,6 +96,9 @@ func (t *task) told() bool {
 func (t *task) live(ctx context.Context) {
 	if !t.ended() && t.exec == nil {
 		t.begin(ctx)
+	}
+	if t.ended() || t.exec != nil {
+		t.beginOnce.Do(func() { close(t.begun) })
 	}
 	if !t.ended() && t.exec != nil {
 		t.attend(ctx)
@@ -123,12 +141,14 @@ func (t *task) begin(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	defer func() { <-t.a.starts }()
+	yield := sync.OnceFunc(func() { <-t.a.starts })
+	defer yield()
 	t.set(api.TaskState_TASK_PREPARING, "preparing", "")
-	started, err := t.start(ctx)
+	started, err := t.start(ctx, yield)
 	switch {
 	case err == nil:
 		health := healthOf(started)
+		_ = t.readExposed(ctx, started) // task.expose retries after an error
 		t.a.mu.Lock()
 		t.exec, t.health = started, health
 		if t.attached && t.plane != t.a.planes {
@@ -147,15 +167,16 @@ func (t *task) begin(ctx context.Context) {
 	case t.told():
 		t.set(api.TaskState_TASK_SHUTDOWN, "stopped while it was started", "")
 	case warden.CodeOf(err) == warden.CodeInvalid, warden.CodeOf(err) == warden.CodeTooLarge:
-		t.set(api.TaskState_TASK_REJECTED, "rejected", err.Error())
+		t.setExit(api.TaskState_TASK_REJECTED, "rejected", err.Error(), refusedExit(err))
 	default:
 		t.set(api.TaskState_TASK_FAILED, "could not be started", err.Error())
 	}
 }
 
 // start starts the task in the executor, and cancels the start if the task is told to stop. It
-// wipes its copies of the secrets before it returns.
-func (t *task) start(ctx context.Context) (executor.Task, error) {
+// wipes its copies of the secrets before it returns. start calls yield before it waits for a
+// client, so that other tasks can start meanwhile.
+func (t *task) start(life context.Context, yield func()) (executor.Task, error) {
 	t.a.mu.Lock()
 	record, policy := t.record, t.a.taskPolicy
 	// The spec is built under the lock, because the next assignment set may remove the secret
@@ -184,8 +205,18 @@ func (t *task) start(ctx context.Context) (executor.Task, error) {
 	if record.GetSpec().OwnNetwork() {
 		spec.Connect = t.connect
 	}
+	if record.GetAwaitClient() {
+		spec.Attach = func(ctx context.Context, a executor.Attacher) error {
+			yield()
+			err := t.awaitClient(ctx, life, a, record.GetSpec().GetContainer().GetStdin())
+			t.a.mu.Lock()
+			defer t.a.mu.Unlock()
+			t.released = true
+			return err
+		}
+	}
 	t.set(api.TaskState_TASK_STARTING, "starting", "")
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(life)
 	settled := onClose(ctx, t.stop, cancel)
 	defer settled()
 	defer cancel()
@@ -216,6 +247,7 @@ func (t *task) attend(ctx context.Context) {
 	defer cancel()
 	beside.Go(func() { t.follow(waitCtx) }) // ends with waitCtx
 	beside.Go(func() { t.check(waitCtx) })  // ends with waitCtx, or when the task is unhealthy
+	beside.Go(func() { t.expose(waitCtx) }) // ends with waitCtx at the latest
 	over := make(chan struct{})             // closed after the variable end is set
 	var end struct {
 		exit executor.Exit
@@ -224,6 +256,12 @@ func (t *task) attend(ctx context.Context) {
 	go func() { // ends with waitCtx, or with the task
 		defer close(over)
 		end.exit, end.err = t.exec.Wait(waitCtx)
+		if end.err == nil || waitCtx.Err() == nil {
+			t.exitOnce.Do(func() {
+				t.exit, t.waitError = end.exit, end.err
+				close(t.exited)
+			})
+		}
 	}()
 	isIll, hadEnded := false, false
 	select {
@@ -231,6 +269,7 @@ func (t *task) attend(ctx context.Context) {
 		if ctx.Err() != nil && end.err != nil {
 			return
 		}
+		t.awaitTails(ctx)
 		t.finish(end.exit, end.err)
 		return
 	case <-t.stop:
@@ -247,6 +286,7 @@ func (t *task) attend(ctx context.Context) {
 	if ctx.Err() != nil && end.err != nil {
 		return
 	}
+	t.awaitTails(ctx)
 	if isIll {
 		t.setExit(api.TaskState_TASK_FAILED, "failed", t.illness(), end.exit)
 		return
@@ -260,6 +300,7 @@ func (t *task) attend(ctx context.Context) {
 
 // finish sets the final state of a task that ended without an order from a manager.
 func (t *task) finish(exit executor.Exit, err error) {
+	after := t.afterSignal(exit)
 	switch {
 	case err != nil:
 		t.set(api.TaskState_TASK_FAILED, "lost", err.Error())
@@ -270,11 +311,11 @@ func (t *task) finish(exit executor.Exit, err error) {
 	case exit.OutOfMemory && (exit.Signal != "" || exit.Code != 0):
 		t.setExit(api.TaskState_TASK_FAILED, "failed", "it reached its memory limit, and the kernel killed a process", exit)
 	case exit.Signal != "":
-		t.setExit(api.TaskState_TASK_FAILED, "failed", "ended by "+exit.Signal, exit)
+		t.setExit(api.TaskState_TASK_FAILED, "failed", "ended by "+exit.Signal+after, exit)
 	case exit.Code != 0:
-		t.setExit(api.TaskState_TASK_FAILED, "failed", fmt.Sprintf("exit code %d", exit.Code), exit)
+		t.setExit(api.TaskState_TASK_FAILED, "failed", fmt.Sprintf("exit code %d%s", exit.Code, after), exit)
 	default:
-		t.setExit(api.TaskState_TASK_COMPLETE, "complete", "", exit)
+		t.setExit(api.TaskState_TASK_COMPLETE, "complete"+after, "", exit)
 	}
 }
 
@@ -327,7 +368,7 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 		problem = t.cut.reason()
 	}
 	t.status = &api.TaskStatus{State: state, Message: reportable(message), Error: reportable(problem), ExitCode: int32(exit.Code), TimeNs: at.UnixNano(), Refreshes: t.refreshes,
-		Ready: t.serves() && state == api.TaskState_TASK_RUNNING, Health: api.Health(t.health.State)}
+		Ready: t.serves() && state == api.TaskState_TASK_RUNNING, Health: api.Health(t.health.State), Exposed: t.exposed}
 	if state == api.TaskState_TASK_RUNNING {
 		t.status.Silent = t.listening.GetSilent()
 	}

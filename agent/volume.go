@@ -96,9 +96,27 @@ func (a *Agent) settle() {
 	a.wake()
 }
 
-// wake wakes all goroutines that wait for a task to end or to be removed. The caller holds
-// Agent.mu.
+// wake wakes all goroutines that wait for a task to arrive, to end, to lose a client or to be
+// removed. The caller holds Agent.mu.
 func (a *Agent) wake() {
 	close(a.changed)
 	a.changed = make(chan struct{})
+}
+
+// await waits until holds returns true, and reports whether that happened before ctx ended. holds is
+// called under mu, at once and after each wake.
+func (a *Agent) await(ctx context.Context, holds func() bool) bool {
+	for {
+		a.mu.Lock()
+		held, changed := holds(), a.changed
+		a.mu.Unlock()
+		if held {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
 }

@@ -22,6 +22,8 @@ import (
 const (
 	ExecChunkMax = 32 << 10 // bytes of input or output in one message
 	ExecsPerNode = 64       // commands that run on one node at once
+	// AttachesPerNode is the number of clients that are attached to the tasks of one node at once.
+	AttachesPerNode = 128
 
 	execStartMax = 256 << 10 // bytes of a command with its environment and working directory
 	// execSilences is the number of heartbeat periods without any message after which a call counts
@@ -40,7 +42,50 @@ func (s *ExecStart) Check() error {
 	if err := s.Terminal.check(); err != nil {
 		return err
 	}
-	return taskspec.CheckExec(s.Command, s.Env, s.Workdir)
+	if !s.Attach {
+		return taskspec.CheckExec(s.Command, s.Env, s.Workdir)
+	}
+	if len(s.Command)+len(s.Env)+len(s.Workdir) > 0 {
+		return warden.Errorf(warden.CodeInvalid, "", "a request to attach takes no command, variables or working directory")
+	}
+	return nil
+}
+
+// Word returns "exec" or "attach", the name of the request in logs.
+func (s *ExecStart) Word() string {
+	if s.GetAttach() {
+		return "attach"
+	}
+	return "exec"
+}
+
+// Acts reports whether the caller acts inside the task, by running a command or by writing to the
+// program's input. Such a request is subject to the zone's rule about exec.
+func (s *ExecStart) Acts() bool { return !s.GetAttach() || s.GetStdin() }
+
+// CheckCount returns CodeLimited if a node cannot serve n requests of this kind at once.
+func (s *ExecStart) CheckCount(n int) error {
+	switch {
+	case s.GetAttach() && n > AttachesPerNode:
+		return warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d clients are attached to the node's tasks already; that is the limit", AttachesPerNode), "detach one of these clients")
+	case !s.GetAttach() && n > ExecsPerNode:
+		return warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d commands are running on the node already; that is the limit", ExecsPerNode), "end one of these commands")
+	}
+	return nil
+}
+
+// Check checks the signal, which must have its canonical name, and the grace period. Errors:
+// CodeInvalid.
+func (r *SignalRequest) Check() error {
+	switch name := r.GetSignal(); {
+	case name == "" && !r.GetStop():
+		return warden.Errorf(warden.CodeInvalid, "", "the request names no signal")
+	case name != "" && (len(name) > len("SIGRTMIN+30") || taskspec.SignalNumber(name) == 0):
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "there is no signal %q", warden.Clip(name)), "give a name such as SIGHUP, or a number")
+	case r.GetStop() && time.Duration(r.GetGraceNs()) > warden.StopGraceMax:
+		return warden.Errorf(warden.CodeInvalid, "", "the grace period is %s; the limit is %s", time.Duration(r.GetGraceNs()), warden.StopGraceMax)
+	}
+	return nil
 }
 
 // Check checks a message that follows the first one. Errors: CodeInvalid, CodeTooLarge.
@@ -88,9 +133,12 @@ func (s *ExecStart) LogAttrs() []any {
 		program = program[:i] + "…"
 	}
 	who := s.GetCaller()
-	return []any{"exec_id", warden.Clip(s.GetId()), "subject", warden.Clip(who.GetKind() + ":" + who.GetName()), "via", warden.Clip(who.GetVia()),
-		"task_id", warden.Clip(s.GetReference()), "program", warden.Clip(program), "arguments", arguments, "variables", len(s.GetEnv()),
-		"stdin", s.GetStdin(), "terminal", s.GetTerminal() != nil}
+	attrs := []any{"exec_id", warden.Clip(s.GetId()), "subject", warden.Clip(who.GetKind() + ":" + who.GetName()), "via", warden.Clip(who.GetVia()),
+		"task_id", warden.Clip(s.GetReference())}
+	if !s.GetAttach() {
+		attrs = append(attrs, "program", warden.Clip(program), "arguments", arguments, "variables", len(s.GetEnv()))
+	}
+	return append(attrs, "stdin", s.GetStdin(), "terminal", s.GetTerminal() != nil)
 }
 
 // CheckExec returns a CodeWrongZone error if the policy of the zone forbids commands in tasks.
@@ -112,9 +160,10 @@ type ExecCall struct {
 	silent atomic.Int32
 }
 
-// OpenExec offers a command through call, which is Control.Exec, Peer.RelayExec or Session.Exec of
-// a client. It waits until the node has accepted the command. If patience is not 0 and passes
-// first, OpenExec returns CodeTimeout. After any error, the command has not run and never will.
+// OpenExec offers a command through call, which is Control.Exec, Control.Attach, Peer.RelayExec or
+// Session.Exec of a client. It waits until the node has accepted the command. If patience is not 0
+// and passes first, OpenExec returns CodeTimeout. After any error, the command has not run and
+// never will.
 //
 // The call lasts until ctx ends or Close is called.
 func OpenExec(ctx context.Context, call func(context.Context, ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error),

@@ -82,9 +82,11 @@ type Config struct {
 	// KeepsHistory refuses the demotion of a manager that has the only copy of some audit records.
 	// The field may be nil.
 	KeepsHistory func(ctx context.Context, nodeID string) error
-	// OpenExec offers a command to a node, and returns the call once the node has accepted the
-	// command. If the field is nil, Exec is refused.
+	// OpenExec offers a node a command or a request to attach, and returns the call once the node
+	// has accepted it. If the field is nil, Exec and Attach are refused.
 	OpenExec func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error)
+	// Signal has a node send a signal to a task. If the field is nil, SignalTask is refused.
+	Signal func(ctx context.Context, nodeID string, req *api.SignalRequest) error
 	// DockerPort returns where this manager serves Docker's API over TLS, or "". anchor is the
 	// user's own CA that has signed the port's certificate, in DER, or nil. The field may be nil.
 	DockerPort func() (address string, anchor []byte)
@@ -107,6 +109,7 @@ type Server struct {
 	silent    silent
 	notes     notes
 	execs     atomic.Int64 // number of calls of Exec in progress
+	attaches  atomic.Int64 // number of calls of Attach in progress
 
 	statePolls statePolls
 }
@@ -140,7 +143,8 @@ func here(method string, req any) bool {
 	}
 	return method == api.Control_Status_FullMethodName || method == api.Control_DiagnoseNetwork_FullMethodName || method == api.Control_ResolveImage_FullMethodName ||
 		method == api.Control_Images_FullMethodName || method == api.Control_ExplainPlacement_FullMethodName ||
-		method == api.Control_WhoAmI_FullMethodName || method == api.Control_CheckAudit_FullMethodName || method == api.Control_CheckPlan_FullMethodName
+		method == api.Control_WhoAmI_FullMethodName || method == api.Control_CheckAudit_FullMethodName || method == api.Control_CheckPlan_FullMethodName ||
+		method == api.Control_SignalTask_FullMethodName
 }
 
 // wipe clears the value of a secret in a request.

@@ -1,6 +1,7 @@
 package dispatcher
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -13,32 +14,35 @@ const (
 	execPeriod   = 20 * time.Millisecond // polling interval while the node lacks its assignment
 )
 
-// OpenExec offers a command to the node, and returns the call once the node has accepted the
-// command. The call ends with ctx or with the session. The caller has checked the request and that
-// the task belongs to the node, and must close the call.
+// OpenExec offers the node a command or a request to attach, and returns the call once the node has
+// accepted it. The call ends with ctx or with the session. The caller has checked the request and
+// that the task belongs to the node, and must close the call.
 //
 // Errors: CodeUnavailable if the node has no session with this manager; CodeWrongZone if the node's
-// zone forbids exec; CodeLimited; CodeTimeout; or an error of the node.
+// zone forbids exec; CodeLimited; CodeTimeout; CodeUnsupported; or an error of the node.
 func (d *Dispatcher) OpenExec(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error) {
-	d.mu.Lock()
-	s := d.sessions[nodeID]
-	d.mu.Unlock()
-	if s == nil || s.peer.RenewOnly {
-		return nil, warden.Errorf(warden.CodeUnavailable, "", "the node has no session with a manager")
+	s, err := d.serving(nodeID)
+	if err != nil {
+		return nil, err
 	}
-	if s.execs.Add(1) > api.ExecsPerNode {
-		s.execs.Add(-1)
-		return nil, warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d commands are running on the node already; that is the limit", api.ExecsPerNode), "end one of these commands")
+	count := &s.execs
+	if start.GetAttach() {
+		count = &s.attaches
+		if err := s.needsRun(); err != nil {
+			return nil, err
+		}
 	}
-	ctx, cancel := context.WithCancelCause(s.link.with(ctx))
-	unbind := context.AfterFunc(s.ctx, func() { cancel(warden.Errorf(warden.CodeUnavailable, "", "the node's session has ended")) })
+	if err := start.CheckCount(int(count.Add(1))); err != nil {
+		count.Add(-1)
+		return nil, err
+	}
+	ctx, unbind := s.bind(ctx)
 	release := func() {
 		unbind()
-		cancel(nil)
-		s.execs.Add(-1)
+		count.Add(-1)
 	}
 	var call *api.ExecCall
-	err := s.awaitExec(ctx)
+	err = s.awaitExec(ctx, start.Acts())
 	if err == nil {
 		call, err = api.OpenExec(ctx, s.client.Exec, start, execPatience)
 	}
@@ -53,16 +57,68 @@ func (d *Dispatcher) OpenExec(ctx context.Context, nodeID string, start *api.Exe
 	return call, nil
 }
 
-// awaitExec waits until this manager may send to nodes, and the node knows its tasks and that its
-// zone allows exec. The node would otherwise refuse a command that follows right after the zone has
-// allowed it.
-func (s *session) awaitExec(ctx context.Context) error {
+// Signal has the node send a signal to a task's program. The caller has checked the request and that
+// the task belongs to the node. The errors are those of OpenExec.
+func (d *Dispatcher) Signal(ctx context.Context, nodeID string, req *api.SignalRequest) error {
+	s, err := d.serving(nodeID)
+	if err != nil {
+		return err
+	}
+	ctx, unbind := s.bind(ctx)
+	defer unbind()
+	if err := cmp.Or(s.needsRun(), s.awaitExec(ctx, false)); err != nil {
+		return err
+	}
+	limited, cancel := context.WithTimeout(ctx, execPatience)
+	defer cancel()
+	_, err = s.client.Signal(limited, req, recvMax(ackMessageMax))
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return api.FromError(err)
+}
+
+// serving returns the session over which the node gets its tasks, or CodeUnavailable.
+func (d *Dispatcher) serving(nodeID string) (*session, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if s := d.sessions[nodeID]; s != nil && !s.peer.RenewOnly {
+		return s, nil
+	}
+	return nil, warden.Errorf(warden.CodeUnavailable, "", "the node has no session with a manager")
+}
+
+// bind returns a context for a call to the node. The context ends with ctx or with the session.
+func (s *session) bind(ctx context.Context) (bound context.Context, unbind func()) {
+	bound, cancel := context.WithCancelCause(s.link.with(ctx))
+	stop := context.AfterFunc(s.ctx, func() { cancel(warden.Errorf(warden.CodeUnavailable, "", "the node's session has ended")) })
+	return bound, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// needsRun returns CodeUnsupported if the node is too old to attach clients and send signals. The
+// session may know that before the node's record does.
+func (s *session) needsRun() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.description != nil && s.description.GetApplyVersion() < warden.RunVersion {
+		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the node's version of Warden cannot attach clients or send signals"), "upgrade the node")
+	}
+	return nil
+}
+
+// awaitExec waits until this manager may send to nodes. If the caller acts inside the task,
+// awaitExec also waits until the node knows its tasks and that its zone allows exec. The node would
+// otherwise refuse a command that follows right after the zone has allowed it.
+func (s *session) awaitExec(ctx context.Context, acts bool) error {
 	for begun := time.Now(); ; {
-		if err := s.d.cfg.Store.View().Zone(s.peer.Zone).GetTaskPolicy().CheckExec(s.peer.Zone); err != nil {
+		if err := s.d.cfg.Store.View().Zone(s.peer.Zone).GetTaskPolicy().CheckExec(s.peer.Zone); err != nil && acts {
 			return err
 		}
 		switch {
-		case s.mayExec.Load() && s.d.cfg.MayPush():
+		case (s.mayExec.Load() || !acts) && s.d.cfg.MayPush():
 			return nil
 		case time.Since(begun) > execPatience:
 			return warden.Errorf(warden.CodeUnavailable, "", "the node's manager could not bring the node up to date")

@@ -8,14 +8,18 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"warden"
 	"warden/api"
 )
 
-// Limits on reports. A full batch stays below warden.CommandBytes.
+// Limits on reports.
 const (
-	reportTextMax    = 1 << 10 // bytes of a report's message, and of its error
-	reportBatchMax   = 400
+	reportTextMax  = 1 << 10 // bytes of a report's message, and of its error
+	reportBatchMax = 400
+	// reportBytesMax ends a batch early, so that the batch stays below warden.CommandBytes.
+	reportBytesMax   = warden.CommandBytes * 3 / 4
 	abilitiesMax     = 16
 	flipsMax         = 3       // readiness changes of one task between two calls of repeat
 	tunnelKeysMax    = 4       // keys of the current and the previous epoch, plus a margin
@@ -92,13 +96,14 @@ func (r *reports) addAll(nodeID string, all []*api.TaskReport) int {
 func (r *reports) take() []*api.NodeTaskReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n := min(len(r.order), reportBatchMax)
-	batch := make([]*api.NodeTaskReport, 0, n)
-	for _, key := range r.order[:n] {
+	batch := make([]*api.NodeTaskReport, 0, min(len(r.order), reportBatchMax))
+	for size := 0; len(batch) < cap(batch) && size < reportBytesMax; {
+		key := r.order[len(batch)]
+		size += proto.Size(r.pending[key])
 		batch = append(batch, &api.NodeTaskReport{NodeId: key.nodeID, Report: r.pending[key]})
 		delete(r.pending, key)
 	}
-	if r.order = r.order[n:]; len(r.order) == 0 {
+	if r.order = r.order[len(batch):]; len(r.order) == 0 {
 		r.order = nil
 	}
 	return batch
@@ -143,7 +148,8 @@ func cutReport(r *api.TaskReport) *api.TaskReport {
 	s := r.GetStatus()
 	return &api.TaskReport{TaskId: r.GetTaskId(), Status: &api.TaskStatus{State: s.GetState(), Message: warden.Cut(s.GetMessage(), reportTextMax),
 		Error: warden.Cut(s.GetError(), reportTextMax), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(),
-		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth()), Silent: cutPorts(s.GetSilent())}}
+		Ready: s.GetReady() && s.GetState() == api.TaskState_TASK_RUNNING, Refreshes: s.GetRefreshes(), Health: known(s.GetHealth()), Silent: cutPorts(s.GetSilent()),
+		Exposed: cutPorts(s.GetExposed())}}
 }
 
 // known returns h if h is a defined value. Any other value becomes HEALTH_STARTING, because the
@@ -238,6 +244,7 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 			}
 			continue
 		}
+		r = withExposed(r, task, s.told[r.GetTaskId()])
 		if !reportable(state) || of == "" || !isNews(r.GetStatus(), task.GetStatus(), s.told[r.GetTaskId()].GetStatus()) {
 			continue
 		}
@@ -263,7 +270,7 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 
 // isNews reports whether the status s adds anything to the known statuses, which are ordered from
 // oldest to newest. A later state is news. For a starting or running task, so are newer secrets and
-// a change of readiness, health, error or silent ports.
+// a change of readiness, health, error, or silent or exposed ports.
 func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 	var last *api.TaskStatus
 	for _, k := range known {
@@ -273,7 +280,8 @@ func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 	}
 	if s.GetState() == last.GetState() {
 		runs := s.GetState() == api.TaskState_TASK_RUNNING || s.GetState() == api.TaskState_TASK_STARTING
-		return runs && (s.GetReady() != last.GetReady() || s.GetError() != last.GetError() || s.GetHealth() != last.GetHealth() || !sameSilence(s, last) || s.GetRefreshes() > last.GetRefreshes())
+		return runs && (s.GetReady() != last.GetReady() || s.GetError() != last.GetError() || s.GetHealth() != last.GetHealth() || !samePorts(s.GetSilent(), last.GetSilent()) ||
+			!samePorts(s.GetExposed(), last.GetExposed()) || s.GetRefreshes() > last.GetRefreshes())
 	}
 	return s.GetState() > last.GetState()
 }

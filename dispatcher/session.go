@@ -37,6 +37,7 @@ type session struct {
 
 	logs      atomic.Int64  // number of logs being read
 	execs     atomic.Int64  // number of commands being run
+	attaches  atomic.Int64  // number of attached clients
 	mayExec   atomic.Bool   // the node has its tasks, and a task policy that allows exec
 	renewKick chan struct{} // capacity 1; tells renew that the store has changed
 	warned    warnings      // used only by the goroutine that receives answers

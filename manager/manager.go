@@ -216,7 +216,8 @@ func Start(cfg Config) (*Manager, error) {
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.peers.Propose, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: cfg.Mirrors.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
 		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, KeepsHistory: m.members.KeepsHistory, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
-		Audit: control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies}, DockerPort: m.describeDocker,
+		Signal: (&peers.Signals{Peers: m.peers, Own: m.dispatcher.Signal}).Send,
+		Audit:  control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies}, DockerPort: m.describeDocker,
 	})
 	ctx, cancel := context.WithCancelCause(context.Background())
 	m.cancel = cancel
@@ -231,6 +232,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	peerServer := peers.NewServer(peers.ServerConfig{
 		Store: m.store, Run: m.control.Run, Report: m.leader.Report, Logs: m.dispatcher.Logs, Check: m.dispatcher.CheckNetwork, Images: m.dispatcher.Images, Delete: m.dispatcher.DeleteVolume,
 		Exec:    m.dispatcher.OpenExec,
+		Signal:  m.dispatcher.Signal,
 		Judge:   func(id ca.Identity) error { return judge(m.store.View(), warden.DoorPeer, id, true, true) },
 		Refused: func(err error) { m.counts.refusal(warden.DoorPeer, err) },
 		Lock:    func() *api.LockState { return clusterkeys.LockStateOf(m.store.View().Cluster()) },

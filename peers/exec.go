@@ -13,7 +13,8 @@ import (
 // execPatience is how long another manager has to get a node's answer to a command.
 const execPatience = 25 * time.Second
 
-// Execs runs commands in tasks. It reaches each node through the manager that has its session.
+// Execs runs commands in tasks, and attaches clients to tasks. It reaches each node through the
+// manager that has its session.
 type Execs struct {
 	Peers *Peers
 	// Own offers a command to a node that has its session with this manager.
@@ -27,21 +28,27 @@ type Execs struct {
 // Open asks all managers at once, so that a manager that hangs delays nothing. The command still
 // runs at most once, because the node waits for a message on the call that Open returns.
 func (e *Execs) Open(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error) {
+	return askAll(e.Peers, func(holder string) (*api.ExecCall, error) { return e.through(ctx, holder, nodeID, start) }, (*api.ExecCall).Close)
+}
+
+// askAll calls ask for all managers at once, and returns the first answer of a manager that has the
+// node's session. Later answers without an error are passed to discard. ask must limit its own time.
+func askAll[T any](p *Peers, ask func(holder string) (T, error), discard func(T)) (none T, err error) {
 	type answer struct {
-		call *api.ExecCall
-		err  error
+		value T
+		err   error
 	}
 	answers, chosen := make(chan answer), make(chan struct{})
 	defer close(chosen)
-	managers := holders(e.Peers, "")
+	managers := holders(p, "")
 	for _, holder := range managers {
-		go func() { // ends with ctx, or after execPatience
-			call, err := e.through(ctx, holder, nodeID, start)
+		go func() { // ends with ask
+			value, err := ask(holder)
 			select {
-			case answers <- answer{call, err}:
+			case answers <- answer{value, err}:
 			case <-chosen:
 				if err == nil {
-					call.Close()
+					discard(value)
 				}
 			}
 		}()
@@ -49,10 +56,10 @@ func (e *Execs) Open(ctx context.Context, nodeID string, start *api.ExecStart) (
 	for range managers {
 		a := <-answers
 		if code := warden.CodeOf(a.err); code != warden.CodeUnavailable && code != warden.CodeTimeout {
-			return a.call, a.err
+			return a.value, a.err
 		}
 	}
-	return nil, warden.Errorf(warden.CodeUnavailable, "", "no manager can reach the node")
+	return none, warden.Errorf(warden.CodeUnavailable, "", "no manager can reach the node")
 }
 
 func (e *Execs) through(ctx context.Context, holder, nodeID string, start *api.ExecStart) (*api.ExecCall, error) {

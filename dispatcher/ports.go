@@ -1,0 +1,56 @@
+package dispatcher
+
+import (
+	"math"
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+)
+
+// cutPorts returns the valid ports among those that a node reports as silent or exposed, each
+// once, without unknown fields, and no more than warden.FewPortsMax.
+func cutPorts(reported []*api.HostPort) (ports []*api.HostPort) {
+	for _, p := range reported[:min(len(reported), warden.FewPortsMax)] {
+		if p.GetProtocol().Word() != "" && p.GetPort() > 0 && p.GetPort() <= math.MaxUint16 && !p.In(ports) {
+			ports = append(ports, &api.HostPort{Protocol: p.GetProtocol(), Port: p.GetPort()})
+		}
+	}
+	return ports
+}
+
+// samePorts reports whether a node's list has the same ports as a list that is already cut.
+func samePorts(reported, known []*api.HostPort) bool {
+	return slices.EqualFunc(cutPorts(reported), known, func(p, q *api.HostPort) bool { return p.In([]*api.HostPort{q}) })
+}
+
+// withExposed returns the report with the exposed ports that count. A task has none unless its spec
+// asks for them. The first list of a task stays, because an image does not change, and a restarted
+// daemon reports before it has read the list.
+func withExposed(r *api.TaskReport, task *api.Task, told *api.TaskReport) *api.TaskReport {
+	ports := task.GetStatus().GetExposed()
+	if len(ports) == 0 {
+		ports = told.GetStatus().GetExposed()
+	}
+	if len(ports) == 0 && task.GetSpec().GetContainer().GetReportExposed() || r.GetStatus() == nil || samePorts(r.Status.Exposed, ports) {
+		return r
+	}
+	r = api.Clone(r)
+	r.Status.Exposed = ports
+	return r
+}
+
+// storable returns the report without the lists of ports that some manager is too old to know. The
+// session keeps the whole report, and repeats it when the apply version has risen.
+func storable(v *store.View, r *api.TaskReport) *api.TaskReport {
+	if len(r.GetStatus().GetSilent())+len(r.GetStatus().GetExposed()) == 0 || v.ApplyVersion() >= warden.RunVersion {
+		return r
+	}
+	r = api.Clone(r)
+	r.Status.Exposed = nil
+	if v.ApplyVersion() < warden.SilentPortsVersion {
+		r.Status.Silent = nil
+	}
+	return r
+}

@@ -1,0 +1,56 @@
+package peers
+
+import (
+	"context"
+
+	"warden"
+	"warden/api"
+)
+
+// Signals sends signals to tasks. It reaches each node through the manager that has its session.
+type Signals struct {
+	Peers *Peers
+	// Own makes the call on a node that has its session with this manager.
+	Own func(ctx context.Context, nodeID string, req *api.SignalRequest) error
+}
+
+// Send has the node send a signal to one of its tasks. It returns CodeUnavailable if no reachable
+// manager has the node's session, or an error of the node or of its manager.
+//
+// Send asks all managers at once, so that a manager that hangs delays nothing. The program still
+// gets one signal, because the node knows the request by its ID.
+func (s *Signals) Send(ctx context.Context, nodeID string, req *api.SignalRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, execPatience)
+	defer cancel()
+	_, err := askAll(s.Peers, func(holder string) (*api.SignalReply, error) {
+		if holder == s.Peers.self.NodeID {
+			return nil, s.Own(ctx, nodeID, req)
+		}
+		client, err := s.Peers.Client(holder)
+		if err != nil {
+			return nil, err
+		}
+		reply, err := client.RelaySignal(ctx, req)
+		return reply, api.FromError(err)
+	}, func(*api.SignalReply) {})
+	return err
+}
+
+// RelaySignal sends a signal to a task whose node has its session with this manager. The calling
+// manager vouches for the operator, and its own ID is recorded in Actor.Via.
+func (s *Server) RelaySignal(ctx context.Context, req *api.SignalRequest) (*api.SignalReply, error) {
+	const op = "relaying a signal"
+	id, err := s.caller(ctx)
+	switch t := s.cfg.Store.View().Task(req.GetReference()); {
+	case err != nil:
+	case req.GetCaller() == nil:
+		err = warden.Errorf(warden.CodeInvalid, op, "no caller named")
+	// This replica may be behind, and the answer of the node's manager must count.
+	case t == nil || s.cfg.Signal == nil:
+		err = warden.Errorf(warden.CodeUnavailable, op, "this manager cannot reach the task")
+	default:
+		req.Caller.Via = id.NodeID
+		err = s.cfg.Signal(ctx, t.GetNodeId(), req)
+	}
+	return &api.SignalReply{}, api.Error(err)
+}
