@@ -1,3 +1,93 @@
 package dockerapi
 
-var runRoutes = []route{}
+import (
+	"context"
+	"net/http"
+
+	"warden"
+	"warden/api"
+)
+
+var runRoutes = []route{
+	{pattern: "POST /containers/create", handle: createContainer},
+	{pattern: "POST /containers/prune", handle: pruneContainers},
+	{pattern: "POST /containers/{id}/start", handle: startContainer},
+	{pattern: "POST /containers/{id}/stop", handle: stopContainer},
+	{pattern: "POST /containers/{id}/restart", handle: restartContainer},
+	{pattern: "POST /containers/{id}/kill", handle: killContainer},
+	{pattern: "POST /containers/{id}/wait", handle: waitContainer},
+	{pattern: "POST /containers/{id}/rename", handle: renameContainer},
+	{pattern: "DELETE /containers/{id}", handle: removeContainer},
+}
+
+// changeAttemptsMax is how often the change of a container is tried after conflicts.
+const changeAttemptsMax = 10
+
+// atRest reports whether the container has no task that runs or is about to run.
+func (c *container) atRest() bool {
+	ended := c.task.GetStatus().GetState().Ended()
+	switch {
+	case c.run() == nil:
+		return ended
+	case c.run().Stopped:
+		return ended || c.task == nil
+	}
+	return c.service.Exited(c.task) || c.service.Started(c.task) && api.Finished(c.service.Spec.Task, c.task)
+}
+
+// changeContainer updates the service of a container. edit changes a copy of the spec, and returns
+// false if there is nothing to do. After a conflict, edit is called again with the newer container.
+// The result is the version of the service after the update, or 0 if there was no update.
+func (r *request) changeContainer(ctx context.Context, c *container, edit func(*container, *api.ServiceSpec) bool) (version uint64, err error) {
+	for range changeAttemptsMax {
+		spec := api.Clone(c.service.Spec)
+		if !edit(c, spec) {
+			return 0, nil
+		}
+		var reply *api.ChangeReply
+		reply, err = r.Control.UpdateService(ctx, &api.UpdateServiceRequest{Reference: c.id(), Version: c.service.Meta.GetVersion(), Spec: spec})
+		if err = namedError(err, c.id(), c.name()); warden.CodeOf(err) != warden.CodeConflict {
+			return reply.GetVersion(), err
+		}
+		for h, err := range r.watchHistory(ctx, c) { // This replica may still lack the other change.
+			if err != nil {
+				return 0, err
+			}
+			if h.removed || h.service.Meta.GetVersion() > c.service.Meta.GetVersion() {
+				c = h.container
+				break
+			}
+		}
+	}
+	return 0, err
+}
+
+// deleteContainer removes the service of a container. It succeeds if the service is already gone.
+func (r *request) deleteContainer(ctx context.Context, c *container) error {
+	_, err := r.Control.RemoveService(ctx, &api.ReferenceRequest{Reference: c.id()})
+	return unlessGone(namedError(err, c.id(), c.name()))
+}
+
+// unlessGone returns err, or nil if err says that the object does not exist.
+func unlessGone(err error) error {
+	if warden.CodeOf(err) == warden.CodeNotFound {
+		return nil
+	}
+	return err
+}
+
+// errServiceTask refuses to do something to a task of an ordinary service.
+func errServiceTask(c *container, verb, advice string) error {
+	return dockerError(http.StatusConflict, "cannot %s container %s: it is a task of service %s; %s", verb, c.name(), c.task.GetServiceName(), advice)
+}
+
+func renameContainer(r *request) error {
+	c, err := r.container()
+	if err != nil {
+		return err
+	}
+	if c.run() == nil {
+		return errServiceTask(c, "rename", "create a service with the new name, and remove the old one")
+	}
+	return dockerError(http.StatusNotImplemented, "cannot rename container %s: it is a service, and the name of a service never changes; remove the container, and run it again with --name", c.name())
+}

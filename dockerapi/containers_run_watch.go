@@ -41,7 +41,7 @@ func (r *request) watchHistory(ctx context.Context, c *container) iter.Seq2[hist
 				continue
 			}
 			if err == nil {
-				h, err = r.readHistory(ctx, h.container)
+				h, err = r.readHistory(ctx, h)
 			}
 			if err != nil {
 				yield(history{}, err)
@@ -65,9 +65,20 @@ func concerns(e *api.Event, c *container) bool {
 		c.run() != nil && strings.HasPrefix(e.GetName(), c.service.Spec.Name+".")
 }
 
-// readHistory reads a container again from this replica. It reads the tasks before the service, so
-// that a task that has ended for a restart is never paired with the spec from before the restart.
-func (r *request) readHistory(ctx context.Context, last *container) (history, error) {
+// readHistory reads a container again from this replica. It repeats the reads until the service is
+// the same before and after its tasks were read, so that the two belong together.
+func (r *request) readHistory(ctx context.Context, last history) (history, error) {
+	for {
+		h, err := r.readRecords(ctx, last.container)
+		if err != nil || h.removed == last.removed && h.service.GetMeta().GetVersion() == last.service.GetMeta().GetVersion() {
+			return h, err
+		}
+		last = h
+	}
+}
+
+// readRecords reads the tasks of a container, and then its service.
+func (r *request) readRecords(ctx context.Context, last *container) (history, error) {
 	h := history{container: &container{service: last.service}}
 	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Reference: last.id(), Local: true}
 	if last.run() != nil {

@@ -15,17 +15,9 @@ import (
 // pruneNetworks removes the matching networks that no service uses. It skips the networks
 // that the caller may not remove.
 func pruneNetworks(r *request) error {
-	wanted, err := r.filters("label", "label!", "until")
+	selects, err := r.pruneFilter()
 	if err != nil {
 		return err
-	}
-	var until time.Time
-	if values := wanted["until"]; len(values) > 1 {
-		return dockerError(http.StatusBadRequest, "more than one until filter specified")
-	} else if len(values) == 1 {
-		if until, err = pruneTime(values[0], time.Now()); err != nil {
-			return err
-		}
 	}
 	used, err := usedNetworks(r)
 	if err != nil {
@@ -39,8 +31,7 @@ func pruneNetworks(r *request) error {
 	var denied error
 	for _, line := range lines {
 		n := dockerspec.FormatNetwork(line.Object.GetNetwork())
-		if used[n.ID] || !until.IsZero() && n.Created.After(until) || !wanted.engineLabels("label", n.Labels) ||
-			len(wanted["label!"]) > 0 && wanted.engineLabels("label!", n.Labels) {
+		if used[n.ID] || !selects(n.Created, n.Labels) {
 			continue
 		}
 		_, err := r.Control.RemoveNetwork(r.ctx, &api.ReferenceRequest{Reference: n.ID})
@@ -58,6 +49,26 @@ func pruneNetworks(r *request) error {
 		return denied
 	}
 	return r.reply(http.StatusOK, report)
+}
+
+// pruneFilter returns a function that reports whether the request's filter selects an object.
+func (r *request) pruneFilter() (selects func(created time.Time, labels map[string]string) bool, err error) {
+	wanted, err := r.filters("label", "label!", "until")
+	if err != nil {
+		return nil, err
+	}
+	var until time.Time
+	if values := wanted["until"]; len(values) > 1 {
+		return nil, dockerError(http.StatusBadRequest, "more than one until filter specified")
+	} else if len(values) == 1 {
+		if until, err = pruneTime(values[0], time.Now()); err != nil {
+			return nil, err
+		}
+	}
+	return func(created time.Time, labels map[string]string) bool {
+		return (until.IsZero() || !created.After(until)) && wanted.engineLabels("label", labels) &&
+			(len(wanted["label!"]) == 0 || !wanted.engineLabels("label!", labels))
+	}, nil
 }
 
 // pruneTime reads the filter "until", which clients pass on as the user has typed it. A time

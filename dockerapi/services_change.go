@@ -36,12 +36,17 @@ func createService(r *request) error {
 		if _, absent := r.find(api.Kind_KIND_SERVICE, spec.Name); absent == nil {
 			return dockerError(http.StatusConflict, "name conflicts with an existing object: service %s already exists", spec.Name)
 		}
-	case warden.CodeDenied:
-		if r.zone() == "" && posted.Labels[dockerspec.ZoneLabel] == "" && spec.Task.Zone == warden.DefaultZone {
-			return dockerError(http.StatusForbidden, "%s. To choose another zone, set the label %s or the header %s", withHint(err), dockerspec.ZoneLabel, zoneHeader)
-		}
 	}
-	return specError(err)
+	return specError(r.withServiceZoneHint(err, posted.Labels, spec))
+}
+
+// withServiceZoneHint says how to choose a zone if a new service was denied in the default zone
+// because the request names none.
+func (r *request) withServiceZoneHint(err error, labels map[string]string, spec *api.ServiceSpec) error {
+	if warden.CodeOf(err) == warden.CodeDenied && r.zone() == "" && labels[dockerspec.ZoneLabel] == "" && spec.Task.Zone == warden.DefaultZone {
+		return dockerError(http.StatusForbidden, "%s. To choose another zone, set the label %s or the header %s", withHint(err), dockerspec.ZoneLabel, zoneHeader)
+	}
+	return err
 }
 
 func updateService(r *request) error {

@@ -127,7 +127,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 			if x.nextPort < warden.ChosenPortMin || x.nextPort > warden.ChosenPortMax {
 				x.nextPort = warden.ChosenPortMin
 			}
-			if p.Published = x.nextPort; own[portKey(p.GetProtocol(), p.GetPublished())] || portFree(x, next, p) != nil {
+			if p.Published = x.nextPort; own[portKey(p.GetProtocol(), p.GetPublished())] || portFree(x, next, p) != nil || sharesPort(x, next, p) {
 				p.Published = 0
 			}
 			x.nextPort++

@@ -68,3 +68,10 @@ func checkStart(x *tx, t *api.Task) error {
 	}
 	return nil
 }
+
+// sharesPort reports whether s is a container, and another service publishes the port. The cluster
+// does not choose such a port even in host mode, because the container may already run on the node
+// of that service's task, and would then have to leave.
+func sharesPort(x *tx, s *api.Service, p *api.PortConfig) bool {
+	return x.isContainer(s) && first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(p.GetProtocol(), p.GetPublished())) != nil
+}
