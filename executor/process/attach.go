@@ -14,8 +14,8 @@ import (
 	"warden/taskspec"
 )
 
-// Clients attach to a runner.Console in the supervisor, which already reads the program's output for
-// the log. No process of the task ever has the console's socket or a connection to it.
+// Clients attach to a runner.Console in the supervisor, which already reads the program's output
+// for the log. No process of the task ever has the console's socket or a connection to it.
 //
 // The program's input reaches the task as init's standard input:
 //

@@ -148,8 +148,8 @@ func (j initJob) become(l launch) error {
 	return j.refused(err)
 }
 
-// takeInput makes the terminal of l this process's controlling terminal, input and output. Without a
-// terminal, the input is the pipe of l, or else /dev/null.
+// takeInput makes the terminal of l this process's controlling terminal, input and output. Without
+// a terminal, the input is the pipe of l, or else /dev/null.
 func takeInput(l launch) error {
 	if l.Pipe != 0 {
 		return unix.Dup3(l.Pipe, 0, 0)

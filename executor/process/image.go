@@ -27,7 +27,7 @@ type Unpacked struct {
 	Health                    taskspec.Health
 	Shell                     []string // runs a health check in shell form; empty means /bin/sh -c
 	Volumes                   []string // directories that stay writable under a read-only root
-	Exposed                   []string // the ports that the image declares, such as "80/tcp" or "80"
+	Exposed                   []string // declared ports, such as "80/tcp" or "80"
 	Hold                      *os.File // while open, keeps the image from being removed; may be nil
 }
 

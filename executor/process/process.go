@@ -2,11 +2,11 @@
 //
 // Each task consists of a supervisor, an init and the program. The first two are parts of this
 // binary (see Self). The supervisor runs in its own session and outlives the daemon. It owns the
-// task's input, output, exit status and cgroup, serves attached clients (attach.go), and records how the task ended. Init is process 1 of the
-// task. It builds the root, drops its privileges, starts the program as its child, forwards signals
-// and reaps children. It also runs health checks and operators' commands. If the program is to be
-// process 1 itself, init stays outside its PID namespace (first.go). If the supervisor dies, init
-// and the whole task die with it.
+// task's input, output, exit status and cgroup, serves attached clients (attach.go), and records
+// how the task ended. Init is process 1 of the task. It builds the root, drops its privileges,
+// starts the program as its child, forwards signals and reaps children. It also runs health checks
+// and operators' commands. If the program is to be process 1 itself, init stays outside its PID
+// namespace (first.go). If the supervisor dies, init and the whole task die with it.
 //
 // A task has its own mount, PID, IPC, UTS, cgroup and user namespaces. Its user namespace maps to
 // 65536 uids of the host that no other task of this daemon has. Without user namespaces, the task
@@ -464,8 +464,8 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 	return t, nil
 }
 
-// instruct sends the job to the supervisor. When the supervisor asks for that, it attaches the first
-// clients and connects the task's network namespace. It returns the error that the supervisor
+// instruct sends the job to the supervisor. When the supervisor asks for that, it attaches the
+// first clients and connects the task's network namespace. It returns the error that the supervisor
 // reports, or nil once the program runs.
 func (t *task) instruct(ctx context.Context, j job, spec executor.Spec, jobs io.Writer, reports io.Reader) error {
 	const op = "sending the job to the task's supervisor"

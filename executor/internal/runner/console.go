@@ -173,8 +173,8 @@ func (c *Console) Close() {
 // answer serves one client until its connection ends.
 func (c *Console) answer(l *link) {
 	defer l.Close()
-	var r request
-	if kind, data, err := l.receive(chunkMax); err != nil || kind != kindRequest || json.Unmarshal(data, &r) != nil {
+	r, ok := l.receiveRequest()
+	if !ok {
 		return
 	}
 	from := &client{link: l, unwritten: make(chan struct{}, window), gone: make(chan struct{})}

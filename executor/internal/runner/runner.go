@@ -177,6 +177,13 @@ func (l *link) receive(limit uint32) (kind byte, data []byte, err error) {
 	return head[0], data, err
 }
 
+// receiveRequest reads the first frame of a connection. ok is false unless that frame is a request.
+func (l *link) receiveRequest() (r request, ok bool) {
+	kind, data, err := l.receive(requestMax)
+	ok = err == nil && kind == kindRequest && json.Unmarshal(data, &r) == nil
+	return r, ok
+}
+
 // stream sends each write as a frame of one kind. A write must not exceed chunkMax.
 type stream struct {
 	link *link

@@ -49,8 +49,8 @@ const (
 // answer reads one request, runs its command, and sends the result.
 func (s *Server) answer(l *link) {
 	defer l.Close()
-	var r request
-	if kind, data, err := l.receive(requestMax); err != nil || kind != kindRequest || json.Unmarshal(data, &r) != nil || len(r.Args) == 0 {
+	r, ok := l.receiveRequest()
+	if !ok || len(r.Args) == 0 {
 		return
 	}
 	// The error is not wrapped, because a missing directory does not mean "command not found".
