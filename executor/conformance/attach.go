@@ -23,7 +23,8 @@ func RunAttach(t *testing.T, open func(t *testing.T) executor.Executor, h Host) 
 		name string
 		test func(*testing.T, suite)
 	}{
-		{"Filter", testFilter}, {"SlowClient", testSlowClient}, {"Clients", testClients}, {"StartFails", testAttachedStartFails},
+		{"Filter", testFilter}, {"SlowClient", testSlowClient}, {"StalledTerminal", testStalledTerminal},
+		{"Clients", testClients}, {"DetachEndsInput", testDetachEndsInput}, {"StartFails", testAttachedStartFails},
 		{"Terminal", func(t *testing.T, s suite) { testAttachedTerminal(t, s, taskspec.InitAlways) }},
 		{"TerminalOfFirst", func(t *testing.T, s suite) { testAttachedTerminal(t, s, taskspec.InitNever) }},
 	} {
@@ -159,6 +160,32 @@ func testSlowClient(t *testing.T, s suite) {
 	got, err := c.rest()
 	if lines := strconv.Itoa(len(got) / 4096); err != nil || len(got)%4096 != 0 || lines != c.stderr.String() {
 		t.Errorf("the client got %d bytes and %v, want %q lines of 4096 bytes", len(got), err, &c.stderr)
+	}
+}
+
+// testStalledTerminal is like testSlowClient, for a task with a terminal and without input.
+func testStalledTerminal(t *testing.T, s suite) {
+	spec := s.under(taskspec.InitNever, "")
+	spec.Command = []string{"perl", "-MFcntl", "-e", `fcntl STDOUT, F_SETFL, O_NONBLOCK; vec($out, 1, 1) = 1;
+		$n += syswrite STDOUT, "x" x 1000 while select undef, $w = $out, undef, 0.5; exit $n % 127`}
+	spec.Container.TTY = true
+	task, c := s.startAttached(t, spec, executor.Streams{})
+	go c.write("unread\x03") // ends with the client
+	exit := wait(t, task)
+	if got, err := c.rest(); err != nil || got == "" || len(got)%127 != exit.Code || strings.Trim(got, "x") != "" {
+		t.Errorf("the client got %d bytes and %v, and the program ended with %+v; want the code to be that number modulo 127", len(got), err, exit)
+	}
+}
+
+func testDetachEndsInput(t *testing.T, s suite) {
+	spec := s.under(taskspec.InitAlways, "cat /dev/stdin; exit 5")
+	spec.Container.Stdin = taskspec.StdinOnce
+	task, c := s.startAttached(t, spec, executor.Streams{})
+	c.write("in\n")
+	c.expect("in\n")
+	c.detach()
+	if exit := wait(t, task); exit.Code != 5 {
+		t.Errorf("the program ended with %+v, want code 5", exit)
 	}
 }
 
