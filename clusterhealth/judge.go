@@ -1,4 +1,5 @@
-// Package clusterhealth judges whether a daemon and its cluster are well.
+// Package clusterhealth judges whether a daemon and its cluster are well, when certificates and
+// tokens need attention, and which secrets a removed node has exposed.
 //
 // The caller asks the daemon and passes the replies to [Judge]. The package reads no clock, does no
 // I/O and prints nothing. Texts can come from nodes, which are not trusted, so the caller must

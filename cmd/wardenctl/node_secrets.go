@@ -1,69 +1,18 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"math"
-	"slices"
 
 	"github.com/spf13/cobra"
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 )
-
-// seenSecret is a secret that evicted nodes had.
-type seenSecret struct {
-	secret   *api.Secret
-	upTo     uint64   // the nodes had all versions up to this one
-	versions []uint64 // further versions that they had
-	earlier  bool     // they had only a removed secret of the same name
-}
-
-func (s *seenSecret) had(version uint64) bool {
-	return version <= s.upTo || slices.Contains(s.versions, version)
-}
-
-func (s *seenSecret) current() bool { return s.had(s.secret.GetCurrentVersion()) }
-
-// seenBy returns the existing secrets of which an evicted node had a version, sorted by name. Pure.
-func seenBy(evicted []*api.RemoveNodeReply, secrets []*api.Secret) []*seenSecret {
-	all := slices.ContainsFunc(evicted, (*api.RemoveNodeReply).GetAllSecrets)
-	had, names := map[string]*seenSecret{}, map[string]bool{}
-	for _, r := range evicted {
-		for _, e := range r.GetExposures() {
-			x := had[e.GetSecretId()]
-			if x == nil {
-				x = &seenSecret{}
-				had[e.GetSecretId()] = x
-			}
-			names[e.GetSecretName()] = true
-			x.versions = append(x.versions, e.GetVersion())
-			if r.GetOlderExposures() > 0 { // the reply does not list the older versions
-				x.upTo = max(x.upTo, e.GetVersion())
-			}
-		}
-	}
-	var seen []*seenSecret
-	for _, s := range slices.SortedFunc(slices.Values(secrets), func(a, b *api.Secret) int { return cmp.Compare(a.GetName(), b.GetName()) }) {
-		x := had[s.GetId()]
-		if x == nil && names[s.GetName()] {
-			x = &seenSecret{earlier: true}
-		}
-		if all {
-			x = &seenSecret{upTo: math.MaxUint64}
-		}
-		if x != nil {
-			x.secret = s
-			seen = append(seen, x)
-		}
-	}
-	return seen
-}
 
 // rotateSeen rotates each secret whose current value an evicted node had, and reports the services
 // that still use an old value. It continues after a failure, and names the command that completes
@@ -85,7 +34,7 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 	})(cmd, nil); err != nil {
 		return leftToDo(err, "the nodes were removed, but no secret has a new value yet: run `wardenctl secret rotate NAME FILE` for each secret listed above")
 	}
-	seen := seenBy(evicted, secrets)
+	seen := clusterhealth.SeenBy(evicted, secrets)
 	if len(seen) == 0 {
 		return nil
 	}
@@ -93,18 +42,18 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 	var failed several
 	made := false
 	for _, s := range seen {
-		name, login := s.secret.GetName(), s.secret.GetLogin()
-		if login != nil && !s.current() { // the old password is destroyed, so it cannot be compared
+		name, login := s.Secret.GetName(), s.Secret.GetLogin()
+		if login != nil && !s.Current() { // the old password is destroyed, so it cannot be compared
 			fmt.Fprintf(c.stdout, "  %s: the node had an earlier password for this registry; if it is still valid, change it at the registry\n", clean(login.GetRegistry()))
 			continue
 		}
-		if s.earlier {
+		if s.Earlier {
 			failed = append(failed, warden.Hint(warden.Errorf(warden.CodeDenied, "", "the node had a secret %s that was removed since, and the present one may have the same value", name),
 				fmt.Sprintf("if it has, run `wardenctl secret rotate %s FILE`", name)))
 			continue
 		}
-		if !s.current() {
-			fmt.Fprintf(c.stdout, "  %s: not needed, the node did not have the current version %d\n", clean(name), s.secret.GetCurrentVersion())
+		if !s.Current() {
+			fmt.Fprintf(c.stdout, "  %s: not needed, the node did not have the current version %d\n", clean(name), s.Secret.GetCurrentVersion())
 			continue
 		}
 		if login != nil {
@@ -169,10 +118,10 @@ func rotateOne(c *cli, cmd *cobra.Command, name string, value []byte) error {
 
 // stillPinned names the services that pin a version that an evicted node had. A rotation does not
 // reach these services.
-func stillPinned(c *cli, cmd *cobra.Command, seen []*seenSecret) error {
-	byID := make(map[string]*seenSecret, len(seen))
+func stillPinned(c *cli, cmd *cobra.Command, seen []*clusterhealth.SeenSecret) error {
+	byID := make(map[string]*clusterhealth.SeenSecret, len(seen))
 	for _, x := range seen {
-		byID[x.secret.GetId()] = x
+		byID[x.Secret.GetId()] = x
 	}
 	return c.with(func(ctx context.Context, d *daemon, _ []string) error {
 		var pinned several
@@ -184,7 +133,7 @@ func stillPinned(c *cli, cmd *cobra.Command, seen []*seenSecret) error {
 				}
 				spec := line.GetObject().GetService().GetSpec()
 				for _, r := range spec.GetTask().GetSecrets() {
-					if x := byID[r.GetSecretId()]; x == nil || r.GetVersion() == 0 || !x.had(r.GetVersion()) {
+					if x := byID[r.GetSecretId()]; x == nil || r.GetVersion() == 0 || !x.Had(r.GetVersion()) {
 						continue
 					}
 					pinned = append(pinned, warden.Hint(

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/dockerview"
 	"warden/policy"
 )
@@ -55,7 +56,7 @@ func (d *daemon) operators(ctx context.Context, local bool, references ...string
 	tokens, err := listed(ctx, d, api.Kind_KIND_TOKEN, local, (*api.Object).GetToken)
 	invited := map[string][]*api.Token{}
 	for _, t := range tokens {
-		if tokenStatus(t, time.Now()) == "valid" {
+		if clusterhealth.TokenStatus(t, time.Now()) == clusterhealth.TokenValid {
 			invited[t.GetOperatorId()] = append(invited[t.GetOperatorId()], t)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/policy"
 )
 
@@ -174,21 +175,9 @@ func tokenListing(tokens []*api.Token, f filters, now time.Time) listing {
 		}
 		rows = append(rows, row{
 			"ID": t.GetId(), "Role": t.GetRole().Word(), "Zone": zone, "Uses": uses, "BoundTo": boundTo(t.GetHostname(), t.GetCidr()),
-			"Status": tokenStatus(t, now), "ExpiresAt": moment(t.GetExpiresNs()), "CreatedAt": ago(t.GetMeta().GetCreatedNs(), now),
+			"Status": clusterhealth.TokenStatus(t, now), "ExpiresAt": moment(t.GetExpiresNs()), "CreatedAt": ago(t.GetMeta().GetCreatedNs(), now),
 		})
 	}
 	l.rows = rowsOf(rows)
 	return l
-}
-
-func tokenStatus(t *api.Token, now time.Time) string {
-	switch {
-	case t.GetRevokedNs() != 0:
-		return "revoked"
-	case t.GetExpiresNs() != 0 && t.GetExpiresNs() <= now.UnixNano():
-		return "expired"
-	case t.GetUsesMax() > 0 && t.GetUses() >= t.GetUsesMax():
-		return "used up"
-	}
-	return "valid"
 }

@@ -1,0 +1,35 @@
+package clusterhealth
+
+import (
+	"fmt"
+
+	"warden/api"
+)
+
+// This file holds the beginnings of the lines of a StatusReply. Managers write the lines with them,
+// so a client that has more to say about a subject can tell which line is about that subject.
+
+const (
+	// AboutUpdates begins the line that names the services whose update is paused.
+	AboutUpdates = "the update of "
+	// AboutAutolock begins the note that autolock is off.
+	AboutAutolock = "autolock is off"
+)
+
+// AboutNode begins each line about one node.
+func AboutNode(n *api.Node) string { return fmt.Sprintf("%s (%s)", n.GetHostname(), n.GetId()) }
+
+// AboutManagers begins the line that names the unreachable managers.
+func AboutManagers(r *api.StatusReply) string {
+	return fmt.Sprintf("%d of %d managers reachable, %d are needed for a majority", r.GetManagersReachable(), r.GetManagers(), r.GetManagers()/2+1)
+}
+
+// AboutWorkers begins the line that names the workers that are not ready.
+func AboutWorkers(r *api.StatusReply) string {
+	return fmt.Sprintf("%d of %d workers ready", r.GetWorkersReady(), r.GetWorkers())
+}
+
+// AboutTasks is the line that says that tasks are missing.
+func AboutTasks(r *api.StatusReply) string {
+	return fmt.Sprintf("%d of %d tasks running", r.GetTasksRunning(), r.GetTasksWanted())
+}
