@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"os/exec"
 	"os/signal"
 	"syscall"
 
@@ -29,3 +30,10 @@ func resizes() (resized <-chan os.Signal, stop func()) {
 
 // isClosedPipe reports whether a write has failed because the reader of the pipe has gone.
 func isClosedPipe(err error) bool { return errors.Is(err, syscall.EPIPE) }
+
+// keepRunningInBackground makes a read of the terminal fail with EIO while the process is in the
+// background. Such a read would otherwise stop the process.
+func keepRunningInBackground() { signal.Ignore(syscall.SIGTTIN) }
+
+// detach keeps the terminal's Ctrl-C away from the command.
+func detach(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} }

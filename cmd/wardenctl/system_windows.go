@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"os/exec"
 	"time"
 
 	"golang.org/x/sys/windows"
@@ -61,3 +62,9 @@ func resizes() (resized <-chan time.Time, stop func()) {
 func isClosedPipe(err error) bool {
 	return errors.Is(err, windows.ERROR_BROKEN_PIPE) || errors.Is(err, windows.ERROR_NO_DATA)
 }
+
+// keepRunningInBackground does nothing, because a console has no background.
+func keepRunningInBackground() {}
+
+// detach does nothing, because a browser does not share the console.
+func detach(*exec.Cmd) {}

@@ -1,5 +1,6 @@
 // Package plainhttp serves a daemon's data, such as metrics, to programs outside the cluster. It
-// uses HTTP without encryption or authentication, so the data must not be secret.
+// uses HTTP without encryption or authentication. A handler with confidential data must therefore
+// listen only on loopback, and authenticate its clients.
 //
 // The number of connections, the size of headers and all timeouts are limited for every client.
 package plainhttp

@@ -1,0 +1,98 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/clusterhealth"
+	"warden/policy"
+)
+
+// expiryRows returns the certificates, the operators' keys, and the tokens that can still be used.
+func (s *scene) expiryRows() map[string]any {
+	rows := map[string]any{}
+	// add leaves out what has no end. warning is how long before the end attention is needed, or 0.
+	add := func(key string, endNs int64, warning time.Duration, row expiryRow) {
+		if row.Expires = millis(endNs); warning != 0 {
+			row.Warn = millis(endNs - int64(warning))
+		}
+		if endNs != 0 {
+			rows[row.Kind+" "+key] = row
+		}
+	}
+	c := s.cluster
+	root, issuing := expiryRow{Kind: "root CA", Name: "root CA"}, expiryRow{Kind: "issuing CA", Name: "issuing CA"}
+	if s.holds(policy.View, "") { // Other roles do not see where the root key is.
+		root.Detail, issuing.Detail = "its key is "+c.RootKeyPlace(), fmt.Sprintf("generation %d", c.GetIssuingGeneration())
+		root.Step = new(s.step("See how to replace it", "swarm ca --help"))
+		issuing.Step = &step{Text: "To replace it, " + c.HowToRotateIssuing()}
+		if place := c.GetRootPlace(); place == api.RootPlace_ROOT_PLACE_STATE || place == api.RootPlace_ROOT_PLACE_HSM {
+			issuing.Step = new(s.needing(policy.Administer, "", s.step("Replace it", "swarm ca --rotate-issuing")))
+		}
+	}
+	add("", clusterhealth.NotAfter(c.GetRootCert()), clusterhealth.CAWarning, root)
+	add("", clusterhealth.NotAfter(c.GetIssuingCert()), clusterhealth.CAWarning, issuing)
+	add("", clusterhealth.NotAfter(c.GetApiCaCert()), clusterhealth.CAWarning, expiryRow{Kind: "API CA", Name: "API CA", Detail: "signs the certificates of Docker's port"})
+	for id, n := range s.nodes {
+		add(id, n.GetLeafNotAfterNs(), clusterhealth.LeafWarning(n), s.leafRow(n))
+	}
+	names := map[string]string{}
+	for _, o := range s.operators {
+		names[o.GetId()] = o.GetName()
+		for _, k := range o.GetKeys() {
+			add(k.GetId(), k.GetExpiresNs(), time.Duration(k.GetExpiresNs()-k.GetIssuedNs())/4, s.keyRow(o, k))
+		}
+	}
+	for _, t := range s.tokens {
+		if clusterhealth.TokenStatus(t, s.now) == clusterhealth.TokenValid {
+			add(t.GetId(), t.GetExpiresNs(), 0, s.tokenRow(t, names[t.GetOperatorId()]))
+		}
+	}
+	return rows
+}
+
+func (s *scene) leafRow(n *api.Node) expiryRow {
+	row := expiryRow{Kind: "node", Name: n.GetHostname(), Node: n.GetId(), Renews: true, Detail: n.EffectiveRole().Word() + " in zone " + n.GetZone()}
+	// Roles with zones do not see the CA's generation.
+	state := clusterhealth.CertificateOf(s.cluster, n, s.states[n.GetId()])
+	if state == clusterhealth.CertificateNeedsApproval || state != clusterhealth.CertificateCurrent && s.holds(policy.View, "") {
+		row.Detail += "; " + string(state)
+	}
+	if state == clusterhealth.CertificateNeedsApproval {
+		row.Renews, row.Step = false, new(s.onNode(n, "Approve its renewal", "node approve %s"))
+	}
+	return row
+}
+
+func (s *scene) keyRow(o *api.Operator, k *api.OperatorKey) expiryRow {
+	detail := "key " + k.GetId()
+	if k.GetParentId() != "" {
+		detail += ", exported for Docker's clients"
+	}
+	return expiryRow{Kind: "operator key", Name: o.GetName(), Detail: detail + "; " + api.GrantsText(o.GetGrants()), Renews: !k.GetStatic(),
+		Step: new(s.needing(policy.Administer, "", s.step("Remove the key", "operator update %s --key-rm %s", reference(o.GetName(), o.GetId()), k.GetId())))}
+}
+
+// tokenRow returns the row of a join token, or of an invitation for the named operator.
+func (s *scene) tokenRow(t *api.Token, operator string) expiryRow {
+	if id := t.GetOperatorId(); id != "" {
+		return expiryRow{Kind: "invitation", Name: cmp.Or(operator, id), Detail: "not used yet",
+			Step: new(s.needing(policy.Administer, "", s.step("Withdraw it", "operator update %s --key-rm %s", cmp.Or(reference(operator, id), id), t.GetId())))}
+	}
+	zone, uses := cmp.Or(t.GetZone(), warden.DefaultZone), "any number of nodes"
+	if t.GetUsesMax() > 0 {
+		uses = fmt.Sprintf("%d more of %d nodes", t.GetUsesMax()-t.GetUses(), t.GetUsesMax())
+	}
+	detail := fmt.Sprintf("admits %s as %s in zone %s", uses, t.GetRole().Word(), zone)
+	if bound := strings.TrimSpace(t.GetHostname() + " " + t.GetCidr()); bound != "" {
+		detail += ", bound to " + bound
+	}
+	if t.GetRole() == api.Role_ROLE_MANAGER {
+		zone = ""
+	}
+	return expiryRow{Kind: "join token", Name: t.GetId(), Detail: detail, Step: new(s.needing(policy.Maintain, zone, s.step("Revoke it", "swarm token revoke %s", t.GetId())))}
+}

@@ -1,0 +1,196 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"warden/api"
+	"warden/clusterhealth"
+	"warden/convergence"
+	"warden/policy"
+)
+
+// The orders of findings. A cause comes before what may follow from it.
+const (
+	orderManager = iota + 1
+	orderCluster
+	orderWorker
+	orderUpdate
+	orderService
+	orderNote
+)
+
+// findingsShown is the most workers, and the most services, that get a finding of their own.
+const findingsShown = 50
+
+// findings collects the rows of tableFindings.
+type findings map[string]any
+
+func (f findings) add(key string, row findingRow) {
+	if row.Level = "unwell"; row.Order == orderNote {
+		row.Level = "note"
+	}
+	f[key] = row
+}
+
+// findingRows returns what `wardenctl status` reports. Where status sums up several nodes or
+// services in one line, each of them gets a finding with its own commands.
+func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
+	f := findings{}
+	nodes := slices.SortedFunc(maps.Values(s.nodes), func(a, b *api.Node) int {
+		return cmp.Or(cmp.Compare(a.GetHostname(), b.GetHostname()), cmp.Compare(a.GetId(), b.GetId()))
+	})
+	ids := slices.SortedFunc(maps.Keys(services), func(a, b string) int { return cmp.Compare(services[a].Name, services[b].Name) })
+	silent := s.findManagers(f, nodes)
+	s.findUpdates(f, ids, services)
+	for _, line := range s.status.GetUnwell() {
+		switch {
+		case strings.HasPrefix(line, clusterhealth.AboutUpdates):
+		case strings.HasPrefix(line, clusterhealth.AboutManagers(s.status)) && silent == s.status.GetManagers()-s.status.GetManagersReachable():
+		case strings.HasPrefix(line, clusterhealth.AboutWorkers(s.status)) && s.findWorkers(f, nodes):
+		case line == clusterhealth.AboutTasks(s.status) && s.findServices(f, ids, services, nodes):
+		default:
+			f.add(line, s.findingOf(line, orderCluster))
+		}
+	}
+	for _, line := range s.status.GetNotes() {
+		f.add(line, s.findingOf(line, orderNote))
+	}
+	return f
+}
+
+// findingOf returns the finding for one line of the status.
+func (s *scene) findingOf(line string, order int) findingRow {
+	row := findingRow{Order: order, Text: line}
+	_, rest, _ := strings.Cut(line, " (")
+	id, _, _ := strings.Cut(rest, ")")
+	switch n := s.nodes[id]; {
+	case n != nil && strings.HasPrefix(line, clusterhealth.AboutNode(n)):
+		row.Node, row.Text = id, n.GetHostname()+strings.TrimPrefix(line, clusterhealth.AboutNode(n))
+		if s.states[id].GetWaitsAt() != "" {
+			row.Steps = []step{s.onNode(n, "If you have started the node at that address, approve it", "node approve %s")}
+		} else if order != orderNote {
+			row.Steps = []step{atHost(n, "Ask the node's daemon", "status")}
+		}
+	case strings.HasPrefix(line, clusterhealth.AboutAutolock):
+		row.Steps = []step{s.needing(policy.Administer, "", s.step("Turn autolock on, and keep the key that the command prints", "swarm update --autolock"))}
+	case order == orderNote:
+	case strings.Contains(line, "`"): // The line names its own command.
+	default:
+		row.Steps = []step{s.step("See the whole status", "status")}
+	}
+	return row
+}
+
+// findManagers adds the managers that do not report, and returns their number.
+func (s *scene) findManagers(f findings, nodes []*api.Node) (count uint32) {
+	led := s.status.GetLeaderId() != ""
+	for _, n := range nodes {
+		if !isManager(n) || !n.GetWasManager() {
+			continue
+		}
+		row := findingRow{Order: orderManager, Node: n.GetId(), Steps: []step{atHost(n, "Ask the manager's daemon, and start it if it does not answer", "status")}}
+		switch lock, _ := s.lockOf(n); {
+		case lock == lockLocked:
+			row.Text, row.Steps = "manager "+n.GetHostname()+" is locked", []step{s.step("Unlock it", "swarm unlock")}
+			f.add("node "+n.GetId(), row)
+			continue
+		case lock == lockSilent:
+			row.Text = "manager " + n.GetHostname() + " is locked or down"
+			row.Steps = append(row.Steps, atHost(n, "If it is locked, unlock it", "swarm unlock"))
+		case n.GetId() != s.me.GetNodeId() && !s.states[n.GetId()].GetReachable():
+			row.Text = "manager " + n.GetHostname() + " is unreachable"
+		default:
+			continue
+		}
+		if led {
+			row.Text += ": " + clusterhealth.AboutManagers(s.status)
+			row.Steps = append(row.Steps, s.onNode(n, "If it is lost for good, remove it", "node rm --force %s"))
+		} else {
+			row.Text = "manager " + n.GetHostname() + " may be locked or down: without a leader, nobody knows which managers are up"
+		}
+		f.add("node "+n.GetId(), row)
+		count++
+	}
+	return count
+}
+
+// findWorkers adds the workers that are not ready. It reports whether it has added them all.
+func (s *scene) findWorkers(f findings, nodes []*api.Node) bool {
+	count := 0
+	for _, n := range nodes {
+		st := s.states[n.GetId()]
+		if isManager(n) || st == nil || st.GetLiveness() == api.Liveness_LIVENESS_READY {
+			continue
+		}
+		if count++; count > findingsShown {
+			return false
+		}
+		row := findingRow{Order: orderWorker, Node: n.GetId(), Text: "worker " + n.GetHostname() + " has not reported to the leader yet",
+			Steps: []step{atHost(n, "Ask the node's daemon, and start it if it does not answer", "status")}}
+		if st.GetLiveness() == api.Liveness_LIVENESS_DOWN {
+			row.Text = "worker " + n.GetHostname() + " is down"
+			row.Steps = append(row.Steps, s.onNode(n, "If it is lost for good, remove it", "node rm %s"))
+		}
+		f.add("node "+n.GetId(), row)
+	}
+	return count > 0
+}
+
+// onService returns a step with a command that ends with the service.
+func (s *scene) onService(id string, right policy.Right, text, command string) step {
+	spec := s.services[id].GetSpec()
+	return s.needing(right, spec.GetTask().GetZone(), s.step(text, command+" %s", reference(spec.GetName(), id)))
+}
+
+// findUpdates adds the paused updates.
+func (s *scene) findUpdates(f findings, ids []string, services map[string]serviceRow) {
+	for _, id := range ids {
+		u := services[id].Update
+		if u == nil || !u.Paused {
+			continue
+		}
+		row := findingRow{Order: orderUpdate, Service: id, Text: strings.TrimSuffix(clusterhealth.AboutUpdates+services[id].Name+" is paused: "+u.Message, ": "),
+			Steps: []step{s.onService(id, policy.View, "See why its tasks have failed", "service ps")}}
+		if sv := s.services[id]; sv.GetPrevious() != nil && sv.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_PAUSED {
+			row.Steps = append(row.Steps, s.onService(id, policy.Deploy, "Go back to the last version that worked", "service rollback"))
+		}
+		row.Steps = append(row.Steps, s.onService(id, policy.Deploy, "When the cause is gone, continue the update", "service update"))
+		f.add("update "+id, row)
+	}
+}
+
+// findServices adds the services that lack tasks. It reports whether it has added them all.
+func (s *scene) findServices(f findings, ids []string, services map[string]serviceRow, nodes []*api.Node) bool {
+	count := 0
+	for _, id := range ids {
+		sv := services[id]
+		if sv.Running+sv.Done >= sv.Wanted {
+			continue
+		}
+		if count++; count > findingsShown {
+			return false
+		}
+		row := findingRow{Order: orderService, Service: id, Text: fmt.Sprintf("service %s runs %d of %d tasks", sv.Name, sv.Running, sv.Wanted-sv.Done)}
+		if len(sv.Waits) > 0 {
+			row.Text += ": " + cmp.Or(sv.Waits[0].Why, sv.Waits[0].State)
+		}
+		if slices.ContainsFunc(s.tasks[id], func(l *api.Line) bool {
+			return taskOf(l).GetDesiredState() == api.TaskState_TASK_RUNNING && taskOf(l).GetStatus().GetReasonClass() != ""
+		}) {
+			row.Steps = []step{s.onService(id, policy.View, "See why each node refuses the tasks", "service explain")}
+			if !slices.ContainsFunc(nodes, func(n *api.Node) bool {
+				return n.GetZone() == sv.Zone && n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE
+			}) {
+				row.Steps = append(row.Steps, step{Text: "No node of the zone is active, so " + convergence.Remedy(s.services[id].GetSpec(), nodes)})
+			}
+		} else {
+			row.Steps = []step{s.onService(id, policy.View, "See its tasks and their errors", "service ps"), s.onService(id, policy.Read, "Read what the tasks have printed", "service logs --tail 50")}
+		}
+		f.add("service "+id, row)
+	}
+	return count > 0
+}

@@ -1,0 +1,77 @@
+package dashboard
+
+import (
+	"slices"
+	"strings"
+
+	"warden/api"
+)
+
+// The values of serviceRow.Net.
+const (
+	netOwn    = "own"
+	netHost   = "host"
+	netNone   = "none"
+	netBridge = "bridge"
+)
+
+func netOf(spec *api.TaskSpec) string {
+	switch {
+	case spec.OwnNetwork():
+		return netOwn
+	case spec.SharesHostNetwork():
+		return netHost
+	case spec.GetNetwork() == nil:
+		return netBridge
+	}
+	return netNone
+}
+
+// addReach says whom the service can call, and who can call it. The rules are those of the nodes'
+// packet filter, as docs/networks.md describes them. Tasks that an update has not replaced yet keep
+// their networks, so these count too.
+func (s *scene) addReach(row *serviceRow, sv *api.Service) {
+	specs, networks := s.specsInUse(sv), map[string]bool{}
+	row.Net = netOf(specs[0])
+	for _, spec := range specs {
+		for _, id := range spec.NetworkIDs() {
+			if s.networks[id] != nil {
+				networks[id] = true
+			}
+		}
+		row.Egress = row.Egress || s.hasEgress(spec)
+	}
+	row.Networks = sorted(networks)
+	say := func(sentence string) { row.Reach = append(row.Reach, sentence) }
+	switch {
+	case row.Net == netNone:
+		say("Its tasks have only a loopback device.")
+	case row.Net == netHost:
+		say("Its tasks share the network of their nodes. They can call whatever a node can call, including the node's own programs and all published ports.")
+		say("Whoever reaches one of these nodes can call every port on which the tasks listen.")
+	case row.Net == netBridge:
+		say("Its tasks are on the Docker Engine's default bridge. They can call the other containers on that bridge, their nodes, all published ports and hosts outside the cluster.")
+	case s.hasEgress(specs[0]):
+		say("Its tasks can call all published ports, and hosts outside the cluster.")
+	default:
+		say("All of its networks are internal, so its tasks can call neither published ports nor hosts outside the cluster.")
+	}
+	i := slices.IndexFunc(s.zones, func(z *api.Zone) bool { return z.GetName() == row.Zone })
+	if row.Net == netOwn && i >= 0 && len(s.zones[i].GetHostPorts()) > 0 {
+		say("Its zone lets the tasks call these ports of their own node: " + strings.Join(hostPorts(s.zones[i]), ", ") + ".")
+	}
+	if slices.ContainsFunc(specs, func(old *api.TaskSpec) bool {
+		return netOf(old) != row.Net || !slices.Equal(old.NetworkIDs(), specs[0].NetworkIDs())
+	}) {
+		say("Some tasks still have the network settings from before the last update.")
+	}
+}
+
+// hasEgress reports whether tasks of the spec can call published ports and outside hosts.
+func (s *scene) hasEgress(spec *api.TaskSpec) bool {
+	if !spec.OwnNetwork() {
+		return netOf(spec) != netNone
+	}
+	ids := spec.NetworkIDs()
+	return len(ids) == 0 || slices.ContainsFunc(ids, func(id string) bool { return !s.networks[id].GetInternal() })
+}

@@ -1,0 +1,147 @@
+package dashboard
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"warden/api"
+)
+
+// readServices reads the services and their tasks.
+func (r *reader) readServices(ctx context.Context, c changes) error {
+	if err := refresh(ctx, r, c, api.Kind_KIND_SERVICE, (*api.Object).GetService, &r.services); err != nil {
+		return err
+	}
+	if c.all {
+		r.tasks = nil
+		if err := r.readTasks(ctx, nil, nil); err != nil {
+			return err
+		}
+		return r.readOldSpecs(ctx)
+	}
+	whole, some, ids := r.tasksToRead(c)
+	if len(whole)+len(some) == 0 {
+		return nil
+	}
+	if len(whole) > 0 {
+		if err := r.readTasks(ctx, whole, nil); err != nil {
+			return err
+		}
+	}
+	if len(some) > 0 {
+		if err := r.readTasks(ctx, some, ids); err != nil {
+			return err
+		}
+	}
+	return r.readOldSpecs(ctx)
+}
+
+// tasksToRead returns the services of which all tasks must be read again, and those of which only
+// the tasks with the IDs have changed.
+func (r *reader) tasksToRead(c changes) (whole, some, ids map[string]bool) {
+	whole, some, ids = map[string]bool{}, map[string]bool{}, map[string]bool{}
+	// A change of a service, or of one of its files, can make its tasks outdated without an event.
+	maps.Copy(whole, c.ids[api.Kind_KIND_SERVICE])
+	changedFile := func(f *api.SecretReference) bool {
+		return c.ids[api.Kind_KIND_SECRET][f.GetSecretId()] || c.ids[api.Kind_KIND_CONFIG][f.GetSecretId()]
+	}
+	named := map[string][]string{} // A removed service with tasks may have the name of a new one.
+	for id, s := range r.services {
+		named[s.GetSpec().GetName()] = []string{id}
+		if slices.ContainsFunc(s.GetSpec().GetTask().Files(), changedFile) {
+			whole[id] = true
+		}
+	}
+	for id, lines := range r.tasks {
+		if name := taskOf(lines[0]).GetServiceName(); r.services[id] == nil {
+			named[name] = append(named[name], id)
+		}
+	}
+	for id, name := range c.tasks {
+		for _, service := range named[name] {
+			if !whole[service] {
+				some[service], ids[id] = true, true
+			}
+		}
+	}
+	if byID(ids) == nil {
+		maps.Copy(whole, some)
+		return whole, nil, nil
+	}
+	return whole, some, ids
+}
+
+// readTasks replaces the tasks that belong to the services and have the IDs. A nil set selects all.
+func (r *reader) readTasks(ctx context.Context, services, ids map[string]bool) error {
+	request := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: slices.Collect(maps.Keys(services))}
+	if ids != nil {
+		request.Filters = byID(ids)
+	}
+	lines, err := r.browse(ctx, request)
+	if err != nil {
+		return err
+	}
+	next := make(map[string][]*api.Line, len(r.tasks))
+	for service, had := range r.tasks {
+		if services[service] {
+			had = slices.DeleteFunc(slices.Clone(had), func(l *api.Line) bool { return ids == nil || ids[taskOf(l).GetId()] })
+		}
+		if len(had) > 0 {
+			next[service] = had
+		}
+	}
+	for _, l := range lines {
+		service := taskOf(l).GetServiceId()
+		next[service] = append(next[service], l)
+	}
+	for service := range services {
+		slices.SortFunc(next[service], func(a, b *api.Line) int { return api.CompareTasks(taskOf(a), taskOf(b)) })
+	}
+	r.tasks = next
+	return nil
+}
+
+func taskOf(l *api.Line) *api.Task { return l.GetObject().GetTask() }
+
+// specKey identifies a spec that the tasks of a service were made from.
+type specKey struct {
+	service string
+	version uint64
+}
+
+// specOf returns the spec with the secrets, configs and networks of a task that holds a node. The
+// lines of tasks lack these, because a copy for each task would make the list many times longer.
+func (r *records) specOf(t *api.Task) *api.TaskSpec {
+	if s := r.services[t.GetServiceId()]; s != nil && s.GetSpecVersion() == t.GetSpecVersion() {
+		return s.GetSpec().GetTask()
+	}
+	return r.oldSpecs[specKey{t.GetServiceId(), t.GetSpecVersion()}]
+}
+
+// readOldSpecs reads one whole task for each earlier spec that is still in use.
+func (r *reader) readOldSpecs(ctx context.Context) error {
+	next := map[specKey]*api.TaskSpec{}
+	for service, lines := range r.tasks {
+		s := r.services[service]
+		for _, l := range lines {
+			t := taskOf(l)
+			key := specKey{service, t.GetSpecVersion()}
+			if !t.Holds() || s != nil && s.GetSpecVersion() == key.version || next[key] != nil {
+				continue
+			}
+			if next[key] = r.oldSpecs[key]; next[key] != nil {
+				continue
+			}
+			found, err := r.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Whole: true, Reference: t.GetId()})
+			if err != nil {
+				return err
+			}
+			if len(found) > 0 {
+				next[key] = taskOf(found[0]).GetSpec()
+			}
+		}
+	}
+	r.oldSpecs = next
+	return nil
+}

@@ -1,0 +1,93 @@
+package dashboard
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"warden/api"
+	"warden/policy"
+)
+
+// placed yields the tasks that hold a node.
+func (s *scene) placed() iter.Seq[*api.Task] {
+	return func(yield func(*api.Task) bool) {
+		for _, lines := range s.tasks {
+			for _, l := range lines {
+				if t := taskOf(l); t.Holds() && !yield(t) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// sets holds a set of IDs for each secret.
+type sets map[string]map[string]bool
+
+func (s sets) add(secret, id string) {
+	if s[secret] == nil {
+		s[secret] = map[string]bool{}
+	}
+	s[secret][id] = true
+}
+
+func (s *scene) secretRows() map[string]any {
+	services, nodes, past := sets{}, sets{}, sets{}
+	for id, sv := range s.services {
+		for _, r := range sv.GetSpec().GetTask().GetSecrets() {
+			services.add(r.GetSecretId(), id)
+		}
+	}
+	for t := range s.placed() {
+		has := func(r *api.SecretReference) {
+			if s.nodes[t.GetNodeId()] != nil {
+				nodes.add(r.GetSecretId(), t.GetNodeId())
+			}
+			if s.services[t.GetServiceId()] != nil {
+				services.add(r.GetSecretId(), t.GetServiceId())
+			}
+		}
+		for _, r := range s.specOf(t).GetSecrets() {
+			has(r)
+		}
+		if t.GetLogin() != nil {
+			has(t.GetLogin())
+		}
+	}
+	for node, exposures := range s.exposures {
+		for _, e := range exposures {
+			if !nodes[e.GetSecretId()][node] {
+				past.add(e.GetSecretId(), node)
+			}
+		}
+	}
+	return rowsOf(s.secrets, func(secret *api.Secret) any {
+		id := secret.GetId()
+		return secretRow{
+			Name: nameOf(secret), Login: secret.GetLogin() != nil, Zones: secret.GetZones(), Version: secret.GetCurrentVersion(),
+			Changed:  millis(cmp.Or(s.versions[id].GetMeta().GetCreatedNs(), secret.GetMeta().GetUpdatedNs())),
+			Services: sorted(services[id]), Nodes: sorted(nodes[id]), PastNodes: len(past[id]), Step: new(s.rotation(secret)),
+		}
+	})
+}
+
+// nameOf returns the name of a secret, or the registry of a login.
+func nameOf(secret *api.Secret) string {
+	return cmp.Or(secret.GetLogin().GetRegistry(), secret.GetName())
+}
+
+// rotation returns the step that gives a secret a new value.
+func (s *scene) rotation(secret *api.Secret) step {
+	st := s.step("Give it the value in FILE", "secret rotate %s FILE", reference(secret.GetName(), secret.GetId()))
+	if login := secret.GetLogin(); login != nil {
+		st = s.step("Change the password at "+login.GetRegistry()+", then store the new one", "registry login --username USER %s", login.GetRegistry())
+	}
+	// A change needs the right in every zone of the secret, or in the cluster if it names none.
+	zones := secret.GetZones()
+	if len(zones) == 0 {
+		return s.needing(policy.Deploy, "", st)
+	}
+	missing := slices.IndexFunc(zones, func(zone string) bool { return !s.holds(policy.Deploy, zone) })
+	return s.needing(policy.Deploy, zones[max(0, missing)], st)
+}

@@ -1,0 +1,146 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"warden/api"
+	"warden/dockerspec"
+)
+
+// waitsShown is the most reasons for which a row says that tasks wait.
+const waitsShown = 5
+
+// serviceRows returns the rows of the services and of their tasks.
+func (s *scene) serviceRows() (services map[string]serviceRow, tasks map[string]any) {
+	services, tasks = make(map[string]serviceRow, len(s.services)), map[string]any{}
+	for id, sv := range s.services {
+		services[id] = s.serviceRow(sv)
+	}
+	for _, lines := range s.tasks {
+		for i, l := range lines {
+			if t := taskOf(l); t.GetDesiredState() == api.TaskState_TASK_RUNNING || t.Holds() {
+				tasks[t.GetId()] = taskRow{
+					Service: t.GetServiceId(), Node: t.GetNodeId(), Slot: t.GetSlot(), State: t.GetStatus().GetState().Word(),
+					Stopping: t.GetDesiredState() != api.TaskState_TASK_RUNNING, Outdated: l.Current != nil && !l.GetCurrent(), Why: whyNotRunning(lines[i:]),
+				}
+			}
+		}
+	}
+	return services, tasks
+}
+
+func (s *scene) serviceRow(sv *api.Service) serviceRow {
+	spec := sv.GetSpec()
+	row := serviceRow{
+		Name: spec.GetName(), Zone: spec.GetTask().GetZone(), Stack: spec.GetLabels()[dockerspec.StackLabel], Image: spec.GetTask().GetImage(),
+		Mode: strings.ReplaceAll(spec.GetMode().Word(), "-", " "), Wanted: sv.Wanted(),
+	}
+	for _, p := range sv.GetPorts() {
+		_, protocol, _ := strings.Cut((&api.HostPort{Protocol: p.GetProtocol()}).Text(), "/")
+		row.Ports = append(row.Ports, portRow{Published: p.GetPublished(), Target: p.GetTarget(), Protocol: protocol, Mode: p.GetMode().Word(), Zones: sv.Answers(p)})
+	}
+	var updated uint64
+	waits, lines := map[waitRow]int{}, s.tasks[sv.GetId()]
+	for i, l := range lines {
+		t := taskOf(l)
+		if sv.Exited(t) { // A container of `docker run` may end without being unwell.
+			row.Wanted = 0
+		}
+		if t.GetDesiredState() != api.TaskState_TASK_RUNNING || sv.Exited(t) {
+			continue
+		}
+		if l.GetCurrent() {
+			updated++
+		}
+		switch state := t.GetStatus().GetState(); state {
+		case api.TaskState_TASK_RUNNING:
+			row.Running++
+		case api.TaskState_TASK_COMPLETE:
+			row.Done++
+		default:
+			waits[waitRow{State: state.Word(), Why: whyNotRunning(lines[i:])}]++
+		}
+	}
+	for w, n := range waits {
+		row.Waits = append(row.Waits, waitRow{n, w.State, w.Why})
+	}
+	slices.SortFunc(row.Waits, func(a, b waitRow) int {
+		return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.State, b.State), cmp.Compare(a.Why, b.Why))
+	})
+	row.Waits = row.Waits[:min(len(row.Waits), waitsShown)]
+	row.Update = updateOf(sv, updated)
+	s.addReach(&row, sv)
+	return row
+}
+
+// whyNotRunning explains the first task of the lines, which are in the order of api.CompareTasks. A
+// task that replaces a failed task also gets the reason of that failure.
+func whyNotRunning(lines []*api.Line) string {
+	t := taskOf(lines[0])
+	if t.GetStatus().GetState() == api.TaskState_TASK_RUNNING {
+		return ""
+	}
+	why := reasonOf(t)
+	if len(lines) == 1 || t.GetStatus().GetState().Ended() {
+		return why
+	}
+	before := taskOf(lines[1])
+	state := before.GetStatus().GetState()
+	if before.GetSlot() != t.GetSlot() || before.GetOnlyNode() != t.GetOnlyNode() || state != api.TaskState_TASK_FAILED && state != api.TaskState_TASK_REJECTED {
+		return why
+	}
+	return strings.TrimPrefix(why+"; the task before failed: "+reasonOf(before), "; ")
+}
+
+// reasonOf is like Task.Reason, but leaves out the errors that may quote what a program or its
+// health check has printed. Such output may hold a password, and a page is often seen by others.
+func reasonOf(t *api.Task) string {
+	switch st := t.GetStatus(); {
+	case st.GetHealth() == api.Health_HEALTH_UNHEALTHY:
+		return "its health check fails"
+	case st.GetExitCode() != 0:
+		return fmt.Sprintf("exit code %d", st.GetExitCode())
+	case st.GetHealth() != api.Health_HEALTH_UNSPECIFIED && st.GetError() != "":
+		return "its health check has not succeeded, or its node has reported an error"
+	}
+	return t.Reason()
+}
+
+// updateOf returns nil unless an update runs, is paused or was rolled back. The first rollout of a
+// new service counts only while it is paused.
+func updateOf(sv *api.Service, updated uint64) *updateRow {
+	st := sv.GetUpdateStatus()
+	switch state := st.GetState(); {
+	case state == api.UpdateState_UPDATE_UNSPECIFIED, state == api.UpdateState_UPDATE_COMPLETED:
+		return nil
+	case !state.Paused() && st.GetStartedNs() == sv.GetMeta().GetCreatedNs():
+		return nil
+	}
+	message := st.GetMessage()
+	if strings.HasPrefix(message, sv.GetSpec().GetName()+".") { // After the colon comes the task's error; see reasonOf.
+		message, _, _ = strings.Cut(message, ": ")
+	}
+	return &updateRow{
+		State: strings.ReplaceAll(st.GetState().Word(), "_", " "), Paused: st.GetState().Paused(),
+		Updated: min(updated, sv.Wanted()), Total: sv.Wanted(), Started: millis(st.GetStartedNs()), Message: message,
+	}
+}
+
+// specsInUse returns the spec of the service, followed by the earlier specs of its tasks.
+func (s *scene) specsInUse(sv *api.Service) []*api.TaskSpec {
+	earlier := map[uint64]*api.TaskSpec{}
+	for _, l := range s.tasks[sv.GetId()] {
+		if t := taskOf(l); t.Holds() && t.GetSpecVersion() != sv.GetSpecVersion() && s.specOf(t) != nil {
+			earlier[t.GetSpecVersion()] = s.specOf(t)
+		}
+	}
+	specs := []*api.TaskSpec{sv.GetSpec().GetTask()}
+	for _, version := range slices.Sorted(maps.Keys(earlier)) {
+		specs = append(specs, earlier[version])
+	}
+	return specs
+}

@@ -1,0 +1,113 @@
+package dashboard
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"warden/api"
+	"warden/clusterhealth"
+	"warden/policy"
+)
+
+// theftOf says what an attacker with root on the node would get. The secrets are those that
+// `wardenctl node rm --compromised` would list.
+func (s *scene) theftOf(n *api.Node) theft {
+	t := theft{Node: n.GetId(), Name: n.GetHostname(), Everything: n.GetWasManager(), Secrets: s.stolenSecrets(n),
+		Summary: "A thief gets each secret that was ever sent to this node, the configs and variables of its tasks, and its volumes. " +
+			"The thief can call every task that shares a network with these tasks, and read what clients send to this node's published ports. " +
+			"Until the node is removed, it may get further tasks of zone " + n.GetZone() + ", with their secrets."}
+	switch {
+	case t.Everything && isManager(n):
+		t.Summary = "A manager holds the whole state: every secret, login and config of every zone, and the cluster's keys. Whoever controls it can run anything on any node."
+		if s.status.GetAutolock() {
+			t.Summary += " Autolock protects the state only while the daemon is stopped or locked."
+		}
+	case t.Everything:
+		t.Summary = "This node was a manager, so it has known the whole state and the cluster's keys. Treat every secret as exposed."
+	}
+	if !s.holds(policy.View, "") {
+		t.Limit = "The node may also have had secrets, and may reach services, that your roles do not show."
+	}
+	s.addStolenData(&t)
+	t.Steps = []step{s.onNode(n, "If the node is stolen, remove it and give its secrets new values", "node rm --compromised --rotate %s")}
+	for _, seen := range s.seenBy(n) {
+		if seen.Secret.GetLogin() != nil {
+			t.Steps = append(t.Steps, s.rotation(seen.Secret))
+		}
+	}
+	return t
+}
+
+// seenBy returns the existing secrets of which the node has had a version.
+func (s *scene) seenBy(n *api.Node) []*clusterhealth.SeenSecret {
+	removal := &api.RemoveNodeReply{AllSecrets: n.GetWasManager(), Exposures: s.exposures[n.GetId()]}
+	return clusterhealth.SeenBy([]*api.RemoveNodeReply{removal}, slices.Collect(maps.Values(s.secrets)))
+}
+
+func (s *scene) stolenSecrets(n *api.Node) []stolenSecret {
+	byID := map[string]stolenSecret{}
+	if !n.GetWasManager() {
+		for _, e := range s.exposures[n.GetId()] {
+			x := byID[e.GetSecretId()]
+			x.Name, x.Login, x.Removed = cmp.Or(e.GetRegistry(), e.GetSecretName()), e.GetRegistry() != "", s.secrets[e.GetSecretId()] == nil
+			x.Versions, x.Older = append(x.Versions, e.GetVersion()), x.Older+e.GetOlder()
+			x.First, x.Last = min(cmp.Or(x.First, millis(e.GetFirstNs())), millis(e.GetFirstNs())), max(x.Last, millis(e.GetLastNs()))
+			slices.Sort(x.Versions)
+			byID[e.GetSecretId()] = x
+		}
+	}
+	for _, seen := range s.seenBy(n) {
+		if !seen.Earlier { // Otherwise the removed secret of that name is listed.
+			x := byID[seen.Secret.GetId()]
+			x.Name, x.Login, x.Current = nameOf(seen.Secret), seen.Secret.GetLogin() != nil, seen.Current()
+			byID[seen.Secret.GetId()] = x
+		}
+	}
+	return slices.SortedFunc(maps.Values(byID), func(a, b stolenSecret) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.First, b.First)) })
+}
+
+// addStolenData adds what the node's tasks have and can reach. The cluster does not record which
+// configs a worker had earlier.
+func (s *scene) addStolenData(t *theft) {
+	services, configs, networks, reachable := map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}
+	for task := range s.placed() {
+		if task.GetNodeId() != t.Node {
+			continue
+		}
+		if s.services[task.GetServiceId()] != nil {
+			services[task.GetServiceId()] = true
+		}
+		for _, r := range s.specOf(task).GetConfigs() {
+			configs[r.GetSecretName()] = true
+		}
+		for _, id := range s.specOf(task).NetworkIDs() {
+			if s.networks[id] != nil {
+				networks[id] = true
+			}
+		}
+	}
+	if t.Everything {
+		for _, c := range s.configs {
+			configs[c.GetName()] = true
+		}
+		for id := range s.networks {
+			networks[id] = true
+		}
+	}
+	shares := func(spec *api.TaskSpec) bool {
+		return slices.ContainsFunc(spec.NetworkIDs(), func(id string) bool { return networks[id] })
+	}
+	for id, sv := range s.services {
+		if !services[id] && (t.Everything || slices.ContainsFunc(s.specsInUse(sv), shares)) {
+			reachable[id] = true
+		}
+	}
+	for _, v := range s.volumes {
+		if v.GetNodeId() == t.Node {
+			t.Volumes = append(t.Volumes, v.GetName())
+		}
+	}
+	slices.Sort(t.Volumes)
+	t.Services, t.Configs, t.Networks, t.Reachable = sorted(services), sorted(configs), sorted(networks), sorted(reachable)
+}
