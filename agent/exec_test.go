@@ -23,13 +23,8 @@ import (
 // end. "size" prints the terminal's size and the next size. Any other program waits to be killed.
 // The task records when each command begins and ends.
 func (t *fakeTask) Exec(ctx context.Context, c executor.Command) (executor.Exit, error) {
-	note := func(what string) {
-		t.e.mu.Lock()
-		defer t.e.mu.Unlock()
-		t.signals = append(t.signals, what)
-	}
-	note("began")
-	defer note("ended")
+	t.note("began")
+	defer t.note("ended")
 	switch c.Args[0] {
 	case "cat":
 		fmt.Fprint(c.Stderr, c.Args[1:], c.Env, c.Workdir)

@@ -40,8 +40,8 @@ func (e *fakeExecutor) SecretMounts() string                           { return 
 func (e *fakeExecutor) Ability(string) (a executor.Ability, able bool) { return a, false }
 
 // Start starts a task whose behaviour depends on its image. "host" runs until it is stopped.
-// "exit0" and "exit3" exit at once. "invalid" and "broken" fail to start. "slow" starts only after
-// e.hold is closed.
+// "exit0", "exit3" and "big" exit at once. "invalid", "broken" and "missing" fail to start. "slow"
+// starts only after e.hold is closed.
 func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Task, error) {
 	e.mu.Lock()
 	e.started, e.containers[s.TaskID] = append(e.started, s.TaskID), s.Container
@@ -71,6 +71,14 @@ func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Tas
 		}
 	}
 	t := &fakeTask{e: e, id: s.TaskID, ended: make(chan struct{}), stubborn: s.Image == "stubborn", own: cmp.Or(s.StopGrace, warden.StopGraceDefault)}
+	if t.big = s.Image == "big"; s.Attach != nil {
+		if err := s.Attach(ctx, t); err != nil {
+			return nil, err
+		}
+	}
+	if s.Image == "missing" {
+		return nil, &executor.ProgramError{Code: executor.CodeNotFound, Err: warden.Errorf(warden.CodeInvalid, "starting", "no such program")}
+	}
 	if s.Image == "checked" {
 		t.health, t.known = make(chan executor.Health), executor.Health{State: executor.HealthStarting}
 	}
@@ -81,7 +89,7 @@ func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Tas
 	switch s.Image {
 	case "exit0":
 		t.end(executor.Exit{})
-	case "exit3":
+	case "exit3", "big":
 		t.end(executor.Exit{Code: 3})
 	case "oom":
 		t.end(executor.Exit{Code: 137, Signal: "SIGKILL", OutOfMemory: true})
@@ -124,6 +132,7 @@ type fakeTask struct {
 	ended    chan struct{}
 	exit     executor.Exit // set before ended is closed
 	stubborn bool          // ends only when it is killed
+	big      bool          // leaves much output behind
 	own      time.Duration // the grace period in the task's spec
 	grace    time.Duration // grace period of the last Stop; guarded by e.mu
 	signals  []string      // signals sent by Refresh; guarded by e.mu

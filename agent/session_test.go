@@ -38,6 +38,7 @@ type cluster struct {
 	readAPI       *readapi.Server
 	offlineLimit  time.Duration // the zone's offline limit
 	version       uint32        // the apply version; 0 means the newest
+	nodeVersion   uint32        // the apply version that the node reports
 
 	dispatcher *dispatcher.Dispatcher
 	agent      *agent.Agent
@@ -107,9 +108,11 @@ func newCluster(t *testing.T, seed func(*cluster) []*api.Object) *cluster {
 func (c *cluster) newAgent() *agent.Agent {
 	return agent.New(agent.Config{
 		NodeID: c.node.Id, Zone: func() string { c.mu.Lock(); defer c.mu.Unlock(); return c.peer.Zone }, Executor: c.exec, Network: c.network, Offline: c.offline, ReadAPI: c.readAPI, Logger: slog.New(slog.DiscardHandler),
-		Describe: func() *api.NodeDescription { return &api.NodeDescription{Hostname: "n1", NanoCpus: 2e9} },
-		Dial:     c.dial,
-		Renew:    func() ([]byte, error) { return []byte("csr"), nil },
+		Describe: func() *api.NodeDescription {
+			return &api.NodeDescription{Hostname: "n1", NanoCpus: 2e9, ApplyVersion: c.nodeVersion}
+		},
+		Dial:  c.dial,
+		Renew: func() ([]byte, error) { return []byte("csr"), nil },
 		Install: func(*api.InstallRequest) error {
 			c.mu.Lock()
 			defer c.mu.Unlock()

@@ -57,8 +57,16 @@ func newStaffed(t *testing.T) staffed {
 		return image, nil, nil
 	}
 	w.config.OpenExec = func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error) {
-		w.cluster.called(fmt.Sprint("exec after record ", w.recorded()))
+		what := fmt.Sprint(start.Word(), " after record ", w.recorded())
+		if start.Attach {
+			what += fmt.Sprint(" steers ", start.Steers)
+		}
+		w.cluster.called(what)
 		return openScripted(ctx, nodeID, start)
+	}
+	w.config.Signal = func(_ context.Context, _ string, r *api.SignalRequest) error {
+		w.cluster.called(r.Signal + " to " + r.Reference + " with ID " + r.Id)
+		return nil
 	}
 	w.Server = control.New(w.config)
 	return w
@@ -80,7 +88,8 @@ func staffActor(name string) *api.Actor {
 func callAs(ctx context.Context, s *control.Server, name, method string, req proto.Message) (any, error) {
 	if start, ok := req.(*api.ExecStart); ok {
 		input := []*api.ExecInput{{Of: &api.ExecInput_Start{Start: start}}}
-		return nil, api.FromError(s.As(staffActor(name)).Exec(&operator{ctx: ctx, input: input}))
+		open := map[string]func(api.ControlServer, api.Control_ExecServer) error{"Exec": api.ControlServer.Exec, "Attach": api.ControlServer.Attach}[method]
+		return nil, api.FromError(open(s.As(staffActor(name)), &operator{ctx: ctx, input: input}))
 	}
 	for _, m := range api.Control_ServiceDesc.Methods {
 		if m.MethodName == method {
@@ -146,6 +155,9 @@ func TestDeniedCallsHaveNoEffect(t *testing.T) {
 		{"vic", "CreateService", inZone("lab"), denied, "vic may not create services: the grant deployer:lab is missing"},
 		{"vic", "RemoveService", ref("pci-web"), denied, "deployer:pci"},
 		{"vic", "Exec", &api.ExecStart{Reference: w.tasks["pci-web"], Command: []string{"true"}}, denied, "deployer:pci"},
+		{"vic", "Attach", &api.ExecStart{Reference: w.tasks["pci-web"]}, denied, "vic may not attach to tasks"},
+		{"vic", "SignalTask", &api.SignalRequest{Reference: w.tasks["pci-web"], Stop: true}, denied, "vic may not send signals to tasks"},
+		{"vic", "RemoveTask", ref(w.tasks["pci-web"]), denied, "vic may not remove tasks"},
 
 		{"dana", "CreateService", inZone("lab"), denied, lab},
 		{"dana", "CreateService", inZone("default"), denied, "deployer:default"},
@@ -167,6 +179,12 @@ func TestDeniedCallsHaveNoEffect(t *testing.T) {
 		{"dana", "RemoveService", ref(w.store.View().ServiceByName("default-web").Id), warden.CodeNotFound, ""},
 		{"dana", "Exec", &api.ExecStart{Reference: w.tasks["lab-web"], Command: []string{"true"}}, denied, lab},
 		{"dana", "Exec", &api.ExecStart{Reference: w.tasks["default-web"], Command: []string{"true"}}, warden.CodeNotFound, ""},
+		{"dana", "Attach", &api.ExecStart{Reference: w.tasks["lab-web"]}, denied, lab},
+		{"dana", "Attach", &api.ExecStart{Reference: w.tasks["default-web"]}, warden.CodeNotFound, ""},
+		{"dana", "SignalTask", &api.SignalRequest{Reference: w.tasks["lab-web"], Signal: "KILL"}, denied, lab},
+		{"dana", "SignalTask", &api.SignalRequest{Reference: w.tasks["default-web"], Signal: "KILL"}, warden.CodeNotFound, ""},
+		{"dana", "RemoveTask", ref(w.tasks["lab-web"]), denied, lab},
+		{"dana", "RemoveTask", ref(w.tasks["default-web"]), warden.CodeNotFound, ""},
 		{"dana", "CreateSecret", &api.CreateSecretRequest{Name: "new", Data: value, Zones: []string{"pci", "lab"}}, denied, lab},
 		{"dora", "CreateSecret", &api.CreateSecretRequest{Name: "new", Data: value}, warden.CodeInvalid, "--zone"},
 		{"dana", "RotateSecret", &api.RotateSecretRequest{Reference: "shared", Data: value}, denied, lab},

@@ -62,7 +62,7 @@ func (n *scriptedNode) Recv() (*api.ExecOutput, error) {
 // any other program exits with a code that no process can have.
 func openScripted(ctx context.Context, _ string, start *api.ExecStart) (*api.ExecCall, error) {
 	output := []*api.ExecOutput{{}, {Of: &api.ExecOutput_Exit{Exit: &api.ExecExit{Code: 256, Error: strings.Join(start.Command, " ")}}}}
-	switch start.Command[0] {
+	switch strings.Join(start.Command, " ") {
 	case "away":
 		return nil, warden.Errorf(warden.CodeUnavailable, "", "no manager can reach the node")
 	case "hang":

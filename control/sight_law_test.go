@@ -153,6 +153,9 @@ func drawRequest(t *rapid.T, method string) proto.Message {
 	if method == "Exec" {
 		return &api.ExecInput{Of: &api.ExecInput_Start{Start: &api.ExecStart{Reference: drawReference(t, api.Kind_KIND_TASK), Command: []string{"env"}}}}
 	}
+	if method == "Attach" {
+		return &api.ExecInput{Of: &api.ExecInput_Start{Start: &api.ExecStart{Reference: drawReference(t, api.Kind_KIND_TASK), Stdin: oneOf(t, false, true)}}}
+	}
 	if method == "CheckPlan" {
 		return drawPlan(t)
 	}
@@ -248,6 +251,8 @@ func drawField(t *rapid.T, method string, kind api.Kind, f protoreflect.FieldDes
 		return protoreflect.EnumNumber(oneOf(t, 1, 1, 2))
 	case name == "version", name == "replicas":
 		return uint64(oneOf(t, 1, 1, 2))
+	case name == "signal":
+		return "HUP"
 	case name == "since_ns":
 		return int64(1)
 	case name == "next_hash":

@@ -127,6 +127,7 @@ func (z tenant) records() []store.Record {
 	}
 	if z.Broken {
 		task("failed", "", web.Spec.Task, &api.TaskStatus{State: api.TaskState_TASK_FAILED, Error: "the health check printed " + z.Value, Health: api.Health_HEALTH_UNHEALTHY})
+		all[len(all)-1].(*api.Task).DesiredState = api.TaskState_TASK_SHUTDOWN
 		web.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_PAUSED, Message: "a task failed: " + z.Value}
 	}
 	if z.Extras {
@@ -235,6 +236,7 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 		Address:  func(string, string) (string, error) { return "192.0.2.9:2377", nil },
 		Facts:    func() *api.Facts { return &api.Facts{Cluster: control.ClusterFacts(w.store.View(), time.Now())} },
 		OpenExec: func(context.Context, string, *api.ExecStart) (*api.ExecCall, error) { return nil, errExecReached },
+		Signal:   func(context.Context, string, *api.SignalRequest) error { return nil },
 	})
 	return tenancy{w, &api.Actor{Kind: policy.KindOperator, Name: "alice", Id: alice.Id, KeyId: alice.Keys[0].Id, KeyHash: alice.Keys[0].Hash, Via: self}}
 }

@@ -197,6 +197,7 @@ func newControlled(t testing.TB, s *store.Store, data []byte, outcomes map[strin
 		},
 		Address: func(string, string) (string, error) { return "192.0.2.1:2377", nil },
 		Explain: orchestrator.Explain,
+		Signal:  func(context.Context, string, *api.SignalRequest) error { return nil },
 		Audit: control.AuditConfig{
 			Signer: func(*api.Cluster) (*audit.Signer, error) { return nil, errors.ErrUnsupported },
 			Copies: func(context.Context, uint64) []*api.AuditCopy { return nil },

@@ -75,6 +75,10 @@ func init() {
 		{2, "RemoveNetwork", reference(api.Kind_KIND_NETWORK), checkRemoved(api.Kind_KIND_NETWORK), mayRemoveNetwork},
 		{3, "CreateVolume", createVolume, nil, never},
 		{3, "RemoveVolume", removeVolume, checkRemoveVolume, never},
+		{1, "RemoveTask", reference(api.Kind_KIND_TASK), checkRemoved(api.Kind_KIND_TASK), never},
+		{1, "SignalTask", func(c *controlled) proto.Message {
+			return &api.SignalRequest{Reference: c.ref(api.Kind_KIND_TASK), Signal: []string{"hup", "9", "", "SIGRTMIN+31"}[c.in.pick(4)], Stop: c.in.pick(2) == 0}
+		}, nil, never},
 		{1, "DiagnoseNetwork", diagnoseNetwork, nil, never},
 		{1, "ResolveImage", resolveImage, nil, never},
 		{1, "ExplainPlacement", func(c *controlled) proto.Message {
@@ -157,6 +161,10 @@ func (c *controlled) ref(kind api.Kind) string {
 	case api.Kind_KIND_OPERATOR:
 		for _, o := range v.Operators() {
 			refs = append(refs, [2]string{o.Id, o.Name})
+		}
+	case api.Kind_KIND_TASK:
+		for _, t := range v.Tasks() {
+			refs = append(refs, [2]string{t.Id, t.Id})
 		}
 	case api.Kind_KIND_TOKEN:
 		for _, t := range v.Tokens() {
