@@ -41,7 +41,7 @@ func (i images) Get(ctx context.Context, spec executor.Spec) (process.Unpacked, 
 	}
 	c := img.Config
 	return process.Unpacked{Layers: img.Layers, Entrypoint: c.Entrypoint, Command: c.Cmd, Env: c.Env, User: c.User, Workdir: c.WorkingDir, StopSignal: c.StopSignal,
-		Health: health.OfImage(img.Health), Shell: c.Shell, Volumes: slices.Sorted(maps.Keys(c.Volumes)), Hold: img.Hold()}, nil
+		Health: health.OfImage(img.Health), Shell: c.Shell, Volumes: slices.Sorted(maps.Keys(c.Volumes)), Exposed: slices.Collect(maps.Keys(c.ExposedPorts)), Hold: img.Hold()}, nil
 }
 
 // newProcess opens the process executor with the images of the node.
