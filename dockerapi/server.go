@@ -35,6 +35,7 @@ type Server struct {
 	timeouts timeouts
 	accounts accounts
 	nodes    nodeEncoder
+	loads    sync.Map // from a caller's ID to the recent result of request.loads
 
 	kept  keptSecrets // new join tokens and unlock keys
 	shown shownSpecs  // for updates of nodes and the cluster

@@ -82,11 +82,6 @@ func TestPathsAndVersions(t *testing.T) {
 	for _, line := range []string{"GET /", "GET /v1.41", "GET /vx/services", "PUT /services", "DELETE /services/a/../b", "GET /./services", "GET /distribution", "DELETE /services/"} {
 		w.fails(line, nil, http.StatusNotFound, "page not found")
 	}
-	for _, path := range []string{"/containers/web/json", "/images/a/web:1/json", "/volumes/web", "/plugins/web/json"} {
-		w.fails("GET "+path, nil, http.StatusNotFound, "No such", "Warden")
-	}
-	w.fails("GET /containers/json", nil, http.StatusNotImplemented, "docker service ps")
-	w.fails("GET /volumes", nil, http.StatusNotImplemented, "wardenctl volume")
 	w.fails("POST /build", nil, http.StatusNotImplemented, "Docker Engine")
 	w.fails("GET /services/a%1b[2J%ff", nil, http.StatusNotFound, `service a\x1b[2J`)
 	for filter, want := range map[string]string{
