@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -49,6 +50,13 @@ func (c *changes) add(e *api.Event) {
 
 // touch reports whether a record of the kind has changed.
 func (c *changes) touch(kind api.Kind) bool { return c.all || len(c.ids[kind]) > 0 }
+
+// touchFilesOf reports whether a secret or config of the service has changed.
+func (c *changes) touchFilesOf(s *api.Service) bool {
+	return slices.ContainsFunc(s.GetSpec().GetTask().Files(), func(f *api.SecretReference) bool {
+		return c.ids[api.Kind_KIND_SECRET][f.GetSecretId()] || c.ids[api.Kind_KIND_CONFIG][f.GetSecretId()]
+	})
+}
 
 // inbox collects the events of one stream. Safe for concurrent use.
 type inbox struct {

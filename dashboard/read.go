@@ -52,8 +52,8 @@ type reader struct {
 	index   uint64 // of the newest event
 
 	// The raft indexes at which the audit log and the records without events were last read.
-	auditIndex, quietIndex uint64
-	quietTime              time.Time
+	auditIndex, quietIndex, servicesIndex uint64
+	quietTime                             time.Time
 }
 
 // auditShown is the number of audit records on the page.

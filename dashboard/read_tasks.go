@@ -10,7 +10,7 @@ import (
 
 // readServices reads the services and their tasks.
 func (r *reader) readServices(ctx context.Context, c changes) error {
-	if err := refresh(ctx, r, c, api.Kind_KIND_SERVICE, (*api.Object).GetService, &r.services); err != nil {
+	if err := refresh(ctx, r, r.withQuietServices(c), api.Kind_KIND_SERVICE, (*api.Object).GetService, &r.services); err != nil {
 		return err
 	}
 	if c.all {
@@ -37,19 +37,33 @@ func (r *reader) readServices(ctx context.Context, c changes) error {
 	return r.readOldSpecs(ctx)
 }
 
+// withQuietServices returns the changed services, and those that may have changed without an event.
+// The store reports neither all progress of an update nor the number of a global service's nodes.
+func (r *reader) withQuietServices(c changes) changes {
+	if c.all || r.status.GetAppliedIndex() == r.servicesIndex && c.count == 0 {
+		return c
+	}
+	r.servicesIndex = r.status.GetAppliedIndex()
+	ids := map[string]bool{}
+	maps.Copy(ids, c.ids[api.Kind_KIND_SERVICE])
+	for id, s := range r.services {
+		if state := s.GetUpdateStatus().GetState(); state.Ongoing() || state.Paused() || s.GetSpec().GetMode().Global() || c.touchFilesOf(s) {
+			ids[id] = true
+		}
+	}
+	return changes{ids: map[api.Kind]map[string]bool{api.Kind_KIND_SERVICE: ids}}
+}
+
 // tasksToRead returns the services of which all tasks must be read again, and those of which only
 // the tasks with the IDs have changed.
 func (r *reader) tasksToRead(c changes) (whole, some, ids map[string]bool) {
 	whole, some, ids = map[string]bool{}, map[string]bool{}, map[string]bool{}
 	// A change of a service, or of one of its files, can make its tasks outdated without an event.
 	maps.Copy(whole, c.ids[api.Kind_KIND_SERVICE])
-	changedFile := func(f *api.SecretReference) bool {
-		return c.ids[api.Kind_KIND_SECRET][f.GetSecretId()] || c.ids[api.Kind_KIND_CONFIG][f.GetSecretId()]
-	}
 	named := map[string][]string{} // A removed service with tasks may have the name of a new one.
 	for id, s := range r.services {
 		named[s.GetSpec().GetName()] = []string{id}
-		if slices.ContainsFunc(s.GetSpec().GetTask().Files(), changedFile) {
+		if c.touchFilesOf(s) {
 			whole[id] = true
 		}
 	}

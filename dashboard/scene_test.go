@@ -1,0 +1,185 @@
+package dashboard
+
+import (
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"warden/api"
+	"warden/policy"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+func TestNoValueReachesThePage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const value = "CANARY"
+		n := worker("a", "default")
+		w := newWorld(t, n)
+		ctx, admin := t.Context(), w.admin()
+		b := w.open(root)
+		must(admin.CreateSecret(ctx, &api.CreateSecretRequest{Name: "password", Data: []byte(value)}))
+		must(admin.CreateConfig(ctx, &api.CreateSecretRequest{Name: "settings", Data: []byte(value)}))
+		must(admin.LogIn(ctx, &api.LogInRequest{Registry: "127.0.0.1:5999", User: "ci", Data: []byte(value)}))
+		token := must(admin.CreateToken(ctx, &api.CreateTokenRequest{Role: api.Role_ROLE_WORKER}))
+		spec := storetest.Service("web", "default", &api.SecretReference{SecretName: "password", Target: "password"}).Spec
+		spec.Task.Env, spec.Task.Command, spec.Labels = []string{"PASSWORD=" + value}, []string{"run", value}, map[string]string{"auth": value}
+		spec.Task.Configs = []*api.SecretReference{{SecretName: "settings", Target: "/settings"}}
+		id := must(admin.CreateService(ctx, &api.CreateServiceRequest{Spec: spec})).Id
+		w.run(id, 1, n)
+		for slot, status := range []*api.TaskStatus{{ExitCode: 3}, {Health: api.Health_HEALTH_UNHEALTHY}} {
+			task := api.Clone(w.run(id, uint64(slot+2), n))
+			task.Status, status.State, status.Error = status, api.TaskState_TASK_FAILED, "it printed "+value
+			w.propose(store.Put(task, task.Meta.Version))
+		}
+		pause := storetest.Advance(w.store.View().Service(id), api.UpdateState_UPDATE_PAUSED)
+		pause.GetAdvanceUpdate().Message = "web.2 ended after 1s: it printed " + value
+		w.propose(pause)
+		b.after(idleRound)
+		all := b.wire + text(b.shown.scene.theftOf(n)) + text(b.shown.scene.theftOf(b.shown.scene.nodes[w.self]))
+		for _, want := range []string{"password", "settings", "127.0.0.1:5999", token.Id, "exit code 3", "its health check fails", "web.2 ended after 1s"} {
+			if !strings.Contains(all, want) {
+				t.Errorf("the page lacks %q", want)
+			}
+		}
+		for _, secret := range []string{value, base64.StdEncoding.EncodeToString([]byte(value)), token.Token[len(token.Token)-16:]} {
+			if i := strings.Index(all, secret); i >= 0 {
+				t.Errorf("the page gets a value: %s", all[max(0, i-200):i+len(secret)])
+			}
+		}
+	})
+}
+
+func TestTheftIsWhatRemovalReports(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := worker("a", "default"), worker("b", "default")
+		w := newWorld(t, a, b)
+		ctx, admin := t.Context(), w.admin()
+		for _, name := range []string{"old", "used", "elsewhere"} {
+			must(admin.CreateSecret(ctx, &api.CreateSecretRequest{Name: name, Data: []byte("one")}))
+			spec := storetest.Mount(storetest.Service(name, "default", &api.SecretReference{SecretName: name, Target: "key"}), "data-"+name).Spec
+			id := must(admin.CreateService(ctx, &api.CreateServiceRequest{Spec: spec})).Id
+			if name == "elsewhere" {
+				w.run(id, 1, b)
+				continue
+			}
+			w.propose(storetest.Report(w.run(id, 1, a), api.TaskState_TASK_FAILED))
+			must(admin.RotateSecret(ctx, &api.RotateSecretRequest{Reference: name, Data: []byte("two")}))
+			if name == "used" {
+				w.run(id, 2, a)
+			}
+		}
+		s := w.open(root).shown.scene
+		stolen := s.theftOf(a)
+		var got, want, current []string
+		for _, x := range stolen.Secrets {
+			for _, version := range x.Versions {
+				got = append(got, fmt.Sprint(x.Name, "@", version))
+			}
+			if x.Current {
+				current = append(current, x.Name)
+			}
+		}
+		for _, e := range must(admin.RemoveNode(ctx, &api.RemoveNodeRequest{Reference: a.Id, Compromised: true})).Exposures {
+			want = append(want, fmt.Sprint(e.SecretName, "@", e.Version))
+		}
+		if slices.Sort(want); !slices.Equal(got, want) || len(got) != 3 || text(current) != `["used"]` || text(stolen.Volumes) != `["data-old","data-used"]` || len(stolen.Services) != 1 {
+			t.Errorf("theftOf(a) = %s, want the versions %v", text(stolen), want)
+		}
+		if all := s.theftOf(s.nodes[w.self]); !all.Everything || len(all.Secrets) != 3 || len(all.Reachable) != 3 {
+			t.Errorf("theftOf(the manager) = %s, want everything", text(all))
+		}
+	})
+}
+
+func TestReach(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		front, vault := storetest.Network("front", "default"), storetest.Network("vault", "default")
+		vault.Internal = true
+		service := func(name string) *api.Service { return storetest.Service(name, "default") }
+		web, both, db, alone := storetest.Attach(service("web"), front), storetest.Attach(service("both"), front, vault), storetest.Attach(service("db"), vault), storetest.Attach(service("alone"))
+		host, none, moved := service("host"), service("none"), storetest.Attach(service("moved"), front)
+		none.Spec.Task.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_NONE}
+		n := worker("a", "default")
+		old := storetest.Placed(storetest.Task(moved, 1), n.Id)
+		storetest.Attach(moved, vault).SpecVersion++
+		b := newWorld(t, front, vault, web, both, db, alone, host, none, moved, n, old).open(root)
+		for sv, want := range map[*api.Service]string{web: "own 1 true", both: "own 2 true", db: "own 1 false", alone: "own 0 true", host: "host 0 true", none: "none 0 false", moved: "own 2 true"} {
+			row := b.service(sv.Id)
+			if got := fmt.Sprint(row.Net, " ", len(row.Networks), row.Egress); got != want {
+				t.Errorf("network, networks and egress of %s = %s, want %s", row.Name, got, want)
+			}
+		}
+		got, want := b.shown.scene.theftOf(n).Reachable, []string{web.Id, both.Id}
+		if slices.Sort(want); !slices.Equal(got, want) {
+			t.Errorf("a thief of the node with the old task reaches %v, want web and both: %v", got, want)
+		}
+	})
+}
+
+func TestFindings(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, m := worker("w1", "default"), storetest.Manager("m2m2m2m2m2m2m2m2m2m2m2m2m")
+		m.Hostname, m.Address, m.WasManager = "m2", "[2001:db8::2]:2377", true
+		n.LeafNotBeforeNs, n.LeafNotAfterNs = time.Now().Add(-48*time.Hour).UnixNano(), time.Now().Add(-time.Hour).UnixNano()
+		unplaced, crashing := storetest.Service("big", "pci"), storetest.Service("crash", "default")
+		waiting, failed, next := storetest.Task(unplaced, 1), storetest.Task(crashing, 1), storetest.Task(crashing, 1)
+		waiting.Status.Message, waiting.Status.ReasonClass = "no node in the zone", "zone"
+		failed.DesiredState, failed.Status = api.TaskState_TASK_SHUTDOWN, &api.TaskStatus{State: api.TaskState_TASK_FAILED, ExitCode: 2}
+		next.Meta, next.Status.Message = &api.Meta{Version: 1, CreatedNs: time.Now().UnixNano() + 1}, "waiting 4s"
+		viewer, asViewer := operator("vera", policy.Viewer, "default")
+		w := newWorld(t, n, m, unplaced, crashing, waiting, failed, next, viewer)
+		w.setDown(n)
+		w.setDown(m)
+		b := w.open(root)
+		show := func(b *tab) string {
+			var lines []string
+			for _, row := range b.rows[tableFindings] {
+				if f := row.(findingRow); f.Level == "unwell" {
+					for _, st := range f.Steps {
+						f.Text += " | " + strings.TrimPrefix(st.Command, "wardenctl ")
+					}
+					lines = append(lines, fmt.Sprint(f.Order, " ", f.Text))
+				}
+			}
+			slices.Sort(lines)
+			return strings.Join(lines, "\n")
+		}
+		want := "1 manager m2 is unreachable: 1 of 2 managers reachable, 2 are needed for a majority | --host 'ssh://[2001:db8::2]' status | --context prod node rm --force " + m.Id + `
+2 w1: certificate expired at 1999-12-31T23:00:00Z; the node renews it when it comes back | --host ssh://192.0.2.7 status
+3 worker w1 is down | --host ssh://192.0.2.7 status | --context prod node rm ` + n.Id + `
+5 service big runs 0 of 1 tasks: no node in the zone | --context prod service explain big | 
+5 service crash runs 0 of 1 tasks: waiting 4s; the task before failed: exit code 2 | --context prod service ps crash | --context prod service logs --tail 50 crash`
+		if got := show(b); got != want {
+			t.Errorf("the findings are\n%s\nwant\n%s", got, want)
+		}
+		if got := text(w.open(asViewer).rows[tableFindings]); !strings.Contains(got, "remove it (needs the role maintainer)") || !strings.Contains(got, "remove it (needs the role admin)") {
+			t.Errorf("the findings of a viewer do not name the roles: %s", got)
+		}
+		must(w.admin().UpdateCluster(t.Context(), &api.UpdateClusterRequest{Autolock: new(true), UnlockRecipient: storetest.Hash()}))
+		b.after(idleRound)
+		if got := show(b); b.rows[tableNodes][m.Id].(nodeRow).Lock != lockSilent || !strings.Contains(got, "m2 is locked or down") || !strings.Contains(got, "2]' swarm unlock") {
+			t.Errorf("with autolock, the findings are\n%s", got)
+		}
+	})
+}
+
+func TestCommandsHaveOnlyPlainWords(t *testing.T) {
+	s := &scene{}
+	for _, word := range []string{"", "-f", "a b", "a;b", "$(id)", "`id`", "a'b", "a\nb", "a\n", "a%s", "a*", "~a", "a\u202e"} {
+		if st := s.step("text", "service ps %s", word); st.Command != "" {
+			t.Errorf("step(%q) = %q, want no command", word, st.Command)
+		}
+		if st := atHost(&api.Node{Address: word + ":2377", Hostname: "fine"}, "text", "status"); st.Command != "" {
+			t.Errorf("atHost(%q) = %q, want no command", word, st.Command)
+		}
+	}
+	const other = "0123456789abcdefghijklmno"
+	if got := reference(other, "id"); got != "id" {
+		t.Errorf("reference(a name like an ID) = %q, want the ID", got)
+	}
+}
