@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/store"
 )
 
@@ -86,9 +87,6 @@ func rootBound(v *store.View) (names []string) {
 	return names
 }
 
-// caWarning is how long before a CA certificate expires the cluster is reported as unhealthy.
-const caWarning = 30 * 24 * time.Hour
-
 // authority says where the root key is, and what has to be done about the CA.
 func (r report) authority(v *store.View, now time.Time) {
 	c := v.Cluster()
@@ -116,8 +114,8 @@ func (r report) authority(v *store.View, now time.Time) {
 	for _, ca := range []struct {
 		name, how string
 		end       int64
-	}{{"the root CA", "see `wardenctl swarm ca --help` for how to replace it", notAfter(c.GetRootCert())}, {"the issuing CA", c.HowToRotateIssuing(), notAfter(c.GetIssuingCert())}} {
-		if end := time.Unix(0, ca.end); ca.end != 0 && end.Sub(now) < caWarning {
+	}{{"the root CA", "see `wardenctl swarm ca --help` for how to replace it", clusterhealth.NotAfter(c.GetRootCert())}, {"the issuing CA", c.HowToRotateIssuing(), clusterhealth.NotAfter(c.GetIssuingCert())}} {
+		if end := time.Unix(0, ca.end); ca.end != 0 && end.Sub(now) < clusterhealth.CAWarning {
 			r.expiring(ca.name, "its certificate is valid until "+warden.FormatTime(end)+", and no node's certificate lasts longer: "+ca.how)
 			return // an issuing CA expires with its root
 		}

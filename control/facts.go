@@ -2,19 +2,14 @@ package control
 
 import (
 	"crypto/sha256"
-	"crypto/x509"
 	"time"
 
-	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/internal/tally"
 	"warden/scheduler"
 	"warden/store"
 )
-
-// nearExpiry is the fraction of a leaf's lifetime after which a missing renewal is reported. Nodes
-// normally renew at two thirds.
-const nearExpiry = 0.8
 
 // expiry reports whether a node's current leaf has expired or is about to expire. left is its
 // remaining validity. Pure.
@@ -22,10 +17,8 @@ func expiry(n *api.Node, now time.Time) (expired, near bool, left time.Duration)
 	if n.GetLeafNotAfterNs() == 0 {
 		return false, false, 0
 	}
-	begin, end := time.Unix(0, n.LeafNotBeforeNs), time.Unix(0, n.LeafNotAfterNs)
-	life := end.Sub(begin) - warden.LeafBackdate
-	left = end.Sub(now)
-	return left <= 0, left > 0 && left < time.Duration(float64(life)*(1-nearExpiry)), left
+	left = time.Unix(0, n.LeafNotAfterNs).Sub(now)
+	return left <= 0, left > 0 && left < clusterhealth.LeafWarning(n), left
 }
 
 // ClusterFacts returns the cluster's statistics from a view. They name no task, service or secret.
@@ -34,7 +27,7 @@ func expiry(n *api.Node, now time.Time) (expired, near bool, left time.Duration)
 func ClusterFacts(v *store.View, now time.Time) *api.ClusterFacts {
 	c := v.Cluster()
 	f := &api.ClusterFacts{
-		RootNotAfterNs: notAfter(c.GetRootCert()), IssuingNotAfterNs: notAfter(c.GetIssuingCert()),
+		RootNotAfterNs: clusterhealth.NotAfter(c.GetRootCert()), IssuingNotAfterNs: clusterhealth.NotAfter(c.GetIssuingCert()),
 		IssuingGeneration: c.GetIssuingGeneration(), KeysetGeneration: c.GetKeysetGeneration(),
 		LockGeneration: c.GetLockGeneration(), DekGeneration: c.GetDekGeneration(), Autolock: c.GetAutolock(), UnlockKeyId: c.GetUnlockKeyId(),
 		DistrustedIssuers: uint64(len(c.GetDistrustedIssuers()) / sha256.Size), Secrets: uint64(len(v.Secrets())),
@@ -80,14 +73,4 @@ func count(n *uint64, yes bool) {
 	if yes {
 		*n++
 	}
-}
-
-// notAfter returns the end of a certificate's validity in Unix nanoseconds; 0 where it does not
-// parse.
-func notAfter(der []byte) int64 {
-	c, err := x509.ParseCertificate(der)
-	if err != nil {
-		return 0
-	}
-	return warden.Nanos(c.NotAfter)
 }

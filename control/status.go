@@ -12,6 +12,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/store"
 )
 
@@ -80,10 +81,10 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	}
 	r.Unwell, r.Notes, r.Certificates = atMost(r.Unwell), atMost(r.Notes), atMost(r.Certificates)
 	if len(silent) > 0 && err == nil {
-		r.Unwell = append(r.Unwell, fmt.Sprintf("%d of %d managers reachable, %d are needed for a majority; unreachable: %s", r.ManagersReachable, r.Managers, r.Managers/2+1, some(silent)))
+		r.Unwell = append(r.Unwell, clusterhealth.AboutManagers(r)+"; unreachable: "+some(silent))
 	}
 	if len(down) > 0 && err == nil {
-		r.Unwell = append(r.Unwell, fmt.Sprintf("%d of %d workers ready; not ready: %s", r.WorkersReady, r.Workers, some(down)))
+		r.Unwell = append(r.Unwell, clusterhealth.AboutWorkers(r)+"; not ready: "+some(down))
 	}
 	if err == nil && v.SeesAllZones() {
 		r.Notes = append(r.Notes, rotations(v, states)...)
@@ -92,7 +93,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	r.Notes = append(r.Notes, oldManagers(v.Whole())...)
 	report{r}.tasks(v)
 	if r.TasksWanted > r.TasksRunning {
-		r.Unwell = append(r.Unwell, fmt.Sprintf("%d of %d tasks running", r.TasksRunning, r.TasksWanted))
+		r.Unwell = append(r.Unwell, clusterhealth.AboutTasks(r))
 	}
 	r.Unwell = append(r.Unwell, pausedUpdates(v)...)
 	r.Notes = append(r.Notes, sharedRoots(v)...)
@@ -109,7 +110,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 		r.Notes = append(r.Notes, fmt.Sprintf("%d managers tolerate no more failures than %d: use an odd number", r.Managers, r.Managers-1))
 	}
 	if !r.Autolock {
-		r.Notes = append(r.Notes, "autolock is off: a manager's disk can be read without a key")
+		r.Notes = append(r.Notes, clusterhealth.AboutAutolock+": a manager's disk can be read without a key")
 	}
 	return r, nil
 }
@@ -165,7 +166,7 @@ func pausedUpdates(v *store.View) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("the update of %s is paused: %s", some(names), why)}
+	return []string{clusterhealth.AboutUpdates + some(names) + " is paused: " + why}
 }
 
 // sharedRoots names the services with tasks whose root user is also root on their node. Pure.
@@ -260,7 +261,7 @@ type report struct{ *api.StatusReply }
 
 // node counts one node and reports its problems. state is nil if it is unknown.
 func (r report) node(n *api.Node, state *api.NodeState, now time.Time) {
-	name := fmt.Sprintf("%s (%s)", n.Hostname, n.Id)
+	name := clusterhealth.AboutNode(n)
 	if n.EffectiveRole() == api.Role_ROLE_MANAGER {
 		r.Managers++
 		if state.GetReachable() {
