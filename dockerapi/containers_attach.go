@@ -2,7 +2,6 @@ package dockerapi
 
 import (
 	"cmp"
-	"errors"
 	"net/http"
 	"slices"
 	"sync"
@@ -10,13 +9,12 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/dockerspec"
 )
 
 // detachAfter is how long a client stays attached after its input has ended, if that end does not
 // close the program's input. The time lets the last input reach the program.
 const detachAfter = time.Second
-
-var errDetached = errors.New("the client has detached")
 
 var streamRoutes = []route{
 	{pattern: "POST /containers/{id}/attach", handle: (*request).attach},
@@ -40,11 +38,13 @@ func (r *request) attach() error {
 	}
 	settings := cmp.Or(c.task.GetSpec(), c.service.GetSpec().GetTask()).GetContainer()
 	a := &attachment{size: newTerminal(nil), early: idle && r.flag("stream")}
+	if idle {
+		a.size = newTerminal(dockerspec.ConsoleSize(c.service.GetSpec()))
+	}
 	// The client starts the container as soon as it has the answer.
 	defer r.server.attached.add(r.ID, c.id(), a)()
 	format := logFormat{raw: settings.GetTty(), stdout: r.flag("stdout"), stderr: r.flag("stderr")}
 	return r.hijack(format, func(to *console) {
-		r.ctx = to.ctx
 		var err error
 		if r.flag("logs") && c.task != nil {
 			err = r.replayLog(to, c.task)
@@ -57,7 +57,7 @@ func (r *request) attach() error {
 		if err == nil && task != nil && r.flag("stream") {
 			err = r.attachTo(to, task, a.size)
 		}
-		if err != nil && !errors.Is(err, errDetached) {
+		if err != nil {
 			to.report(frameError, err)
 		}
 	})

@@ -15,7 +15,11 @@ import (
 // probePeriod is how often the server checks whether the client of a console is still there.
 const probePeriod = time.Second
 
-var errClientGone = errors.New("the client has gone")
+// These reasons for the end of a console are not failures.
+var (
+	errClientGone = errors.New("the client has gone")
+	errDetached   = errors.New("the client has detached")
+)
 
 // console is a connection that has stopped speaking HTTP. It carries the input and output of a
 // program or a command.
@@ -48,8 +52,10 @@ func (r *request) hijack(format logFormat, use func(*console)) error {
 	defer context.AfterFunc(r.ctx, func() { conn.SetDeadline(time.Now().Add(probePeriod)) })()
 
 	c := &console{conn: conn, format: format, patience: r.server.timeouts.stream, input: make(chan []byte)}
-	c.ctx, c.end = context.WithCancelCause(r.ctx)
+	access := r.ctx
+	c.ctx, c.end = context.WithCancelCause(access)
 	defer c.end(nil)
+	r.ctx = c.ctx
 	head := "HTTP/1.1 200 OK\r\n"
 	if r.http.Header.Get("Upgrade") != "" {
 		head = "HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
@@ -67,7 +73,7 @@ func (r *request) hijack(format logFormat, use func(*console)) error {
 
 	// Closing a connection with unread input resets it, and the client could lose the last output.
 	c.end(nil)
-	if half, ok := conn.(interface{ CloseWrite() error }); ok && r.ctx.Err() == nil && half.CloseWrite() == nil {
+	if half, ok := conn.(interface{ CloseWrite() error }); ok && access.Err() == nil && half.CloseWrite() == nil {
 		conn.SetReadDeadline(time.Now().Add(r.server.timeouts.write))
 		<-drained
 	}
@@ -148,7 +154,10 @@ func (c *console) writeFrame(stream byte, data []byte) error {
 
 // report shows an error to the user, on frameStderr or frameError.
 func (c *console) report(stream byte, err error) {
-	if errors.Is(err, errClientGone) {
+	if c.ctx.Err() != nil {
+		err = context.Cause(c.ctx) // The calls under ctx know only that they were cancelled.
+	}
+	if errors.Is(err, errClientGone) || errors.Is(err, errDetached) {
 		return
 	}
 	_, text := explainError(err)
