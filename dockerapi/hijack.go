@@ -46,7 +46,7 @@ func (r *request) hijack(format logFormat, use func(*console)) error {
 	if err != nil {
 		return err
 	}
-	defer r.http.Context().Value(connectionKey{}).(*connection).closed()
+	defer r.closed()
 	defer conn.Close()
 	// A caller who loses access must not keep the connection by not reading from it.
 	defer context.AfterFunc(r.ctx, func() { conn.SetDeadline(time.Now().Add(probePeriod)) })()

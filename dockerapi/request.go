@@ -25,6 +25,7 @@ type request struct {
 	values  url.Values // the query
 
 	account *account
+	closed  func()    // see connection.closed
 	began   time.Time // when the work began, plus the time that the method idle has taken
 	streams bool      // the request counts as a stream
 }
