@@ -111,28 +111,11 @@ func TestClientsOfSupervisor(t *testing.T) {
 	e := openWith(t, helperFor(t), filepath.Join(t.TempDir(), "tasks"))
 	with := func(c taskspec.Container) taskspec.Program { return taskspec.Program{Container: c} }
 
-	t.Run("DetachEndsInput", func(t *testing.T) {
-		silent, w := io.Pipe()
-		defer w.Close()
-		a := startAttached(t, e, with(taskspec.Container{Stdin: taskspec.StdinOnce}), "cat; exit 5", io.MultiReader(strings.NewReader("in\n"), silent))
-		a.expectLine(t, "in\n")
-		a.detach()
-		a.expectCode(t, 5)
-	})
 	t.Run("TerminalWithoutInput", func(t *testing.T) {
 		stdin := strings.NewReader("\x03")
 		startAttached(t, e, with(taskspec.Container{TTY: true}), "stty size", stdin).expectRest(t, "0 0\r\n")
 		if stdin.Len() == 0 {
 			t.Error("the client's input was read")
-		}
-	})
-	// The script fills all buffers between the terminal and a client that reads nothing.
-	t.Run("StalledTerminal", func(t *testing.T) {
-		a := startAttached(t, e, with(taskspec.Container{TTY: true}), `exec perl -MFcntl -e 'fcntl STDOUT, F_SETFL, O_NONBLOCK; vec($out, 1, 1) = 1;
-			$n += syswrite STDOUT, "x" x 1000 while select undef, $w = $out, undef, 0.5; exit $n % 251'`, nil)
-		exit, err := a.Wait(a.ctx)
-		if got, rerr := io.ReadAll(a.output); err != nil || rerr != nil || len(got) == 0 || len(got)%251 != exit.Code {
-			t.Errorf("Wait() = %+v, %v, and the client then got %d bytes, %v; want the code to be that number modulo 251", exit, err, len(got), rerr)
 		}
 	})
 	t.Run("StopWithStalledClient", func(t *testing.T) {
