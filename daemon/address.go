@@ -19,7 +19,6 @@ import (
 	"warden/advertise"
 	"warden/api"
 	"warden/ca"
-	"warden/door"
 	"warden/internal/durable"
 	"warden/peers"
 )
@@ -287,22 +286,11 @@ func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.R
 	if m != nil && len(m.Managers().Managers) > 0 {
 		known = m.Managers()
 	}
-	all := &api.ManagerInfo{}
-	for _, x := range known.Managers {
-		all.KeyHashes = append(all.KeyHashes, x.KeyHashes...)
-	}
-	through := warden.DoorNode
-	if m != nil {
-		through = warden.DoorRaft // Only this door is open while the managers have no leader.
-	}
-	conn, err := door.Dial(ctx, address, through, i.certificate(), peers.Expect(i.trust(known), all, stale))
+	id, err := greet(ctx, address, m, i.certificate(), peers.Expect(i.trust(known), anyOf(known), stale))
 	if err != nil {
 		return nil, warden.Hint(warden.Wrap(op, err), "name the address and port of a running manager of this node's cluster")
 	}
-	defer conn.Close()
-	leaf := conn.ConnectionState().PeerCertificates[0]
 	own, _ := i.now()
-	id := leaf.Subject.CommonName // verified in the handshake
 	if id == own.NodeID {
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%s is this manager itself", address), "name another manager's address")
 	}

@@ -31,6 +31,7 @@ import (
 	"warden/api"
 	"warden/autolock"
 	"warden/ca"
+	"warden/discovery"
 	"warden/dockertls"
 	"warden/executor"
 	"warden/internal/courier"
@@ -73,6 +74,13 @@ type Config struct {
 	// DockerFiles holds the files of the user's own CA for that port, or is nil.
 	DockerFiles *dockertls.Files
 
+	// Discovery is asked when no known manager answers, and a manager registers there. It may be
+	// nil.
+	Discovery *discovery.Source
+	// JoinTokenFile is the file with the token with which a new node joins by itself, or empty. It
+	// needs Discovery.
+	JoinTokenFile string
+
 	// RegistryMirrors are the mirrors that a manager asks for digests; see image.Mirrors.
 	RegistryMirrors []string
 
@@ -110,6 +118,9 @@ type Daemon struct {
 	counts counts
 
 	attempts attempts // results of recent attempts to open a session
+	leads    leads
+	// how the last search for managers, registration and attempt to join by itself have ended
+	searched, registered, autoJoined outcome
 
 	dir       stateDir
 	addresses addresses
@@ -176,6 +187,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer stopShowing()
 	stopDocker := d.serveDocker(ctx, docker)
 	d.logger.Info("started", "state", d.state, "state_dir", cfg.StateDir, "socket", cfg.Socket, "version", cfg.Version)
+	stopDiscovery := d.startDiscovery(ctx)
 	server := d.socketServer()
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(socket) }()
@@ -187,6 +199,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	server.Stop()
 	stopDocker()
+	stopDiscovery()
 	d.op.Lock()
 	defer d.op.Unlock()
 	d.halt()
@@ -285,7 +298,7 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 	return manager.Config{
 		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: d.dir.file(raftDir), Listen: d.addresses.listen(),
 		Root: i.ownRoot, Handovers: i.keyHandovers, Sealer: sealer, Certificate: i.certificate,
-		Known:    func() *api.ManagerList { l, _ := i.known(); return l },
+		Known:    func() *api.ManagerList { l, _ := i.known(); return d.leads.extend(l) },
 		Lock:     func() *api.ManagerLock { return d.lockStatus(i) },
 		Address:  func(inForce string) string { return d.addresses.now(i, inForce) },
 		Facts:    d.facts,
@@ -469,6 +482,10 @@ func (d *Daemon) evict(r *api.EvictRequest) {
 	}
 	if id, _ := i.now(); id.NodeID != r.NodeId {
 		return // The node has left and joined again, so the order is for its old identity.
+	}
+	if err := d.dir.markLeft(); err != nil {
+		d.fail(err)
+		return
 	}
 	d.halt()
 	d.endNetwork(true)

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"math/rand/v2"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/door"
+	"warden/manager"
 	"warden/peers"
 )
 
@@ -28,15 +30,19 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 		return nil, "", warden.Errorf(warden.CodeUninitialized, "dialling a manager", "the node has left its cluster")
 	}
 	id, _ := i.now()
-	l, stale := i.known()
-	// Use the replica's list of managers only if the replica is recent. A manager that is evicted
-	// while it is cut off never catches up again.
-	if m != nil && m.CaughtUpSince(time.Now().Add(-warden.PinStale)) {
-		if fresh := m.Managers(); len(fresh.Managers) > 0 {
-			l, stale = fresh, false
-		}
-	}
+	l, stale := trusted(i, m)
 	order := dialOrder(l.Managers, silent, id.NodeID)
+	alone := len(order) == 1
+	// Try one address from discovery, after the known managers and before the node's own.
+	var found *api.ManagerInfo
+	if all := d.leads.entries(l); len(all) > 0 {
+		found = all[rand.N(len(all))]
+		at := len(order)
+		if at > 0 && order[at-1].NodeId == id.NodeID {
+			at--
+		}
+		order = slices.Insert(order, at, found)
+	}
 	var errs []error
 	for _, info := range order {
 		if info.NodeId == id.NodeID {
@@ -45,7 +51,7 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 		}
 		// Wait for the node's own manager only if there is no other. Otherwise it is the last
 		// resort.
-		if m != nil && info.NodeId == id.NodeID && len(order) == 1 {
+		if m != nil && info.NodeId == id.NodeID && alone {
 			ready, cancel := context.WithTimeout(ctx, ownTime)
 			m.AwaitReady(ready) // A manager refuses every node until it is ready.
 			cancel()
@@ -55,6 +61,14 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 		// whose own leaf is not valid yet.
 		want.AnyTime = m != nil
 		conn, err := door.Dial(ctx, info.Address, warden.DoorNode, i.certificate(), want)
+		if info == found {
+			// Any host can relay the handshake and then close the connection, so a failure at this
+			// address says nothing about the manager.
+			if session := d.followLead(ctx, lead{info.NodeId, info.Address}, conn, err); session != nil {
+				return session, info.NodeId, nil
+			}
+			continue
+		}
 		if err == nil {
 			// A stale list accepts keys that are not pinned, so such a handshake does not count as
 			// contact with the cluster. The session will count, because it brings a new list of
@@ -70,6 +84,7 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 				return nil, "", err
 			}
 			d.attempts.ended()
+			d.leads.use(lead{})
 			return session, info.NodeId, nil
 		}
 		errs = append(errs, err)
@@ -82,6 +97,59 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 		return nil, "", warden.Errorf(warden.CodeUnavailable, "dialling a manager", "no manager is known")
 	}
 	return nil, "", warden.Recode(warden.CodeOf(errs[0]), "dialling a manager", errors.Join(errs...))
+}
+
+// followLead returns the session's connection, given the result of dialling a lead. If there is no
+// session, it drops the lead and returns nil.
+func (d *Daemon) followLead(ctx context.Context, x lead, conn net.Conn, err error) net.Conn {
+	if err == nil {
+		conn, err = awaitGreeting(ctx, conn, x.address)
+	}
+	if err != nil {
+		d.leads.drop(func(other lead) bool { return other == x })
+		d.logger.Warn("could not open a session at an address from discovery", "error", err)
+		return nil
+	}
+	d.attempts.ended()
+	d.leads.use(x)
+	return conn
+}
+
+// trusted returns the list of managers whose keys the node pins, and whether the list is stale. m
+// is nil on a worker.
+func trusted(i *identity, m *manager.Manager) (l *api.ManagerList, stale bool) {
+	// Use the replica's list of managers only if the replica is recent. A manager that is evicted
+	// while it is cut off never catches up again.
+	if m != nil && m.CaughtUpSince(time.Now().Add(-warden.PinStale)) {
+		if fresh := m.Managers(); len(fresh.Managers) > 0 {
+			return fresh, false
+		}
+	}
+	return i.known()
+}
+
+// anyOf returns an entry that stands for every manager of the list.
+func anyOf(l *api.ManagerList) *api.ManagerInfo {
+	all := &api.ManagerInfo{}
+	for _, x := range l.Managers {
+		all.KeyHashes = append(all.KeyHashes, x.KeyHashes...)
+	}
+	return all
+}
+
+// greet shakes hands with the manager at the address, and returns that manager's ID. m is this
+// node's own manager, or nil.
+func greet(ctx context.Context, address string, m *manager.Manager, cert *tls.Certificate, want door.Expect) (string, error) {
+	through := warden.DoorNode
+	if m != nil {
+		through = warden.DoorRaft // Only this door is open while the managers have no leader.
+	}
+	conn, err := door.Dial(ctx, address, through, cert, want)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	return conn.ConnectionState().PeerCertificates[0].Subject.CommonName, nil // verified in the handshake
 }
 
 // dialOrder returns the managers in random order, with two exceptions. The manager that stopped

@@ -1,16 +1,19 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"time"
 
 	"warden"
 	"warden/api"
 	"warden/autolock"
 	"warden/ca"
+	"warden/discovery"
 	"warden/join"
 	"warden/tokens"
 )
@@ -34,8 +37,8 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	if err != nil {
 		return nil, err
 	}
-	if len(r.Addresses) == 0 || len(r.Addresses) > warden.ManagersMax {
-		return nil, warden.Errorf(warden.CodeInvalid, op, "give 1 to %d addresses of managers, not %d", warden.ManagersMax, len(r.Addresses))
+	if len(r.Addresses) == 0 || len(r.Addresses) > discovery.AddressesMax {
+		return nil, warden.Errorf(warden.CodeInvalid, op, "give 1 to %d addresses of managers, not %d", discovery.AddressesMax, len(r.Addresses))
 	}
 	if waits {
 		return d.comeBack(ctx, r, token)
@@ -172,17 +175,18 @@ const withdrawMax = 15 * time.Second
 func (d *Daemon) withdraw(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token, request join.Request, nodeID string, why error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawMax)
 	defer cancel()
-	for _, address := range r.Addresses {
+	_, failures := discovery.First(ctx, r.Addresses, func(ctx context.Context, address string) (struct{}, error) {
 		address, err := managerAt(address)
 		if err == nil {
 			err = join.Withdraw(ctx, address, token, request, nil)
 		}
-		if err == nil {
-			d.logger.Info("cancelled the join", "node_id", nodeID)
-			return why
-		}
-		d.logger.Warn("failed to cancel the join", "node_id", nodeID, "address", address, "error", err)
+		return struct{}{}, err
+	}, func(error) bool { return false })
+	if failures == nil {
+		d.logger.Info("cancelled the join", "node_id", nodeID)
+		return why
 	}
+	d.logger.Warn("failed to cancel the join", "node_id", nodeID, "error", mostTelling(failures))
 	left := "the cluster still has a record of this node: remove it with `wardenctl node rm --force " + nodeID + "` on a manager"
 	if h := warden.HintOf(why); h != "" {
 		left = h + "; " + left
@@ -200,31 +204,48 @@ const (
 	joinRetryMax  = 2 * time.Second
 )
 
-// askToJoin tries the addresses in turn. All attempts use the same key, which makes the join
-// idempotent. It returns at once after a refusal that every manager would repeat. It retries for
-// joinPatience if no manager answers, and for crowdPatience after CodeLimited.
+// askManagers asks at each address once, and returns the first grant. All attempts use the same key,
+// which makes the join idempotent. It returns at once after a refusal that every manager would
+// repeat.
+func askManagers(ctx context.Context, addresses []string, token tokens.Token, req join.Request) (*api.JoinGrant, error) {
+	addresses = slices.Clone(addresses)
+	for k := range addresses {
+		var err error
+		if addresses[k], err = managerAt(addresses[k]); err != nil {
+			return nil, err
+		}
+	}
+	grant, failures := discovery.First(ctx, addresses, func(ctx context.Context, address string) (*api.JoinGrant, error) {
+		return join.Join(ctx, address, token, req, func(ctx context.Context, address string) (net.Conn, error) {
+			return (&net.Dialer{Timeout: warden.HandshakeTimeout}).DialContext(ctx, "tcp", address)
+		})
+	}, join.Final)
+	return grant, mostTelling(failures)
+}
+
+// mostTelling returns the error that says most, or nil if there is none. A verified manager says
+// more than another host that has answered, and that host says more than a host that is down.
+func mostTelling(failures []error) error {
+	for _, tells := range []func(error) bool{join.Refused, func(err error) bool { return !api.Transient(err) }} {
+		if k := slices.IndexFunc(failures, tells); k >= 0 {
+			return failures[k]
+		}
+	}
+	return cmp.Or(failures...)
+}
+
+// askToJoin calls askManagers. It retries for joinPatience if no manager answers, and for
+// crowdPatience after CodeLimited.
 func (d *Daemon) askToJoin(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token, req join.Request) (*api.JoinGrant, error) {
 	var last error
 	wait := joinRetryMin
 	for began := time.Now(); ; wait = min(2*wait, joinRetryMax) {
-		for _, address := range r.Addresses {
-			address, err := managerAt(address)
-			if err != nil {
-				return nil, err
-			}
-			grant, err := join.Join(ctx, address, token, req, func(ctx context.Context, address string) (net.Conn, error) {
-				return (&net.Dialer{Timeout: warden.HandshakeTimeout}).DialContext(ctx, "tcp", address)
-			})
-			if err == nil {
-				return grant, nil
-			}
-			if last == nil || !api.Transient(err) {
-				last = err
-			}
-			switch warden.CodeOf(err) {
-			case warden.CodeUnknownToken, warden.CodeExpired, warden.CodeUsedUp, warden.CodeRevoked, warden.CodeBinding, warden.CodeInvalid, warden.CodeClock:
-				return nil, err
-			}
+		grant, err := askManagers(ctx, r.Addresses, token, req)
+		if err == nil {
+			return grant, nil
+		}
+		if last == nil || !api.Transient(err) {
+			last = err
 		}
 		patience := joinPatience
 		if warden.CodeOf(last) == warden.CodeLimited {

@@ -131,6 +131,9 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "this node is a manager"),
 			"demote it first with `wardenctl node demote`. With --force, the remaining managers still count it for their majority")
 	}
+	if err := d.dir.markLeft(); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	told := false
 	if a != nil {
 		var err error
@@ -181,6 +184,9 @@ func afterLeaving(i *identity, kf *autolock.KeyFile, m *manager.Manager, told bo
 // Info returns the daemon's state and identity. It never fails.
 func (l *local) Info(_ context.Context, r *api.InfoRequest) (*api.InfoReply, error) {
 	info := l.d.info()
+	if info.State == StateUninitialized {
+		info.Message = cmp.Or(info.Message, l.d.autoJoinNote())
+	}
 	for _, err := range l.d.troubles() {
 		info.Troubles = append(info.Troubles, api.Detail(err))
 	}
@@ -211,6 +217,9 @@ func (d *Daemon) info() *api.InfoReply {
 	r := &api.InfoReply{
 		State: d.state, Message: d.message, Hostname: d.cfg.hostname(), Version: d.cfg.Version, StateDir: d.cfg.StateDir,
 		Executor: d.cfg.Executor.Name(), Address: d.addresses.listen(), ApplyVersion: warden.ApplyVersion,
+	}
+	if d.cfg.Discovery != nil {
+		r.Discovery = d.cfg.Discovery.String()
 	}
 	switch {
 	case d.locked != nil:

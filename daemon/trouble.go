@@ -22,14 +22,21 @@ func (d *Daemon) troubles() []error {
 	i, m, a, k := d.identity, d.manager, d.agent, d.keeper
 	d.mu.Unlock()
 	if i == nil || a == nil {
+		if err := d.autoJoined.get(); err != nil && d.mayJoinByItself() {
+			return []error{err}
+		}
 		return nil
 	}
 	_, leaf := i.now()
-	var cannotWrite, connection, expired, disk, lock, docker error
+	var cannotWrite, connection, search, expired, disk, lock, docker error
 	if m != nil {
 		cannotWrite, docker = d.dir.cannotWrite(m), m.DockerTrouble()
 	}
-	if session, _ := a.Session(); session == "" {
+	session, _ := a.Session()
+	if err := d.searched.get(); err != nil && d.lost(session, m) {
+		search = err
+	}
+	if session == "" {
 		connection = d.attempts.refused(leaf, time.Now())
 		// On a manager, `wardenctl status` explains in more detail why the other managers are
 		// unreachable.
@@ -48,7 +55,7 @@ func (d *Daemon) troubles() []error {
 	if cannotWrite == nil {
 		disk = d.dir.unwritable()
 	}
-	all := append([]error{cannotWrite, connection, expired, disk, lock, docker}, d.dir.auditTroubles(m)...)
+	all := append([]error{cannotWrite, connection, search, expired, disk, lock, docker, d.registered.get()}, d.dir.auditTroubles(m)...)
 	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }
 

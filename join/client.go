@@ -5,6 +5,7 @@ import (
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"net"
 	"strings"
 	"time"
@@ -22,7 +23,8 @@ import (
 type Request struct {
 	Key      crypto.Signer
 	Hostname string
-	// for managers: host:port, or :port to use the IP address that the manager sees
+	// Advertise is host:port, or :port to use the IP address that the manager sees. Only a manager
+	// needs it. If it is empty, a manager's token is refused.
 	Advertise    string
 	Availability api.Availability
 	Version      string
@@ -231,7 +233,26 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 // refusal converts the manager's refusal into an error, without characters that could confuse a
 // terminal.
 func refusal(d *api.ErrorDetail) error {
-	return (&api.ErrorDetail{Code: printable(d.GetCode()), Text: printable(d.GetText()), Hint: printable(d.GetHint())}).Err()
+	err := (&api.ErrorDetail{Code: printable(d.GetCode()), Text: printable(d.GetText()), Hint: printable(d.GetHint())}).Err()
+	return warden.Hint(answered{err}, warden.HintOf(err))
+}
+
+// answered marks an error that a verified manager has sent.
+type answered struct{ error }
+
+func (a answered) Unwrap() error { return a.error }
+
+// Refused reports whether a verified manager has sent the error of Join or Login. Any host can cause
+// the other errors, including some with the same codes.
+func Refused(err error) bool { return errors.As(err, new(answered)) }
+
+// Final reports whether the error of Join or Login is a refusal that every manager would repeat.
+func Final(err error) bool {
+	switch warden.CodeOf(err) {
+	case warden.CodeUnknownToken, warden.CodeExpired, warden.CodeUsedUp, warden.CodeRevoked, warden.CodeBinding, warden.CodeInvalid, warden.CodeClock, warden.CodeTooLarge:
+		return Refused(err)
+	}
+	return false
 }
 
 func printable(s string) string {

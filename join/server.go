@@ -199,6 +199,10 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 	}
 	t.a.CSR, t.a.Parsed, t.a.KeyHash = r.Csr, csr, csr.KeyHash
 	if rule.Role == ca.RoleManager && !r.Approve {
+		if r.Advertise == "" {
+			return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "admitting the node", "the token is for a manager, but a node joins by itself only as a worker"),
+				"use a token from `wardenctl swarm join-token worker`, or join with `wardenctl swarm join`")
+		}
 		if t.a.Advertise, err = (advertise.Host{Seen: t.a.IP}).Address(r.Advertise); err != nil {
 			return nil, err
 		}

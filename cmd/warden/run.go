@@ -26,6 +26,7 @@ type options struct {
 	stateDir, listen, advertise, socket, executor, hostname, metrics, crl, logLevel, logFormat string
 	engineLabels, generic, mirrors                                                             []string
 	docker                                                                                     dockerOptions
+	discovery                                                                                  discoveryOptions
 }
 
 func runCommand() *cobra.Command {
@@ -36,12 +37,14 @@ func runCommand() *cobra.Command {
 		Long: `Run the daemon in the foreground.
 
 A new daemon belongs to no cluster. Create one with "wardenctl swarm init", or join one with "wardenctl swarm join".
+With --discovery and --join-token-file, it joins as a worker by itself.
 Tasks keep running when the daemon stops. The next daemon takes them over.
 
 Each flag is also an environment variable: --state-dir is WARDEN_STATE_DIR. A flag wins over its variable. DOCKER_HOST names
 the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO_PROXY say how the daemon reaches registries.`,
 		Example: `  warden run
-  warden run --state-dir /srv/warden --listen 10.0.0.5:2377 --engine-label rack=r7`,
+  warden run --state-dir /srv/warden --listen 10.0.0.5:2377 --engine-label rack=r7
+  warden run --discovery dns://managers.example.com --join-token-file /etc/warden/token`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := fromEnvironment(cmd.Flags()); err != nil {
@@ -61,6 +64,7 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 	f.StringVar(&o.advertise, "advertise", "", "address at which other nodes reach this manager: an interface, an IP address or a host name, with or without :port (default: detected)")
 	f.StringVar(&o.socket, "socket", warden.DefaultSocket, "path of the local socket")
 	o.docker.add(f)
+	o.discovery.add(f)
 	f.StringVar(&o.executor, "executor", "auto", "how to run tasks: process runs programs of this host (image \"host\") and images without a Docker Engine, docker runs images on a Docker Engine, auto uses the engine for images if the node has one, and process otherwise")
 	f.StringVar(&o.hostname, "hostname", "", "name that this node reports (default: the host name, also after it changes)")
 	f.StringArrayVar(&o.generic, "generic-resource", nil, "number of things that tasks of this node can reserve, such as gpu=2")
@@ -135,6 +139,9 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 		return cfg, usage("reading --state-dir", "%v", err)
 	}
 	cfg.StateDir = dir
+	if err := o.discovery.configure(&cfg); err != nil {
+		return cfg, err
+	}
 	if err := o.configureDocker(&cfg); err != nil {
 		return cfg, err
 	}

@@ -1,0 +1,265 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/manager"
+	"warden/peers"
+)
+
+// Times of the search for managers. The pause between two searches grows from searchMin to
+// searchMax.
+const (
+	searchMin = time.Second
+	searchMax = 15 * time.Second
+)
+
+// leads holds the addresses from discovery at which a manager has proved its identity. They exist
+// only in memory, and the handshake of each connection verifies the manager again. The zero value
+// is ready to use. Safe for concurrent use.
+type leads struct {
+	mu    sync.Mutex // guards all below
+	found []lead
+	inUse lead // the lead over which the node has opened its session, if any
+}
+
+type lead struct{ managerID, address string }
+
+// add stores a lead, unless there are too many.
+func (l *leads) add(x lead) (isNew bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if isNew = !slices.Contains(l.found, x) && len(l.found) < 2*warden.ManagersMax; isNew {
+		l.found = append(l.found, x)
+	}
+	return isNew
+}
+
+func (l *leads) drop(gone func(lead) bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.found = slices.DeleteFunc(l.found, gone)
+}
+
+// entries returns an entry for each lead that the list lacks, with the keys that the list pins.
+func (l *leads) entries(list *api.ManagerList) (all []*api.ManagerInfo) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, x := range l.found {
+		if known := infoOf(list, x.managerID); known.GetAddress() != x.address {
+			all = append(all, &api.ManagerInfo{NodeId: x.managerID, Address: x.address, KeyHashes: known.GetKeyHashes()})
+		}
+	}
+	return all
+}
+
+// extend returns the list with further entries for the leads. A manager dials another manager at
+// each address that the result has for that manager.
+func (l *leads) extend(list *api.ManagerList) *api.ManagerList {
+	more := l.entries(list)
+	if len(more) == 0 {
+		return list
+	}
+	longer := api.Shallow(list)
+	longer.Managers = slices.Concat(list.Managers, more)
+	return longer
+}
+
+func (l *leads) use(x lead) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.inUse = x
+}
+
+func (l *leads) used() lead {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.inUse
+}
+
+// outcome remembers how the last attempt at a repeated job has ended. The zero value is ready to
+// use. Safe for concurrent use.
+type outcome struct {
+	mu  sync.Mutex // guards err
+	err error
+}
+
+// note stores err, and logs the message if the attempt before has ended differently.
+func (o *outcome) note(err error, logger *slog.Logger, message string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if err != nil && warden.CodeOf(err) != warden.CodeOf(o.err) {
+		logger.Warn(message, "error", err, "hint", warden.HintOf(err))
+	}
+	o.err = err
+}
+
+func (o *outcome) get() error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.err
+}
+
+// startDiscovery runs the jobs that use Config.Discovery, until stop is called. Nothing else in the
+// daemon waits for the back end.
+func (d *Daemon) startDiscovery(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var jobs sync.WaitGroup
+	if d.cfg.Discovery != nil {
+		jobs.Go(func() { d.scout(ctx) })
+		jobs.Go(func() { d.stayRegistered(ctx) })
+		jobs.Go(func() { d.joinByItself(ctx) })
+	}
+	return func() { cancel(); jobs.Wait() }
+}
+
+// scout searches for managers whenever the node is lost, until ctx ends.
+func (d *Daemon) scout(ctx context.Context) {
+	var due time.Time
+	for pause := searchMin; warden.Sleep(ctx, searchMin); {
+		d.mu.Lock()
+		i, m, a := d.identity, d.manager, d.agent
+		d.mu.Unlock()
+		var session string
+		if i == nil || a == nil {
+			d.leads.drop(func(lead) bool { return true })
+		} else if session, _ = a.Session(); session != "" {
+			// A session keeps the list of managers current. Without this call, the pin would be
+			// loose as soon as a quiet session breaks, which is when discovery comes into play.
+			i.heard()
+		}
+		lost := i != nil && a != nil && d.lost(session, m)
+		if !lost {
+			d.searched.note(nil, nil, "")
+		}
+		detour := d.leads.used()
+		direct := ""
+		if session != "" && session == detour.managerID {
+			direct = i.manager(session).GetAddress()
+		}
+		switch {
+		case !lost && (direct == "" || direct == detour.address):
+			pause, due = searchMin, time.Time{}
+			continue
+		case time.Now().Before(due):
+			continue
+		case lost:
+			if err := d.search(ctx, i, m); ctx.Err() == nil {
+				d.searched.note(err, d.logger, "discovery has found no manager")
+			}
+		default:
+			// A hostile back end can name a host that relays the connection, and could later stall
+			// it. So the session moves to the manager's own address as soon as that one answers.
+			if _, err := identify(ctx, i, m, direct); err == nil {
+				d.leads.use(lead{})
+				a.Redial()
+			}
+		}
+		due, pause = time.Now().Add(pause/2+rand.N(pause/2)), min(2*pause, searchMax)
+	}
+}
+
+// lost reports whether the node needs discovery: it has no session and no known manager has
+// answered, or its manager m lacks a leader.
+func (d *Daemon) lost(session string, m *manager.Manager) bool {
+	return session == "" && d.attempts.unreached() != nil || lacksLeader(m)
+}
+
+// lacksLeader reports whether m is a manager that needs other managers to get a leader.
+func lacksLeader(m *manager.Manager) bool {
+	if m == nil || m.Store().Leader() != "" && m.CaughtUpSince(time.Now().Add(-warden.LeaseHold)) {
+		return false
+	}
+	members, _ := m.Store().Configuration()
+	return len(members) != 1
+}
+
+// search asks the back end, and dials all its addresses at once. Each address at which a manager
+// proves its identity becomes a lead immediately, so other addresses cannot hold a lead up.
+func (d *Daemon) search(ctx context.Context, i *identity, m *manager.Manager) error {
+	addresses, err := d.cfg.Discovery.Find(ctx)
+	if err != nil {
+		return err
+	}
+	d.leads.drop(func(x lead) bool { return !slices.Contains(addresses, x.address) })
+	own, _ := i.now()
+	failures := make([]error, len(addresses))
+	var dials sync.WaitGroup
+	for k, address := range addresses {
+		dials.Go(func() {
+			id, err := identify(ctx, i, m, address)
+			if id == own.NodeID {
+				err = warden.Errorf(warden.CodeNotFound, "", "%s is this manager itself", address)
+			}
+			d.leads.drop(func(x lead) bool { return x.address == address && x.managerID != id })
+			if failures[k] = err; err == nil && d.leads.add(lead{id, address}) {
+				d.logger.Info("found a manager through discovery", "manager_id", id, "address", address)
+			}
+		})
+	}
+	dials.Wait()
+	if slices.Contains(failures, nil) {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "looking for managers in "+d.cfg.Discovery.String(), "no address leads to a manager of this cluster (%d tried): %w", len(addresses), mostTelling(failures)),
+		cmp.Or(warden.HintOf(mostTelling(failures)), "check that the managers run, and that discovery has their current addresses"))
+}
+
+// identify returns the ID of the manager at the address. The manager must have a pinned key, unless
+// the node's list of managers is stale. The node shows no certificate, so no session begins.
+func identify(ctx context.Context, i *identity, m *manager.Manager, address string) (string, error) {
+	known, stale := trusted(i, m)
+	return greet(ctx, address, m, nil, peers.Expect(i.trust(known), anyOf(known), stale))
+}
+
+// stayRegistered keeps this node's address in the back end whenever the node serves as a manager, until
+// ctx ends. A node that leaves and joins again has another ID, and so another entry.
+func (d *Daemon) stayRegistered(ctx context.Context) {
+	for again := d.cfg.Discovery.Registers(); again; again = warden.Sleep(ctx, searchMin) {
+		id, _ := d.serving()
+		if id == "" {
+			continue
+		}
+		term, end := context.WithCancel(ctx)
+		d.cfg.Discovery.Register(term, id, func() string {
+			now, address := d.serving()
+			if now != id {
+				end()
+				return ""
+			}
+			return address
+		}, func(err error) {
+			d.registered.note(err, d.logger, "failed to update this manager's entry in discovery")
+		})
+		end()
+		d.registered.note(nil, nil, "")
+	}
+}
+
+// serving returns the node's ID and its current address if the node runs a manager and has not been
+// demoted or removed. The address does not wait for a leader to record it: after all managers have
+// moved, they need each other's addresses to elect one.
+func (d *Daemon) serving() (nodeID, address string) {
+	d.mu.Lock()
+	i, m := d.identity, d.manager
+	if i == nil || m == nil {
+		d.mu.Unlock()
+		return "", ""
+	}
+	id, _ := i.now()
+	inForce := d.inForce(id.NodeID)
+	d.mu.Unlock()
+	v := m.Store().View()
+	if n := v.Node(id.NodeID); inForce == "" || v.Tombstone(id.NodeID) != nil || n != nil && n.EffectiveRole() != api.Role_ROLE_MANAGER {
+		return "", ""
+	}
+	return id.NodeID, d.addresses.now(i, inForce)
+}
