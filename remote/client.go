@@ -187,6 +187,11 @@ func (c *Client) dial(ctx context.Context) (*link, error) {
 	for try := 1; l == nil && try < callTries && ctx.Err() == nil && onlyUnpinned(failures); try++ {
 		l, failures = r.run(ctx, addresses)
 	}
+	if l == nil && len(now.Discovery) > 0 && ctx.Err() == nil && !refused(failures) {
+		var more []error
+		l, more = r.discover(ctx, now.Discovery, addresses)
+		failures = append(failures, more...)
+	}
 	if r.undecided.Load() > 0 {
 		c.mu.Lock()
 		c.undecided = time.Now()

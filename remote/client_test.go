@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -138,5 +140,26 @@ func TestACallMovesFromAManagerWithoutLeader(t *testing.T) {
 	}
 	if _, err := must(open().Events(t.Context(), &api.EventsRequest{})).Recv(); warden.CodeOf(api.FromError(err)) != warden.CodeNoLeader {
 		t.Errorf("Events = %v, want the error, because another manager's stream would have a gap", err)
+	}
+}
+
+func TestAContextAsksDiscoveryWhenNoKnownManagerAnswers(t *testing.T) {
+	c := newCluster(t)
+	m, stranger := c.start(ca.RoleManager), newCluster(t).start(ca.RoleManager)
+	file := filepath.Join(t.TempDir(), "managers")
+	if err := os.WriteFile(file, []byte(stranger.address+"\n"+silent(t)+"\n"+m.address), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f := c.login(func(stored *Context) {
+		stored.Managers.Managers[0].Address, stored.Discovery = "127.0.0.1:1", []string{"file://" + file}
+	})
+	for range 2 { // The second command needs no discovery.
+		if address, _, err := command(t.Context(), f, "a"); address != m.address {
+			t.Fatalf("command = %q, %v, want %s", address, err, m.address)
+		}
+		os.Remove(file)
+	}
+	if stored := must(f.Read("a")); len(stored.Addresses) > 0 || stranger.proofs > 0 {
+		t.Errorf("the context keeps the addresses %q, and a stranger has seen %d proofs, want none", stored.Addresses, stranger.proofs)
 	}
 }

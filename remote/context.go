@@ -23,8 +23,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
@@ -32,6 +30,7 @@ import (
 	"warden/api"
 	"warden/ca"
 	"warden/door"
+	"warden/internal/textfile"
 )
 
 const (
@@ -55,7 +54,9 @@ type Context struct {
 	Operator  string
 	// Addresses were typed at the login. They may be names, or lead through NAT or a load balancer.
 	Addresses []string
-	Last      string `json:",omitempty"` // the address that answered last
+	// Discovery has the URLs of the login. They are asked when no known address answers.
+	Discovery []string `json:",omitempty"`
+	Last      string   `json:",omitempty"` // the address that answered last
 
 	KeyID   string
 	Static  bool      // the key is never replaced
@@ -99,7 +100,7 @@ func Parse(data []byte) (*Context, error) {
 	if len(data) > FileMax {
 		return nil, warden.Errorf(warden.CodeTooLarge, "", "the file has more than %d bytes", FileMax)
 	}
-	c, text := new(Context), decode(data)
+	c, text := new(Context), textfile.Decode(data)
 	err := json.Unmarshal(text, c)
 	switch {
 	case c.Format > format:
@@ -117,17 +118,6 @@ func Parse(data []byte) (*Context, error) {
 	return c, nil
 }
 
-// decode converts text from UTF-16 to UTF-8 if necessary, and drops a byte order mark.
-func decode(data []byte) []byte {
-	plain := unicode.UTF8
-	if len(data) > 1 && data[1] == 0 {
-		plain = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
-	}
-	// Bad bytes become U+FFFD.
-	text, _, _ := transform.Bytes(unicode.BOMOverride(plain.NewDecoder()), data)
-	return text
-}
-
 func (c *Context) check() error {
 	if c.Format != format || c.ClusterID == "" || c.KeyID == "" {
 		return errors.New("it lacks Format, ClusterID or KeyID")
@@ -141,7 +131,7 @@ func (c *Context) check() error {
 	if _, err := x509.ParseCertificate(c.Root); err != nil {
 		return errors.New("the field Root is not a certificate")
 	}
-	if n := len(c.Endpoints()); n == 0 || len(c.Addresses) > AddressesMax {
+	if n := len(c.Endpoints()); n == 0 || len(c.Addresses) > AddressesMax || len(c.Discovery) > AddressesMax {
 		return fmt.Errorf("it must have 1 to %d addresses", AddressesMax)
 	}
 	return nil
@@ -156,7 +146,7 @@ func (c *Context) Endpoints() []string {
 		all = append(all, m.GetAddress())
 	}
 	all = append(all, c.Addresses...)
-	if slices.Contains(all, c.Last) {
+	if slices.Contains(all, c.Last) || len(c.Discovery) > 0 {
 		all = slices.Insert(all, 0, c.Last)
 	}
 	seen := map[string]bool{"": true}

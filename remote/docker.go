@@ -19,6 +19,7 @@ import (
 	"warden/ca"
 	"warden/door"
 	"warden/internal/durable"
+	"warden/internal/textfile"
 )
 
 // The files that Docker's clients expect in DOCKER_CERT_PATH.
@@ -192,7 +193,7 @@ func writePEM(path, label string, blocks ...[]byte) error {
 // readPEM returns the content of a file's first PEM block, or nil if there is none.
 func readPEM(path string) []byte {
 	data, _, _ := readFile(path, FileMax)
-	if block, _ := pem.Decode(decode(data)); block != nil {
+	if block, _ := pem.Decode(textfile.Decode(data)); block != nil {
 		return block.Bytes
 	}
 	return nil

@@ -18,6 +18,7 @@ import (
 
 	"warden"
 	"warden/internal/durable"
+	"warden/internal/textfile"
 )
 
 // Default is the name of the built-in context, which stands for the local socket and has no file.
@@ -287,7 +288,7 @@ func (f Folder) Current() (string, error) {
 	if err != nil {
 		return "", fileError("reading the name of the current context", err)
 	}
-	name := string(bytes.TrimSpace(decode(data)))
+	name := string(bytes.TrimSpace(textfile.Decode(data)))
 	if name != Default && CheckName(name) != nil {
 		return "", warden.Hint(warden.Errorf(warden.CodeCorrupt, "reading "+path, "the file does not hold the name of a context"),
 			"choose a context with `wardenctl context use NAME`")

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/discovery"
 	"warden/internal/durable"
 	"warden/join"
 	"warden/tokens"
@@ -27,10 +27,14 @@ import (
 // The key is stored before it is sent, so a login that has failed or was killed can be repeated.
 // Repeating a login that has succeeded only stores the addresses and makes its context current.
 //
-// Errors: those of join.Login; CodeUsage; CodeExists if the name is taken.
+// Each of the addresses may also be a list or a URL for discovery.Parse. The context keeps such a
+// URL, but not the addresses that the URL has yielded.
+//
+// Errors: those of join.Login and of discovery; CodeUsage; CodeExists if the name is taken.
 func (f Folder) Login(ctx context.Context, name string, invitation tokens.Token, addresses []string) (string, error) {
-	if len(addresses) == 0 || len(addresses) > AddressesMax {
-		return "", warden.Errorf(warden.CodeUsage, "logging in", "give 1 to %d addresses", AddressesMax)
+	at, err := parsePlaces(ctx, addresses)
+	if err != nil {
+		return "", err
 	}
 	if name != "" {
 		if err := CheckName(name); err != nil {
@@ -48,9 +52,9 @@ func (f Folder) Login(ctx context.Context, name string, invitation tokens.Token,
 	pending := filepath.Join(string(f), "logins", invitation.ID)
 	if done := f.withKey(invitation.ID); done != "" {
 		name = done
-		_, err = f.update(ctx, name, invitation.ID, func(c *Context) bool { c.Addresses = addresses; return true })
+		_, err = f.update(ctx, name, invitation.ID, func(c *Context) bool { c.Addresses, c.Discovery = at.addresses, at.urls; return true })
 	} else {
-		name, err = f.login(ctx, name, pending, invitation, addresses)
+		name, err = f.login(ctx, name, pending, invitation, at)
 	}
 	if err != nil {
 		return "", err
@@ -70,7 +74,7 @@ func (f Folder) withKey(id string) string {
 }
 
 // login stores a new context. pending is the file that keeps the key until then.
-func (f Folder) login(ctx context.Context, name, pending string, invitation tokens.Token, addresses []string) (string, error) {
+func (f Folder) login(ctx context.Context, name, pending string, invitation tokens.Token, at places) (string, error) {
 	der, _, err := readFile(pending, FileMax)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", fileError("reading the key of an earlier attempt", err)
@@ -85,13 +89,13 @@ func (f Folder) login(ctx context.Context, name, pending string, invitation toke
 	if err := durable.WriteFile(pending, der, 0o600); err != nil {
 		return "", err
 	}
-	grant, address, err := askInTurn(ctx, invitation, der, addresses)
+	grant, address, err := askToLogIn(ctx, invitation, der, at.sources)
 	if err != nil {
 		return "", err
 	}
 	key, now := grant.GetOperator().GetKeys()[0], time.Now()
 	c := &Context{
-		Format: format, ClusterID: grant.GetClusterId(), Operator: grant.GetOperator().GetName(), Addresses: addresses, Last: address,
+		Format: format, ClusterID: grant.GetClusterId(), Operator: grant.GetOperator().GetName(), Addresses: at.addresses, Discovery: at.urls, Last: address,
 		KeyID: key.GetId(), Static: key.GetStatic(), Expires: time.Unix(0, key.GetExpiresNs()).UTC(), Renewed: now, Key: der,
 		Root: grant.GetChain()[0], Managers: List{grant.GetManagers()}, Listed: now,
 	}
@@ -110,31 +114,27 @@ func (f Folder) login(ctx context.Context, name, pending string, invitation toke
 	return name, f.add(ctx, name, c)
 }
 
-// askInTurn tries the addresses until a manager grants the login or refuses the invitation. Unless
-// it is the last one, an address gets only a few seconds to accept the TCP connection.
-func askInTurn(ctx context.Context, invitation tokens.Token, der []byte, addresses []string) (*api.JoinGrant, string, error) {
+// askToLogIn tries the addresses of the sources until a manager grants the login or refuses the
+// invitation.
+func askToLogIn(ctx context.Context, invitation tokens.Token, der []byte, sources []*discovery.Source) (*api.JoinGrant, string, error) {
 	key, err := ca.ParseKey(der)
 	if err != nil {
 		return nil, "", err
 	}
-	var failures []error
-	for i, address := range addresses {
-		var dialer net.Dialer
-		if i < len(addresses)-1 {
-			dialer.Timeout = loginConnect
+	addresses, failures := discovery.FindAll(ctx, sources)
+	if len(addresses) > 0 {
+		type answer struct {
+			grant   *api.JoinGrant
+			address string
 		}
-		grant, err := join.Login(ctx, address, invitation, key, func(ctx context.Context, address string) (net.Conn, error) {
-			return dialer.DialContext(ctx, "tcp", address)
-		})
-		if err == nil {
-			return grant, address, nil
+		a, more := discovery.First(ctx, addresses, func(ctx context.Context, address string) (answer, error) {
+			grant, err := join.Login(ctx, address, invitation, key, nil)
+			return answer{grant, address}, err
+		}, join.Final)
+		if more == nil {
+			return a.grant, a.address, nil
 		}
-		if slices.Contains(finalForLogin, warden.CodeOf(err)) {
-			return nil, "", err
-		}
-		if failures = append(failures, err); ctx.Err() != nil {
-			break
-		}
+		failures = append(more, failures...)
 	}
 	// A host that has answered says more than a host that is down.
 	first := failures[max(0, slices.IndexFunc(failures, func(err error) bool { return !api.Transient(err) }))]
@@ -148,9 +148,3 @@ func askInTurn(ctx context.Context, invitation tokens.Token, der []byte, address
 	return nil, "", warden.Hint(warden.Errorf(warden.CodeOf(first), "", "%s", strings.Join(texts, "; ")),
 		cmp.Or(warden.HintOf(first), "repeat the command; the invitation stays valid for this machine"))
 }
-
-// loginConnect is how long a login waits for a TCP connection before it tries the next address.
-const loginConnect = 4 * time.Second
-
-// finalForLogin are the codes with which every manager would refuse a login.
-var finalForLogin = []warden.Code{warden.CodeUnknownToken, warden.CodeUsedUp, warden.CodeExpired, warden.CodeRevoked, warden.CodeTooLarge}

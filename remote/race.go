@@ -139,8 +139,12 @@ type refusal struct{ error }
 // onlyUnpinned reports whether a manager's key was not pinned, and no manager has refused the key
 // of the context.
 func onlyUnpinned(failures []error) bool {
-	return slices.ContainsFunc(failures, func(err error) bool { return warden.CodeOf(err) == warden.CodeWrongKey }) &&
-		!slices.ContainsFunc(failures, func(err error) bool { return errors.As(err, new(refusal)) })
+	return slices.ContainsFunc(failures, func(err error) bool { return warden.CodeOf(err) == warden.CodeWrongKey }) && !refused(failures)
+}
+
+// refused reports whether a manager has refused the key of the context.
+func refused(failures []error) bool {
+	return slices.ContainsFunc(failures, func(err error) bool { return errors.As(err, new(refusal)) })
 }
 
 // attempt dials one address. A manager completes the handshake with any key, and gives its verdict

@@ -25,7 +25,7 @@ func loginCommand(c *cli) *cobra.Command {
 		Use:   "login (--invitation INVITATION | --invitation-file FILE) ADDR...",
 		Short: "Log in to a cluster with an invitation",
 		Long: `Log in to a cluster with an invitation. An admin gets the whole command from "wardenctl operator invite". ADDR is an address at which this machine
-reaches a manager, HOST[:PORT]; it may be that of a load balancer.
+reaches a manager; it may be that of a load balancer. The context remembers a URL, and asks there when no known manager answers.
 
 The command makes a key, which never leaves this machine, and stores it in a context. That context becomes the current one, so later commands
 go to this cluster. If the login fails, repeat it.
@@ -33,7 +33,9 @@ go to this cluster. If the login fails, repeat it.
 Other users of this host can read command lines. --invitation-file reads the invitation from a file instead, or from standard input if FILE is
 "-". A terminal does not echo the invitation.
 
-To log in to a registry of images, use "wardenctl registry login".`,
+To log in to a registry of images, use "wardenctl registry login".
+
+` + addressForms,
 		Example: "  wardenctl login --invitation WDNINV-1-... 192.0.2.1:2377\n  wardenctl login --name prod --invitation-file - m1.example m2.example < invitation",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("invitation") && fromFile == "" {
@@ -58,26 +60,13 @@ To log in to a registry of images, use "wardenctl registry login".`,
 			if err != nil {
 				return err
 			}
-			var addresses []string
-			for _, arg := range args {
-				// The quotes around an IPv6 address remain if a shell runs the line from a
-				// variable.
-				address, err := withPort(strings.Trim(strings.TrimSpace(arg), `"`))
-				if err != nil {
-					return err
-				}
-				if secretText.MatchString(address) { // A resolver would be asked for the secret.
-					return usage(cmd, "an invitation or token stands where the address of a manager belongs")
-				}
-				addresses = append(addresses, address)
-			}
 			if c.timeout > 0 {
 				var cancel context.CancelFunc
 				ctx, cancel = context.WithTimeout(ctx, c.timeout)
 				defer cancel()
 			}
 			folder := remote.UserFolder()
-			name, err := folder.Login(ctx, name, token, addresses)
+			name, err := folder.Login(ctx, name, token, args)
 			if err != nil {
 				return err
 			}

@@ -180,19 +180,6 @@ func TestSplitWords(t *testing.T) {
 	}
 }
 
-func TestWithPort(t *testing.T) {
-	for text, want := range map[string]string{
-		"192.0.2.1": "192.0.2.1:2377", "192.0.2.1:99": "192.0.2.1:99", "m1": "m1:2377", "m1.example:2378": "m1.example:2378",
-		"2001:db8::1": "[2001:db8::1]:2377", "[2001:db8::1]:5": "[2001:db8::1]:5", "[2001:db8::1]": "[2001:db8::1]:2377",
-		"": "", ":2377": "", "m1:": "", "m1:0": "", "m1:70000": "", "m1:x": "", "a:b:c": "", strings.Repeat("a", 300): "",
-	} {
-		got, err := withPort(text)
-		if got != want || (err == nil) != (want != "") {
-			t.Errorf("withPort(%q) = %q, %v, want %q", text, got, err, want)
-		}
-	}
-}
-
 func TestParseTail(t *testing.T) {
 	for text, want := range map[string]int64{"all": -1, "0": 0, "100": 100, "-1": math.MinInt64, "ten": math.MinInt64, "": math.MinInt64} {
 		got, err := parseTail(text)

@@ -174,6 +174,7 @@ func (h *health) write(w io.Writer, now time.Time) error {
 	if info.GetRole() == api.Role_ROLE_MANAGER { // Only managers listen on a TCP port.
 		line("Address", "%s", info.GetAddress())
 	}
+	line("Discovery", "%s", info.GetDiscovery())
 	line("Version", "%s", info.GetVersion())
 	line("Executor", "%s", info.GetExecutor())
 	line("State directory", "%s", info.GetStateDir())
@@ -298,6 +299,7 @@ func (h *health) view(now time.Time) dockerview.Object {
 		{"Zone", info.GetZone()},
 		{"ClusterID", info.GetClusterId()},
 		{"Address", info.GetAddress()},
+		{"Discovery", info.GetDiscovery()},
 		{"StateDir", info.GetStateDir()},
 		{"Executor", info.GetExecutor()},
 		{"Version", info.GetVersion()},

@@ -3,14 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
-	"net"
-	"strconv"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"warden"
 	"warden/api"
+	"warden/discovery"
 )
 
 func swarmJoinCommand(c *cli) *cobra.Command {
@@ -21,13 +21,15 @@ func swarmJoinCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join (--token TOKEN | --token-file FILE) ADDR...",
 		Short: "Join this node to a cluster",
-		Long: `Join this node to a cluster. ADDR is the address of a manager, HOST[:PORT]. If you give several, the node joins through the first one that answers.
+		Long: `Join this node to a cluster. If you name several managers, the node joins through the first one that answers.
 The token decides the node's role and zone. The node joins only a cluster with the root certificate that the token names, and the token's secret
 is never sent over the network. On a node that waits for approval, a token of its role and zone gives that approval.
 
 Other users of this host can read command lines. --token-file reads the token from a file instead, or from standard input if FILE is "-"; a
-terminal does not show it.`,
-		Example: "  wardenctl swarm join --token WDNTKN-1-... 192.0.2.1:2377\n  wardenctl swarm join --token-file - 192.0.2.1:2377 192.0.2.2:2377 < token",
+terminal does not show it.
+
+` + addressForms,
+		Example: "  wardenctl swarm join --token WDNTKN-1-... 192.0.2.1:2377\n  wardenctl swarm join --token-file - 192.0.2.1:2377 192.0.2.2:2377 < token\n  wardenctl swarm join --token-file token etcd://192.0.2.7,192.0.2.8/prod",
 		Args:    takes(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if fromFile != "" {
@@ -44,14 +46,11 @@ terminal does not show it.`,
 			case !utf8.ValidString(token):
 				return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the join token has characters that cannot be in a token"), "copy the whole token as `wardenctl swarm join-token` printed it")
 			}
-			request.Token, request.Addresses = token, nil
-			for _, arg := range args {
-				address, err := withPort(arg)
-				if err != nil {
-					return err
-				}
-				request.Addresses = append(request.Addresses, address)
+			addresses, err := c.findManagers(cmd.Context(), args)
+			if err != nil {
+				return err
 			}
+			request.Token, request.Addresses = token, addresses
 			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
 				if err := d.knowsListen(ctx, request.Listen); err != nil {
 					return err
@@ -80,45 +79,30 @@ terminal does not show it.`,
 	return cmd
 }
 
-// withPort returns HOST:PORT, adding the default port if necessary. Errors: CodeUsage. The error
-// does not quote the address, which could be a misplaced token.
-func withPort(address string) (string, error) {
-	bad := warden.Hint(warden.Errorf(warden.CodeUsage, "reading the address of a manager", "want HOST or HOST:PORT"), `such as "192.0.2.1:2377" or "[2001:db8::1]:2377"`)
-	if address == "" || len(address) > warden.HostnameMax+8 {
-		return "", bad
-	}
-	if ip := net.ParseIP(address); ip != nil {
-		return net.JoinHostPort(address, strconv.Itoa(warden.DefaultPort)), nil
-	}
-	host, port, err := net.SplitHostPort(address)
-	if err != nil {
-		host, port, err = net.SplitHostPort(address + ":" + strconv.Itoa(warden.DefaultPort))
-	}
-	if n, perr := strconv.ParseUint(port, 10, 16); err != nil || perr != nil || n == 0 || host == "" {
-		return "", bad
-	}
-	return net.JoinHostPort(host, port), nil
-}
-
 func swarmReconnectCommand(c *cli) *cobra.Command {
 	return &cobra.Command{
-		Use:   "reconnect HOST[:PORT]",
+		Use:   "reconnect ADDR",
 		Short: "Give this node the address of a manager after all managers have moved",
 		Long: `Give this node the address of a manager after all managers have moved.
 
 This is needed only if the IP addresses of all managers have changed at once. Otherwise a node finds a manager that has moved through another
 manager, or through its host name. Run the command on managers first, until they have a leader again, then on each worker that does not
-reconnect. The node accepts only a manager of its own cluster, which must prove that it has its key, and learns the other addresses from it.`,
-		Example: "  wardenctl swarm reconnect 192.0.2.9\n  wardenctl swarm reconnect manager-2.example:2377",
+reconnect. The node accepts only a manager of its own cluster, which must prove that it has its key, and learns the other addresses from it.
+A daemon that runs with --discovery finds the managers by itself.
+
+` + addressForms,
+		Example: "  wardenctl swarm reconnect 192.0.2.9\n  wardenctl swarm reconnect manager-2.example:2377\n  wardenctl swarm reconnect dns://managers.example.com",
 		Args:    takes(1, 1),
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
-			address, err := withPort(args[0])
+			addresses, err := c.findManagers(ctx, args)
 			if err != nil {
 				return err
 			}
-			reply, err := d.local.Reconnect(ctx, &api.ReconnectRequest{Address: address})
-			if err != nil {
-				return err
+			reply, failures := discovery.First(ctx, addresses, func(ctx context.Context, address string) (*api.ReconnectReply, error) {
+				return d.local.Reconnect(ctx, &api.ReconnectRequest{Address: address})
+			}, func(error) bool { return false })
+			if failures != nil { // A host that has answered says more than a host that is down.
+				return failures[max(0, slices.IndexFunc(failures, func(err error) bool { return !api.Transient(err) }))]
 			}
 			fmt.Fprintf(c.stdout, "Connecting to manager %s at %s.\n", reply.GetManagerId(), reply.GetAddress())
 			return nil
