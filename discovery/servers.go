@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"regexp"
@@ -70,7 +71,7 @@ func (s *servers) ask(ctx context.Context, f func(ctx context.Context, server st
 		}
 		return r
 	}, warden.Cut(strings.Join(texts, "; "), errorMax))
-	return warden.Hint(warden.Errorf(code, "", "%s", text), warden.HintOf(telling))
+	return warden.Hint(warden.Errorf(code, "", "%s", text), cmp.Or(warden.HintOf(telling), "check the URL, and that its servers run and can be reached from this host"))
 }
 
 // errorMax limits the text of an error, in bytes.
