@@ -99,15 +99,18 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 	return nil, "", warden.Recode(warden.CodeOf(errs[0]), "dialling a manager", errors.Join(errs...))
 }
 
-// followLead returns the session's connection, given the result of dialling a lead. If there is no
-// session, it drops the lead and returns nil.
+// followLead returns the session's connection, given the result of dialling a lead. It returns nil
+// if there is no session.
 func (d *Daemon) followLead(ctx context.Context, x lead, conn net.Conn, err error) net.Conn {
 	if err == nil {
 		conn, err = awaitGreeting(ctx, conn, x.address)
 	}
 	if err != nil {
-		d.leads.drop(func(other lead) bool { return other == x })
-		d.logger.Warn("could not open a session at an address from discovery", "error", err)
+		// A manager without a leader sends an alert here, but raft needs the lead to elect one.
+		if !isAlert(err) {
+			d.leads.drop(func(other lead) bool { return other == x })
+		}
+		d.logger.Debug("could not open a session at an address from discovery", "error", err)
 		return nil
 	}
 	d.attempts.ended()

@@ -324,3 +324,16 @@ func TestReadToken(t *testing.T) {
 		}
 	}
 }
+
+func TestALeadOutlastsAManagerWithoutALeader(t *testing.T) {
+	d, x := newDaemon(t.Context(), newPlace(t).cfg), lead{"m", "192.0.2.1:2377"}
+	d.leads.add(x)
+	for _, c := range []struct {
+		err  error
+		left int
+	}{{&net.OpError{Op: "remote error", Err: tls.AlertError(80)}, 1}, {os.ErrDeadlineExceeded, 0}} {
+		if d.followLead(t.Context(), x, nil, c.err); len(d.leads.entries(nil)) != c.left {
+			t.Errorf("after %#v, the leads are %v, want %d", c.err, d.leads.entries(nil), c.left)
+		}
+	}
+}
