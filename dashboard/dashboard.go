@@ -39,8 +39,8 @@ type Config struct {
 	Control Reader
 	// Source names the context or the socket behind Control.
 	Source string
-	// Flags are the flags, quoted for a shell, with which wardenctl reaches the same cluster, such as
-	// "--context prod". The commands on the page include them.
+	// Flags are the flags, quoted for a shell, with which wardenctl reaches the same cluster, such
+	// as "--context prod". The commands on the page include them.
 	Flags string
 	// Explain turns the error of a call into an error with a code and a hint.
 	Explain func(context.Context, error) error

@@ -36,7 +36,6 @@ func (s *scene) expiryRows() map[string]any {
 	}
 	add("", clusterhealth.NotAfter(c.GetRootCert()), clusterhealth.CAWarning, root)
 	add("", clusterhealth.NotAfter(c.GetIssuingCert()), clusterhealth.CAWarning, issuing)
-	add("", clusterhealth.NotAfter(c.GetApiCaCert()), clusterhealth.CAWarning, expiryRow{Kind: "API CA", Name: "API CA", Detail: "signs the certificates of Docker's port"})
 	for id, n := range s.nodes {
 		add(id, n.GetLeafNotAfterNs(), clusterhealth.LeafWarning(n), s.leafRow(n))
 	}

@@ -17,16 +17,17 @@ const (
 	// restMin and idleRound. Events that arrive meanwhile share the next round.
 	restFactor = 10
 	restMin    = 250 * time.Millisecond
-	// idleRound is the time between rounds without events. Such a round reads what has no events, and
-	// notices a manager that hangs.
+	// idleRound is the time between rounds without events. Such a round reads what has no events,
+	// and notices a manager that hangs.
 	idleRound = 5 * time.Second
 	// overdue is how long a round may take before the page is told that its rows are stale.
 	overdue = 5 * time.Second
-	// callMax is above the 10 s that a manager waits for a leader, and above the time for a long list.
+	// callMax is above the 10 s that a manager waits for a leader, and above the time for a long
+	// list.
 	callMax = time.Minute
 
-	// The pause before a new attempt doubles between these bounds. Managers record each refused key in
-	// the audit log, so attempts after a refusal are rare.
+	// The pause before a new attempt doubles between these bounds. Managers record each refused key
+	// in the audit log, so attempts after a refusal are rare.
 	retryMin, retryMax     = 250 * time.Millisecond, 5 * time.Second
 	refusedMin, refusedMax = time.Minute, time.Hour
 )

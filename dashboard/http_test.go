@@ -104,9 +104,10 @@ func TestHTTP(t *testing.T) {
 	}{
 		{200, "GET /", "", nil},
 		{200, theft, session, []string{"Sec-Fetch-Site", "same-origin"}},
-		{200, theft, session, []string{"Host", "localhost:9000", "Origin", "http://localhost:9000"}}, // a port forward
+		// A port forward and a link work.
+		{200, theft, session, []string{"Host", "localhost:9000", "Origin", "http://localhost:9000"}},
 		{200, theft, session, []string{"Host", "[::1]:9000"}},
-		{200, "GET /", "", []string{"Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "document"}}, // a link
+		{200, "GET /", "", []string{"Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "document"}},
 		{401, "POST /api/session", code, nil},
 		{401, "GET /api/stream", "", nil},
 		{401, "GET /api/stream?session=" + session, "", []string{"Cookie", "session=" + session}},

@@ -120,9 +120,9 @@ func (s *scene) nodeRow(n *api.Node) nodeRow {
 	st, d := s.states[n.GetId()], n.GetDescription()
 	row := nodeRow{
 		Name: n.GetHostname(), Zone: n.GetZone(), Role: n.EffectiveRole().Word(), State: st.GetLiveness().Word(), Availability: n.GetAvailability().Word(),
-		Leader: st.GetLeader(), Message: cmp.Or(st.GetMessage(), n.Moving(st), d.GetNetwork().GetTrouble()), Address: cmp.Or(n.GetAddress(), n.GetIp()),
+		Leader: st.GetLeader(), Message: cmp.Or(st.GetMessage(), n.Moving(st)), Address: cmp.Or(n.GetAddress(), n.GetIp()),
 		Platform: strings.Trim(d.GetOs()+"/"+d.GetArch(), "/"), Version: d.GetVersion(),
-		CPUs: float64(d.GetNanoCpus()) / 1e9, Memory: d.GetMemoryBytes(), Labels: n.GetLabels(),
+		CPUs: float64(d.GetNanoCpus()) / 1e9, Memory: d.GetMemoryBytes(), Labels: n.GetLabels(), WasManager: n.GetWasManager(),
 	}
 	if isManager(n) {
 		row.Lock, row.LockText = s.lockOf(n)

@@ -41,7 +41,7 @@ func TestNoValueReachesThePage(t *testing.T) {
 		w.propose(pause)
 		b.after(idleRound)
 		all := b.wire + text(b.shown.scene.theftOf(n)) + text(b.shown.scene.theftOf(b.shown.scene.nodes[w.self]))
-		for _, want := range []string{"password", "settings", "127.0.0.1:5999", token.Id, "exit code 3", "its health check fails", "web.2 ended after 1s"} {
+		for _, want := range []string{"password", "settings", "127.0.0.1:5999", token.Id, "exit code 3", "its health check fails", "web.2 ended after 1s: exit code 3"} {
 			if !strings.Contains(all, want) {
 				t.Errorf("the page lacks %q", want)
 			}

@@ -72,7 +72,7 @@ func (s *scene) serviceRow(sv *api.Service) serviceRow {
 		return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.State, b.State), cmp.Compare(a.Why, b.Why))
 	})
 	row.Waits = row.Waits[:min(len(row.Waits), waitsShown)]
-	row.Update = updateOf(sv, updated)
+	row.Update = s.updateOf(sv, updated)
 	s.addReach(&row, sv)
 	return row
 }
@@ -89,11 +89,15 @@ func whyNotRunning(lines []*api.Line) string {
 		return why
 	}
 	before := taskOf(lines[1])
-	state := before.GetStatus().GetState()
-	if before.GetSlot() != t.GetSlot() || before.GetOnlyNode() != t.GetOnlyNode() || state != api.TaskState_TASK_FAILED && state != api.TaskState_TASK_REJECTED {
+	if before.GetSlot() != t.GetSlot() || before.GetOnlyNode() != t.GetOnlyNode() || !hasFailed(before) {
 		return why
 	}
 	return strings.TrimPrefix(why+"; the task before failed: "+reasonOf(before), "; ")
+}
+
+func hasFailed(t *api.Task) bool {
+	state := t.GetStatus().GetState()
+	return state == api.TaskState_TASK_FAILED || state == api.TaskState_TASK_REJECTED
 }
 
 // reasonOf is like Task.Reason, but leaves out the errors that may quote what a program or its
@@ -112,7 +116,7 @@ func reasonOf(t *api.Task) string {
 
 // updateOf returns nil unless an update runs, is paused or was rolled back. The first rollout of a
 // new service counts only while it is paused.
-func updateOf(sv *api.Service, updated uint64) *updateRow {
+func (s *scene) updateOf(sv *api.Service, updated uint64) *updateRow {
 	st := sv.GetUpdateStatus()
 	switch state := st.GetState(); {
 	case state == api.UpdateState_UPDATE_UNSPECIFIED, state == api.UpdateState_UPDATE_COMPLETED:
@@ -121,8 +125,15 @@ func updateOf(sv *api.Service, updated uint64) *updateRow {
 		return nil
 	}
 	message := st.GetMessage()
-	if strings.HasPrefix(message, sv.GetSpec().GetName()+".") { // After the colon comes the task's error; see reasonOf.
+	// A message about a task has the task's error after a colon; see reasonOf.
+	if strings.HasPrefix(message, sv.GetSpec().GetName()+".") {
 		message, _, _ = strings.Cut(message, ": ")
+		for _, l := range s.tasks[sv.GetId()] {
+			if t := taskOf(l); hasFailed(t) && strings.HasPrefix(message, t.Name()+" ") {
+				message += ": " + reasonOf(t)
+				break
+			}
+		}
 	}
 	return &updateRow{
 		State: strings.ReplaceAll(st.GetState().Word(), "_", " "), Paused: st.GetState().Paused(),

@@ -70,7 +70,7 @@ type clusterRow struct {
 
 type zoneRow struct {
 	Name      string   `json:"name"`
-	HostPorts []string `json:"hostPorts,omitempty"` // ports of its nodes that tasks may call: "53/udp"
+	HostPorts []string `json:"hostPorts,omitempty"` // ports of nodes that tasks may call
 }
 
 type nodeRow struct {
@@ -88,9 +88,12 @@ type nodeRow struct {
 	Memory       int64             `json:"memory,omitempty"` // bytes
 	Labels       map[string]string `json:"labels,omitempty"`
 
+	// WasManager is true if the node is or was a manager, so that its theft exposes everything.
+	WasManager bool `json:"wasManager,omitempty"`
+
 	// Lock is set for managers: "off" (no autolock), "unlocked", "resealing", "old-key", "locked"
-	// (the manager itself says so) or "silent". A silent manager is locked or down: a locked manager
-	// has no key with which it could tell the others. LockText says the same in a sentence.
+	// (the manager itself says so) or "silent". A silent manager is locked or down: a locked
+	// manager has no key with which it could tell the others. LockText says the same in a sentence.
 	Lock     string `json:"lock,omitempty"`
 	LockText string `json:"lockText,omitempty"`
 }
@@ -116,12 +119,12 @@ type serviceRow struct {
 	Running uint64     `json:"running,omitempty"`
 	Done    uint64     `json:"done,omitempty"` // tasks that have completed and stay so
 	Ports   []portRow  `json:"ports,omitempty"`
-	Update  *updateRow `json:"update,omitempty"` // absent unless an update runs, is paused or was undone
+	Update  *updateRow `json:"update,omitempty"` // absent if all is settled
 	Waits   []waitRow  `json:"waits,omitempty"`
 
-	// Two services can call each other if their Networks have a key in common. Anybody who reaches a
-	// node can call the service's Ports, or any of its ports if Net is "host". Egress says whether
-	// the service can call hosts outside the cluster. Reach says the rest in sentences.
+	// Two services can call each other if their Networks have a key in common. Anybody who reaches
+	// a node can call the service's Ports, or any of its ports if Net is "host". Egress says
+	// whether the service can call hosts outside the cluster. Reach says the rest in sentences.
 	Net      string   `json:"net"`                // "own", "host", "none" or "bridge"
 	Networks []string `json:"networks,omitempty"` // keys of tableNetworks
 	Egress   bool     `json:"egress,omitempty"`
@@ -137,7 +140,7 @@ type portRow struct {
 }
 
 type updateRow struct {
-	State   string `json:"state"` // as `wardenctl service ls` words it, such as "updating"
+	State   string `json:"state"` // such as "updating" or "rolled back"
 	Paused  bool   `json:"paused,omitempty"`
 	Updated uint64 `json:"updated,omitempty"`
 	Total   uint64 `json:"total,omitempty"`
@@ -156,7 +159,8 @@ type networkRow struct {
 	Name     string   `json:"name"`
 	Zones    []string `json:"zones,omitempty"`
 	Internal bool     `json:"internal,omitempty"`
-	Partial  bool     `json:"partial,omitempty"` // It may have members in zones that the role hides.
+	// It may have members in zones that the role hides.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // findingRow is something that is unwell, or a weakness. Text may have commands between backticks.
@@ -177,8 +181,7 @@ type step struct {
 
 // expiryRow is a certificate, a key or a token that can still be used, or that should be usable.
 type expiryRow struct {
-	// Kind is "root CA", "issuing CA", "API CA", "node", "operator key", "join token" or
-	// "invitation".
+	// Kind is "root CA", "issuing CA", "node", "operator key", "join token" or "invitation".
 	Kind    string `json:"kind"`
 	Name    string `json:"name"`
 	Detail  string `json:"detail,omitempty"`

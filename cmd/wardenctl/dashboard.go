@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -63,7 +64,8 @@ The tab that has used the address can be reloaded. Press Enter for another addre
 					}
 					defer remove()
 				}
-				go onEnter(ctx, c.stdin, func() { fmt.Fprintln(c.stdout.w, address()) }) // ends with the input or the process
+				// The goroutine ends with the input or the process.
+				go onEnter(ctx, c.stdin, func() { fmt.Fprintln(c.stdout.w, address()) })
 				return server.Serve(ctx, l)
 			})(cmd, args)
 		},
@@ -88,7 +90,8 @@ func (d *daemon) checkDashboard(ctx context.Context, timeout time.Duration) erro
 func (c *cli) dashboardConfig(d *daemon) dashboard.Config {
 	cfg := dashboard.Config{Control: d.control, Source: d.context, Explain: d.explain}
 	// A command from the page must reach this cluster from any shell and any folder.
-	switch host := cmp.Or(c.host, os.Getenv("WARDEN_HOST")); {
+	host := cmp.Or(c.host, os.Getenv("WARDEN_HOST"))
+	switch {
 	case d.remote != nil:
 		reference := d.context
 		if path, err := filepath.Abs(reference); err == nil && remote.IsPath(reference) {
@@ -101,9 +104,13 @@ func (c *cli) dashboardConfig(d *daemon) dashboard.Config {
 	default:
 		cfg.Source, cfg.Flags = warden.DefaultSocket, "--context "+remote.Default
 	}
-	cfg.Explain = func(ctx context.Context, err error) error {
-		defer explained{d}.conn().ResetConnectBackoff() // gRPC would wait up to two minutes after a long outage.
-		return d.explain(ctx, err)
+	// After a long outage, gRPC waits up to two minutes before it dials again. That pause stays for
+	// ssh, because a host may ban a client whose logins keep failing.
+	if !strings.HasPrefix(host, "ssh://") {
+		cfg.Explain = func(ctx context.Context, err error) error {
+			defer explained{d}.conn().ResetConnectBackoff()
+			return d.explain(ctx, err)
+		}
 	}
 	return cfg
 }

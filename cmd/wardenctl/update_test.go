@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"warden/api"
 	"warden/test/ptytest"
 )
 
