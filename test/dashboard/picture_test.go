@@ -1,0 +1,102 @@
+package dashboard
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"warden/test/bed"
+	"warden/test/testcluster"
+)
+
+// TestPicture runs a shop on eleven hosts in three zones, and saves the README's picture of it at
+// WARDEN_TEST_PICTURE. With WARDEN_TEST_SHOTS, it also saves each view in that folder.
+func TestPicture(t *testing.T) {
+	path := os.Getenv("WARDEN_TEST_PICTURE")
+	if path == "" {
+		t.Skip("`make picture` runs it")
+	}
+	needChromium(t)
+	b := bed.New(t)
+	managers := b.Hosts([]string{"manager-1", "manager-2", "manager-3"})
+	m := managers[0]
+	ctl := func(lines string) {
+		t.Helper()
+		for line := range strings.Lines(strings.TrimSpace(lines)) {
+			m.Ctl(strings.Fields(line)...)
+		}
+	}
+	b.Form(managers, nil)
+	ctl(`swarm update --autolock
+		swarm join-token --rotate --uses 1 --ttl 30m manager
+		zone create edge
+		zone create pci`)
+	hosts := b.Hosts([]string{"app-1", "app-2", "app-3", "edge-1", "edge-2", "pay-1", "pay-2", "pay-3"})
+	for zone, workers := range map[string][]*bed.Host{"default": hosts[:3], "edge": hosts[3:5], "pci": hosts[5:]} {
+		token := m.Token("--zone", zone, "--ttl", "12h", "worker")
+		for _, w := range workers {
+			w.Join(token, m)
+		}
+	}
+	b.AwaitReady(m, len(managers)+len(hosts))
+	b.Echo(hosts...)
+
+	value := filepath.Join(t.TempDir(), "value")
+	check(t, os.WriteFile(value, []byte("not a real secret"), 0o600))
+	for _, secret := range []string{"edge tls-key", "default db-password", "default session-key", "pci card-key", "pci bank-api-token"} {
+		ctl("secret create --zone " + secret + " " + value)
+	}
+	ctl(`network create --zone edge --zone default front
+		network create --internal data
+		network create --internal --zone default --zone pci checkout
+		network create --zone pci cards
+		node update --label-add disk=ssd app-1
+		operator invite alice --role deployer --zone default --ttl 24h`)
+	for _, service := range []string{
+		"proxy --zone edge --mode global --network front --publish 443:8443 --secret tls-key",
+		"assets --zone edge --replicas 4 --network front",
+		"storefront --replicas 6 --network front --network data --network checkout --secret session-key",
+		"catalog --replicas 3 --network data --secret db-password",
+		"cart --replicas 3 --network data --secret session-key",
+		"postgres --network data --secret db-password --constraint node.labels.disk==ssd",
+		"payments --zone pci --replicas 4 --network checkout --network cards --secret bank-api-token",
+		"card-vault --zone pci --replicas 3 --network cards --secret card-key",
+		"fraud-check --zone pci --network cards --constraint node.labels.gpu==true",
+	} {
+		ctl("service create --name " + service + " host " + bed.EchoPath + " serve shop 8443")
+	}
+	p := open(t, atSocket(t, filepath.Join(b.Dir, m.Name, "sock")))
+	p.see(".figures", "Tasks running 26 of 27")
+	ctl("service update --update-parallelism 2 --update-delay 1h --env-add VERSION=2 storefront")
+	p.visit("services")
+	p.see("#view", "2 of 6 tasks updated")
+	testcluster.AwaitRunning(t, m, "storefront", 6)
+
+	p.visit("overview")
+	p.see(".figures", "Tasks running 26 of 27")
+	p.save(path)
+	if os.Getenv("WARDEN_TEST_SHOTS") == "" {
+		return
+	}
+	tour := func(prefix string) {
+		for _, view := range views {
+			p.visit(view)
+			p.shot(prefix + view)
+		}
+		for _, detail := range [][2]string{{"nodes", "app-1"}, {"services", "storefront"}, {"secrets", "db-password"}, {"theft", "pay-1"}} {
+			p.visit(detail[0])
+			p.follow(detail[1])
+			p.see("#view h2", ".")
+			p.shot(prefix + detail[0] + "-" + detail[1])
+		}
+	}
+	tour("light-")
+	p.scheme("dark")
+	tour("dark-")
+	p.scheme("light")
+	p.do(chromedp.EmulateViewport(390, 1400, chromedp.EmulateMobile))
+	tour("phone-")
+}

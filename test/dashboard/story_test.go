@@ -1,0 +1,311 @@
+package dashboard
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/accessibility"
+	"github.com/chromedp/cdproto/input"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"warden/test/testcluster"
+)
+
+// markup would run a script and ask another host if the page parsed it.
+const markup = `<img src=//127.0.0.1:1/x onerror="console.log(1)"><b>`
+
+// long is the longest name that a service can have. It has no place for a line break.
+var long = strings.Repeat("w", 63)
+
+// story is a cluster of real daemons with a dashboard at its manager's socket.
+//
+// The zone default has the manager, the worker, and the services web and long. The zone pci has no
+// node, so its services wait: shop publishes a port, and shares a network with db.
+type story struct {
+	manager, worker *testcluster.Host
+	unlockKey       string
+	dashboard       *command
+}
+
+func TestDashboard(t *testing.T) {
+	testcluster.Root(t)
+	needChromium(t)
+	c := testcluster.New(t)
+	m, w := c.Host("boss"), c.Host("worker")
+	m.Ctl("swarm", "init", "--autolock")
+	s := &story{manager: m, worker: w, unlockKey: m.Line("swarm", "unlock-key", "-q")}
+	w.Join(m.Token("worker"), m)
+	m.CtlIn(testcluster.Canary, "secret", "create", "web-key", "-")
+	m.Ctl("node", "update", "--label-add", "markup="+markup, "--label-add", "mirror=a\u202ebc\u0085\u200b", "worker")
+	for _, line := range []string{
+		"zone create pci",
+		"network create --internal --zone pci backend",
+		"service create --name web --replicas 2 --secret web-key host sleep 1000",
+		"service create --name " + long + " host sleep 1000",
+		"service create --name shop --zone pci --network backend --publish 8080:80 host sleep 1000",
+		"service create --name db --zone pci --network backend host sleep 1000",
+	} {
+		m.Ctl(strings.Fields(line)...)
+	}
+	m.Ctl("service", "create", "--name", "picky", "--constraint", "node.labels.x=="+markup, "host", "sleep", "1000")
+	testcluster.AwaitRunning(t, m, "web", 2)
+	s.dashboard = atSocket(t, m.Sock)
+
+	t.Run("Views", s.views)
+	t.Run("Keyboard", s.keyboard)
+	t.Run("TypedTextStaysText", s.typedText)
+	t.Run("EveryoneCanReadIt", s.readable)
+	t.Run("AddressWorksOnce", s.addressWorksOnce)
+	t.Run("OtherPort", s.otherPort)
+	t.Run("ZonedViewer", s.zonedViewer)
+	t.Run("Live", s.live)
+	t.Run("Outages", s.outages)
+}
+
+// views follows links from view to view.
+func (s *story) views(t *testing.T) {
+	p := open(t, s.dashboard)
+	p.see(".figures", "Nodes ready 2 of 2")
+	p.see(".entries", "boss Leader Unlocked")
+	p.see(".findings", "wardenctl service ps")
+
+	p.visit("nodes")
+	p.see(".card", `worker Worker Ready web\.1 Running web\.2 Running`)
+	p.see(".queue", `db\.1 Pending shop\.1 Pending`)
+	p.holds(`new Set([...document.querySelectorAll('.card:not(.queue) .tile')].map(e => getComputedStyle(e).backgroundColor)).size === 2`)
+	p.follow("worker")
+	p.follow("If it were stolen")
+	p.see("h1", "If worker were stolen")
+	p.see("#view tbody", "web-key 1 .* Still in use")
+	p.see(".steps", "wardenctl node rm .*--compromised")
+	p.follow("web")
+	p.follow("web-key")
+	p.see("#view", "Services that use it web Nodes that have it .* worker default")
+	p.do(chromedp.Reload())
+	p.see("h1", "^web-key$")
+	eval[bool](p, `() => (history.back(), true)`)
+	p.see("h1", "^web$")
+
+	p.visit("services?q=pci+SHOP")
+	p.see("#view tbody", `^shop host pci 0 of 1 8080 → 80/tcp Not running 1 task pending: .*node`)
+	p.visit("services?q=nonsense")
+	p.see("#view", "Nothing matches")
+	p.visit("services/%zz")
+	p.see("h1", "No such service")
+	p.visit("expiry")
+	p.see("#view tbody", "^[^.]*Join token .* worker .*Node certificate .* Root CA")
+	p.visit("reach?q=backend")
+	p.see(".matrix tbody", "^db Itself Shared network No shop Shared network Itself No Outside No Open ports only Itself$")
+	p.visit("audit?q=create+secret")
+	p.see("#view tbody", "^Create secret .* secret web-key")
+
+	for _, view := range views {
+		if p.visit(view); strings.Contains(p.text("body"), testcluster.Canary) {
+			t.Errorf("the view %s shows the value of a secret", view)
+		}
+	}
+}
+
+// tabTo presses Tab until the element with the focus has a text that matches.
+func (p *tab) tabTo(pattern string) {
+	p.t.Helper()
+	want := regexp.MustCompile(pattern)
+	for range 60 {
+		p.press(kb.Tab)
+		p.holds(`document.activeElement === document.body || getComputedStyle(document.activeElement).outlineStyle === 'solid'`)
+		if want.MatchString(p.text(":focus")) {
+			return
+		}
+	}
+	p.t.Fatalf("the Tab key does not reach %q", pattern)
+}
+
+func (s *story) keyboard(t *testing.T) {
+	p := open(t, s.dashboard)
+	p.tabTo("^Exposure$")
+	p.press(kb.Enter)
+	p.see("h1:focus", "^Exposure$")
+	p.press("/web-key")
+	p.see("#view tbody", "^worker")
+	p.holds(`location.hash === '#/theft?q=web-key'`)
+	p.tabTo("^worker$")
+	p.press(kb.Enter)
+	p.see(".steps", "wardenctl")
+	p.tabTo("^Copy$")
+	want := eval[string](p, `() => document.activeElement.previousSibling.textContent`)
+	p.press(kb.Enter)
+	p.see("#said", "Copied")
+
+	p.tabTo("^Nodes$")
+	p.press(kb.Enter)
+	p.see("h1:focus", "^Nodes$")
+	p.press("/")
+	call(p, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Commands: []string{"paste"}})
+	if got := eval[string](p, `() => document.activeElement.value`); got != want {
+		t.Errorf("the clipboard has %q, want %q", got, want)
+	}
+}
+
+func (s *story) typedText(t *testing.T) {
+	p := open(t, s.dashboard)
+	shows := func(text string) {
+		t.Helper()
+		p.see("#view", regexp.QuoteMeta(text))
+		p.holds(`!document.querySelector('#view img')`)
+	}
+	p.visit("nodes/" + s.worker.ID())
+	shows("markup=" + markup)
+	shows(`mirror=a\u202ebc\u0085\u200b`)
+	p.shot("hostile-labels")
+	p.visit("services")
+	shows(markup)
+	p.visit("nodes?q=%3Cimg+src%3Dnothing%3E%1B%E2%80%AE")
+	shows(`<img src=nothing>\u001b\u202e`)
+
+	// The browser itself would stop a mistake in the page.
+	p.expect("TrustedHTML")
+	p.holds(`(() => { try { document.body.innerHTML = '<b>' } catch { return true } })()`)
+}
+
+// readable checks each view in the light on a laptop, and in the dark on a phone.
+func (s *story) readable(t *testing.T) {
+	p := open(t, s.dashboard)
+	all := append(slices.Clone(views), "nodes/"+s.worker.ID(), "theft/"+s.worker.ID(),
+		"services/"+s.manager.Line("service", "inspect", "--format", "{{.ID}}", long))
+	checkAll := func(width int) (background string) {
+		for _, view := range all {
+			p.visit(view)
+			if faint := eval[[]string](p, p.script("contrast.js")); len(faint) > 0 {
+				t.Errorf("%s at %d px has texts with too little contrast: %q", view, width, faint)
+			}
+			if got := eval[int](p, `() => document.documentElement.scrollWidth`); got > width {
+				t.Errorf("%s is %d px wide, want at most %d", view, got, width)
+			}
+			for _, n := range call(p, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{}).Nodes {
+				needsName := !n.Ignored && slices.Contains([]string{`"link"`, `"button"`, `"searchbox"`, `"table"`, `"heading"`, `"image"`}, string(n.Role.Value))
+				if needsName && (n.Name == nil || string(n.Name.Value) == `""`) {
+					t.Errorf("%s at %d px has a %s without a name for screen readers", view, width, n.Role.Value)
+				}
+			}
+		}
+		return eval[string](p, `() => getComputedStyle(document.documentElement).backgroundColor`)
+	}
+	light := checkAll(1440)
+	p.phone()
+	p.scheme("dark")
+	if dark := checkAll(390); dark == light {
+		t.Errorf("the background is %s in the dark, as in the light", dark)
+	}
+}
+
+func (s *story) addressWorksOnce(t *testing.T) {
+	address := s.dashboard.address(t)
+	first, second := newTab(t, s.dashboard.origin), newTab(t, s.dashboard.origin)
+	first.do(chromedp.Navigate(address))
+	first.see("#link", "Live")
+	first.holds(`!location.href.includes('code')`)
+
+	second.expect("401.*/api/session")
+	second.do(chromedp.Navigate(address))
+	second.see("main", "^This address is used up .* press Enter")
+	second.shot("used-up")
+	second.do(chromedp.Reload())
+	second.see("main", "^This tab is not signed in")
+
+	// A new address differs only in its fragment, so the browser does not load the page again.
+	eval[string](second, `address => location = address`, s.dashboard.address(t))
+	second.see("#link", "Live")
+}
+
+func (s *story) otherPort(t *testing.T) {
+	session := eval[string](open(t, s.dashboard), `() => sessionStorage.getItem('session')`)
+	address := s.dashboard.address(t)
+	_, code, _ := strings.Cut(address, "#code=")
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if cookie := r.Header.Get("Cookie"); cookie != "" {
+			t.Errorf("the other port got the cookie %q", cookie)
+		}
+		fmt.Fprint(w, "<!doctype html><title>Another program</title><body>")
+	}))
+	defer other.Close()
+
+	p := newTab(t, other.URL)
+	p.expect(".")
+	p.do(chromedp.Navigate(other.URL))
+	if read := eval[[]string](p, p.script("stranger.js"), s.dashboard.origin, code, session); len(read) > 0 {
+		t.Errorf("a page on another port has read %q", read)
+	}
+	p.do(chromedp.Navigate("about:blank"), chromedp.Navigate(address))
+	p.see("#link", "Live") // The other page has not used up the code.
+}
+
+func (s *story) zonedViewer(t *testing.T) {
+	p := open(t, as(t, s.manager.Invite("vera", "--role", "viewer", "--zone", "pci")))
+	p.see("#who", "vera .*viewer.*pci")
+	p.visit("services")
+	p.see("#view tbody th a", "^db shop$")
+	p.visit("audit")
+	p.see("#view", "Your role does not show the audit log")
+	p.shot("not-permitted")
+	for _, view := range append(slices.Clone(views), "theft/"+s.worker.ID()) {
+		p.visit(view)
+		if found := regexp.MustCompile(`web-key|picky|\bworker\b`).FindString(p.text("#view :is(a, bdi, code)")); found != "" {
+			t.Errorf("the view %s shows %q of another zone", view, found)
+		}
+	}
+
+	s.manager.Ctl("operator", "rm", "vera")
+	p.see("h1", "You have no access")
+	p.holds(`!document.body.textContent.includes('shop')`)
+}
+
+// live changes the cluster while the operator has a focus, a selection and a scroll position.
+func (s *story) live(t *testing.T) {
+	p := open(t, s.dashboard)
+	p.do(chromedp.EmulateViewport(1440, 300))
+	p.visit("services")
+	eval[bool](p, `() => {
+		window.held = [...document.querySelectorAll('#view a')].find(a => a.innerText === 'web');
+		held.focus();
+		getSelection().selectAllChildren(held);
+		window.top0 = held.getBoundingClientRect().top;
+		return true;
+	}`)
+	p.holds(`scrollY > 0`)
+
+	s.manager.Ctl("service", "scale", "web=3")
+	s.manager.Ctl("service", "create", "--name", "added", "--replicas", "0", "host", "sleep", "1000")
+	p.see("#view tbody", "^added .* web host default 3 of 3")
+	p.holds(`document.activeElement === held && String(getSelection()) === 'web'`)
+	p.holds(`Math.abs(held.getBoundingClientRect().top - top0) < 2`)
+
+	s.manager.Ctl("service", "update", "--update-delay", "1h", "--env-add", "VERSION=2", "web")
+	p.see("#view tbody", "Updating 1 of 3 tasks updated")
+	s.manager.Ctl("service", "rm", "added")
+	p.see("#view tbody", "^db ")
+}
+
+// outages restarts the manager, which is then locked, and at last ends wardenctl.
+func (s *story) outages(t *testing.T) {
+	p := open(t, s.dashboard)
+	s.manager.Stop()
+	p.see("#banner", "may be out of date")
+	p.see(".figures", "Tasks running")
+	s.manager.Start()
+	p.see("main", "wardenctl swarm unlock")
+	p.shot("stale")
+	s.manager.CtlIn(s.unlockKey, "swarm", "unlock")
+	p.see("#link", "Live")
+	p.see("#banner", "^$")
+
+	p.expect("net::ERR_.*/api/stream")
+	s.dashboard.end()
+	p.see("#banner", "lost its connection to wardenctl")
+	p.shot("disconnected")
+}
