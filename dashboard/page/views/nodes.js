@@ -5,15 +5,15 @@ import { colourOf } from '../colours.js';
 import { h } from '../dom.js';
 import { icon } from '../icons.js';
 import { nodesIn, tables, tasksOn, zones } from '../model.js';
-import { empty, limits, mark, muted, name, noMatch, nodeLink, note, status, unseen } from '../parts.js';
+import { empty, limits, muted, name, noMatch, nodeLink, note, status, unseen } from '../parts.js';
 import { href } from '../route.js';
 import { nodeRole, nodeState, taskState } from '../states.js';
 import { count, number } from '../words.js';
+import { cell } from './cell.js';
 import { taskName } from './tasks.js';
 
 const MOST_CARDS = 18; // A zone with more nodes is drawn densely.
 const MOST_TILES = 12;
-const MOST_DOTS = 20;
 
 export function nodesView({ filter, matches }) {
   const waiting = Map.groupBy(tasksOn(''), (task) => tables.services.get(task.service)?.zone);
@@ -92,19 +92,4 @@ function tile(task) {
     h('a.tile', { class: `${colourOf(task.service)} ${runs ? '' : 'hollow'}`, href: href('services', task.service), title: task.why },
       name(taskName(task)),
       remark ? h('span.remark', !runs && icon(state.tone), remark) : unseen(state.text)));
-}
-
-// cell is the dense form of a card. A task is a dot, which is hollow unless the task runs.
-function cell({ node, tasks }) {
-  const state = nodeState(node);
-  const idle = tasks.filter((task) => taskState(task).tone !== 'good').length;
-  const dot = (task) => h('i', {
-    class: `${colourOf(task.service)} ${taskState(task).tone === 'good' ? '' : 'hollow'}`,
-    title: `${taskName(task)}: ${taskState(task).text}`,
-  });
-  return h('a.cell', { key: node.key, class: state.tone, href: href('nodes', node.key) },
-    h('span.line', name(node.name), mark(state)),
-    h('span.dots', { 'aria-hidden': 'true' },
-      tasks.slice(0, MOST_DOTS).map(dot), tasks.length > MOST_DOTS && `+${number(tasks.length - MOST_DOTS)}`),
-    unseen(`${count(tasks.length, 'task')}${idle ? `, ${number(idle)} not running` : ''}`));
 }

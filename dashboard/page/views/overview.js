@@ -9,7 +9,11 @@ import { empty, limits, meter, muted, name, nodeLink, note, onward, panel, statu
 import { href } from '../route.js';
 import { expiryState, lockState, nodeRole, serviceState } from '../states.js';
 import { capital, count, number } from '../words.js';
+import { cell } from './cell.js';
 import { expiryKind } from './expiry.js';
+
+const MOST_ZONES = 6;
+const MOST_NODES = 12;
 
 export function overview() {
   const advice = model.findings().filter(({ level }) => level !== 'unwell');
@@ -22,7 +26,7 @@ export function overview() {
       limits('zones'),
       figures(),
       h('div.split',
-        h('div.stack', attention(), advice.length > 0 && panel('Advice', list('advice', advice)), zoneList()),
+        h('div.stack', attention(), zoneList(), advice.length > 0 && panel('Advice', list('advice', advice))),
         h('div.stack', managers(), expiring(), activity())),
     ],
   };
@@ -67,16 +71,18 @@ function attention() {
 
 const entry = (key, left, right) => h('li', { key }, h('div', left), h('div.end', right));
 
+// zoneList shows the first zones, each with its first nodes. Nodes that are not ready come first.
 function zoneList() {
   const all = model.zones();
-  return panel('Zones', h('ul.entries', all.slice(0, 8).map((zone) => {
+  return panel('Zones', all.slice(0, MOST_ZONES).map((zone) => {
     const nodes = model.nodesIn(zone.name);
-    const tasks = nodes.reduce((total, node) => total + model.tasksOn(node.key).length, 0);
-    const tone = ready(nodes) < nodes.length ? 'warn' : 'good';
-    return entry(zone.key,
-      [h('a', { href: href('nodes', '', `zone:${zone.name}`) }, name(zone.name)), ' ', muted(count(tasks, 'task'))],
-      nodes.length ? status({ tone, text: `${number(ready(nodes))} of ${count(nodes.length, 'node')} ready` }) : muted('No nodes'));
-  })), onward(href('nodes'), all.length > 8 ? `All ${number(all.length)} zones` : 'All nodes'));
+    const first = nodes.toSorted((a, b) => (a.state === 'ready') - (b.state === 'ready')).slice(0, MOST_NODES);
+    return h('div.strip', { key: zone.key },
+      h('div',
+        h('a', { href: href('nodes', '', `zone:${zone.name}`) }, name(zone.name)),
+        note(count(nodes.length, 'node'))),
+      h('div.cells', first.map((node) => cell({ node, tasks: model.tasksOn(node.key) }))));
+  }), onward(href('nodes'), all.length > MOST_ZONES ? `All ${number(all.length)} zones` : 'All nodes'));
 }
 
 function managers() {
