@@ -4,8 +4,9 @@ import { announce } from './announce.js';
 import { h, visible } from './dom.js';
 import { icon } from './icons.js';
 import { tables } from './model.js';
-import { mark, nodeLink, prose, serviceLink } from './parts.js';
+import { mark, name, nodeLink, prose, serviceLink } from './parts.js';
 import { redraw } from './redraw.js';
+import { capital } from './words.js';
 
 // copied is the command that was copied in the last two seconds.
 let copied = null;
@@ -43,11 +44,18 @@ async function copy(text, shown) {
 export const step = ({ text, command: line }) =>
   h('div.step', text && h('p', prose(text)), line && command(line));
 
+// A finding's text has the form "what is wrong: why".
 export function finding({ key, level, text, steps = [], node, service }) {
   const [ofNode, ofService] = [tables.nodes.get(node), tables.services.get(service)];
+  const [, what, why] = text.match(/^(.*?)(?:: (.*))?$/s);
+  const startsWithName = ofNode && what.startsWith(`${ofNode.name} `);
   return h('article.finding', { key },
     mark(level === 'unwell' ? { tone: 'bad', text: 'Problem' } : { tone: 'info', text: 'Advice' }),
     h('div',
-      h('div.subject', h('p.strong', prose(text)), ofNode && nodeLink(ofNode), ofService && serviceLink(ofService)),
+      h('div.subject',
+        h('h3', name(startsWithName ? what : capital(what))),
+        ofNode && nodeLink(ofNode),
+        ofService && serviceLink(ofService)),
+      why && h('p', name(why)),
       steps.map(step)));
 }

@@ -31,7 +31,7 @@ export async function connect(code) {
     } catch (error) {
       if (signal.aborted) return;
       if (error.status === 401) return signOut(code ? 'spent' : 'signed-out');
-      const since = link.state === 'disconnected' ? link.since : now();
+      const since = ['disconnected', 'stale'].includes(link.state) ? link.since : now();
       setLink({ state: 'disconnected', since, text: error.status && error.message, hint: error.hint });
     }
     await new Promise((resume) => setTimeout(resume, pause));

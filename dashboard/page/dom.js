@@ -5,7 +5,7 @@
 const SVG = 'http://www.w3.org/2000/svg';
 
 // Control characters, and characters that are invisible or change the direction of writing.
-const HIDDEN = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu;
+const HIDDEN = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu;
 
 // visible returns the text with an escape such as \u202e in the place of each hidden character.
 // A name can therefore neither reorder the text around it nor pass for another name.

@@ -4,7 +4,7 @@ import { h, patch, visible } from './dom.js';
 import { icon } from './icons.js';
 import { linkBanner, linkStatus } from './link.js';
 import { cluster, problems } from './model.js';
-import { facts, name, several, unseen } from './parts.js';
+import { name, several, unseen } from './parts.js';
 import { href } from './route.js';
 import { VIEWS } from './views.js';
 import { count, number } from './words.js';
@@ -25,6 +25,7 @@ export function drawFrame(view, page, at) {
     h('div.line', h('h1', { tabindex: -1 }, name(page.title)), page.badge),
     page.summary && h('p.muted', page.summary));
 
+  patch(part('found'), page.search && at.filter && count(page.found, 'result'));
   part('search').hidden = !page.search;
   part('filter').placeholder = part('filter').ariaLabel = page.search ?? '';
 }
@@ -42,10 +43,10 @@ function navigation(current) {
   ]);
 }
 
-function caller({ caller: who, grants = [], manager }) {
-  return facts([
-    ['Signed in as', who && name(who)],
-    ['Rights', several(grants, name, { most: 3, none: 'All, at a local socket' })],
-    ['Manager', manager && name(manager)],
-  ]);
+function caller({ caller: who = '', grants = [], manager }) {
+  return [
+    h('p.strong', icon('person'), unseen('Signed in as '), name(who)),
+    several(grants, name, { most: 3, none: 'All rights, at a socket' }),
+    manager && h('p', 'Connected to ', name(manager)),
+  ];
 }

@@ -5,12 +5,13 @@ import { command } from './commands.js';
 import { link } from './connection.js';
 import { h } from './dom.js';
 import { icon } from './icons.js';
-import { prose, status } from './parts.js';
+import { name, prose, status } from './parts.js';
 import { clock, sentence } from './words.js';
 
 const NEW_ADDRESS = 'For a new address, press Enter in the terminal where `wardenctl dashboard` runs.';
 
-// `title` and `about` are for the page without data. `banner` is for a page with old data.
+// `title` heads the page without data, and `banner` a page with old data. `about` stands in for a
+// missing hint from wardenctl, and `last` follows the hint.
 const STATES = {
   live: { tone: 'good', text: 'Live', title: 'Reading the cluster…' },
   connecting: { tone: 'busy', text: 'Connecting', title: 'Reading the cluster…' },
@@ -29,7 +30,7 @@ const STATES = {
     banner: 'The page has lost its connection to wardenctl, and shows old data.',
     command: 'wardenctl dashboard',
   },
-  denied: { tone: 'bad', text: 'No access', title: 'You have no access to this cluster' },
+  denied: { tone: 'bad', text: 'No access', title: 'You have no access to this cluster', last: 'Reload the page to try again.' },
   spent: {
     tone: 'idle',
     text: 'Signed out',
@@ -47,7 +48,10 @@ const STATES = {
 
 export const linkStatus = () => status(STATES[link.state]);
 
-const reasons = ({ about }) => [link.text, link.hint ?? about].filter(Boolean).map((text) => h('p', prose(sentence(text))));
+const reasons = ({ about, last }) => [
+  link.text && h('p', name(sentence(link.text))),
+  [link.hint ?? about, last].map((text) => text && h('p', prose(sentence(text)))),
+];
 
 export function linkBanner() {
   const state = STATES[link.state];

@@ -50,8 +50,15 @@ export function several(rows, draw, { most = 6, to, none = 'None' } = {}) {
 export const meter = (value, max, tone) =>
   h('progress', { class: tone, value: Math.min(value, max), max: max || 1, 'aria-hidden': 'true' });
 
-// prose shows a message from wardenctl, which has commands between backticks.
+// prose shows a message that has commands between backticks. It is not for a message that quotes a
+// user or a node, whose backticks would then pass for advice from Warden.
 export const prose = (text) => text.split('`').map((part, i) => (i % 2 ? h('code', part) : part));
+
+// figure is a large number with a label, and with a total if `of` is given. `to` makes it a link.
+export const figure = (label, value, { of, tone, to } = {}) => h(to ? 'a.figure' : 'div.figure', { key: label, href: to },
+  muted(label),
+  h('span', h('b', number(value)), of !== undefined && ` of ${number(of)}`),
+  tone && meter(value, of, tone));
 
 export const panel = (title, content, aside) =>
   h('section.panel', { key: title }, h('header', h('h2', title), aside), content);

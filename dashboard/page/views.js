@@ -5,6 +5,7 @@
 //   badge    a status beside the heading
 //   summary  a sentence below the heading
 //   search   the label of the filter, if the page has one
+//   found    the number of entries that the filter leaves
 //   body     the content
 
 import { auditView } from './views/audit.js';

@@ -26,20 +26,26 @@ type command struct {
 // atSocket starts the dashboard with the rights of a daemon's socket.
 func atSocket(t testing.TB, socket string) *command {
 	t.Helper()
-	return start(t, t.TempDir(), "--host", "unix://"+socket)
+	return start(t, wardenctl(t, t.TempDir(), "--host", "unix://"+socket))
 }
 
 // as starts the dashboard with the rights of an operator.
 func as(t testing.TB, o *testcluster.Operator) *command {
 	t.Helper()
-	return start(t, o.Config, "--context", strings.TrimSpace(o.Ctl("context", "show")))
+	return start(t, wardenctl(t, o.Config, "--context", o.Name))
 }
 
-// start runs the command with a folder of contexts until the test ends.
-func start(t testing.TB, config string, flags ...string) *command {
-	t.Helper()
-	cmd := exec.Command(filepath.Join(testcluster.Bin(t), "wardenctl"), append(flags, "dashboard", "--no-open")...)
+// wardenctl returns a command that has this folder of contexts.
+func wardenctl(t testing.TB, config string, args ...string) *exec.Cmd {
+	cmd := exec.Command(filepath.Join(testcluster.Bin(t), "wardenctl"), args...)
 	cmd.Env = append(os.Environ(), "WARDEN_CONFIG="+config, "WARDEN_HOST=", "WARDEN_CONTEXT=")
+	return cmd
+}
+
+// start runs wardenctl's dashboard until the test ends.
+func start(t testing.TB, cmd *exec.Cmd) *command {
+	t.Helper()
+	cmd.Args = append(cmd.Args, "dashboard", "--no-open")
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	stdin, err := cmd.StdinPipe()

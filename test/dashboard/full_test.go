@@ -100,7 +100,7 @@ func TestThousandNodes(t *testing.T) {
 	storetest.Propose(t, s, storetest.Report(last, api.TaskState_TASK_FAILED))
 	p.see(".cell", "west-500 Ready (9 tasks|10 tasks, 1 not running)$")
 
-	p.press("/west-499")
+	p.search("west-499")
 	p.see(".card", `^west-499 Worker Ready west-app-81\.50 `)
 
 	// The focus leads on into rows that were not drawn at first.

@@ -1,13 +1,21 @@
 package dashboard
 
 import (
+	"context"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 
+	"warden/internal/netns"
 	"warden/test/bed"
 	"warden/test/testcluster"
 )
@@ -31,12 +39,11 @@ func TestPicture(t *testing.T) {
 	}
 	b.Form(managers, nil)
 	ctl(`swarm update --autolock
-		swarm join-token --rotate --uses 1 --ttl 30m manager
 		zone create edge
 		zone create pci`)
 	hosts := b.Hosts([]string{"app-1", "app-2", "app-3", "edge-1", "edge-2", "pay-1", "pay-2", "pay-3"})
 	for zone, workers := range map[string][]*bed.Host{"default": hosts[:3], "edge": hosts[3:5], "pci": hosts[5:]} {
-		token := m.Token("--zone", zone, "--ttl", "12h", "worker")
+		token := m.Token("--zone", zone, "worker")
 		for _, w := range workers {
 			w.Join(token, m)
 		}
@@ -54,7 +61,9 @@ func TestPicture(t *testing.T) {
 		network create --internal --zone default --zone pci checkout
 		network create --zone pci cards
 		node update --label-add disk=ssd app-1
-		operator invite alice --role deployer --zone default --ttl 24h`)
+		swarm join-token --rotate --zone edge --uses 2 --ttl 12h worker
+		swarm join-token --rotate --uses 1 --ttl 30m manager
+		operator invite bob --role deployer --zone default --ttl 24h`)
 	for _, service := range []string{
 		"proxy --zone edge --mode global --network front --publish 443:8443 --secret tls-key",
 		"assets --zone edge --replicas 4 --network front",
@@ -68,15 +77,20 @@ func TestPicture(t *testing.T) {
 	} {
 		ctl("service create --name " + service + " host " + bed.EchoPath + " serve shop 8443")
 	}
-	p := open(t, atSocket(t, filepath.Join(b.Dir, m.Name, "sock")))
+	dashboard, alice := loggedIn(t, m)
+	p := open(t, dashboard)
 	p.see(".figures", "Tasks running 26 of 27")
-	ctl("service update --update-parallelism 2 --update-delay 1h --env-add VERSION=2 storefront")
+	p.visit("audit?q=finish+update")
+	p.see("#view", "storefront") // The shop has settled.
+	alice("service update --update-parallelism 2 --update-delay 1h --env-add VERSION=2 storefront")
 	p.visit("services")
 	p.see("#view", "2 of 6 tasks updated")
 	testcluster.AwaitRunning(t, m, "storefront", 6)
 
+	alice("secret create --zone pci gateway-key " + value)
+	alice("service scale cart=4")
 	p.visit("overview")
-	p.see(".figures", "Tasks running 26 of 27")
+	p.see(".figures", "Tasks running 27 of 28")
 	p.save(path)
 	if os.Getenv("WARDEN_TEST_SHOTS") == "" {
 		return
@@ -99,4 +113,35 @@ func TestPicture(t *testing.T) {
 	p.scheme("light")
 	p.do(chromedp.EmulateViewport(390, 1400, chromedp.EmulateMobile))
 	tour("phone-")
+}
+
+// loggedIn logs an admin in with the context "shop", and starts her dashboard. Only the bed reaches
+// the managers, so wardenctl runs on the manager's host. A port is forwarded to it, as SSH would do.
+func loggedIn(t *testing.T, m *bed.Host) (c *command, ctl func(line string)) {
+	config, network := t.TempDir(), filepath.Join(filepath.Dir(m.Root()), "ns", "net")
+	inBed := func(args ...string) *exec.Cmd {
+		plain := wardenctl(t, config, args...)
+		cmd := exec.Command("nsenter", append([]string{"--net=" + network}, plain.Args...)...)
+		cmd.Env = plain.Env
+		return cmd
+	}
+	run := func(line string) {
+		if out, err := inBed(strings.Fields(line)...).CombinedOutput(); err != nil {
+			t.Fatalf("wardenctl: %v\n%s", err, out)
+		}
+	}
+	run("login --name shop --invitation " + m.Ctl("operator", "invite", "-q", "alice", "--role", "admin") + " " + m.Address())
+	c = start(t, inBed("--context", "shop"))
+
+	target, err := url.Parse(c.origin)
+	check(t, err)
+	forward := httputil.NewSingleHostReverseProxy(target)
+	forward.Transport = &http.Transport{DisableKeepAlives: true, DialContext: func(_ context.Context, _, address string) (conn net.Conn, err error) {
+		err = netns.Do(network, func() error { conn, err = net.Dial("tcp", address); return err })
+		return conn, err
+	}}
+	server := httptest.NewServer(forward)
+	t.Cleanup(server.Close)
+	c.first, c.origin = server.URL+strings.TrimPrefix(c.first, c.origin), server.URL
+	return c, func(line string) { run("--context shop " + line) }
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // markup would run a script and ask another host if the page parsed it.
-const markup = `<img src=//127.0.0.1:1/x onerror="console.log(1)"><b>`
+const markup = `<img src=//127.0.0.1:1/x onerror="console.log(1)"><b>` + "`x`"
 
 // long is the longest name that a service can have. It has no place for a line break.
 var long = strings.Repeat("w", 63)
@@ -37,18 +37,19 @@ func TestDashboard(t *testing.T) {
 	testcluster.Root(t)
 	needChromium(t)
 	c := testcluster.New(t)
-	m, w := c.Host("boss"), c.Host("worker")
-	m.Ctl("swarm", "init", "--autolock")
-	s := &story{manager: m, worker: w, unlockKey: m.Line("swarm", "unlock-key", "-q")}
+	m, w := c.Host("boss"), c.Host("mule")
+	s := &story{manager: m, worker: w}
+	s.unlockKey = regexp.MustCompile(`WDNKEY-\S+`).FindString(m.Ctl("swarm", "init", "--autolock"))
 	w.Join(m.Token("worker"), m)
 	m.CtlIn(testcluster.Canary, "secret", "create", "web-key", "-")
-	m.Ctl("node", "update", "--label-add", "markup="+markup, "--label-add", "mirror=a\u202ebc\u0085\u200b", "worker")
+	m.Ctl("node", "update", "--label-add", "markup="+markup, "--label-add", "mirror=a\u202ebc\u0085\u200b", "mule")
 	for _, line := range []string{
 		"zone create pci",
 		"network create --internal --zone pci backend",
+		"network create --zone pci front",
 		"service create --name web --replicas 2 --secret web-key host sleep 1000",
 		"service create --name " + long + " host sleep 1000",
-		"service create --name shop --zone pci --network backend --publish 8080:80 host sleep 1000",
+		"service create --name shop --zone pci --network backend --network front --publish 8080:80 host sleep 1000",
 		"service create --name db --zone pci --network backend host sleep 1000",
 	} {
 		m.Ctl(strings.Fields(line)...)
@@ -73,20 +74,20 @@ func (s *story) views(t *testing.T) {
 	p := open(t, s.dashboard)
 	p.see(".figures", "Nodes ready 2 of 2")
 	p.see(".entries", "boss Leader Unlocked")
-	p.see(".findings", "wardenctl service ps")
+	p.see(".findings", "wardenctl .*service explain shop")
 
 	p.visit("nodes")
-	p.see(".card", `worker Worker Ready web\.1 Running web\.2 Running`)
+	p.see(".card", `mule Worker Ready web\.1 Running web\.2 Running`)
 	p.see(".queue", `db\.1 Pending shop\.1 Pending`)
 	p.holds(`new Set([...document.querySelectorAll('.card:not(.queue) .tile')].map(e => getComputedStyle(e).backgroundColor)).size === 2`)
-	p.follow("worker")
+	p.follow("mule")
 	p.follow("If it were stolen")
-	p.see("h1", "If worker were stolen")
+	p.see("h1", "If mule were stolen")
 	p.see("#view tbody", "web-key 1 .* Still in use")
-	p.see(".steps", "wardenctl node rm .*--compromised")
+	p.see(".steps", "wardenctl .*node rm .*--compromised")
 	p.follow("web")
 	p.follow("web-key")
-	p.see("#view", "Services that use it web Nodes that have it .* worker default")
+	p.see("#view", "Services that use it .* web default Running Nodes that have it .* mule default")
 	p.do(chromedp.Reload())
 	p.see("h1", "^web-key$")
 	eval[bool](p, `() => (history.back(), true)`)
@@ -99,9 +100,9 @@ func (s *story) views(t *testing.T) {
 	p.visit("services/%zz")
 	p.see("h1", "No such service")
 	p.visit("expiry")
-	p.see("#view tbody", "^[^.]*Join token .* worker .*Node certificate .* Root CA")
+	p.see("#view tbody", "^[^.]*Join token .* mule .*Node certificate .*Root CA")
 	p.visit("reach?q=backend")
-	p.see(".matrix tbody", "^db Itself Shared network No shop Shared network Itself No Outside No Open ports only Itself$")
+	p.see(".matrix tbody", "^db Itself Shared network No shop Shared network Itself May call out Outside No Open ports only Itself$")
 	p.visit("audit?q=create+secret")
 	p.see("#view tbody", "^Create secret .* secret web-key")
 
@@ -131,10 +132,10 @@ func (s *story) keyboard(t *testing.T) {
 	p.tabTo("^Exposure$")
 	p.press(kb.Enter)
 	p.see("h1:focus", "^Exposure$")
-	p.press("/web-key")
-	p.see("#view tbody", "^worker")
+	p.search("web-key")
+	p.see("#view tbody", "^mule")
 	p.holds(`location.hash === '#/theft?q=web-key'`)
-	p.tabTo("^worker$")
+	p.tabTo("^mule$")
 	p.press(kb.Enter)
 	p.see(".steps", "wardenctl")
 	p.tabTo("^Copy$")
@@ -145,7 +146,7 @@ func (s *story) keyboard(t *testing.T) {
 	p.tabTo("^Nodes$")
 	p.press(kb.Enter)
 	p.see("h1:focus", "^Nodes$")
-	p.press("/")
+	p.search("")
 	call(p, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Commands: []string{"paste"}})
 	if got := eval[string](p, `() => document.activeElement.value`); got != want {
 		t.Errorf("the clipboard has %q, want %q", got, want)
@@ -163,8 +164,10 @@ func (s *story) typedText(t *testing.T) {
 	shows("markup=" + markup)
 	shows(`mirror=a\u202ebc\u0085\u200b`)
 	p.shot("hostile-labels")
-	p.visit("services")
-	shows(markup)
+	for _, view := range []string{"overview", "services"} {
+		p.visit(view)
+		shows(markup)
+	}
 	p.visit("nodes?q=%3Cimg+src%3Dnothing%3E%1B%E2%80%AE")
 	shows(`<img src=nothing>\u001b\u202e`)
 
@@ -255,7 +258,7 @@ func (s *story) zonedViewer(t *testing.T) {
 	p.shot("not-permitted")
 	for _, view := range append(slices.Clone(views), "theft/"+s.worker.ID()) {
 		p.visit(view)
-		if found := regexp.MustCompile(`web-key|picky|\bworker\b`).FindString(p.text("#view :is(a, bdi, code)")); found != "" {
+		if found := regexp.MustCompile(`web-key|picky|mule`).FindString(p.text("#view :is(a, bdi, code)")); found != "" {
 			t.Errorf("the view %s shows %q of another zone", view, found)
 		}
 	}
@@ -298,7 +301,7 @@ func (s *story) outages(t *testing.T) {
 	p.see("#banner", "may be out of date")
 	p.see(".figures", "Tasks running")
 	s.manager.Start()
-	p.see("main", "wardenctl swarm unlock")
+	p.see("main", "wardenctl .*swarm unlock")
 	p.shot("stale")
 	s.manager.CtlIn(s.unlockKey, "swarm", "unlock")
 	p.see("#link", "Live")

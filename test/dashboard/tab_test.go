@@ -14,6 +14,7 @@ import (
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/runtime"
@@ -23,7 +24,7 @@ import (
 )
 
 // patience ends only waits that have failed.
-const patience = 2 * time.Minute
+const patience = 25 * time.Second
 
 // views are the fragments of the views in the navigation.
 var views = []string{"overview", "nodes", "services", "expiry", "secrets", "theft", "reach", "audit"}
@@ -197,6 +198,14 @@ func (p *tab) follow(text string) {
 func (p *tab) press(keys string) {
 	p.t.Helper()
 	p.do(chromedp.KeyEvent(keys))
+}
+
+// search presses "/" and types the words. chromedp would send the key and its character apart, and
+// the page could then not keep the character from the filter.
+func (p *tab) search(words string) {
+	p.t.Helper()
+	call(p, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Key: "/", Text: "/"})
+	p.press(words)
 }
 
 // shot saves a picture of the window in the folder WARDEN_TEST_SHOTS, if that variable is set.

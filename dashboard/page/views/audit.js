@@ -15,15 +15,20 @@ export function auditView({ filter, matches }) {
     title: 'Audit log',
     summary: ['The newest records. ', h('code', 'wardenctl audit ls'), ' searches the whole log.'],
     search: audit().length > 0 ? 'Filter by actor, action or object' : null,
+    found: rows.length,
     body: [limits('audit'), h('div.panel', !rows.length ? nothing : table('Audit records', rows, [
       { title: 'Action', cell: (row) => [capital(row.action), note(`Record ${row.number}`, row.count > 1 && `, ${count(row.count, 'call')}`)] },
-      { title: 'Objects', cell: (row) => several(row.objects ?? [], (object) => h('span.object', name(object)), { most: 3 }) },
+      { title: 'Objects', cell: objects },
       { title: 'Actor', cell: (row) => [name(row.actor), origin(row)] },
       { title: 'Result', width: 'narrow', cell: result },
       { title: 'Time', width: 'medium', cell: (row) => [when(row.time), note(date(row.time))] },
     ]))],
   };
 }
+
+// objects names equal objects once, with their number.
+const objects = (row) => several([...Map.groupBy(row.objects ?? [], (text) => text)],
+  ([text, { length }]) => h('span.object', name(text), length > 1 && muted(` × ${length}`)), { most: 3 });
 
 const origin = ({ address, via }) => (address || via) && note(address && ['from ', name(address), ' '], via && ['at ', name(via)]);
 

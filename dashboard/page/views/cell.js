@@ -4,7 +4,7 @@ import { colourOf } from '../colours.js';
 import { h } from '../dom.js';
 import { mark, name, unseen } from '../parts.js';
 import { href } from '../route.js';
-import { nodeState, taskState } from '../states.js';
+import { nodeRole, nodeState, taskState } from '../states.js';
 import { count, number } from '../words.js';
 import { taskName } from './tasks.js';
 
@@ -21,6 +21,8 @@ export function cell({ node, tasks }) {
   return h('a.cell', { key: node.key, class: state.tone, href: href('nodes', node.key) },
     h('span.line', name(node.name), mark(state)),
     h('span.dots', { 'aria-hidden': 'true' },
-      tasks.slice(0, MOST_DOTS).map(dot), tasks.length > MOST_DOTS && `+${number(tasks.length - MOST_DOTS)}`),
+      !tasks.length && (node.role === 'manager' ? nodeRole(node) : 'No tasks'),
+      tasks.slice(0, MOST_DOTS).map(dot),
+      tasks.length > MOST_DOTS && `+${number(tasks.length - MOST_DOTS)}`),
     unseen(`${count(tasks.length, 'task')}${idle ? `, ${number(idle)} not running` : ''}`));
 }

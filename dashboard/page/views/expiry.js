@@ -1,9 +1,9 @@
 // Certificates, keys and tokens, with the next to expire first.
 
-import { step } from '../commands.js';
+import { command, step } from '../commands.js';
 import { h } from '../dom.js';
 import { expiries, tables } from '../model.js';
-import { empty, limits, name, noMatch, nodeLink, note, status, when } from '../parts.js';
+import { empty, limits, name, noMatch, nodeLink, note, prose, status, when } from '../parts.js';
 import { expiryState } from '../states.js';
 import { table } from '../table.js';
 import { capital, date } from '../words.js';
@@ -15,13 +15,14 @@ export function expiryView({ filter, matches }) {
   const nothing = filter ? noMatch(filter) : empty('expiry', 'You can see no certificates or tokens');
   return {
     title: 'Certificates and tokens',
-    summary: 'Everything that grants access and has an end, with the next to expire first.',
+    summary: 'Certificates, operator keys, join tokens and invitations. The next to expire comes first.',
     search: 'Filter by name or kind',
+    found: rows.length,
     body: [limits('zones', 'tokens', 'operators'), h('div.panel', !rows.length ? nothing : table('Certificates and tokens', rows, [
       { title: 'Name', cell: title },
       { title: 'Kind', width: 'medium', cell: expiryKind },
       { title: 'Expires', width: 'medium', cell: (row) => [when(row.expires), note(date(row.expires))] },
-      { title: 'State', width: 'wide', cell: state },
+      { title: 'State', cell: state },
     ]))],
   };
 }
@@ -31,9 +32,10 @@ function title(row) {
   return [node ? nodeLink(node) : name(row.name), row.detail && note(name(row.detail))];
 }
 
-// A row has its step if it needs attention, or if it lets somebody in who is not there yet.
+// The step of a row that is well stays folded.
 function state(row) {
   const current = expiryState(row);
-  const open = ['join token', 'invitation'].includes(row.kind);
-  return [status(current), row.step && (open || current.tone !== 'good') && step(row.step)];
+  if (!row.step) return status(current);
+  if (current.tone !== 'good') return [status(current), step(row.step)];
+  return [status(current), row.step.command && h('details', h('summary', prose(row.step.text)), command(row.step.command))];
 }

@@ -27,6 +27,7 @@ export function nodesView({ filter, matches }) {
     summary: `${count(tables.nodes.size, 'node')} with ${count(tables.tasks.size - tasksOn('').length, 'task')}. ` +
       'Each task has the colour of its service.',
     search: 'Filter by node, service or label',
+    found: shown.reduce((total, { cards, queue }) => total + cards.length + queue.length, 0),
     body: [
       limits('zones'),
       shown.length

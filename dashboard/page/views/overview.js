@@ -5,7 +5,7 @@ import { finding } from '../commands.js';
 import { link } from '../connection.js';
 import { h } from '../dom.js';
 import * as model from '../model.js';
-import { empty, limits, meter, muted, name, nodeLink, note, onward, panel, status, when } from '../parts.js';
+import { empty, figure, limits, muted, name, nodeLink, note, onward, panel, status, when } from '../parts.js';
 import { href } from '../route.js';
 import { expiryState, lockState, nodeRole, serviceState } from '../states.js';
 import { capital, count, number } from '../words.js';
@@ -44,20 +44,14 @@ function figures() {
   const services = model.services();
   const sum = (field) => services.reduce((total, service) => total + (service[field] ?? 0), 0);
   const settled = services.filter((service) => ['good', 'idle'].includes(serviceState(service).tone));
+  const part = (label, value, of, to) => figure(label, value, { of, to, tone: value < of ? 'warn' : 'good' });
   return h('div.figures',
-    figure('Nodes ready', ready(nodes), nodes.length, href('nodes')),
+    part('Nodes ready', nodes.filter((node) => node.state === 'ready').length, nodes.length, href('nodes')),
     cluster.managers > 0 &&
-      figure('Managers reachable', cluster.managersReachable ?? 0, cluster.managers, href('nodes', '', 'manager')),
-    figure('Services settled', settled.length, services.length, href('services')),
-    figure('Tasks running', sum('running'), sum('wanted') - sum('done'), href('services')));
+      part('Managers reachable', cluster.managersReachable ?? 0, cluster.managers, href('nodes', '', 'manager')),
+    part('Services settled', settled.length, services.length, href('services')),
+    part('Tasks running', sum('running'), sum('wanted') - sum('done'), href('services')));
 }
-
-const ready = (nodes) => nodes.filter((node) => node.state === 'ready').length;
-
-const figure = (label, value, total, to) => h('a.figure', { key: label, href: to },
-  muted(label),
-  h('span.value', h('b', number(value)), ` of ${number(total)}`),
-  meter(value, total, value < total ? 'warn' : 'good'));
 
 const list = (label, items) => blocks({ name: label, selector: 'div.findings', items, draw: finding, itemHeight: 130 });
 
@@ -99,8 +93,8 @@ function expiring() {
   return next.length > 0 && panel('Expires next', h('ul.entries', next.map((row) => {
     const state = expiryState(row);
     return entry(row.key,
-      [name(row.name), note(expiryKind(row))],
-      [when(row.expires), note(state.tone === 'good' ? row.renews && state.text : status(state))]);
+      [expiryKind(row), ' ', muted(name(row.name))],
+      [when(row.expires), state.tone !== 'good' && note(status(state))]);
   })), onward(href('expiry'), 'All certificates'));
 }
 

@@ -4,7 +4,7 @@ import { h } from '../dom.js';
 import { icon } from '../icons.js';
 import { membersOf, rowsOf, services, tables } from '../model.js';
 import {
-  empty, limits, muted, name, noMatch, note, panel, prose, serviceLink, several, status, tag, unseen,
+  empty, limits, muted, name, noMatch, note, panel, serviceLink, several, status, tag, unseen,
 } from '../parts.js';
 import { href } from '../route.js';
 import { table } from '../table.js';
@@ -12,6 +12,8 @@ import { count } from '../words.js';
 import { ports } from './services.js';
 
 const MOST_IN_MATRIX = 16;
+
+const WITHOUT_NETWORKS = new Map([['host', 'The host network'], ['bridge', "The Docker Engine's bridge"]]);
 
 const networksOf = (service) => rowsOf(tables.networks, service.networks);
 const isOpen = (service) => service.net === 'host' || Boolean(service.ports);
@@ -24,6 +26,7 @@ export function reachView({ filter, matches }) {
     title: 'Reachability',
     summary: 'Services reach each other over the networks that they share, and at published ports.',
     search: 'Filter by service or network',
+    found: rows.length,
     body: [limits('zones'), !rows.length ? h('div.panel', nothing) : [
       rows.length > 1 && rows.length <= MOST_IN_MATRIX && matrix(rows),
       panel('By service', table('Reachability by service', rows, [
@@ -39,7 +42,7 @@ export function reachView({ filter, matches }) {
 // peers lists the networks of a service, each with its other members.
 export function peers(service, most) {
   const networks = networksOf(service);
-  if (!networks.length) return muted('In no network');
+  if (!networks.length) return muted(WITHOUT_NETWORKS.get(service.net) ?? 'In no network');
   return networks.map((network) => h('div.network', { key: network.key },
     tag(network.internal ? `${network.name} (internal)` : network.name),
     several(membersOf(network.key).filter((other) => other !== service), serviceLink,
@@ -52,9 +55,10 @@ export function inbound(service) {
   return service.ports ? ports(service, 3) : muted('Closed');
 }
 
-export const outbound = (service) => [
-  service.egress ? 'Allowed' : muted('Blocked'),
-  service.reach?.map((text) => note(prose(text))),
+// The first sentence about an ordinary service only repeats "Allowed" or "Blocked".
+export const outbound = ({ egress, net, reach = [] }) => [
+  egress ? 'Allowed' : muted('Blocked'),
+  reach.slice(net === 'own' ? 1 : 0).map((text) => note(text)),
 ];
 
 // The ways in which a caller reaches a service.
@@ -62,9 +66,13 @@ const NETWORK = { kind: 'shared', symbol: 'check', text: 'Shared network' };
 const PORT = { kind: 'port', symbol: 'port', text: 'Open ports only' };
 const EGRESS = { kind: 'port', symbol: 'arrow', text: 'May call out' };
 
+// way follows the rules in docs/networks.md.
 function way(from, to) {
   if (from.networks?.some((key) => to.networks?.includes(key))) return NETWORK;
-  return from.egress && isOpen(to) && PORT;
+  if (from.net === 'none') return null;
+  if (from.net !== 'own' && (to.net === 'host' || to.net === 'bridge')) return NETWORK; // that of the nodes
+  const atOwnNode = to.net === 'host' && from.zone === to.zone && tables.zones.get(from.zone)?.hostPorts;
+  return (atOwnNode || (from.egress && to.ports)) && PORT;
 }
 
 const sign = ({ kind, symbol }) => h('span.way', { class: kind }, icon(symbol));

@@ -4,17 +4,18 @@ import { step } from '../commands.js';
 import { h } from '../dom.js';
 import { cluster, now, rowsOf, secrets, tables } from '../model.js';
 import {
-  empty, facts, gone, limits, name, noMatch, nodeLink, note, panel, secretLink, serviceLink, several, tag,
+  empty, facts, gone, limits, name, noMatch, nodeLink, note, panel, secretLink, serviceLink, several, status, tag,
 } from '../parts.js';
 import { href } from '../route.js';
+import { serviceState } from '../states.js';
 import { table } from '../table.js';
-import { count, date, duration } from '../words.js';
+import { capital, count, date, duration } from '../words.js';
 
 const kind = (secret) => (secret.login ? 'Registry login' : 'Secret');
 const users = (secret) => rowsOf(tables.services, secret.services);
 const holders = (secret) => rowsOf(tables.nodes, secret.nodes);
 const zones = (secret) => several(secret.zones ?? [], tag, { none: 'Any zone' });
-const age = (secret) => [duration(now() - secret.changed), note(date(secret.changed))];
+const age = (secret) => [capital(duration(now() - secret.changed)), note(date(secret.changed))];
 const past = ({ pastNodes }) => pastNodes > 0 && note(`${count(pastNodes, 'other node')} once had it`);
 
 export function secretsView({ filter, matches }) {
@@ -30,8 +31,9 @@ export function secretsView({ filter, matches }) {
     title: 'Secrets',
     summary: 'The oldest value comes first. The dashboard never reads a value.',
     search: 'Filter by secret, service or node',
+    found: rows.length,
     body: [limits('secrets'), h('div.panel', !rows.length ? nothing : table('Secrets', rows, [
-      { title: 'Secret', cell: (secret) => [secretLink(secret), note(secret.login && 'Registry login, ', `version ${secret.version}`)] },
+      { title: 'Secret', cell: (secret) => [secretLink(secret), note(secret.login ? 'Registry login, version ' : 'Version ', secret.version)] },
       { title: 'Age', width: 'medium', cell: age },
       { title: 'Zones', width: 'narrow', cell: zones },
       { title: 'Services', cell: (secret) => several(users(secret), serviceLink, { ...all(secret), none: 'Not in use' }) },
@@ -43,13 +45,17 @@ export function secretsView({ filter, matches }) {
 export function secretView({ id }) {
   const secret = tables.secrets.get(id);
   if (!secret) return gone('secret');
-  const nodes = holders(secret);
+  const [services, nodes] = [users(secret), holders(secret)];
   return {
     title: secret.name,
     summary: `${kind(secret)}, version ${secret.version}`,
     body: h('div.split',
       h('div.stack',
-        panel('Services that use it', h('div.padded', several(users(secret), serviceLink, { most: Infinity }))),
+        panel('Services that use it', !services.length ? h('p.padded.muted', 'None') : table('Services', services, [
+          { title: 'Service', cell: serviceLink },
+          { title: 'Zone', cell: (service) => tag(service.zone) },
+          { title: 'State', cell: (service) => status(serviceState(service)) },
+        ])),
         panel('Nodes that have it', !nodes.length ? h('p.padded.muted', 'None') : table('Nodes', nodes, [
           { title: 'Node', cell: nodeLink },
           { title: 'Zone', cell: (node) => tag(node.zone) },

@@ -19,6 +19,7 @@ export function servicesView({ filter, matches }) {
     title: 'Services',
     summary: `${count(services().length, 'service')}, with their replicas, ports and updates.`,
     search: 'Filter services',
+    found: rows.length,
     body: [limits('zones'), h('div.panel', !rows.length ? nothing : table('Services', rows, [
       { title: 'Service', cell: (service) => [serviceLink(service), note(name(shortImage(service.image)))] },
       { title: 'Zone', width: 'narrow', cell: (service) => tag(service.zone) },

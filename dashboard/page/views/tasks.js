@@ -21,7 +21,7 @@ function place(task) {
 const state = (task) => [
   status(taskState(task)),
   task.why && note(name(task.why)),
-  task.outdated && note('The update will replace this task.'),
+  task.outdated && note('Old version'),
 ];
 
 export function tasksPanel(tasks, { withNodes }) {

@@ -6,7 +6,7 @@ import { h } from '../dom.js';
 import { icon } from '../icons.js';
 import { derived, nodes, rowsOf, secretsOn, tables, tasksOn } from '../model.js';
 import {
-  empty, facts, gone, limit, limits, muted, name, noMatch, note, onward, panel, prose, secretLink, serviceLink,
+  empty, facts, figure, gone, limit, limits, muted, name, noMatch, note, onward, panel, secretLink, serviceLink,
   several, status, tag, when,
 } from '../parts.js';
 import { redraw } from '../redraw.js';
@@ -29,6 +29,7 @@ export function targetsView({ filter, matches }) {
     title: 'Exposure',
     summary: 'Choose a node to see what its theft would expose, and what to do then.',
     search: 'Filter by node or secret',
+    found: rows.length,
     body: [limits('zones'), h('div.panel', !rows.length ? nothing : table('Nodes to choose from', rows, [
       { title: 'Node', cell: (node) => onward(href('theft', node.key), name(node.name)) },
       { title: 'Role', width: 'narrow', cell: nodeRole },
@@ -75,17 +76,22 @@ export function theftView({ id }) {
 
 function reportBody(report) {
   const tone = report.everything ? 'bad' : 'busy';
+  const exposed = report.secrets?.filter((secret) => secret.current && !secret.removed).length ?? 0;
   const services = (keys) => several(rowsOf(tables.services, keys), serviceLink, { most: 100 });
   const names = (list = []) => several(list, tag, { most: 100 });
   return [
-    h('div.banner', { class: tone }, icon('theft'), h('p.strong', prose(report.summary))),
+    h('div.banner', { class: tone }, icon('theft'), h('p', report.summary)),
     limit(report.limit),
+    !report.everything && h('div.figures',
+      figure('Secrets exposed', exposed, { of: tables.secrets.size }),
+      figure('Services on the node', report.services?.length ?? 0, { of: tables.services.size }),
+      figure('Further services in reach', report.reachable?.length ?? 0)),
     h('div.split',
       h('div.stack',
         secretsPanel(report.secrets ?? []),
         panel('What else the thief gets', facts([
-          ['Runs tasks of', services(report.services)],
-          ['Can call', services(report.reachable)],
+          ['Services', services(report.services)],
+          ['In reach', services(report.reachable)],
           ['Networks', names(rowsOf(tables.networks, report.networks).map((network) => network.name))],
           ['Configs', names(report.configs)],
           ['Volumes', names(report.volumes)],
@@ -105,7 +111,7 @@ function secretsPanel(secrets) {
     !secrets.length ? empty('good', 'This node has had no secret that you can see') : table('Exposed secrets', secrets, [
       { title: 'Secret', cell: (secret) => [name(secret.name), secret.login && note('Registry login')] },
       { title: 'Versions', cell: versions },
-      { title: 'First received', cell: (secret) => (secret.first ? when(secret.first) : muted('At creation')) },
+      { title: 'First received', cell: (secret) => (secret.first ? when(secret.first) : muted('Not recorded')) },
       { title: 'Value', cell: value },
     ]), muted(number(secrets.length)));
 }
