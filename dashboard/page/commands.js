@@ -16,7 +16,7 @@ export function command(text) {
   const done = copied === text;
   const onclick = (event) => copy(text, event.currentTarget.previousSibling);
   return h('div.command',
-    h('code', text),
+    h('code', text.split(' ').map((word, i) => [i > 0 && ' ', h('span', word)])), // No line ends within a flag.
     h('button', { type: 'button', 'aria-label': `Copy ${text}`, onclick },
       icon(done ? 'check' : 'copy'), done ? 'Copied' : 'Copy'));
 }

@@ -1,5 +1,6 @@
 // What surrounds every view: the navigation, the operator's name, the heading and the filter.
 
+import { link } from './connection.js';
 import { h, patch, visible } from './dom.js';
 import { icon } from './icons.js';
 import { linkBanner, linkStatus } from './link.js';
@@ -14,7 +15,8 @@ const part = (id) => document.getElementById(id);
 export function drawFrame(view, page, at) {
   const known = cluster();
   document.body.classList.toggle('bare', !known);
-  document.title = visible(`${page.title} · Warden`);
+  document.body.classList.toggle('old', link.state !== 'live');
+  document.title = visible([page.title, known?.source, 'Warden'].filter(Boolean).join(' · '));
 
   patch(part('link'), linkStatus());
   patch(part('nav'), known && navigation(view));
@@ -43,10 +45,10 @@ function navigation(current) {
   ]);
 }
 
-function caller({ caller: who = '', grants = [], manager }) {
+function caller({ caller: who = '', grants = [], source = '', manager }) {
   return [
     h('p.strong', icon('person'), unseen('Signed in as '), name(who)),
     several(grants, name, { most: 3, none: 'All rights, at a socket' }),
-    manager && h('p', 'Connected to ', name(manager)),
+    h('p.source', { title: source }, manager && [name(manager), ' via '], name(source)),
   ];
 }

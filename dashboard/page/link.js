@@ -6,7 +6,7 @@ import { link } from './connection.js';
 import { h } from './dom.js';
 import { icon } from './icons.js';
 import { name, prose, status } from './parts.js';
-import { clock, sentence } from './words.js';
+import { date, sentence } from './words.js';
 
 const NEW_ADDRESS = 'For a new address, press Enter in the terminal where `wardenctl dashboard` runs.';
 
@@ -56,7 +56,7 @@ const reasons = ({ about, last }) => [
 export function linkBanner() {
   const state = STATES[link.state];
   return state.banner && h('div.banner', { class: state.tone }, icon(state.tone),
-    h('div', h('p.strong', state.banner, link.since && ` It is from ${clock(link.since)}.`), reasons(state)));
+    h('div', h('p.strong', state.banner, link.since && ` It was last current on ${date(link.since)}.`), reasons(state)));
 }
 
 export function withoutData() {

@@ -1,13 +1,13 @@
-// The start of the page: it connects, and draws the view that the URL's fragment names.
+// Draws the view that the URL's fragment names, and handles navigation and the filter.
 
+import './start.js';
 import { forgetBlocks } from './blocks.js';
-import { connect } from './connection.js';
 import { patch } from './dom.js';
 import { drawFrame } from './frame.js';
+import { withoutData } from './link.js';
 import { cluster } from './model.js';
 import { onRedraw, redraw } from './redraw.js';
-import { href, matcher, route, setFilter } from './route.js';
-import { withoutData } from './link.js';
+import { matcher, route, setFilter } from './route.js';
 import { viewNamed } from './views.js';
 
 const filter = document.getElementById('filter');
@@ -34,16 +34,7 @@ function draw() {
   }
 }
 
-// takeCode returns the code of a one-time address, and removes the code from the address bar.
-function takeCode() {
-  const code = location.hash.match(/^#code=([!-~]+)$/)?.[1];
-  if (code) history.replaceState(null, '', href('overview'));
-  return code;
-}
-
 addEventListener('hashchange', () => {
-  const code = takeCode();
-  if (code) connect(code);
   if (history.state === null) positions.delete(location.hash); // A link was followed.
   history.replaceState('visited', '');
   const position = positions.get(location.hash) ?? 0;
@@ -72,7 +63,6 @@ addEventListener('keydown', (event) => {
 document.getElementById('skip').addEventListener('click', () => heading().focus());
 
 history.scrollRestoration = 'manual';
-connect(takeCode());
 history.replaceState('visited', '');
 filter.value = route().filter;
 onRedraw(draw);

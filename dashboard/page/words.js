@@ -4,7 +4,6 @@ import { now } from './model.js';
 
 const numbers = new Intl.NumberFormat('en');
 const dates = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeStyle: 'short' });
-const clocks = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 
 export const number = (n = 0) => numbers.format(n);
 
@@ -19,9 +18,8 @@ export function sentence(text) {
   return /[.!?]$/.test(text) ? start : `${start}.`;
 }
 
-// Both are in the browser's time zone.
+// date is in the browser's time zone.
 export const date = (time) => dates.format(time);
-export const clock = (time) => clocks.format(time);
 
 const MINUTE = 60_000;
 export const DAY = 24 * 60 * MINUTE;

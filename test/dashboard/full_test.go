@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 	"google.golang.org/grpc"
 
 	"warden"
@@ -105,14 +106,11 @@ func TestThousandNodes(t *testing.T) {
 
 	// The focus leads on into rows that were not drawn at first.
 	p.visit("theft")
-	p.holds(`!document.querySelector('#view').innerText.includes('east-100')`)
-	for range 100 {
-		eval[bool](p, `() => ([...document.querySelectorAll('#view tbody a')].at(-1).focus(), true)`)
-		if p.settle(); eval[bool](p, `() => document.querySelector('#view').innerText.includes('east-100')`) {
-			return
-		}
-	}
-	t.Error("moving the focus down the table does not bring up further rows")
+	p.see("#view tbody th", "east-23$")
+	eval[bool](p, `() => ([...document.querySelectorAll('#view tbody a')].at(-1).focus(), true)`)
+	p.see("#view tbody th", "east-47")
+	p.press(kb.Tab)
+	p.see(":focus", "^east-24$")
 }
 
 // BenchmarkFirstPicture measures the time from opening a one-time address to the first frame with the

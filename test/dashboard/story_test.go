@@ -37,7 +37,7 @@ func TestDashboard(t *testing.T) {
 	testcluster.Root(t)
 	needChromium(t)
 	c := testcluster.New(t)
-	m, w := c.Host("boss"), c.Host("mule")
+	m, w := c.Host("boss", "--hostname", "boss<img>\u202e"), c.Host("mule")
 	s := &story{manager: m, worker: w}
 	s.unlockKey = regexp.MustCompile(`WDNKEY-\S+`).FindString(m.Ctl("swarm", "init", "--autolock"))
 	w.Join(m.Token("worker"), m)
@@ -73,7 +73,7 @@ func TestDashboard(t *testing.T) {
 func (s *story) views(t *testing.T) {
 	p := open(t, s.dashboard)
 	p.see(".figures", "Nodes ready 2 of 2")
-	p.see(".entries", "boss Leader Unlocked")
+	p.see(".entries", `boss<img>\\u202e Leader Unlocked`)
 	p.see(".findings", "wardenctl .*service explain shop")
 
 	p.visit("nodes")

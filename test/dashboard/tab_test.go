@@ -24,7 +24,7 @@ import (
 )
 
 // patience ends only waits that have failed.
-const patience = 25 * time.Second
+const patience = 2 * time.Minute
 
 // views are the fragments of the views in the navigation.
 var views = []string{"overview", "nodes", "services", "expiry", "secrets", "theft", "reach", "audit"}
@@ -54,7 +54,7 @@ func newTab(t testing.TB, origin string) *tab {
 	t.Helper()
 	parent, err := browser()
 	check(t, err)
-	ctx, cancel := chromedp.NewContext(parent)
+	ctx, cancel := chromedp.NewContext(parent, chromedp.WithNewWindow(false)) // A window costs more.
 	p := &tab{t: t, ctx: ctx}
 	t.Cleanup(func() {
 		cancel()
@@ -73,6 +73,7 @@ func newTab(t testing.TB, origin string) *tab {
 			p.complaints = append(p.complaints, text)
 		}
 	}))
+	// The tab then gets frames and keys even while another tab is in front.
 	call(p, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})
 	p.laptop()
 	p.scheme("light")

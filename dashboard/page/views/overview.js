@@ -74,7 +74,8 @@ function zoneList() {
     return h('div.strip', { key: zone.key },
       h('div',
         h('a', { href: href('nodes', '', `zone:${zone.name}`) }, name(zone.name)),
-        note(count(nodes.length, 'node'))),
+        note(count(nodes.length, 'node')),
+        nodes.length > first.length && note(`${first.length} shown`)),
       h('div.cells', first.map((node) => cell({ node, tasks: model.tasksOn(node.key) }))));
   }), onward(href('nodes'), all.length > MOST_ZONES ? `All ${number(all.length)} zones` : 'All nodes'));
 }

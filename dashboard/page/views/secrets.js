@@ -15,7 +15,7 @@ const kind = (secret) => (secret.login ? 'Registry login' : 'Secret');
 const users = (secret) => rowsOf(tables.services, secret.services);
 const holders = (secret) => rowsOf(tables.nodes, secret.nodes);
 const zones = (secret) => several(secret.zones ?? [], tag, { none: 'Any zone' });
-const age = (secret) => [capital(duration(now() - secret.changed)), note(date(secret.changed))];
+const age = ({ changed }) => (changed ? [capital(duration(now() - changed)), note(date(changed))] : 'Not recorded');
 const past = ({ pastNodes }) => pastNodes > 0 && note(`${count(pastNodes, 'other node')} once had it`);
 
 export function secretsView({ filter, matches }) {

@@ -15,15 +15,16 @@ import { nodeRole } from '../states.js';
 import { table } from '../table.js';
 import { count, number, sentence } from '../words.js';
 
-const weight = (node) => (node.role === 'manager' ? Number.MAX_SAFE_INTEGER : secretsOn(node.key).length);
+const hasAll = (node) => node.role === 'manager' || node.wasManager;
+const weight = (node) => (hasAll(node) ? Number.MAX_SAFE_INTEGER : secretsOn(node.key).length);
 const targets = derived(() => nodes().toSorted((a, b) => weight(b) - weight(a)));
 
 export function targetsView({ filter, matches }) {
   const rows = targets().filter((node) =>
     matches(node.name, `zone:${node.zone}`, node.role, secretsOn(node.key).map((secret) => secret.name)));
   const nothing = filter ? noMatch(filter) : empty('nodes', 'Your zones have no nodes');
-  const held = (node) => (node.role === 'manager'
-    ? status({ tone: 'warn', text: 'Every secret of the cluster' })
+  const held = (node) => (hasAll(node)
+    ? status({ tone: 'warn', text: node.role === 'manager' ? 'Every secret of the cluster' : 'Every secret, as a former manager' })
     : several(secretsOn(node.key), secretLink, { most: 4, to: href('theft', node.key) }));
   return {
     title: 'Exposure',
