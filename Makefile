@@ -184,7 +184,7 @@ REPORT = $(SEEDS) GORACE=$(RACE_OPTIONS) WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/
 
 # In these packages the product runs in other processes, so the race detector would see only the
 # harness. The harness runs under the race detector in test/bed. The slowest package comes first.
-STORIES := test/e2e test/upgrade test/dockerclients test/adversary test/history test/proxy
+STORIES := test/e2e test/upgrade test/dockerclients test/adversary test/history test/proxy test/dashboard
 GUESTS  := test/guest test/vm
 # Each of these packages can fill the processors by itself, so they run one after the other.
 # test/powerloss stops its daemons at every system call, and each stop is slow on busy processors.
@@ -294,6 +294,12 @@ traefik: setup setup-engine bin/test/warden
 	cd test/dockerclients/traefik && CGO_ENABLED=0 $(GO) build -gcflags 'k8s.io/...=-N -l' -ldflags '-s -w' -o $(CURDIR)/bin/traefik/ .
 	@WARDEN_TEST_TRAEFIK=$(CURDIR)/bin/traefik/traefik WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/dockerclients -run TestTraefik -count=1 -v
 .PHONY: traefik
+
+# `make picture` takes the README's picture of the dashboard from a real cluster.
+# `make picture SHOTS=FOLDER` also saves each view there: light, dark and on a phone.
+picture: setup bin/test/warden
+	@WARDEN_TEST_PICTURE=$(CURDIR)/docs/dashboard.png WARDEN_TEST_SHOTS=$(abspath $(SHOTS)) WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/dashboard -run TestPicture -count=1 -v
+.PHONY: picture
 
 # `make guest` runs the process executor's tests on a kernel with cgroup v2, with and without
 # systemd. RUN selects tests; the default is all.
