@@ -67,6 +67,10 @@ func Judge(info *api.InfoReply, cluster *api.StatusReply, clusterErr error, now 
 		if causes = nil; hint != "" {
 			causes = []string{ClassState}
 		}
+		// A trouble says why the daemon cannot join by itself.
+		if code == warden.CodeUninitialized {
+			causes = []string{ClassTrouble, ClassState}
+		}
 	}
 	for _, trouble := range info.GetTroubles() {
 		add(ClassTrouble, trouble.GetText(), trouble.GetHint())
