@@ -16,14 +16,16 @@ export function command(text) {
   const done = copied === text;
   const onclick = (event) => copy(text, event.currentTarget.previousSibling);
   return h('div.command',
-    h('code', text.split(' ').map((word, i) => [i > 0 && ' ', h('span', word)])), // No line ends within a flag.
+    // Each word is a box, so that no line ends at the hyphen of a flag.
+    h('code', text.split(' ').map((word, i) => [i > 0 && ' ', h('span', word)])),
     h('button', { type: 'button', 'aria-label': `Copy ${text}`, onclick },
       icon(done ? 'check' : 'copy'), done ? 'Copied' : 'Copy'));
 }
 
 async function copy(text, shown) {
   try {
-    // The clipboard gets exactly what the operator sees, so no control character reaches a terminal.
+    // The clipboard gets exactly what the operator sees, so no control character reaches a
+    // terminal.
     await navigator.clipboard.writeText(visible(text));
   } catch {
     getSelection().selectAllChildren(shown);

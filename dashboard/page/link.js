@@ -30,7 +30,12 @@ const STATES = {
     banner: 'The page has lost its connection to wardenctl, and shows old data.',
     command: 'wardenctl dashboard',
   },
-  denied: { tone: 'bad', text: 'No access', title: 'You have no access to this cluster', last: 'Reload the page to try again.' },
+  denied: {
+    tone: 'bad',
+    text: 'No access',
+    title: 'You have no access to this cluster',
+    last: 'Reload the page to try again.',
+  },
   spent: {
     tone: 'idle',
     text: 'Signed out',
@@ -56,7 +61,9 @@ const reasons = ({ about, last }) => [
 export function linkBanner() {
   const state = STATES[link.state];
   return state.banner && h('div.banner', { class: state.tone }, icon(state.tone),
-    h('div', h('p.strong', state.banner, link.since && ` It was last current on ${date(link.since)}.`), reasons(state)));
+    h('div',
+      h('p.strong', state.banner, link.since && ` It was last current on ${date(link.since)}.`),
+      reasons(state)));
 }
 
 export function withoutData() {

@@ -55,7 +55,8 @@ export const meter = (value, max, tone) =>
 export const prose = (text) => text.split('`').map((part, i) => (i % 2 ? h('code', part) : part));
 
 // figure is a large number with a label, and with a total if `of` is given. `to` makes it a link.
-export const figure = (label, value, { of, tone, to } = {}) => h(to ? 'a.figure' : 'div.figure', { key: label, href: to },
+export const figure = (label, value, { of, tone, to } = {}) => h(to ? 'a.figure' : 'div.figure',
+  { key: label, href: to },
   muted(label),
   h('span', h('b', number(value)), of !== undefined && ` of ${number(of)}`),
   tone && meter(value, of, tone));

@@ -1,4 +1,5 @@
-// Whatever changes the page's state calls redraw(). The page is drawn once for all calls of a frame.
+// Whatever changes the page's state calls redraw(). The page is drawn once for all calls of a
+// frame.
 
 let draw = () => {};
 let asked = false;

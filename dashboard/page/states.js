@@ -36,12 +36,13 @@ export function taskState(task) {
   return state(task.node ? 'busy' : 'warn', capital(task.state));
 }
 
-export function serviceState({ update, waits, wanted = 0, running = 0, done = 0 }) {
-  if (update) return state(update.paused ? 'warn' : 'busy', capital(update.state));
+export function serviceState({ update, waits, mode, wanted = 0, running = 0, done = 0 }) {
+  const undone = update?.state === 'rollback completed';
+  if (update && !undone) return state(update.paused ? 'warn' : 'busy', capital(update.state));
   if (done && done >= wanted) return state('good', 'Complete');
   if (!wanted) return state('idle', 'No tasks');
-  if (running + done >= wanted) return state('good', 'Running');
-  if (!waits?.some((wait) => wait.why)) return state('busy', 'Starting');
+  if (running + done >= wanted) return state('good', undone ? 'Running after a rollback' : 'Running');
+  if (!waits?.some((wait) => wait.why)) return state('busy', mode.endsWith('job') ? 'In progress' : 'Starting');
   return running ? state('warn', 'Degraded') : state('bad', 'Not running');
 }
 

@@ -1,5 +1,5 @@
-// The list of views. A view's draw function gets { id, filter, matches } from the URL's fragment and
-// returns a page:
+// The list of views. A view's draw function gets { id, filter, matches } from the URL's fragment
+// and returns a page:
 //
 //   title    the heading
 //   badge    a status beside the heading

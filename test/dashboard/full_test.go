@@ -36,7 +36,8 @@ func (present) Managers() *api.ManagerList                     { return &api.Man
 func (present) AwaitManagers(context.Context, uint64) []string { return nil }
 
 // fullSize serves a real Control over a real store, which has 1,000 workers in two
-// zones and 10,000 running tasks. It returns the socket, the store, and the last task of the last worker.
+// zones and 10,000 running tasks. It returns the socket, the store, and the last task of the last
+// worker.
 func fullSize(t testing.TB) (socket string, s *store.Store, last *api.Task) {
 	t.Helper()
 	needChromium(t)
@@ -111,11 +112,19 @@ func TestThousandNodes(t *testing.T) {
 	p.see("#view tbody th", "east-47")
 	p.press(kb.Tab)
 	p.see(":focus", "^east-24$")
+
+	// The Back button returns to the same rows.
+	eval[bool](p, `() => (document.querySelector('[data-block$=" 480"]').scrollIntoView(), true)`)
+	p.follow("east-485")
+	p.see("h1", "^If east-485 were stolen$")
+	eval[bool](p, `() => (history.back(), true)`)
+	p.see("#view tbody th", "east-485")
 }
 
-// BenchmarkFirstPicture measures the time from opening a one-time address to the first frame with the
-// overview of 1,000 nodes and 10,000 tasks, and the time from there to the frame with the nodes. In
-// "cold", wardenctl has only just printed its address. In "warm", it has served another tab.
+// BenchmarkFirstPicture measures the time from opening a one-time address to the first frame with
+// the overview of 1,000 nodes and 10,000 tasks, and the time from there to the frame with the
+// nodes. In "cold", wardenctl has only just printed its address. In "warm", it has served another
+// tab.
 func BenchmarkFirstPicture(b *testing.B) {
 	socket, _, _ := fullSize(b)
 	c := atSocket(b, socket)

@@ -116,7 +116,8 @@ func TestPicture(t *testing.T) {
 }
 
 // loggedIn logs an admin in with the context "shop", and starts her dashboard. Only the bed reaches
-// the managers, so wardenctl runs on the manager's host. A port is forwarded to it, as SSH would do.
+// the managers, so wardenctl runs on the manager's host. A port is forwarded to it, as SSH would
+// do.
 func loggedIn(t *testing.T, m *bed.Host) (c *command, ctl func(line string)) {
 	config, network := t.TempDir(), filepath.Join(filepath.Dir(m.Root()), "ns", "net")
 	inBed := func(args ...string) *exec.Cmd {

@@ -56,6 +56,7 @@ func TestDashboard(t *testing.T) {
 	}
 	m.Ctl("service", "create", "--name", "picky", "--constraint", "node.labels.x=="+markup, "host", "sleep", "1000")
 	testcluster.AwaitRunning(t, m, "web", 2)
+	testcluster.AwaitRunning(t, m, long, 1)
 	s.dashboard = atSocket(t, m.Sock)
 
 	t.Run("Views", s.views)
@@ -292,6 +293,8 @@ func (s *story) live(t *testing.T) {
 	p.see("#view tbody", "Updating 1 of 3 tasks updated")
 	s.manager.Ctl("service", "rm", "added")
 	p.see("#view tbody", "^db ")
+	s.manager.Ctl("service", "rollback", "web")
+	p.see("#view tbody", "3 of 3 None Running after a rollback")
 }
 
 // outages restarts the manager, which is then locked, and at last ends wardenctl.

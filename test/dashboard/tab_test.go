@@ -54,7 +54,8 @@ func newTab(t testing.TB, origin string) *tab {
 	t.Helper()
 	parent, err := browser()
 	check(t, err)
-	ctx, cancel := chromedp.NewContext(parent, chromedp.WithNewWindow(false)) // A window costs more.
+	// A window costs more.
+	ctx, cancel := chromedp.NewContext(parent, chromedp.WithNewWindow(false))
 	p := &tab{t: t, ctx: ctx}
 	t.Cleanup(func() {
 		cancel()

@@ -17,7 +17,7 @@ export function auditView({ filter, matches }) {
     search: audit().length > 0 ? 'Filter by actor, action or object' : null,
     found: rows.length,
     body: [limits('audit'), h('div.panel', !rows.length ? nothing : table('Audit records', rows, [
-      { title: 'Action', cell: (row) => [capital(row.action), note(`Record ${row.number}`, row.count > 1 && `, ${count(row.count, 'call')}`)] },
+      { title: 'Action', cell: action },
       { title: 'Objects', cell: objects },
       { title: 'Actor', cell: (row) => [name(row.actor), origin(row)] },
       { title: 'Result', width: 'narrow', cell: result },
@@ -26,10 +26,15 @@ export function auditView({ filter, matches }) {
   };
 }
 
+const action = (row) =>
+  [capital(row.action), note(`Record ${row.number}`, row.count > 1 && `, ${count(row.count, 'call')}`)];
+
 // objects names equal objects once, with their number.
 const objects = (row) => several([...Map.groupBy(row.objects ?? [], (text) => text)],
   ([text, { length }]) => h('span.object', name(text), length > 1 && muted(` × ${length}`)), { most: 3 });
 
-const origin = ({ address, via }) => (address || via) && note(address && ['from ', name(address), ' '], via && ['at ', name(via)]);
+const origin = ({ address, via }) =>
+  (address || via) && note(address && ['from ', name(address), ' '], via && ['at ', name(via)]);
 
-const result = ({ refused }) => (refused ? [status({ tone: 'bad', text: 'Refused' }), note(refused)] : muted('Done'));
+const result = ({ refused }) =>
+  (refused ? [status({ tone: 'bad', text: 'Refused' }), note(refused)] : muted('Done'));

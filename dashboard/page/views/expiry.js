@@ -18,7 +18,7 @@ export function expiryView({ filter, matches }) {
     summary: 'Certificates, operator keys, join tokens and invitations. The next to expire comes first.',
     search: 'Filter by name or kind',
     found: rows.length,
-    body: [limits('zones', 'tokens', 'operators'), h('div.panel', !rows.length ? nothing : table('Certificates and tokens', rows, [
+    body: [limits('zones', 'tokens', 'operators'), h('div.panel', !rows.length ? nothing : table('Expiry', rows, [
       { title: 'Name', cell: title },
       { title: 'Kind', width: 'medium', cell: expiryKind },
       { title: 'Expires', width: 'medium', cell: (row) => [when(row.expires), note(date(row.expires))] },
@@ -37,5 +37,6 @@ function state(row) {
   const current = expiryState(row);
   if (!row.step) return status(current);
   if (current.tone !== 'good') return [status(current), step(row.step)];
-  return [status(current), row.step.command && h('details', h('summary', prose(row.step.text)), command(row.step.command))];
+  const { text, command: line } = row.step;
+  return [status(current), line && h('details', h('summary', prose(text)), command(line))];
 }

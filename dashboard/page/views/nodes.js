@@ -44,7 +44,9 @@ function select(zone, waiting, matches) {
   const tasksFor = (words, tasks) => tasks.filter((task) => matches(words, taskName(task), taskState(task).text));
   const cards = nodesIn(zone.name).flatMap((node) => {
     const labels = Object.entries(node.labels ?? {}).map((pair) => pair.join('='));
-    const words = [node.name, `zone:${zone.name}`, node.role, nodeRole(node), nodeState(node).text, node.address, labels];
+    const words = [
+      node.name, `zone:${zone.name}`, node.role, nodeRole(node), nodeState(node).text, node.address, labels,
+    ];
     if (matches(words)) return [{ node, tasks: tasksOn(node.key) }];
     const tasks = tasksFor(words, tasksOn(node.key));
     return tasks.length ? [{ node, tasks }] : [];
@@ -89,8 +91,9 @@ function tile(task) {
   const state = taskState(task);
   const runs = state.tone === 'good';
   const remark = runs ? task.outdated && 'Old version' : state.text;
+  const looks = `${colourOf(task.service)} ${runs ? '' : 'hollow'}`;
   return h('li', { key: task.key },
-    h('a.tile', { class: `${colourOf(task.service)} ${runs ? '' : 'hollow'}`, href: href('services', task.service), title: task.why },
+    h('a.tile', { class: looks, href: href('services', task.service), title: task.why },
       name(taskName(task)),
       remark ? h('span.remark', !runs && icon(state.tone), remark) : unseen(state.text)));
 }

@@ -58,7 +58,8 @@ const list = (label, items) => blocks({ name: label, selector: 'div.findings', i
 function attention() {
   const problems = model.problems();
   const calm = link.state === 'live'
-    ? empty('good', 'Nothing needs your attention', h('p', 'A problem would appear here, with the command that mends it.'))
+    ? empty('good', 'Nothing needs your attention',
+      h('p', 'A problem would appear here, with the command that mends it.'))
     : empty('warn', 'Nothing was unwell when the page last had news');
   return panel('Needs attention', problems.length ? list('problems', problems) : calm);
 }

@@ -78,7 +78,8 @@ function way(from, to) {
 const sign = ({ kind, symbol }) => h('span.way', { class: kind }, icon(symbol));
 
 function matrix(rows) {
-  const cell = (found) => h('td', { title: found ? found.text : null }, found ? [sign(found), unseen(found.text)] : unseen('No'));
+  const cell = (found) =>
+    h('td', { title: found ? found.text : null }, found ? [sign(found), unseen(found.text)] : unseen('No'));
   const self = h('td.self', unseen('Itself'));
   const legend = h('ul.several.muted', [NETWORK, PORT, EGRESS].map((one) => h('li.legend', sign(one), one.text)));
   return h('div.roomy', panel('Who can call whom',

@@ -4,7 +4,8 @@ import { step } from '../commands.js';
 import { h } from '../dom.js';
 import { cluster, now, rowsOf, secrets, tables } from '../model.js';
 import {
-  empty, facts, gone, limits, name, noMatch, nodeLink, note, panel, secretLink, serviceLink, several, status, tag,
+  empty, facts, gone, limits, noMatch, nodeLink, note, onward, panel, secretLink, serviceLink,
+  several, status, tag,
 } from '../parts.js';
 import { href } from '../route.js';
 import { serviceState } from '../states.js';
@@ -16,6 +17,8 @@ const users = (secret) => rowsOf(tables.services, secret.services);
 const holders = (secret) => rowsOf(tables.nodes, secret.nodes);
 const zones = (secret) => several(secret.zones ?? [], tag, { none: 'Any zone' });
 const age = ({ changed }) => (changed ? [capital(duration(now() - changed)), note(date(changed))] : 'Not recorded');
+const title = (secret) =>
+  [secretLink(secret), note(secret.login ? 'Registry login, version ' : 'Version ', secret.version)];
 const past = ({ pastNodes }) => pastNodes > 0 && note(`${count(pastNodes, 'other node')} once had it`);
 
 export function secretsView({ filter, matches }) {
@@ -33,10 +36,10 @@ export function secretsView({ filter, matches }) {
     search: 'Filter by secret, service or node',
     found: rows.length,
     body: [limits('secrets'), h('div.panel', !rows.length ? nothing : table('Secrets', rows, [
-      { title: 'Secret', cell: (secret) => [secretLink(secret), note(secret.login ? 'Registry login, version ' : 'Version ', secret.version)] },
+      { title: 'Secret', cell: title },
       { title: 'Age', width: 'medium', cell: age },
       { title: 'Zones', width: 'narrow', cell: zones },
-      { title: 'Services', cell: (secret) => several(users(secret), serviceLink, { ...all(secret), none: 'Not in use' }) },
+      { title: 'Services', cell: (secret) => several(users(secret), serviceLink, all(secret)) },
       { title: 'Nodes', cell: (secret) => [several(holders(secret), nodeLink, all(secret)), past(secret)] },
     ]))],
   };
@@ -59,7 +62,7 @@ export function secretView({ id }) {
         panel('Nodes that have it', !nodes.length ? h('p.padded.muted', 'None') : table('Nodes', nodes, [
           { title: 'Node', cell: nodeLink },
           { title: 'Zone', cell: (node) => tag(node.zone) },
-          { title: 'Exposure', cell: (node) => h('a', { href: href('theft', node.key) }, 'If ', name(node.name), ' were stolen') },
+          { title: 'Exposure', cell: (node) => onward(href('theft', node.key), 'If it were stolen') },
         ]), past(secret))),
       h('div.stack',
         panel('Details', facts([['Age', age(secret)], ['Zones', zones(secret)], ['ID', h('code', id)]])),

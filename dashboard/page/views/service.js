@@ -22,7 +22,7 @@ export function serviceView({ id }) {
     body: h('div.split',
       h('div.stack',
         findings.length > 0 && panel('Needs attention', h('div.findings', findings.map(finding))),
-        update && panel('Update', h('div.padded', status(serviceState(service)), progress(service)),
+        update && panel('Update', h('div.padded', h('p', capital(update.state)), progress(service)),
           update.started && h('span.muted', 'Started ', when(update.started))),
         service.waits && panel('Why tasks wait', h('div.padded', waits(service, Infinity))),
         tasksPanel(tasksOf(id), { withNodes: true })),

@@ -14,7 +14,8 @@ export function servicesView({ filter, matches }) {
     service.ports?.map(portText), service.waits?.map((wait) => [wait.state, wait.why])));
   const nothing = filter
     ? noMatch(filter)
-    : empty('services', 'No services yet', h('p', 'Create one, and it appears here.'), command('wardenctl service create --help'));
+    : empty('services', 'No services yet', h('p', 'Create one, and it appears here.'),
+      command('wardenctl service create --help'));
   return {
     title: 'Services',
     summary: `${count(services().length, 'service')}, with their replicas, ports and updates.`,
@@ -25,17 +26,20 @@ export function servicesView({ filter, matches }) {
       { title: 'Zone', width: 'narrow', cell: (service) => tag(service.zone) },
       { title: 'Replicas', width: 'narrow', cell: replicas },
       { title: 'Ports', width: 'medium', cell: (service) => ports(service, 3) },
-      { title: 'State', width: 'wide', cell: (service) => [status(serviceState(service)), progress(service), waits(service, 2)] },
+      { title: 'State', width: 'wide', cell: state },
     ]))],
   };
 }
+
+const state = (service) => [status(serviceState(service)), progress(service), waits(service, 2)];
 
 const shortImage = (image) => image.replace(/(@sha256:[0-9a-f]{12})[0-9a-f]{52}$/, '$1…');
 
 export function replicas({ running = 0, done = 0, wanted = 0, mode }) {
   const have = mode.endsWith('job') ? done : running + done;
   return h('div.gauge',
-    h('span', `${number(have)} of ${number(wanted)}`, mode !== 'replicated' && muted(` ${mode.replace('replicated ', '')}`)),
+    h('span', `${number(have)} of ${number(wanted)}`,
+      mode !== 'replicated' && muted(` ${mode.replace('replicated ', '')}`)),
     meter(have, wanted, have < wanted ? 'warn' : 'good'));
 }
 
@@ -49,7 +53,7 @@ export function progress({ update }) {
   if (!update) return null;
   const { updated = 0, total, paused, message } = update;
   return [
-    total > 0 && h('div.gauge.long',
+    total > 0 && update.state !== 'rollback completed' && h('div.gauge.long',
       note(`${number(updated)} of ${count(total, 'task')} updated`), meter(updated, total, paused ? 'warn' : 'busy')),
     message && note(name(message)),
   ];
@@ -58,7 +62,8 @@ export function progress({ update }) {
 // waits says why tasks of the service do not run.
 export function waits({ waits: all = [] }, most) {
   return [
-    all.slice(0, most).map(({ tasks, state, why }) => note(`${count(tasks, 'task')} ${state}`, why && [': ', name(why)])),
+    all.slice(0, most).map(({ tasks, state, why }) =>
+      note(`${count(tasks, 'task')} ${state}`, why && [': ', name(why)])),
     all.length > most && note(`and ${count(all.length - most, 'more reason')}`),
   ];
 }

@@ -6,8 +6,8 @@ import { h } from '../dom.js';
 import { icon } from '../icons.js';
 import { derived, nodes, rowsOf, secretsOn, tables, tasksOn } from '../model.js';
 import {
-  empty, facts, figure, gone, limit, limits, muted, name, noMatch, note, onward, panel, secretLink, serviceLink,
-  several, status, tag, when,
+  empty, facts, figure, gone, limit, limits, muted, name, noMatch, nodeLink, note, onward, panel,
+  secretLink, serviceLink, several, status, tag, when,
 } from '../parts.js';
 import { redraw } from '../redraw.js';
 import { href } from '../route.js';
@@ -24,7 +24,7 @@ export function targetsView({ filter, matches }) {
     matches(node.name, `zone:${node.zone}`, node.role, secretsOn(node.key).map((secret) => secret.name)));
   const nothing = filter ? noMatch(filter) : empty('nodes', 'Your zones have no nodes');
   const held = (node) => (hasAll(node)
-    ? status({ tone: 'warn', text: node.role === 'manager' ? 'Every secret of the cluster' : 'Every secret, as a former manager' })
+    ? status({ tone: 'warn', text: node.role === 'manager' ? 'Every secret' : 'Every secret, as a former manager' })
     : several(secretsOn(node.key), secretLink, { most: 4, to: href('theft', node.key) }));
   return {
     title: 'Exposure',
@@ -66,11 +66,12 @@ export function theftView({ id }) {
   if (!node) return gone('node');
   const { report, error } = reportOn(id);
   const waiting = error
-    ? empty('warn', 'The report is not available', h('p', error.status ? sentence(error.message) : 'wardenctl does not answer.'))
+    ? empty('warn', 'The report is not available',
+      h('p', error.status ? sentence(error.message) : 'wardenctl does not answer.'))
     : empty('busy', 'Reading the report…');
   return {
     title: `If ${node.name} were stolen`,
-    summary: [`${nodeRole(node)} in the zone `, name(node.zone), ' · ', h('a', { href: href('nodes', id) }, 'Show the node')],
+    summary: [nodeLink(node), ` is a ${node.role} in the zone `, name(node.zone)],
     body: report ? reportBody(report) : h('div.panel', waiting),
   };
 }
@@ -108,8 +109,9 @@ function secretsPanel(secrets) {
     if (removed) return status({ tone: 'idle', text: 'Removed since' });
     return status(current ? { tone: 'warn', text: 'Still in use' } : { tone: 'good', text: 'Rotated since' });
   };
+  const nothing = empty('secrets', 'This node has had no secret that you can see');
   return panel('Secrets that the thief gets',
-    !secrets.length ? empty('good', 'This node has had no secret that you can see') : table('Exposed secrets', secrets, [
+    !secrets.length ? nothing : table('Exposed secrets', secrets, [
       { title: 'Secret', cell: (secret) => [name(secret.name), secret.login && note('Registry login')] },
       { title: 'Versions', cell: versions },
       { title: 'First received', cell: (secret) => (secret.first ? when(secret.first) : muted('Not recorded')) },

@@ -1,5 +1,5 @@
-// Returns the milliseconds from the start of the navigation to the first picture of the cluster, and
-// from there to the picture of the nodes.
+// Returns the milliseconds from the start of the navigation to the first picture of the cluster,
+// and from there to the picture of the nodes.
 async () => {
   const painted = async (selector) => {
     while (!document.querySelector(selector)) await new Promise(requestAnimationFrame);
