@@ -40,6 +40,7 @@ var wholeViews = map[string]string{
 	"removeVolume":   "finishes a removal that the caller was allowed to begin",
 	"keepVolume":     "finishes a removal that the caller was allowed to begin",
 	"forgetVolume":   "finishes a removal that the caller was allowed to begin",
+	"removeTask":     "keeps a visible task that its service needs, even if the service has moved",
 	"namesHidden":    "looks for hidden names in order to remove them",
 	"shownEvent":     "says that a record which the caller saw has left",
 }

@@ -170,6 +170,7 @@ func TestContainerLife(t *testing.T) {
 			c.gets("POST /containers/job/start", http.StatusNoContent)
 			exit(3)
 		}
+		w.await("the leader has stopped the container", func(*store.View) bool { return service("job").Spec.Run.Stopped })
 		c.wait("job", "not-running")(3)
 		status, err := api.NewControlClient(w.conn).Status(t.Context(), &api.StatusRequest{})
 		if n := len(tasks("job")); err != nil || n != 2 || status.TasksWanted != 0 || len(status.Problems) != 0 {
@@ -263,6 +264,7 @@ func TestContainerLife(t *testing.T) {
 			t.Errorf("an update without Run = %v, %v and gives %v; want a warning and the same start", reply, err, s)
 		}
 		c.gets("POST /containers/kept/stop", http.StatusNoContent)
+		c.fails("POST /services/kept/update"+atVersion(service("kept").Meta.Version), `{}`, http.StatusConflict, "docker start kept")
 		_, err = control.RemoveTask(t.Context(), &api.ReferenceRequest{Reference: tasks("kept")[0].Id})
 		if warden.CodeOf(api.FromError(err)) != warden.CodeInUse {
 			t.Errorf("removing the task of a container = %v, want in-use", err)

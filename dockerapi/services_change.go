@@ -93,6 +93,9 @@ func (r *request) replaceSpec(current *api.Service, version uint64, posted *wire
 		return nil, dockerError(http.StatusNotImplemented, "service mode change is not allowed")
 	case version != current.GetMeta().GetVersion():
 		return nil, errOutOfSequence
+	// The docker command would wait forever for the one replica to run.
+	case current.GetSpec().GetRun().GetStopped():
+		return nil, dockerError(http.StatusConflict, "service %[1]s is a container that is stopped; run `docker start %[1]s`, or change its settings with `wardenctl service update %[1]s`", name)
 	}
 	// A spec that was read has the label, unless its zone is the default. A spec without the label
 	// comes from a file, and its environment must not reach a zone that the client has not meant.

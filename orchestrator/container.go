@@ -17,6 +17,9 @@ const (
 	// ExitKept is how long the record of a removed container's task stays after the task's end. A
 	// client that waits for the container on any manager reads the exit code in that time.
 	ExitKept = 5 * time.Second
+	// StartDeadline is how long the first task of a start may find no node before the leader gives
+	// the start up. Docker's API does so much earlier, unless its manager has failed.
+	StartDeadline = time.Minute
 )
 
 // container reconciles a service that has an api.Run.
@@ -50,6 +53,9 @@ func (r *reconciler) container(s *api.Service, tasks []*api.Task) {
 		r.starts = append(r.starts, Step{put(x.current)})
 	case !s.Started(x.current):
 		r.replace(w, x, "the container was started again").AwaitClient = run.GetAwaitClient()
+	case !ran && foundNoNode(x.current) && r.in.Now >= x.current.GetMeta().GetUpdatedNs()+int64(StartDeadline):
+		r.retire(s)
+		return
 	case w.over(x.current):
 		over = true
 	case x.changed && !x.current.GetStatus().GetState().Ended():
@@ -59,6 +65,9 @@ func (r *reconciler) container(s *api.Service, tasks []*api.Task) {
 	}
 	if !over {
 		r.refresh(w, x.current)
+		if !ran {
+			r.wake(s, r.in.Now+int64(StartDeadline))
+		}
 	} else if !slices.ContainsFunc(tasks, func(t *api.Task) bool { return !t.GetStatus().GetState().Ended() }) {
 		r.exited(s, last)
 	}
@@ -80,17 +89,24 @@ func (r *reconciler) halt(w *want, x *slot, why string) {
 	x.current = nil
 }
 
-// exited removes or stops a container whose tasks have all ended, and which gets no further task. A
-// stopped container holds no ports and wants no task. last is the newest task, or nil.
+// exited handles a container whose tasks have all ended, and which gets no further task. last is
+// the newest task, or nil.
 func (r *reconciler) exited(s *api.Service, last *api.Task) {
-	switch run := s.GetSpec().GetRun(); {
+	switch at := last.GetMeta().GetUpdatedNs() + int64(RemovalDelay); {
 	case last == nil:
+	case s.GetSpec().GetRun().GetAutoRemove() && at > r.in.Now:
+		r.wake(s, at)
+	default:
+		r.retire(s)
+	}
+}
+
+// retire removes a container that has auto_remove, and stops any other. A stopped container holds
+// no ports and wants no task.
+func (r *reconciler) retire(s *api.Service) {
+	switch run := s.GetSpec().GetRun(); {
 	case run.GetAutoRemove():
-		if at := last.GetMeta().GetUpdatedNs() + int64(RemovalDelay); at > r.in.Now {
-			r.wake(s, at)
-		} else {
-			r.deletes = append(r.deletes, Step{store.Delete(s)})
-		}
+		r.deletes = append(r.deletes, Step{store.Delete(s)})
 	case !run.GetStopped():
 		next := api.Clone(s)
 		next.Spec.Run.Stopped = true

@@ -160,6 +160,19 @@ func TestContainerIsRemovedAfterItsEnd(t *testing.T) {
 	}
 }
 
+func TestAbandonedStartIsGivenUp(t *testing.T) {
+	b := newBed(t)
+	id := b.container("picky")
+	b.start(id)
+	b.after(orchestrator.StartDeadline - 1)
+	b.want(id, "1:pending")
+	b.after(1)
+	b.node("a", b.token)
+	b.after(time.Hour)
+	b.want(id, "")
+	b.wantStopped(id, true)
+}
+
 func TestExitOutlivesContainer(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)

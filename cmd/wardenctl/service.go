@@ -59,7 +59,7 @@ func serviceListing(services *lines, flags *listFlags, now time.Time) listing {
 	l.rows = services.rows(func(line *api.Line) row {
 		s, r := line.GetObject().GetService(), line.GetRollout()
 		spec, ports := s.GetSpec(), s.GetPorts()
-		if len(ports) == 0 {
+		if len(ports) == 0 && !spec.GetRun().GetStopped() {
 			ports = spec.GetPorts()
 		}
 		return row{

@@ -14,6 +14,15 @@ func (x *tx) isContainer(s *api.Service) bool {
 	return s.GetSpec().GetRun() != nil && x.version() >= warden.RunVersion
 }
 
+// known returns the service as the rules in force see it: without its Run before that counts.
+func (x *tx) known(s *api.Service) *api.Service {
+	if s.GetSpec().GetRun() != nil && !x.isContainer(s) {
+		s = api.Clone(s)
+		s.Spec.Run = nil
+	}
+	return s
+}
+
 // stopped reports whether the service is a container that is stopped.
 func (x *tx) stopped(s *api.Service) bool {
 	return x.isContainer(s) && s.GetSpec().GetRun().GetStopped()

@@ -105,7 +105,7 @@ func mayFallBack(x *tx, old, next *api.Service) bool {
 func rebalance(x *tx, r *api.Rebalance) (uint64, error) {
 	op := "rebalancing service " + warden.Clip(r.GetServiceId())
 	old := as[*api.Service](x.find(api.Kind_KIND_SERVICE, r.GetServiceId()))
-	if err := old.MayRebalance(); err != nil {
+	if err := x.known(old).MayRebalance(); err != nil {
 		return 0, warden.Wrap(op, err)
 	}
 	next := api.Shallow(old)

@@ -52,6 +52,10 @@ func TestRunRules(t *testing.T) {
 			w.ok(put(w.s.View().Zone("default"), func(z *api.Zone) { z.TaskPolicy = &api.TaskPolicy{ExecForbidden: true} }))
 			return put(s, func(s *api.Service) { s.Spec.Task.Container = &api.Container{Stdin: api.Stdin_STDIN_ONCE} })
 		}, warden.CodeWrongZone},
+		"a rebalance": {func(w *world, s *api.Service) *api.Operation {
+			w.ok(storetest.Advance(s, api.UpdateState_UPDATE_COMPLETED))
+			return &api.Operation{Of: &api.Operation_Rebalance{Rebalance: &api.Rebalance{ServiceId: s.Id, Expect: s.Meta.Version}}}
+		}, warden.CodeInvalid},
 		"a task of a stopped container": {placeAfter(func(s *api.Service) { s.Spec.Run.Stopped = true }), warden.CodeConflict},
 		"a task of an earlier start":    {placeAfter(func(s *api.Service) { s.Spec.Task.Force++ }), warden.CodeConflict},
 		"a second task of one start": {func(w *world, s *api.Service) *api.Operation {
