@@ -49,7 +49,8 @@ func (r *request) changeContainer(ctx context.Context, c *container, edit func(*
 		if err = namedError(err, c.id(), c.name()); warden.CodeOf(err) != warden.CodeConflict {
 			return reply.GetVersion(), err
 		}
-		for h, err := range r.watchHistory(ctx, c) { // This replica may still lack the other change.
+		// This replica may still lack the other change.
+		for h, err := range r.watchHistory(ctx, c) {
 			if err != nil {
 				return 0, err
 			}

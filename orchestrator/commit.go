@@ -98,8 +98,8 @@ func (o *Orchestrator) command(steps ...Step) *api.Command {
 	return store.Command(store.System("orchestrator", o.cfg.NodeID), slices.Concat(steps...)...)
 }
 
-// current returns the steps whose tasks and services still have the expected version. The next pass decides
-// again about the steps that are left out.
+// current returns the steps whose tasks and services still have the expected version. The next pass
+// decides again about the steps that are left out.
 func (o *Orchestrator) current(steps []Step) []Step {
 	view := o.cfg.Store.View()
 	var out []Step
