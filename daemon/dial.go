@@ -152,7 +152,8 @@ func greet(ctx context.Context, address string, m *manager.Manager, cert *tls.Ce
 		return "", err
 	}
 	defer conn.Close()
-	return conn.ConnectionState().PeerCertificates[0].Subject.CommonName, nil // verified in the handshake
+	// verified in the handshake
+	return conn.ConnectionState().PeerCertificates[0].Subject.CommonName, nil
 }
 
 // dialOrder returns the managers in random order, with two exceptions. The manager that stopped

@@ -220,8 +220,8 @@ func identify(ctx context.Context, i *identity, m *manager.Manager, address stri
 	return greet(ctx, address, m, nil, peers.Expect(i.trust(known), anyOf(known), stale))
 }
 
-// stayRegistered keeps this node's address in the back end whenever the node serves as a manager, until
-// ctx ends. A node that leaves and joins again has another ID, and so another entry.
+// stayRegistered keeps this node's address in the back end whenever the node serves as a manager,
+// until ctx ends. A node that leaves and joins again has another ID, and so another entry.
 func (d *Daemon) stayRegistered(ctx context.Context) {
 	for again := d.cfg.Discovery.Registers(); again; again = warden.Sleep(ctx, searchMin) {
 		id, _ := d.serving()

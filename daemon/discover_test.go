@@ -245,7 +245,8 @@ func TestHostileDiscoveryOnlyDelays(t *testing.T) {
 	m.start()
 	w.awaitSession()
 
-	// The manager moves, and the back end names only a relay. The node does not stay with the relay.
+	// The manager moves, and the back end names only a relay. The node does not stay with the
+	// relay.
 	var relayed atomic.Int32
 	m.end()
 	moved := testcluster.Address(2377)
@@ -305,6 +306,22 @@ func TestAHangingBackEndHoldsNothingUp(t *testing.T) {
 	await(t, "the session has ended", func() bool { return w.info().SessionManager == "" })
 	m.start()
 	w.awaitSession()
+
+	// A session keeps the pin tight, however long ago the last list of managers has arrived.
+	w.end()
+	d := newDaemon(t.Context(), w.cfg)
+	if err := d.load(); err != nil {
+		t.Fatal(err)
+	}
+	defer d.halt()
+	defer d.startDiscovery(t.Context())()
+	for range 2 { // The first set of the session may refresh the pin once.
+		await(t, "the node has a session", func() bool { return d.info().SessionManager != "" })
+		d.identity.mu.Lock()
+		d.identity.contact = time.Time{}
+		d.identity.mu.Unlock()
+		await(t, "the pin is tight", func() bool { _, stale := d.identity.known(); return !stale })
+	}
 }
 
 func TestReadToken(t *testing.T) {

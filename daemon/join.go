@@ -204,8 +204,8 @@ const (
 	joinRetryMax  = 2 * time.Second
 )
 
-// askManagers asks at each address once, and returns the first grant. All attempts use the same key,
-// which makes the join idempotent. It returns at once after a refusal that every manager would
+// askManagers asks at each address once, and returns the first grant. All attempts use the same
+// key, which makes the join idempotent. It returns at once after a refusal that every manager would
 // repeat.
 func askManagers(ctx context.Context, addresses []string, token tokens.Token, req join.Request) (*api.JoinGrant, error) {
 	addresses = slices.Clone(addresses)

@@ -242,8 +242,8 @@ type answered struct{ error }
 
 func (a answered) Unwrap() error { return a.error }
 
-// Refused reports whether a verified manager has sent the error of Join or Login. Any host can cause
-// the other errors, including some with the same codes.
+// Refused reports whether a verified manager has sent the error of Join or Login. Any host can
+// cause the other errors, including some with the same codes.
 func Refused(err error) bool { return errors.As(err, new(answered)) }
 
 // Final reports whether the error of Join or Login is a refusal that every manager would repeat.
