@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"os"
-	"slices"
 
 	"warden/discovery"
 )
@@ -28,7 +27,7 @@ func (c *cli) findManagers(ctx context.Context, args []string) ([]string, error)
 	}
 	addresses, failures := discovery.FindAll(ctx, sources)
 	if len(addresses) == 0 {
-		err, failures = failures[0], slices.Delete(failures, 0, 1)
+		err, failures = failures[0], failures[1:]
 	}
 	for _, failure := range failures {
 		c.warn("%v", failure)
