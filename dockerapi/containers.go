@@ -1,3 +1,169 @@
 package dockerapi
 
-var containerRoutes = []route{}
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+)
+
+var containerRoutes = []route{
+	{pattern: "GET /containers/json", handle: listContainers},
+	{pattern: "GET /containers/{id}/json", handle: inspectContainer},
+	{pattern: "GET /containers/{id}/logs", handle: containerLogs},
+	{pattern: "GET /images/json", handle: listImages},
+	{pattern: "GET /images/{id}/json", handle: inspectImage},
+	{pattern: "GET /volumes", handle: listVolumes},
+	{pattern: "GET /volumes/{id}", handle: inspectVolume},
+}
+
+func listContainers(r *request) error {
+	limit, err := strconv.Atoi(cmp.Or(r.query("limit"), "0"))
+	if err != nil {
+		return dockerError(http.StatusBadRequest, "invalid limit '%s'", warden.Clip(r.query("limit")))
+	}
+	filter, err := r.containerFilter(r.flag("all") || limit > 0)
+	if err != nil {
+		return err
+	}
+	all, err := r.allContainers()
+	if err != nil {
+		return err
+	}
+	all = slices.DeleteFunc(all, func(c dockerspec.Container) bool { return !filter.admits(c) })
+	slices.SortFunc(all, newestFirst)
+	list, now, listed, plainNames := r.list(), time.Now(), 0, hidesNamesWithSlashes(r.http.UserAgent())
+	for _, c := range all {
+		shown := c.Summary(now)
+		if !filter.matches(&shown) {
+			continue
+		}
+		if plainNames && c.Node != nil {
+			shown.Names = append(shown.Names, "/"+dockerspec.ContainerName(c.Service, c.Task))
+		}
+		if err := list.add(&shown); err != nil {
+			return err
+		}
+		if listed++; listed == limit {
+			break
+		}
+	}
+	return list.end()
+}
+
+// hidesNamesWithSlashes reports whether the client is a docker command that would leave the column
+// NAMES empty for NODE/NAME. Older ones would show only the plain name if they got both.
+func hidesNamesWithSlashes(userAgent string) bool {
+	version, isDocker := strings.CutPrefix(userAgent, "Docker-Client/")
+	major, _, _ := strings.Cut(version, ".")
+	n, _ := strconv.Atoi(major)
+	return isDocker && n >= 29
+}
+
+func newestFirst(a, b dockerspec.Container) int {
+	idA, createdA := a.Identity()
+	idB, createdB := b.Identity()
+	if createdA != createdB {
+		return cmp.Compare(createdB, createdA)
+	}
+	return cmp.Or(cmp.Compare(a.Task.GetSlot(), b.Task.GetSlot()), strings.Compare(idA, idB))
+}
+
+// allContainers returns the containers that the caller can see, in any order.
+func (r *request) allContainers() (all []dockerspec.Container, err error) {
+	lines, err := r.all(api.Kind_KIND_SERVICE)
+	if err != nil {
+		return nil, err
+	}
+	services, runs := make(map[string]*api.Service, len(lines)), map[string]int{} // runs holds indexes of all
+	note := func(id string, s *api.Service) {
+		if services[id] = s; s.GetSpec().GetRun() != nil {
+			runs[id], all = len(all), append(all, dockerspec.Container{Service: s})
+		}
+	}
+	for _, line := range lines {
+		note(line.GetObject().GetService().GetId(), line.GetObject().GetService())
+	}
+	nodes := map[string]*api.Node{}
+	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true}) {
+		if err != nil {
+			return nil, err
+		}
+		nodes[line.GetObject().GetNode().GetId()] = line.GetObject().GetNode()
+	}
+	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Local: true}) {
+		if err != nil {
+			return nil, err
+		}
+		t := line.GetObject().GetTask()
+		if _, known := services[t.GetServiceId()]; !known { // The service is removed, or newer than the list.
+			s, err := r.serviceOf(t)
+			if err != nil {
+				return nil, err
+			}
+			note(t.GetServiceId(), s)
+		}
+		switch i, isRun := runs[t.GetServiceId()]; {
+		case !isRun && (services[t.GetServiceId()] != nil || !t.GetStatus().GetState().Ended()):
+			all = append(all, dockerspec.Container{Service: services[t.GetServiceId()], Task: t, Node: nodes[t.GetNodeId()]})
+		case !isRun:
+		case all[i].Task == nil: // The newest task comes first.
+			all[i].Task, all[i].Node = t, nodes[t.GetNodeId()]
+		case all[i].Previous == nil:
+			all[i].Previous = t
+		}
+	}
+	return all, nil
+}
+
+func inspectContainer(r *request) error {
+	c, err := r.container()
+	if err != nil {
+		return err
+	}
+	view := dockerspec.Container{Service: c.service, Task: c.task}
+	if id := c.task.GetNodeId(); id != "" {
+		for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Reference: id, Local: true}) {
+			if err != nil {
+				return err
+			}
+			view.Node = line.GetObject().GetNode()
+		}
+	}
+	tasks, err := r.tasksOf(c)
+	if err != nil {
+		return err
+	}
+	if len(tasks) > 1 {
+		view.Previous = tasks[1]
+	}
+	shown := view.Inspect()
+	if c.run() == nil {
+		line, service, err := r.findTask(c.task.GetId())
+		if err != nil {
+			return err
+		}
+		shown.Task = new(dockerspec.FormatTask(line, service))
+	}
+	return r.reply(http.StatusOK, shown)
+}
+
+// tasksOf returns the tasks that a container has had, with the newest one first.
+func (r *request) tasksOf(c *container) (tasks []*api.Task, err error) {
+	if c.run() == nil {
+		return []*api.Task{c.task}, nil
+	}
+	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{c.service.GetId()}, Local: true}) {
+		if err != nil {
+			return nil, err
+		}
+		tasks = append(tasks, line.GetObject().GetTask())
+	}
+	return tasks, nil
+}

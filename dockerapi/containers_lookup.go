@@ -84,7 +84,12 @@ func (r *request) containersOf(name string) (found []*container, err error) {
 			return nil, err
 		case exact && s.GetSpec().GetRun() == nil: // `docker inspect` goes on to the service.
 			return r.slotContainer(name)
-		case exact:
+		case exact: // A container must not hide a task by taking its ID or its name.
+			if id := name[strings.LastIndexByte(name, '.')+1:]; warden.ValidID(id) && id != s.GetId() {
+				if line, _, err := r.findTask(name); err == nil {
+					return listOf(r.taskContainer(line))
+				}
+			}
 			return listOf(r.runContainer(s))
 		case s.GetSpec().GetRun() != nil && len(prefixed) < 2:
 			prefixed = append(prefixed, s)

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"warden"
@@ -50,6 +51,24 @@ func (f filters) equal(key, value string) bool {
 // prefix reports whether the key is absent, or value begins with one of the key's values.
 func (f filters) prefix(key, value string) bool {
 	return len(f[key]) == 0 || slices.ContainsFunc(f[key], func(p string) bool { return strings.HasPrefix(value, p) })
+}
+
+// node reports whether the key "node" is absent, or has the node's ID or host name.
+func (f filters) node(id, hostname string) bool {
+	return f.equal("node", id) || f.equal("node", hostname)
+}
+
+// boolean returns the test for a filter whose value is true or false.
+func (f filters) boolean(key string) (func(bool) bool, error) {
+	var wanted []bool
+	for _, text := range f[key] {
+		value, err := strconv.ParseBool(text)
+		if err != nil {
+			return nil, dockerError(http.StatusBadRequest, "invalid filter '%s=%s'", key, warden.Clip(text))
+		}
+		wanted = append(wanted, value)
+	}
+	return func(value bool) bool { return len(wanted) == 0 || slices.Contains(wanted, value) }, nil
 }
 
 // engineLabels is like labels, but NAME= matches only an empty value. Docker's engine, which

@@ -12,36 +12,46 @@ var errNoPage = dockerError(http.StatusNotFound, "page not found")
 var errReadOnly = warden.Hint(warden.Errorf(warden.CodeDenied, "", "this socket is a read-only view of the services, tasks, nodes, networks and events of the task's zone"),
 	"a program that changes the cluster needs an operator's certificate from `wardenctl context export --docker`")
 
-const (
-	adviceContainers = "use `docker service create`, `docker service ps`, `docker service logs` or `wardenctl service exec`"
-	adviceBuilds     = "build and push images with a Docker Engine, for example with `docker --context default`"
-)
+const adviceBuilds = "build and push images with a Docker Engine, for example with `docker --context default`"
 
-// engineAreas describes the endpoints of a single engine, by the first element of their paths.
-var engineAreas = map[string]struct{ noun, advice string }{
-	"containers": {"container", adviceContainers},
-	"exec":       {"container", adviceContainers},
-	"images":     {"image", "nodes pull images themselves; see `wardenctl image ls`, and " + adviceBuilds},
-	"build":      {"image", adviceBuilds},
-	"commit":     {"image", adviceBuilds},
-	"session":    {"image", adviceBuilds},
-	"grpc":       {"image", adviceBuilds},
-	"volumes":    {"volume", "manage volumes with `wardenctl volume`"},
-	"plugins":    {"plugin", "Warden has no plugins"},
-	"system":     {"disk", "see `wardenctl image ls` and `wardenctl volume ls`"},
+// engineAdvice says what to use in place of an engine's endpoint. A key is the first element of the
+// path, or the first and the last one.
+var engineAdvice = map[string]string{
+	"build": adviceBuilds, "session": adviceBuilds, "grpc": adviceBuilds,
+	"commit":             "describe the image in a Dockerfile, and " + adviceBuilds,
+	"containers":         "use `docker run`, `ps`, `inspect`, `logs`, `exec`, `stop`, `kill`, `wait` or `rm`",
+	"containers/archive": "copy files with `docker exec -i NAME tar`, or pass them as configs, secrets or volumes",
+	"containers/export":  "read the files with `docker exec NAME tar -c PATH`",
+	"containers/changes": "look at the files with `docker exec`",
+	"containers/top":     "use `docker exec NAME ps`",
+	"containers/stats":   "`docker info` shows what is reserved; measure the use of resources on the nodes",
+	"containers/pause":   "use `docker stop`, or `docker kill --signal STOP`",
+	"containers/unpause": "use `docker start`, or `docker kill --signal CONT`",
+	"containers/rename":  "remove the container, and run it again with another --name",
+	"containers/update":  "use `docker service update NAME`, which replaces the container's task",
+	"containers/prune":   "use `docker rm $(docker ps --quiet --filter status=exited --filter is-task=false)`",
+	"containers/ws":      "attach without a WebSocket, as `docker attach` does",
+	"exec":               "use `docker exec`",
+	"images":             "nodes pull images themselves, and `wardenctl image prune` removes them; " + adviceBuilds,
+	"images/create":      "each node pulls an image when a task needs it, so use `docker run` or `docker service create`",
+	"volumes":            "a volume is created when a container first names it; otherwise use `wardenctl volume create` and `wardenctl volume rm`",
+	"plugins":            "Warden has no plugins; mount network shares on the nodes and use bind mounts, and forward logs from `docker service logs`",
+	"system":             "see `docker images` and `docker volume ls`",
 }
 
-// unknownEndpoint returns the answer to a request that has no route. Inspecting one object of an
-// engine gives 404, so that `docker inspect` goes on to services, tasks and nodes.
+// unknownEndpoint returns the answer to a request that has no route. Inspecting a plugin gives 404,
+// so that `docker inspect` goes on to secrets and configs.
 func unknownEndpoint(method, path string) error {
 	first, rest, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
-	area, ok := engineAreas[first]
+	advice, ok := engineAdvice[first]
 	if !ok {
 		return errNoPage
 	}
-	const scope = "this is Warden, which has only the swarm part of Docker's API"
-	if name, inspects := strings.CutSuffix(rest, "/json"); method == http.MethodGet && (inspects || first == "volumes" && name != "") {
-		return dockerError(http.StatusNotFound, "No such %s: %s; %s: %s", area.noun, warden.Clip(name), scope, area.advice)
+	if name, inspects := strings.CutSuffix(rest, "/json"); method == http.MethodGet && inspects && first == "plugins" {
+		return dockerError(http.StatusNotFound, "No such plugin: %s; %s", warden.Clip(name), advice)
 	}
-	return dockerError(http.StatusNotImplemented, "/%s is not supported; %s: %s", first, scope, area.advice)
+	if exact := first + "/" + rest[strings.LastIndexByte(rest, '/')+1:]; engineAdvice[exact] != "" {
+		advice = engineAdvice[exact]
+	}
+	return dockerError(http.StatusNotImplemented, "%s %s is not supported, because this is a Warden cluster and not a single Docker Engine: %s", warden.Clip(method), warden.Clip(path), advice)
 }

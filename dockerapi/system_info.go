@@ -24,8 +24,8 @@ const leaderlessText = "The swarm does not have a leader. It's possible that too
 // warnings.
 const trustsWarnings = 42
 
-// showInfo describes the node that answers. It reads only that node's replica, so it also answers
-// while the managers have no leader.
+// showInfo describes the node that answers, and on a manager also the other nodes. It needs only
+// that node's replica, so it also answers while the managers have no leader.
 func showInfo(r *request) error {
 	ctx, cancel := context.WithTimeout(r.ctx, systemPatience)
 	defer cancel()
@@ -33,8 +33,8 @@ func showInfo(r *request) error {
 	if err != nil {
 		return err
 	}
-	cluster, own := r.swarmInfo(ctx, h)
-	d := cmp.Or(h.GetDescription(), own.GetDescription())
+	cluster, view := r.swarmInfo(ctx, h)
+	d := cmp.Or(h.GetDescription(), view.own.GetDescription())
 	resources := dockerspec.FormatNodeResources(d)
 	info := system.Info{
 		ID: h.GetNodeId(), Name: h.GetHostname(), ServerVersion: cmp.Or(h.GetVersion(), r.server.cfg.Version), Swarm: cluster,
@@ -57,6 +57,9 @@ func showInfo(r *request) error {
 	for _, driver := range dockerspec.Drivers() {
 		*plugins[driver.Type] = append(*plugins[driver.Type], driver.Name)
 	}
+	if r.Control != nil && h.control {
+		r.describeCluster(ctx, &info, view)
+	}
 	if h.GetMessage() != "" && cluster.Error == "" {
 		info.Warnings = append(info.Warnings, "WARNING: "+h.GetMessage())
 	}
@@ -68,7 +71,7 @@ func showInfo(r *request) error {
 	}
 	// Without any warning, old clients make up their own from the fields about an engine's kernel.
 	if len(info.Warnings) == 0 && r.version < trustsWarnings {
-		info.Warnings = []string{"NOTE: Warden serves only the swarm part of Docker's API"}
+		info.Warnings = []string{"NOTE: this is a Warden cluster, and not a single Docker Engine"}
 	}
 	return r.reply(http.StatusOK, info)
 }
@@ -81,20 +84,27 @@ func withHint(err error) string {
 	return err.Error()
 }
 
-// swarmInfo describes the node's place in its cluster. It also returns the node's record, if the
-// caller can see it. The counts cover the managers, and the workers that the caller can see.
-func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, own *api.Node) {
+// clusterView holds the records that swarmInfo has read. Those that the caller cannot see are nil.
+type clusterView struct {
+	own     *api.Node
+	nodes   []*api.Line
+	cluster *api.Cluster
+}
+
+// swarmInfo describes the node's place in its cluster. The counts cover the managers, and the
+// workers that the caller can see.
+func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, view clusterView) {
 	info = swarm.Info{LocalNodeState: h.swarmState(), ControlAvailable: h.control}
 	switch info.LocalNodeState {
 	case swarm.LocalNodeStateActive:
 	case swarm.LocalNodeStateLocked:
 		info.Error = `Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm unlock" to unlock it. It needs unlock key ` + h.GetUnlockKeyId() + "."
-		return info, nil
+		return info, view
 	case swarm.LocalNodeStateError:
 		info.Error = h.GetMessage()
 		fallthrough
 	default:
-		return info, nil
+		return info, view
 	}
 	info.NodeID = h.GetNodeId()
 	address := h.GetDescription().GetAdvertise()
@@ -108,7 +118,7 @@ func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, own *
 		info.NodeAddr, _, _ = net.SplitHostPort(address)
 	}
 	if !h.control {
-		return info, nil
+		return info, view
 	}
 	// Every operator knows the managers, even without seeing their nodes.
 	hidden := map[string]bool{}
@@ -121,12 +131,13 @@ func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, own *
 			break
 		}
 		n := line.GetObject().GetNode()
+		view.nodes = append(view.nodes, line)
 		delete(hidden, n.GetId())
 		if info.Nodes++; n.EffectiveRole() == api.Role_ROLE_MANAGER {
 			info.Managers++
 		}
 		if n.GetId() == info.NodeID {
-			own, info.NodeAddr = n, cmp.Or(info.NodeAddr, n.GetIp())
+			view.own, info.NodeAddr = n, cmp.Or(info.NodeAddr, n.GetIp())
 		}
 	}
 	info.Managers += len(hidden)
@@ -134,15 +145,15 @@ func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, own *
 	// Clients expect a cluster wherever ControlAvailable is true.
 	info.Cluster = &swarm.ClusterInfo{ID: h.GetClusterId(), Spec: dockerspec.FormatSwarmSpec(nil)}
 	if r.Control == nil {
-		return info, own
+		return info, view
 	}
 	if c, err := r.clusterRecord(ctx, true); err == nil {
-		*info.Cluster = dockerspec.FormatSwarm(c)
+		*info.Cluster, view.cluster = dockerspec.FormatSwarm(c), c
 	}
 	if who, err := r.Control.WhoAmI(ctx, &api.WhoAmIRequest{}); err == nil && who.GetNoLeader() {
 		info.Error = leaderlessText
 	}
-	return info, own
+	return info, view
 }
 
 // clusterRecord reads the cluster's record. With replica, the manager answers at once from its own

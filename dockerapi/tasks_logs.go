@@ -3,6 +3,7 @@ package dockerapi
 import (
 	"context"
 	"encoding/binary"
+	"iter"
 	"net/http"
 	"strconv"
 	"strings"
@@ -44,22 +45,25 @@ func taskLogs(r *request) error {
 
 // logs sends the log of the service or task with this ID.
 func (r *request) logs(id, serviceID string, spec *api.TaskSpec) error {
-	format := logFormat{serviceID: serviceID, raw: spec.GetContainer().GetTty(),
-		stdout: r.flag("stdout"), stderr: r.flag("stderr"), timestamps: r.flag("timestamps"), details: r.flag("details")}
-	if !format.stdout && !format.stderr {
-		return dockerError(http.StatusBadRequest, "Bad parameters: you must choose at least one stream")
-	}
-	asked, err := r.logsRequest(id)
+	format, asked, err := r.logsRequest(serviceID, spec)
 	if err != nil {
 		return err
 	}
+	asked.References = []string{id}
+	return r.sendLog(format, asked.Follow, func(failure error) bool { return r.noLogYet(failure, id, serviceID) },
+		func(ctx context.Context) iter.Seq2[*api.LogChunk, error] { return replies(ctx, r.Control.Logs, asked) })
+}
+
+// sendLog sends the chunks that read yields. If read fails at once with an error that harmless
+// accepts, the log is empty.
+func (r *request) sendLog(format logFormat, follow bool, harmless func(error) bool, read func(context.Context) iter.Seq2[*api.LogChunk, error]) error {
 	ctx, cancel := context.WithCancel(r.ctx)
 	defer cancel()
 	chunks := make(chan *api.LogChunk, 16)
 	var failure error // valid once chunks is closed
 	go func() {       // ends with ctx
 		defer close(chunks)
-		for chunk, err := range replies(ctx, r.Control.Logs, asked) {
+		for chunk, err := range read(ctx) {
 			if failure = err; err != nil {
 				return
 			}
@@ -70,7 +74,7 @@ func (r *request) logs(id, serviceID string, spec *api.TaskSpec) error {
 		}
 	}()
 	var silence <-chan time.Time
-	if asked.Follow {
+	if follow {
 		silence = time.After(logHeadersAfter)
 	}
 	var pending []byte
@@ -78,7 +82,7 @@ func (r *request) logs(id, serviceID string, spec *api.TaskSpec) error {
 	case chunk, ok := <-chunks:
 		if ok {
 			pending = r.appendChunk(pending, format, chunk)
-		} else if failure != nil && !r.noLogYet(failure, id, serviceID) {
+		} else if failure != nil && !harmless(failure) {
 			return failure
 		} else {
 			failure = nil
@@ -105,22 +109,34 @@ func (r *request) logs(id, serviceID string, spec *api.TaskSpec) error {
 	return err
 }
 
-func (r *request) logsRequest(id string) (*api.ControlLogsRequest, error) {
-	asked := &api.ControlLogsRequest{References: []string{id}, Follow: r.flag("follow"), Tail: -1}
+// logsRequest reads the query. The request that it returns has no references yet.
+func (r *request) logsRequest(serviceID string, spec *api.TaskSpec) (format logFormat, asked *api.ControlLogsRequest, err error) {
+	format = logFormat{serviceID: serviceID, raw: spec.GetContainer().GetTty(),
+		stdout: r.flag("stdout"), stderr: r.flag("stderr"), timestamps: r.flag("timestamps"), details: r.flag("details")}
+	if !format.stdout && !format.stderr {
+		return format, nil, dockerError(http.StatusBadRequest, "Bad parameters: you must choose at least one stream")
+	}
+	asked = &api.ControlLogsRequest{Follow: r.flag("follow"), Tail: -1}
 	if text := r.query("tail"); text != "" && text != "all" {
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
-			return nil, dockerError(http.StatusBadRequest, `tail value must be a positive integer or "all"`)
+			return format, nil, dockerError(http.StatusBadRequest, `tail value must be a positive integer or "all"`)
 		}
 		if n >= 0 && n <= warden.TailLogMax {
 			asked.Tail = n
 		}
 	}
-	var ok bool
-	if asked.SinceNs, ok = parseUnixTime(r.query("since")); !ok {
-		return nil, dockerError(http.StatusBadRequest, `invalid value for "since": '%s' is not a number of seconds since 1970`, warden.Clip(r.query("since")))
+	asked.SinceNs, err = r.unixTime("since")
+	return format, asked, err
+}
+
+// unixTime reads a parameter with parseUnixTime.
+func (r *request) unixTime(name string) (ns int64, err error) {
+	ns, ok := parseUnixTime(r.query(name))
+	if !ok {
+		return 0, dockerError(http.StatusBadRequest, `invalid value for "%s": '%s' is not a number of seconds since 1970`, name, warden.Clip(r.query(name)))
 	}
-	return asked, nil
+	return ns, nil
 }
 
 // parseUnixTime converts seconds since 1970, with an optional fraction, to nanoseconds. An empty

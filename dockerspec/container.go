@@ -72,7 +72,10 @@ func ParseContainer(name string, req *container.CreateRequest, opt ContainerOpti
 	}
 
 	spec, found := ParseService(&p.service, nil, opt.Options)
-	for _, f := range found {
+	// Unlike Swarm, an engine takes braces as text. The parser accepts those of a current spec.
+	env := serviceParser{task: spec.Task, current: &api.TaskSpec{Env: p.variables}}
+	env.env(p.variables)
+	for _, f := range append(found, env.findings...) {
 		f.Field = p.flagOf(f.Field)
 		p.findings = append(p.findings, f)
 	}
@@ -103,6 +106,7 @@ type containerParser struct {
 
 	service                    swarm.ServiceSpec
 	program                    *swarm.ContainerSpec // of service
+	variables                  []string             // the environment without constraints and affinities
 	affinities, antiAffinities []string
 }
 

@@ -47,7 +47,8 @@ func (c Container) Identity() (id string, createdNs int64) {
 	return c.Service.GetId(), c.Service.GetMeta().GetCreatedNs()
 }
 
-func (c Container) spec() *api.TaskSpec {
+// Spec returns the settings with which the container runs, or will run.
+func (c Container) Spec() *api.TaskSpec {
 	return cmp.Or(c.Task.GetSpec(), c.Service.GetSpec().GetTask())
 }
 
@@ -62,7 +63,7 @@ func (c Container) ExitCode() int {
 // Summary shows the container as `docker ps` lists it.
 func (c Container) Summary(now time.Time) container.Summary {
 	id, created := c.Identity()
-	spec, name, phase := c.spec(), ContainerName(c.Service, c.Task), ContainerPhase(c.Service, c.Task)
+	spec, name, phase := c.Spec(), ContainerName(c.Service, c.Task), ContainerPhase(c.Service, c.Task)
 	s := container.Summary{
 		ID: id, Names: []string{"/" + name}, Image: spec.GetImage(), ImageID: imageDigest(spec.GetImage()), Created: timeOf(created).Unix(),
 		Command: commandText(spec), Ports: c.ports(phase), Labels: c.labels(name), State: phase, Status: c.statusText(phase, now),
@@ -97,7 +98,7 @@ func commandText(spec *api.TaskSpec) string {
 
 // labels adds the zone, and to the task of a service the labels that Swarm adds.
 func (c Container) labels(name string) map[string]string {
-	spec := c.spec()
+	spec := c.Spec()
 	labels := make(map[string]string, len(spec.GetLabels())+7)
 	maps.Copy(labels, spec.GetLabels())
 	labels[ZoneLabel] = cmp.Or(spec.GetZone(), warden.DefaultZone)
@@ -155,9 +156,9 @@ func (c Container) networks(phase container.ContainerState) map[string]*network.
 	if p := AddressPrefix(c.Task.GetAddress()); p.IsValid() && phase == container.StateRunning {
 		own.IPAddress, own.IPPrefixLen = p.Addr(), p.Bits()
 	}
-	attached := c.spec().GetNetwork().GetNetworks()
+	attached := c.Spec().GetNetwork().GetNetworks()
 	if len(attached) == 0 {
-		return map[string]*network.EndpointSettings{networkModeOf(c.spec()): &own}
+		return map[string]*network.EndpointSettings{networkModeOf(c.Spec()): &own}
 	}
 	all := make(map[string]*network.EndpointSettings, len(attached))
 	for _, a := range attached {

@@ -51,7 +51,7 @@ func NodeLabels(n *api.Node) map[string]string {
 // because only nodes read images. The result shares lists and maps with the records.
 func (c Container) Inspect() InspectedContainer {
 	id, created := c.Identity()
-	spec, name, state := c.spec(), ContainerName(c.Service, c.Task), ContainerState(c.Service, c.Task)
+	spec, name, state := c.Spec(), ContainerName(c.Service, c.Task), ContainerState(c.Service, c.Task)
 	state.ExitCode = c.ExitCode()
 	shown := InspectedContainer{InspectResponse: container.InspectResponse{
 		ID: id, Created: timeOf(created).Format(time.RFC3339Nano), Name: "/" + name, State: &state, Args: []string{}, Platform: "linux",
@@ -83,7 +83,7 @@ func (c Container) Inspect() InspectedContainer {
 }
 
 func (c Container) config(k *swarm.ContainerSpec) *container.Config {
-	attached, stdin := c.Service.GetSpec().GetDockerFields()[attachPath], c.spec().GetContainer().GetStdin()
+	attached, stdin := c.Service.GetSpec().GetDockerFields()[attachPath], c.Spec().GetContainer().GetStdin()
 	config := &container.Config{
 		Hostname: k.Hostname, User: k.User, Tty: k.TTY, Env: k.Env, Cmd: k.Args, Entrypoint: k.Command, Healthcheck: k.Healthcheck,
 		Image: k.Image, WorkingDir: k.Dir, StopSignal: k.StopSignal, ExposedPorts: network.PortSet{},
@@ -103,7 +103,7 @@ func (c Container) config(k *swarm.ContainerSpec) *container.Config {
 }
 
 func (c Container) hostConfig(task *swarm.TaskSpec) *container.HostConfig {
-	spec, k, r := c.spec(), task.ContainerSpec, c.spec().GetResources()
+	spec, k, r := c.Spec(), task.ContainerSpec, c.Spec().GetResources()
 	h := &container.HostConfig{
 		NetworkMode: container.NetworkMode(networkModeOf(spec)), PortBindings: network.PortMap{}, PublishAllPorts: spec.GetContainer().GetReportExposed(),
 		RestartPolicy: c.restartPolicy(), AutoRemove: c.Service.GetSpec().GetRun().GetAutoRemove(), LogConfig: container.LogConfig{Type: "local"},
@@ -138,7 +138,7 @@ func (c Container) hostConfig(task *swarm.TaskSpec) *container.HostConfig {
 
 // restartPolicy is "no" for the task of a service, because another container replaces the task.
 func (c Container) restartPolicy() container.RestartPolicy {
-	switch spec := c.spec(); {
+	switch spec := c.Spec(); {
 	case c.IsTask(), spec.GetRestart() == api.RestartCondition_RESTART_NONE:
 		return container.RestartPolicy{Name: container.RestartPolicyDisabled}
 	case spec.GetRestart() == api.RestartCondition_RESTART_ON_FAILURE:

@@ -40,7 +40,7 @@ func (p *containerParser) filters() {
 		} else if text, ok := strings.CutPrefix(variable, "affinity:"); ok {
 			affinities = append(affinities, text)
 		} else {
-			p.program.Env = append(p.program.Env, variable)
+			p.variables = append(p.variables, variable)
 		}
 	}
 	p.platform()

@@ -58,6 +58,11 @@ func exitCode(t *api.Task) int {
 	return exitUnknown
 }
 
+// HasStarted reports whether the task's program has run, so that the task may have a log.
+func HasStarted(t *api.Task) bool {
+	return startedNs(t) != 0 || t.GetStatus().GetState() == api.TaskState_TASK_RUNNING
+}
+
 // startedNs returns when the task's program started, or 0 if it has not.
 func startedNs(t *api.Task) int64 {
 	st := t.GetStatus()

@@ -1,0 +1,250 @@
+package dockerapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/moby/moby/api/pkg/stdcopy"
+	engine "github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/image"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/api/types/system"
+	"github.com/moby/moby/api/types/volume"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+// imageHolders answers for the images of nodes, by their IDs. Other nodes cannot be reached.
+type imageHolders struct {
+	*cluster
+	images map[string][]*api.NodeImage
+}
+
+func (c imageHolders) NodeImages(_ context.Context, id string, _ *api.ImagesRequest) (*api.ImagesReply, error) {
+	if c.images[id] == nil {
+		return nil, warden.Errorf(warden.CodeUnavailable, "", "the node has no session")
+	}
+	return &api.ImagesReply{Images: c.images[id]}, nil
+}
+
+func TestTheClusterAsOneEngine(t *testing.T) {
+	n1, n2, safe := workerIn("default", "n1"), workerIn("default", "n2"), workerIn("pci", "safe")
+	n1.Ip, n1.Labels = "192.0.2.1", map[string]string{"storage": "ssd"}
+	web, job, fresh, vault := storetest.Service("web", "default"), storetest.Service("my.job", "default"), storetest.Service("fresh", "default"), storetest.Service("vault", "pci")
+	job.Spec.Run, fresh.Spec.Run = &api.Run{}, &api.Run{Stopped: true}
+	web.Spec.Task.Env, web.Spec.Task.Labels, web.Spec.Task.Resources = []string{"PASSWORD=hunter2"}, map[string]string{"tier": "front"}, &api.Resources{ReserveNanoCpus: 5e8}
+	web.Spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "web", Target: "/data"}}
+	web.Ports = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Target: 80, Published: 8080, Mode: api.PublishMode_PUBLISH_HOST}}
+	clock := int64(0)
+	tick := func() *api.Meta { clock++; return &api.Meta{Version: 1, CreatedNs: clock} }
+	task := func(s *api.Service, n *api.Node, state api.TaskState, exit int32) *api.Task {
+		t := taskOn(s, 1, n, state)
+		t.Meta, t.Status.ExitCode, t.RunningNs = tick(), exit, 1
+		return t
+	}
+	old, running := task(web, n2, api.TaskState_TASK_FAILED, 2), task(web, n1, api.TaskState_TASK_RUNNING, 0)
+	job.Meta, fresh.Meta = tick(), tick()
+	first, second, secret := task(job, n2, api.TaskState_TASK_COMPLETE, 0), task(job, n2, api.TaskState_TASK_FAILED, 3), task(vault, safe, api.TaskState_TASK_RUNNING, 0)
+	records := []store.Record{n1, n2, safe, web, job, fresh, vault, old, running, first, second, secret, operatorRecord("vic", "viewer:default")}
+	for n, names := range map[*api.Node][]string{n1: {"data", "web"}, n2: {"data"}, safe: {"keys"}} {
+		for _, name := range names {
+			records = append(records, &api.Volume{Id: n.Id + "/" + name, NodeId: n.Id, Name: name, Zone: n.Zone})
+		}
+	}
+	w := newWorld(t, records...)
+	w.config.Cluster = imageHolders{w.cluster, map[string][]*api.NodeImage{
+		n1.Id:   {{Id: "sha256:aaaaaaaa", Names: []string{"docker.io/library/web:latest"}}, {Id: "sha256:bbbbbbbb"}},
+		n2.Id:   {{Id: "sha256:aaaaaaaa", Names: []string{"example.test/a/web:1@sha256:cc"}}},
+		safe.Id: {{Id: "sha256:dddddddd", Names: []string{"vault"}}},
+	}}
+	w.restart()
+	vic := w.operator("vic")
+
+	t.Run("lookup", func(t *testing.T) {
+		for ref, want := range map[string]string{
+			"my.job": job.Id, "n2/my.job": job.Id, "/n2/my.job": job.Id, "N2%2Fmy.job": job.Id, job.Id[:5]: job.Id, first.Id: job.Id, "fresh": fresh.Id,
+			"web.1": running.Id, "n1/web.1": running.Id, "n2/web.1." + old.Id: old.Id, running.Id[:6]: running.Id,
+		} {
+			if got := ask[engine.InspectResponse](vic, "GET /containers/"+ref+"/json", nil).ID; got != want {
+				t.Errorf("container %s = %s, want %s", ref, got, want)
+			}
+		}
+		for _, ref := range []string{"web", web.Id, "n1/my.job", "web.2", "web.2." + running.Id, running.Id[:5], "a/b/c", "vault.1", secret.Id} {
+			vic.fails("GET /containers/"+ref+"/json", nil, http.StatusNotFound, "No such container: "+ref)
+		}
+	})
+
+	t.Run("ps", func(t *testing.T) {
+		short := strings.NewReplacer("."+running.Id, "", old.Id, "old", "."+secret.Id, "")
+		names := func(c *client, query string) string {
+			var all []string
+			for _, s := range ask[[]engine.Summary](c, "GET /containers/json"+query, nil) {
+				all = append(all, s.Names...)
+			}
+			return short.Replace(strings.Join(all, " "))
+		}
+		all := func(filter string) string { return withFilters(filter) + "&all=1" }
+		for query, want := range map[string]string{
+			"": "/n1/web.1", "?all=1": "/fresh /n2/my.job /n1/web.1 /n2/web.1.old", "?limit=2&size=1": "/fresh /n2/my.job",
+			withFilters(`{"status":["created"]}`): "/fresh", all(`{"exited":["3"]}`): "/n2/my.job", all(`{"name":["^/my.job$"]}`): "/n2/my.job",
+			all(`{"name":["^n1/"]}`): "/n1/web.1", all(`{"is-task":["false"]}`): "/fresh /n2/my.job", all(`{"label":["tier=front"],"node":["n2"]}`): "/n2/web.1.old",
+			all(`{"label":["com.docker.swarm.task.id=` + running.Id + `"]}`): "/n1/web.1", all(`{"since":["my.job"]}`): "/fresh", all(`{"before":["web.1"]}`): "/n2/web.1.old",
+			all(`{"publish":["8000-9000"]}`): "/n1/web.1", all(`{"expose":["80/udp"]}`): "", withFilters(`{"volume":["n1/web"]}`): "/n1/web.1",
+			all(`{"ancestor":["other"]}`): "", all(`{"health":["healthy"]}`): "", all(`{"network":["other"]}`): "",
+		} {
+			if got := names(vic, query); got != want {
+				t.Errorf("GET /containers/json%s = %q, want %q", query, got, want)
+			}
+		}
+		if got := names(w.client, ""); got != "/safe/vault.1 /n1/web.1" {
+			t.Errorf("an admin's list = %q", got)
+		}
+		if got := names(vic.with("User-Agent", "Docker-Client/29.7.2 (linux)"), ""); got != "/n1/web.1 /web.1" {
+			t.Errorf("the list for docker 29 = %q, want a name without a slash, too", got)
+		}
+		for _, filter := range []string{`{"status":["up"]}`, `{"exited":["x"]}`, `{"publish":["x"]}`, `{"is-task":["x"]}`} {
+			vic.fails("GET /containers/json"+withFilters(filter), nil, http.StatusBadRequest, "invalid filter")
+		}
+	})
+
+	t.Run("inspect", func(t *testing.T) {
+		c := ask[engine.InspectResponse](w.client, "GET /containers/web.1/json", nil)
+		if got := fmt.Sprint(c.State.Running, c.Config.Env, c.NetworkSettings.Ports); got != "true [PASSWORD=hunter2] map[80/tcp:[{192.0.2.1 8080}]]" {
+			t.Errorf("inspect = %s", got)
+		}
+		if _, body := vic.call("GET /containers/web.1/json", nil); strings.Contains(string(body), "hunter2") || !strings.Contains(string(body), `"Name":"n1"`) {
+			t.Errorf("a viewer gets %s, want the node and no password", body)
+		}
+		if task := ask[swarm.Task](vic, "GET /containers/"+running.Id+"/json", nil); task.NodeID != n1.Id || task.Status.State != "running" {
+			t.Errorf("the fields of the task = %+v", task)
+		}
+	})
+
+	t.Run("logs", func(t *testing.T) {
+		w.cluster.logs = func(_ context.Context, r *api.LogsRequest, send func(*api.LogChunk) error) error {
+			lines := map[string][]int64{first.Id: {1, 2}, second.Id: {3, 4}}[r.TaskId]
+			if r.Tail >= 0 {
+				lines = lines[max(0, len(lines)-int(r.Tail)):]
+			}
+			for _, n := range lines {
+				send(&api.LogChunk{TaskId: r.TaskId, TimeNs: n * 1e9, Data: fmt.Append(nil, n)})
+			}
+			return nil
+		}
+		for path, want := range map[string]string{"my.job/logs?follow=1": "1234", "my.job/logs?tail=3": "234", "my.job/logs?tail=1": "4", "my.job/logs?until=3": "123", "fresh/logs?follow=1": ""} {
+			var out strings.Builder
+			_, err := stdcopy.StdCopy(&out, &out, w.open("GET /containers/"+path+"&stdout=1", nil).Body)
+			if got := strings.ReplaceAll(out.String(), "\n", ""); got != want || err != nil {
+				t.Errorf("GET %s = %q, %v; want %q", path, got, err, want)
+			}
+		}
+		vic.fails("GET /containers/my.job/logs?stdout=1", nil, http.StatusForbidden, "vic may not")
+	})
+
+	t.Run("images", func(t *testing.T) {
+		for query, want := range map[string]string{
+			"": "[][] [example.test/a/web:1 web:latest][example.test/a/web@sha256:cc] ", withFilters(`{"reference":["w*"]}`): "[web:latest][] ", withFilters(`{"dangling":["true"]}`): "[][] ",
+		} {
+			got := ""
+			for _, i := range ask[[]image.Summary](vic, "GET /images/json"+query, nil) {
+				got += fmt.Sprintf("%v%v ", i.RepoTags, i.RepoDigests)
+			}
+			if got != want {
+				t.Errorf("GET /images/json%s = %q, want %q", query, got, want)
+			}
+		}
+		for _, ref := range []string{"web:latest", "example.test/a/web:1", "example.test/a/web@sha256:cc", "aaaaaaa"} {
+			if i := ask[struct{ Nodes []string }](vic, "GET /images/"+ref+"/json", nil); fmt.Sprint(i.Nodes) != "[n1 n2]" {
+				t.Errorf("image %s is on %v", ref, i.Nodes)
+			}
+		}
+		vic.fails("GET /images/web/json", nil, http.StatusNotFound, "a service has this name")
+		vic.fails("GET /images/vault:latest/json", nil, http.StatusNotFound, "No such image")
+	})
+
+	t.Run("volumes", func(t *testing.T) {
+		if list := ask[volume.ListResponse](vic, "GET /volumes", nil).Volumes; len(list) != 3 {
+			t.Errorf("the volumes = %v, want the three of the zone", list)
+		}
+		if list := ask[volume.ListResponse](vic, "GET /volumes"+withFilters(`{"name":["^data$"],"node":["n2"]}`), nil).Volumes; len(list) != 1 || list[0].Name != "n2/data" {
+			t.Errorf("the filtered volumes = %v, want n2/data", list)
+		}
+		if v := ask[volume.Volume](vic, "GET /volumes/n1/web", nil); v.Name != "n1/web" {
+			t.Errorf("volume n1/web = %v", v)
+		}
+		for ref, want := range map[string]string{"data": "2 nodes have", "web": "a service has this name", "safe/keys": "no such volume"} {
+			vic.fails("GET /volumes/"+ref, nil, http.StatusNotFound, want)
+		}
+	})
+
+	t.Run("info", func(t *testing.T) {
+		info := ask[system.Info](vic, "GET /info", nil)
+		status := fmt.Sprint(info.SystemStatus)
+		for _, want := range []string{"[Strategy spread]", "[ n1 192.0.2.1]", "Status Healthy", "Reserved CPUs 0.5 / 4", "storage=ssd", "2 (0 Running, 0 Paused, 2 Stopped)"} {
+			if !strings.Contains(status, want) || strings.Contains(status, "safe") {
+				t.Errorf("SystemStatus = %s, want %q and no other zone", status, want)
+			}
+		}
+		if info.Containers != 4 || info.ContainersRunning != 1 || info.NCPU < 8 {
+			t.Errorf("info has %d containers, %d running, %d CPUs", info.Containers, info.ContainersRunning, info.NCPU)
+		}
+	})
+
+	t.Run("the read-only API has none of this", func(t *testing.T) {
+		reader := w.reader("task")
+		if info := ask[system.Info](reader, "GET /info", nil); info.SystemStatus != nil || info.Containers != 0 {
+			t.Errorf("a task's info = %+v", info)
+		}
+		for _, rt := range routes() {
+			if _, path, _ := strings.Cut(rt.pattern, " /"); engineAdvice[strings.Split(path, "/")[0]] != "" {
+				reader.fails(strings.Replace(rt.pattern, "{id}", "n1/web.1", 1), nil, http.StatusForbidden, "read-only")
+			}
+		}
+	})
+
+	t.Run("other endpoints say what to use", func(t *testing.T) {
+		for line, want := range map[string]string{
+			"POST /commit": "Dockerfile", "PUT /containers/n1/web.1/archive": "docker exec -i", "GET /containers/web.1/top": "ps", "POST /images/create": "docker run",
+			"POST /images/a/b/push": "Docker Engine", "POST /volumes/create": "wardenctl volume", "DELETE /volumes/n1/data": "wardenctl volume", "GET /plugins": "no plugins",
+		} {
+			w.fails(line, nil, http.StatusNotImplemented, want)
+		}
+		w.fails("GET /plugins/web/json", nil, http.StatusNotFound, "No such plugin")
+	})
+}
+
+func BenchmarkListOf10000Containers(b *testing.B) {
+	w := newCrowdedWorld(b, 100, 100)
+	w.measure(b, "GET /containers/json", func() {})
+}
+
+func BenchmarkInfoOf1000Nodes(b *testing.B) {
+	s := storetest.Service("web", "default")
+	records := []store.Record{s}
+	for i := range 1000 {
+		n := workerIn("default", fmt.Sprint("n", i))
+		records = append(records, n)
+		for slot := range 10 {
+			records = append(records, taskOn(s, uint64(10*i+slot+1), n, api.TaskState_TASK_RUNNING))
+		}
+	}
+	w := newWorld(b, records...)
+	b.Run("first", func(b *testing.B) { w.measure(b, "GET /info", w.server.loads.Clear) })
+	b.Run("again", func(b *testing.B) { w.measure(b, "GET /info", func() {}) })
+}
+
+// measure benchmarks a request, and calls prepare before each one.
+func (c *client) measure(b *testing.B, line string, prepare func()) {
+	start := cpuTime()
+	for b.Loop() {
+		prepare()
+		b.SetBytes(c.drain(line))
+	}
+	b.ReportMetric((cpuTime()-start).Seconds()*1000/float64(b.N), "cpu-ms/op")
+}
