@@ -25,7 +25,7 @@ func ContainerState(service *api.Service, t *api.Task) container.State {
 		StartedAt: timeOf(startedNs(t)).Format(time.RFC3339Nano), FinishedAt: timeOf(endedNs(t)).Format(time.RFC3339Nano)}
 	state.Restarting = state.Status == container.StateRestarting
 	state.Running = state.Restarting || state.Status == container.StateRunning
-	if why := taskStatus(t, nil).Err; why != nonZeroExit(st.GetExitCode()) {
+	if why := taskStatus(t, nil).Err; why != nonZeroExit(st.GetExitCode()) && state.Status != container.StateRunning {
 		state.Error = why
 	}
 	if health := healthOf(t); health != container.NoHealthcheck {
