@@ -19,6 +19,7 @@ type request struct {
 	*Caller
 	server  *Server
 	ctx     context.Context // ends with the request, or when the caller's connection is cut
+	access  context.Context // like ctx, but does not end when the client hangs up
 	w       *response
 	http    *http.Request
 	version int        // the minor number of the API version that the client speaks

@@ -75,7 +75,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, hr *http.Request) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	defer context.AfterFunc(hr.Context(), cancel)()
-	r.ctx = ctx
+	r.ctx, r.access = ctx, c.ctx
 	if err = c.account.begin(ctx, s.timeouts.queue); err == nil {
 		r.began = time.Now()
 		defer r.release()

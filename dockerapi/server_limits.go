@@ -192,11 +192,15 @@ func (a *account) begin(ctx context.Context, patience time.Duration) error {
 		tooLong = time.After(patience)
 	}
 	select {
-	case a.turns <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-tooLong:
-		return a.tooMany(heldRequests)
+	case a.turns <- struct{}{}: // A free turn is taken even if the client has already hung up.
+	default:
+		select {
+		case a.turns <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-tooLong:
+			return a.tooMany(heldRequests)
+		}
 	}
 	a.settle(ctx)
 	err := a.take(heldRequests)
