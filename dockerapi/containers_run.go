@@ -12,12 +12,22 @@ var runRoutes = []route{
 	{pattern: "POST /containers/create", handle: createContainer},
 	{pattern: "POST /containers/prune", handle: pruneContainers},
 	{pattern: "POST /containers/{id}/start", handle: startContainer},
-	{pattern: "POST /containers/{id}/stop", handle: stopContainer},
-	{pattern: "POST /containers/{id}/restart", handle: restartContainer},
-	{pattern: "POST /containers/{id}/kill", handle: killContainer},
+	{pattern: "POST /containers/{id}/stop", handle: outlasting(stopContainer)},
+	{pattern: "POST /containers/{id}/restart", handle: outlasting(restartContainer)},
+	{pattern: "POST /containers/{id}/kill", handle: outlasting(killContainer)},
 	{pattern: "POST /containers/{id}/wait", handle: waitContainer},
 	{pattern: "POST /containers/{id}/rename", handle: renameContainer},
-	{pattern: "DELETE /containers/{id}", handle: removeContainer},
+	{pattern: "DELETE /containers/{id}", handle: outlasting(removeContainer)},
+}
+
+// outlasting returns a handler that finishes its work even if the client hangs up, as an engine
+// does. The docker command posts a signal and exits without waiting for the answer. The work still
+// ends when the caller loses its access or the server stops.
+func outlasting(handle func(*request) error) func(*request) error {
+	return func(r *request) error {
+		r.ctx = r.access
+		return handle(r)
+	}
 }
 
 // changeAttemptsMax is how often the change of a container is tried after conflicts.

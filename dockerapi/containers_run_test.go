@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strconv"
@@ -220,6 +221,20 @@ func TestContainerLife(t *testing.T) {
 		c.gets("DELETE /containers/web?force=1&v=1", http.StatusNoContent)
 		exit(137)
 		c.fails("DELETE /containers/web", nil, http.StatusNotFound, "No such container: web")
+	})
+
+	story("the client hangs up", func(t *testing.T, c runClient) {
+		for _, request := range []string{"POST %s/kill", "POST %s/stop", "DELETE %s?force=1"} {
+			id := c.create("", runBody("serve", `"AutoRemove":true`))
+			c.gets("POST /containers/"+id+"/start", http.StatusNoContent)
+			conn, err := net.Dial("unix", c.socket)
+			if err != nil {
+				t.Fatal(err)
+			}
+			fmt.Fprintf(conn, request+" HTTP/1.1\r\nHost: docker\r\n\r\n", "/containers/"+id)
+			conn.Close()
+			w.await(request+" has removed the container", func(v *store.View) bool { return v.Service(id) == nil })
+		}
 	})
 
 	story("failed starts", func(t *testing.T, c runClient) {
