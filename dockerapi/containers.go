@@ -19,6 +19,7 @@ var containerRoutes = []route{
 	{pattern: "GET /containers/{id}/logs", handle: containerLogs},
 	{pattern: "GET /images/json", handle: listImages},
 	{pattern: "GET /images/{id}/json", handle: inspectImage},
+	{pattern: "POST /session", handle: refuseSession},
 	{pattern: "GET /volumes", handle: listVolumes},
 	{pattern: "GET /volumes/{id}", handle: inspectVolume},
 }
@@ -116,7 +117,7 @@ func (r *request) allContainers() (all []dockerspec.Container, err error) {
 		case all[i].Task == nil: // The newest task comes first.
 			all[i].Task, all[i].Node = t, nodes[t.GetNodeId()]
 		case all[i].Previous == nil:
-			all[i].Previous = t
+			all[i].Previous, all[i].Node = t, nodes[cmp.Or(all[i].Task.GetNodeId(), t.GetNodeId())]
 		}
 	}
 	return all, nil
@@ -128,20 +129,20 @@ func inspectContainer(r *request) error {
 		return err
 	}
 	view := dockerspec.Container{Service: c.service, Task: c.task}
-	if id := c.task.GetNodeId(); id != "" {
-		for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Reference: id, Local: true}) {
-			if err != nil {
-				return err
-			}
-			view.Node = line.GetObject().GetNode()
-		}
-	}
 	tasks, err := r.tasksOf(c)
 	if err != nil {
 		return err
 	}
 	if len(tasks) > 1 {
 		view.Previous = tasks[1]
+	}
+	if id := cmp.Or(c.task.GetNodeId(), view.Previous.GetNodeId()); id != "" {
+		for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Reference: id, Local: true}) {
+			if err != nil {
+				return err
+			}
+			view.Node = line.GetObject().GetNode()
+		}
 	}
 	shown := view.Inspect()
 	if c.run() == nil {

@@ -1,6 +1,7 @@
 package dockerapi
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"strings"
@@ -19,7 +20,7 @@ const taskPrefixMin = 6
 type container struct {
 	service  *api.Service // nil if the task's service was removed
 	task     *api.Task    // nil if the container was created and never started
-	hostname string       // of the task's node; "" until the task is placed
+	hostname string       // of the task's node, or else of the node of the task before it
 }
 
 // run returns the settings of a container that `docker run` has made, or nil for a service's task.
@@ -135,8 +136,12 @@ func listOf(c *container, err error) ([]*container, error) {
 func (r *request) runContainer(s *api.Service) (*container, error) {
 	c := &container{service: s}
 	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{s.GetId()}, Local: true}) {
-		c.task, c.hostname = line.GetObject().GetTask(), line.GetHostname() // The newest task comes first.
-		return c, err
+		// The newest task comes first. While it waits for a node, the container keeps its name.
+		first := c.task == nil
+		c.task, c.hostname = cmp.Or(c.task, line.GetObject().GetTask()), line.GetHostname()
+		if err != nil || !first || c.task.GetNodeId() != "" {
+			return c, err
+		}
 	}
 	return c, nil
 }

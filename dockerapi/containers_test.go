@@ -41,6 +41,7 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 	web.Spec.Task.Env, web.Spec.Task.Labels, web.Spec.Task.Resources = []string{"PASSWORD=hunter2"}, map[string]string{"tier": "front"}, &api.Resources{ReserveNanoCpus: 5e8}
 	web.Spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "web", Target: "/data"}}
 	web.Ports = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Target: 80, Published: 8080, Mode: api.PublishMode_PUBLISH_HOST}}
+	job.Spec.Task.Image = "example.test/a/web:1@sha256:cc"
 	clock := int64(0)
 	tick := func() *api.Meta { clock++; return &api.Meta{Version: 1, CreatedNs: clock} }
 	task := func(s *api.Service, n *api.Node, state api.TaskState, exit int32) *api.Task {
@@ -60,7 +61,7 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 	w := newWorld(t, records...)
 	w.config.Cluster = imageHolders{w.cluster, map[string][]*api.NodeImage{
 		n1.Id:   {{Id: "sha256:aaaaaaaa", Names: []string{"docker.io/library/web:latest"}}, {Id: "sha256:bbbbbbbb"}},
-		n2.Id:   {{Id: "sha256:aaaaaaaa", Names: []string{"example.test/a/web:1@sha256:cc"}}},
+		n2.Id:   {{Id: "sha256:aaaaaaaa", Names: []string{"example.test/a/web@sha256:cc"}}},
 		safe.Id: {{Id: "sha256:dddddddd", Names: []string{"vault"}}},
 	}}
 	w.restart()
@@ -219,6 +220,20 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 	})
 }
 
+func TestARestartingContainerKeepsItsName(t *testing.T) {
+	n, s := workerIn("default", "n1"), storetest.Service("loop", "default")
+	s.Spec.Run = &api.Run{}
+	failed, next := taskOn(s, 1, n, api.TaskState_TASK_FAILED), storetest.Task(s, 1)
+	failed.Meta, failed.Status.ExitCode, next.Meta, next.StartAfterNs = &api.Meta{CreatedNs: 1}, 4, &api.Meta{CreatedNs: 2}, 3
+	w := newWorld(t, n, s, failed, next)
+	if list := ask[[]engine.Summary](w.client, "GET /containers/json", nil); len(list) != 1 || list[0].Names[0] != "/n1/loop" {
+		t.Errorf("the list = %+v, want n1/loop", list)
+	}
+	if state := ask[engine.InspectResponse](w.client, "GET /containers/n1/loop/json", nil).State; !state.Restarting || state.ExitCode != 4 {
+		t.Errorf("the state = %+v, want restarting after the exit code 4", state)
+	}
+}
+
 func BenchmarkListOf10000Containers(b *testing.B) {
 	w := newCrowdedWorld(b, 100, 100)
 	w.measure(b, "GET /containers/json", func() {})
@@ -226,7 +241,7 @@ func BenchmarkListOf10000Containers(b *testing.B) {
 
 func BenchmarkInfoOf1000Nodes(b *testing.B) {
 	s := storetest.Service("web", "default")
-	records := []store.Record{s}
+	records := []store.Record{s, operatorRecord("ada", "admin")}
 	for i := range 1000 {
 		n := workerIn("default", fmt.Sprint("n", i))
 		records = append(records, n)
@@ -235,8 +250,8 @@ func BenchmarkInfoOf1000Nodes(b *testing.B) {
 		}
 	}
 	w := newWorld(b, records...)
-	b.Run("first", func(b *testing.B) { w.measure(b, "GET /info", w.server.loads.Clear) })
-	b.Run("again", func(b *testing.B) { w.measure(b, "GET /info", func() {}) })
+	b.Run("first", func(b *testing.B) { w.operator("ada").measure(b, "GET /info", w.server.loads.Clear) })
+	b.Run("again", func(b *testing.B) { w.operator("ada").measure(b, "GET /info", func() {}) })
 }
 
 // measure benchmarks a request, and calls prepare before each one.

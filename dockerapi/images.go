@@ -81,10 +81,18 @@ func (r *request) clusterImages() ([]*clusterImage, error) {
 	if !answered && failure != nil {
 		return nil, failure
 	}
+	tags, err := r.pinnedTags()
+	if err != nil {
+		return nil, err
+	}
 	for _, i := range images {
-		slices.Sort(i.tags)
 		slices.Sort(i.digests)
-		i.tags, i.digests = slices.Compact(i.tags), slices.Compact(i.digests)
+		i.digests = slices.Compact(i.digests)
+		for _, digest := range i.digests {
+			i.tags = append(i.tags, tags[digest]...)
+		}
+		slices.Sort(i.tags)
+		i.tags = slices.Compact(i.tags)
 		slices.SortFunc(i.nodes, func(a, b *api.Node) int { return strings.Compare(a.GetHostname(), b.GetHostname()) })
 	}
 	return slices.SortedFunc(maps.Values(images), func(a, b *clusterImage) int {
@@ -92,19 +100,38 @@ func (r *request) clusterImages() ([]*clusterImage, error) {
 	}), nil
 }
 
-// add notes that a node has the image. Nodes may name an image with both its tag and its digest,
-// which Docker keeps apart.
+// pinnedTags returns the tags that services have pinned, by REPOSITORY@DIGEST. Nodes pull such an
+// image by its digest, and do not know the tag.
+func (r *request) pinnedTags() (map[string][]string, error) {
+	lines, err := r.all(api.Kind_KIND_SERVICE)
+	tags := map[string][]string{}
+	for _, line := range lines {
+		pinned := clusterImage{}
+		pinned.addName(line.GetObject().GetService().GetSpec().GetTask().GetImage())
+		for _, digest := range pinned.digests {
+			tags[digest] = append(tags[digest], pinned.tags...)
+		}
+	}
+	return tags, err
+}
+
+// add notes that a node has the image.
 func (i *clusterImage) add(n *api.Node, found *api.NodeImage) {
 	i.nodes, i.bytes = append(i.nodes, n), max(i.bytes, found.GetSizeBytes())
 	for _, name := range found.GetNames() {
-		name, digest, pinned := strings.Cut(dockerspec.PlainText(name), "@")
-		tagged := dockerspec.FamiliarImage(name)
-		if !pinned || strings.Contains(path.Base(name), ":") {
-			i.tags = append(i.tags, tagged)
-		}
-		if pinned {
-			i.digests = append(i.digests, repositoryOf(tagged)+"@"+digest)
-		}
+		i.addName(name)
+	}
+}
+
+// addName takes a name that may have both a tag and a digest, which Docker keeps apart.
+func (i *clusterImage) addName(name string) {
+	name, digest, pinned := strings.Cut(dockerspec.PlainText(name), "@")
+	tagged := dockerspec.FamiliarImage(name)
+	if !pinned || strings.Contains(path.Base(name), ":") {
+		i.tags = append(i.tags, tagged)
+	}
+	if pinned {
+		i.digests = append(i.digests, repositoryOf(tagged)+"@"+digest)
 	}
 }
 

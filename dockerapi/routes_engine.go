@@ -3,6 +3,7 @@ package dockerapi
 import (
 	"net/http"
 	"strings"
+	"time"
 
 	"warden"
 )
@@ -37,6 +38,16 @@ var engineAdvice = map[string]string{
 	"volumes":            "a volume is created when a container first names it; otherwise use `wardenctl volume create` and `wardenctl volume rm`",
 	"plugins":            "Warden has no plugins; mount network shares on the nodes and use bind mounts, and forward logs from `docker service logs`",
 	"system":             "see `docker images` and `docker volume ls`",
+}
+
+// sessionPause lets the refusal of a build arrive before that of its session.
+const sessionPause = 2 * time.Second
+
+// refuseSession refuses the session of a build with BuildKit. The docker command asks for the session
+// and the build at once, and prints the first error. Of this error it would print only the status.
+func refuseSession(r *request) error {
+	r.idle(func() { warden.Sleep(r.ctx, sessionPause) })
+	return unknownEndpoint(r.http.Method, "/session")
 }
 
 // unknownEndpoint returns the answer to a request that has no route. Inspecting a plugin gives 404,

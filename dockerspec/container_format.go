@@ -24,7 +24,7 @@ type Container struct {
 	Service  *api.Service // nil if the task's service was removed
 	Task     *api.Task    // nil if the container was never started
 	Previous *api.Task    // the task before Task in a container of `docker run`; may be nil
-	Node     *api.Node    // nil if the task has no node, or the caller cannot see the node
+	Node     *api.Node    // of Task, or else of Previous; may be nil
 }
 
 // ContainerName returns the name of a container without its node: the service's name if `docker

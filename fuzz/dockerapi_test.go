@@ -112,7 +112,8 @@ func (s dockerSocket) ask(t *testing.T, method, target string, body []byte) (sta
 // FuzzDockerRequest: any path, version, filter and time gets a well-formed answer. A GET changes no
 // service, and a caller of the read-only API changes nothing at all.
 func FuzzDockerRequest(f *testing.F) {
-	for _, path := range []string{"/services", "/v1.24/tasks", "/v1.99/nodes", "//networks/", "/events", "/secrets", "/services/a/logs", "/services/a/../b", "/containers/\xff/json", "/distribution/127.0.0.1:5999/a/json"} {
+	for _, path := range []string{"/services", "/v1.24/tasks", "/v1.99/nodes", "//networks/", "/events", "/secrets", "/services/a/logs", "/services/a/../b", "/containers/\xff/json", "/distribution/127.0.0.1:5999/a/json",
+		"/containers/json", "/containers/w0/a.1/json", "/volumes", "/volumes/w0/a", "/info"} {
 		f.Add(byte(0), path, `{"name":["a"],"label":{"a=b":true}}`, "1.5", false)
 		f.Add(byte(len(path)), path, `{"service":{"a":true},"_up-to-date":{"true":true}}`, "-1e9", true)
 		f.Add(byte(0), path, "", "99999999999", false)
