@@ -82,7 +82,8 @@ func (r *request) allContainers() (all []dockerspec.Container, err error) {
 	if err != nil {
 		return nil, err
 	}
-	services, runs := make(map[string]*api.Service, len(lines)), map[string]int{} // runs holds indexes of all
+	// runs holds the index in all of each container of `docker run`.
+	services, runs := make(map[string]*api.Service, len(lines)), map[string]int{}
 	note := func(id string, s *api.Service) {
 		if services[id] = s; s.GetSpec().GetRun() != nil {
 			runs[id], all = len(all), append(all, dockerspec.Container{Service: s})
@@ -103,7 +104,8 @@ func (r *request) allContainers() (all []dockerspec.Container, err error) {
 			return nil, err
 		}
 		t := line.GetObject().GetTask()
-		if _, known := services[t.GetServiceId()]; !known { // The service is removed, or newer than the list.
+		if _, known := services[t.GetServiceId()]; !known {
+			// The service was removed, or is newer than the list of services.
 			s, err := r.serviceOf(t)
 			if err != nil {
 				return nil, err

@@ -68,7 +68,8 @@ func (r *request) logRequests(ctx context.Context, asked *api.ControlLogsRequest
 	for i, t := range tasks {
 		one := &api.ControlLogsRequest{References: []string{t.GetId()}, Tail: tail, SinceNs: asked.SinceNs}
 		if tail > 0 && i < len(tasks)-1 {
-			for chunk, err := range replies(ctx, r.Control.Logs, api.Clone(one)) { // The second read reports an error.
+			// The second read reports an error.
+			for chunk, err := range replies(ctx, r.Control.Logs, api.Clone(one)) {
 				if err == nil && !chunk.GetNotice() {
 					tail = max(0, tail-1)
 				}

@@ -197,7 +197,8 @@ func (r *request) slotContainer(name string) ([]*container, error) {
 	tasks.Services = []string{service.GetId()}
 	for line, err := range r.Source.Browse(r.ctx, tasks) {
 		t := line.GetObject().GetTask()
-		if err != nil || tasks.Nodes == nil && t.GetSlot() > slot+1 { // Docker counts a job's slots from 0.
+		// Docker counts a job's slots from 0.
+		if err != nil || tasks.Nodes == nil && t.GetSlot() > slot+1 {
 			return nil, err
 		}
 		if c := (&container{service: service, task: t, hostname: line.GetHostname()}); c.name() == name+"."+t.GetId() {

@@ -216,6 +216,9 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 		} {
 			w.fails(line, nil, http.StatusNotImplemented, want)
 		}
+		if got := answerOn(w.raw("POST /session HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n")); !strings.Contains(got, "101") {
+			t.Errorf("the session of a build = %q, want 101, so that the client prints the refusal of the build", got)
+		}
 		w.fails("GET /plugins/web/json", nil, http.StatusNotFound, "No such plugin")
 	})
 }

@@ -218,7 +218,7 @@ func inspectImage(r *request) error {
 	return r.reply(http.StatusOK, shown)
 }
 
-// swarmObject returns the noun of the service or other object of the swarm that ref names, or "".
+// swarmObject returns the noun of the swarm's object that ref names, such as "service", or "".
 // `docker inspect NAME` asks for an image and a volume before it asks for these objects, and an
 // image or a volume often has the name of its service.
 func (r *request) swarmObject(ref string) string {

@@ -3,7 +3,6 @@ package dockerapi
 import (
 	"net/http"
 	"strings"
-	"time"
 
 	"warden"
 )
@@ -40,14 +39,13 @@ var engineAdvice = map[string]string{
 	"system":             "see `docker images` and `docker volume ls`",
 }
 
-// sessionPause lets the refusal of a build arrive before that of its session.
-const sessionPause = 2 * time.Second
-
-// refuseSession refuses the session of a build with BuildKit. The docker command asks for the session
-// and the build at once, and prints the first error. Of this error it would print only the status.
+// refuseSession accepts the session of a build with BuildKit, and ends it at once. The docker
+// command then prints the refusal of the build. Of a refused session it prints only the status.
 func refuseSession(r *request) error {
-	r.idle(func() { warden.Sleep(r.ctx, sessionPause) })
-	return unknownEndpoint(r.http.Method, "/session")
+	if r.http.Header.Get("Upgrade") == "" {
+		return unknownEndpoint(r.http.Method, "/session")
+	}
+	return r.hijack(logFormat{raw: true}, func(*console) {})
 }
 
 // unknownEndpoint returns the answer to a request that has no route. Inspecting a plugin gives 404,

@@ -35,6 +35,7 @@ const (
 	consolePath       = "HostConfig.ConsoleSize"
 	attachPath        = "Config.Attach" // the letters i, o and e for the three streams
 	exposedPath       = "Config.ExposedPorts"
+	unpinnedPath      = "Config.Image" // The client has named no digest.
 	unlessStoppedPath = "HostConfig.RestartPolicy.Name"
 )
 
@@ -72,7 +73,7 @@ func ParseContainer(name string, req *container.CreateRequest, opt ContainerOpti
 	}
 
 	spec, found := ParseService(&p.service, nil, opt.Options)
-	// Unlike Swarm, an engine takes braces as text. The parser accepts those of a current spec.
+	// An engine takes braces as text. The parser accepts those of a current spec.
 	env := serviceParser{task: spec.Task, current: &api.TaskSpec{Env: p.variables}}
 	env.env(p.variables)
 	for _, f := range append(found, env.findings...) {
@@ -217,6 +218,7 @@ func (p *containerParser) storeHints() {
 		}
 	}
 	p.store(attachPath, streams)
+	p.storeIf(!strings.Contains(p.config.Image, "@"), unpinnedPath, stated)
 	if size := p.host.ConsoleSize; size[0] > 0 && size[1] > 0 {
 		p.store(consolePath, fmt.Sprint(min(size[0], math.MaxUint16), min(size[1], math.MaxUint16)))
 	}
@@ -246,14 +248,15 @@ var serviceFlags = map[string]string{
 	logDriverPath: "--log-driver", logOptionsPath: "--log-opt", "EndpointSpec": "--publish",
 }
 
-// flagOf returns the flag of `docker run` that has filled a field of the service's spec.
+// flagOf returns the flag of `docker run` that has filled a field of the service's spec. The
+// longest prefix of the path counts.
 func (p *containerParser) flagOf(path string) string {
 	for i, m := range p.program.Mounts {
 		if strings.HasPrefix(path, indexed(mountsPath, i)) {
 			return "the mount at " + quote(m.Target)
 		}
 	}
-	for _, prefix := range slices.Backward(slices.Sorted(maps.Keys(serviceFlags))) { // longer prefixes first
+	for _, prefix := range slices.Backward(slices.Sorted(maps.Keys(serviceFlags))) {
 		if strings.HasPrefix(path, prefix) {
 			return serviceFlags[prefix]
 		}

@@ -65,7 +65,7 @@ func (c Container) Summary(now time.Time) container.Summary {
 	id, created := c.Identity()
 	spec, name, phase := c.Spec(), ContainerName(c.Service, c.Task), ContainerPhase(c.Service, c.Task)
 	s := container.Summary{
-		ID: id, Names: []string{"/" + name}, Image: spec.GetImage(), ImageID: imageDigest(spec.GetImage()), Created: timeOf(created).Unix(),
+		ID: id, Names: []string{"/" + name}, Image: c.image(), ImageID: imageDigest(spec.GetImage()), Created: timeOf(created).Unix(),
 		Command: commandText(spec), Ports: c.ports(phase), Labels: c.labels(name), State: phase, Status: c.statusText(phase, now),
 		NetworkSettings: &container.NetworkSettingsSummary{Networks: c.networks(phase)}, Mounts: mountPoints(spec),
 	}
@@ -77,6 +77,15 @@ func (c Container) Summary(now time.Time) container.Summary {
 	}
 	s.HostConfig.NetworkMode = networkModeOf(spec)
 	return s
+}
+
+// image returns the image as the client has named it. Tools compare the two.
+func (c Container) image() string {
+	image := c.Spec().GetImage()
+	if c.Service.GetSpec().GetDockerFields()[unpinnedPath] != "" {
+		image, _, _ = strings.Cut(image, "@")
+	}
+	return image
 }
 
 // imageDigest returns the digest to which an image is pinned, or "".

@@ -15,6 +15,9 @@ import (
 	"warden/api"
 )
 
+// shownLogDriver is Docker's default. With any other driver, libraries read no logs.
+const shownLogDriver = "json-file"
+
 // InspectedContainer is the answer to `docker inspect` for a container.
 type InspectedContainer struct {
 	container.InspectResponse
@@ -86,7 +89,7 @@ func (c Container) config(k *swarm.ContainerSpec) *container.Config {
 	attached, stdin := c.Service.GetSpec().GetDockerFields()[attachPath], c.Spec().GetContainer().GetStdin()
 	config := &container.Config{
 		Hostname: k.Hostname, User: k.User, Tty: k.TTY, Env: k.Env, Cmd: k.Args, Entrypoint: k.Command, Healthcheck: k.Healthcheck,
-		Image: k.Image, WorkingDir: k.Dir, StopSignal: k.StopSignal, ExposedPorts: network.PortSet{},
+		Image: c.image(), WorkingDir: k.Dir, StopSignal: k.StopSignal, ExposedPorts: network.PortSet{},
 		AttachStdin: strings.Contains(attached, "i"), AttachStdout: strings.Contains(attached, "o"), AttachStderr: strings.Contains(attached, "e"),
 		OpenStdin: stdin != api.Stdin_STDIN_UNSPECIFIED, StdinOnce: stdin == api.Stdin_STDIN_ONCE,
 	}
@@ -106,7 +109,7 @@ func (c Container) hostConfig(task *swarm.TaskSpec) *container.HostConfig {
 	spec, k, r := c.Spec(), task.ContainerSpec, c.Spec().GetResources()
 	h := &container.HostConfig{
 		NetworkMode: container.NetworkMode(networkModeOf(spec)), PortBindings: network.PortMap{}, PublishAllPorts: spec.GetContainer().GetReportExposed(),
-		RestartPolicy: c.restartPolicy(), AutoRemove: c.Service.GetSpec().GetRun().GetAutoRemove(), LogConfig: container.LogConfig{Type: "local"},
+		RestartPolicy: c.restartPolicy(), AutoRemove: c.Service.GetSpec().GetRun().GetAutoRemove(), LogConfig: container.LogConfig{Type: shownLogDriver},
 		CapAdd: k.CapabilityAdd, CapDrop: k.CapabilityDrop, GroupAdd: k.Groups, ReadonlyRootfs: k.ReadOnly, Sysctls: k.Sysctls, Mounts: k.Mounts, Init: k.Init,
 		Resources: container.Resources{NanoCPUs: r.GetLimitNanoCpus(), Memory: r.GetLimitMemoryBytes(), MemorySwap: r.GetLimitMemoryBytes(),
 			MemoryReservation: r.GetReserveMemoryBytes(), Ulimits: k.Ulimits},

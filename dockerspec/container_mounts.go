@@ -88,7 +88,8 @@ func (p *containerParser) tmpfs(target, options string) mount.Mount {
 		size, sizeErr := units.RAMInBytes(value)
 		mode, modeErr := strconv.ParseUint(value, 8, 12)
 		switch {
-		case option == "", option == "noexec", option == "nosuid", option == "nodev": // Every tmpfs has these.
+		case option == "", option == "noexec", option == "nosuid", option == "nodev":
+			// Every tmpfs has these options.
 		case option == "ro", option == "rw":
 			m.ReadOnly = option == "ro"
 		case key == "size" && sizeErr == nil:

@@ -234,8 +234,10 @@ func TestContainerRefusalsNameTheFlag(t *testing.T) {
 func TestAnInspectedContainerCanBeCreatedAgain(t *testing.T) {
 	spec, found := parseContainer(t, `"Tty":true,"OpenStdin":true,"AttachStdout":true,"Cmd":["sh"],"Env":["A=1"],"StopTimeout":3,"Labels":{"warden.zone":"pci"},
 		"ExposedPorts":{"80/tcp":{},"81/udp":{}},"HostConfig":{"ConsoleSize":[24,80],"NetworkMode":"back","Binds":["vol:/v:ro"],"Memory":67108864,"PidsLimit":9,"Init":true,
-		"LogConfig":{"Type":"local"},"RestartPolicy":{"Name":"unless-stopped"},"PortBindings":{"80/tcp":[{}]},"Dns":["192.0.2.1"],"ExtraHosts":["a:192.0.2.2"],"CapAdd":["NET_RAW"]}`)
-	shown := dockerspec.Container{Service: &api.Service{Spec: spec}}.Inspect()
+		"LogConfig":{"Type":"json-file"},"RestartPolicy":{"Name":"unless-stopped"},"PortBindings":{"80/tcp":[{}]},"Dns":["192.0.2.1"],"ExtraHosts":["a:192.0.2.2"],"CapAdd":["NET_RAW"]}`)
+	pinned := api.Clone(spec)
+	pinned.Task.Image += "@sha256:" + strings.Repeat("0", 64)
+	shown := dockerspec.Container{Service: &api.Service{Spec: pinned}}.Inspect()
 	again, more := dockerspec.ParseContainer(shown.Name, &container.CreateRequest{Config: shown.Config, HostConfig: shown.HostConfig}, containerOptions)
 	if len(found)+len(more) > 0 || !proto.Equal(again, spec) {
 		t.Errorf("the copy = %v, %v, %v; want %v", again, found, more, spec)
