@@ -49,8 +49,8 @@ func (t *fakeTask) Attach(ctx context.Context, s executor.Streams) (<-chan error
 				done <- ctx.Err()
 				return
 			case <-t.ended:
-				for n := 0; t.big && n < tailBytes && t.e.has(t.id); n += 4096 {
-					s.Stdout.Write(make([]byte, 4096))
+				for n := 0; t.big && n < tailBytes && t.e.has(t.id); n += api.ExecChunkMax {
+					s.Stdout.Write(make([]byte, api.ExecChunkMax))
 				}
 				done <- nil
 				return
@@ -129,7 +129,8 @@ func TestAttachBeforeTheProgramRuns(t *testing.T) {
 		task := c.task("big")
 		task.AwaitClient = true
 		early := make(chan *api.ExecCall)
-		go func() { early <- c.begin(attachment(task.Id, false)) }() // The node has not heard of the task yet.
+		// The node has not heard of the task yet.
+		go func() { early <- c.begin(attachment(task.Id, false)) }()
 		synctest.Wait()
 		c.assign(task)
 		reader := <-early
@@ -147,7 +148,7 @@ func TestAttachBeforeTheProgramRuns(t *testing.T) {
 			t.Fatalf("with clients that read nothing, the ended task has the status %v, want failed", got)
 		}
 		c.remove(task.Id)
-		time.Sleep(time.Hour)
+		time.Sleep(time.Minute)
 		if c.exec.has(task.Id) {
 			t.Error("the removed task is still on the node")
 		}
@@ -267,10 +268,10 @@ func TestSignal(t *testing.T) {
 		if err := send(id, &api.SignalRequest{Signal: "SIGHUP"}); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Hour)
+		time.Sleep(time.Minute)
 		c.exec.task(id).end(executor.Exit{Code: 1})
 		if got := c.status(id).Error; got != "exit code 1" {
-			t.Errorf("an hour after a signal, a crash has the text %q, want only the exit code", got)
+			t.Errorf("a minute after a signal, a crash has the text %q, want only the exit code", got)
 		}
 		if err := send(c.container("slow", false, nil), &api.SignalRequest{Signal: "SIGHUP"}); warden.CodeOf(err) != warden.CodeConflict {
 			t.Errorf("a signal to a task that pulls its image = %v, want [conflict]", err)

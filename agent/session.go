@@ -17,8 +17,8 @@ import (
 )
 
 // callsMax limits the concurrent calls of a manager. It exceeds the number of logs, commands and
-// attached clients that package dispatcher asks of one node at once, so that other calls always have
-// room.
+// attached clients that package dispatcher asks of one node at once, so that other calls always
+// have room.
 const callsMax = 1024
 
 // windowSize is the flow control window of a stream, in bytes. It is large enough for an assignment

@@ -103,8 +103,8 @@ func (a *Agent) wake() {
 	a.changed = make(chan struct{})
 }
 
-// await waits until holds returns true, and reports whether that happened before ctx ended. holds is
-// called under mu, at once and after each wake.
+// await waits until holds returns true, and reports whether that happened before ctx ended. holds
+// is called under mu, at once and after each wake.
 func (a *Agent) await(ctx context.Context, holds func() bool) bool {
 	for {
 		a.mu.Lock()

@@ -70,7 +70,7 @@ func TestAttachWaitsForTheTask(t *testing.T) {
 		w1, web := worker("w1"), storetest.Service("web", warden.DefaultZone)
 		placed, removed := storetest.Task(web, 1), storetest.Task(web, 2)
 		w := newWorld(t, w1, web, placed, removed)
-		back := time.Now().Add(time.Hour + time.Minute)
+		back := time.Now().Add(2 * time.Minute)
 		w.config.OpenExec = func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error) {
 			if nodeID != w1.Id || time.Now().Before(back) {
 				return nil, warden.Errorf(warden.CodeUnavailable, "", "no session")
@@ -79,15 +79,17 @@ func TestAttachWaitsForTheTask(t *testing.T) {
 		}
 		s, results := control.New(w.config), make(chan error)
 		for _, task := range []*api.Task{placed, removed} {
-			go func() { results <- attachOn(t.Context(), s, &api.ExecStart{Reference: task.Id}) }() // ends with the test
+			go func() { // ends with the test
+				results <- attachOn(t.Context(), s, &api.ExecStart{Reference: task.Id})
+			}()
 		}
-		time.Sleep(time.Hour)
+		time.Sleep(time.Minute)
 		storetest.Propose(t, w.store, store.Delete(w.store.View().Task(removed.Id)))
 		wantError(t, "Attach to a task that is removed", <-results, warden.CodeConflict, "the task was removed")
 		stored := w.store.View().Task(placed.Id)
 		storetest.Propose(t, w.store, store.Put(storetest.Placed(api.Clone(stored), w1.Id), stored.Meta.Version))
 		if err := <-results; err != nil {
-			t.Errorf("Attach to a task that is placed after an hour = %v", err)
+			t.Errorf("Attach to a task that is placed after a minute = %v", err)
 		}
 	})
 }

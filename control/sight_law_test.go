@@ -120,7 +120,7 @@ var sightScenarios = rapid.Custom(func(t *rapid.T) (s sightScenario) {
 	slices.SortFunc(s.grants, func(a, b *api.Grant) int { return strings.Compare(a.Role, b.Role) })
 	draw := func(zone string) tenant {
 		yes := func() bool { return oneOf(t, true, false) }
-		return tenant{zone, "sesame-" + zone, oneOf(t, 0, 1, 2, 2), yes(), yes(), yes(), yes(), zone < "x" && yes(), yes()}
+		return tenant{zone, "sesame-" + zone, oneOf(t, 0, 1, 2, 2), yes(), yes(), yes(), yes(), zone < "x" && yes(), yes(), yes()}
 	}
 	own := []tenant{draw("a"), draw("b")}
 	for i := range s.tenants {
@@ -287,7 +287,7 @@ func drawReference(t *rapid.T, kind api.Kind) string {
 	case api.Kind_KIND_VOLUME:
 		return oneOf(t, "data", zone+"-one/data", "twin/data", "sesame-x0")
 	case api.Kind_KIND_TASK:
-		names = []string{zone + "-task", zone + "-task", zone + "-failed", "sesame-x0" + zone}
+		names = []string{zone + "-task", zone + "-task", zone + "-failed", zone + "-past", "sesame-x0" + zone}
 	case api.Kind_KIND_TOKEN:
 		names = []string{zone + "-token"}
 	case api.Kind_KIND_ZONE:

@@ -50,11 +50,12 @@ type tenant struct {
 	Legacy bool   // a service uses the secret and the config that name no zone
 	Moved  bool   // the service was in zone x before, and a task of that time remains
 	Extras bool   // the zone has a token, a tombstone, a login and an operator
+	Past   bool   // an ended task may be removed
 }
 
-// fullTenant returns a tenant that has everything.
+// fullTenant returns a tenant that has everything but a past task.
 func fullTenant(zone string) tenant {
-	return tenant{zone, "sesame-" + zone, 2, true, true, true, true, zone != "x", true}
+	return tenant{zone, "sesame-" + zone, 2, true, true, true, true, zone != "x", true, false}
 }
 
 func steadyFile(config bool, name, value string, zones ...string) (*api.SecretReference, []store.Record) {
@@ -127,8 +128,12 @@ func (z tenant) records() []store.Record {
 	}
 	if z.Broken {
 		task("failed", "", web.Spec.Task, &api.TaskStatus{State: api.TaskState_TASK_FAILED, Error: "the health check printed " + z.Value, Health: api.Health_HEALTH_UNHEALTHY})
-		all[len(all)-1].(*api.Task).DesiredState = api.TaskState_TASK_SHUTDOWN
 		web.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_PAUSED, Message: "a task failed: " + z.Value}
+	}
+	if z.Past {
+		task("past", "", web.Spec.Task, &api.TaskStatus{State: api.TaskState_TASK_COMPLETE})
+		past := all[len(all)-1].(*api.Task)
+		past.DesiredState, past.Slot = api.TaskState_TASK_SHUTDOWN, 2
 	}
 	if z.Extras {
 		_, login := steadyFile(false, "registry-"+z.Zone+".test", "", z.Zone)

@@ -57,8 +57,8 @@ func (d *Dispatcher) OpenExec(ctx context.Context, nodeID string, start *api.Exe
 	return call, nil
 }
 
-// Signal has the node send a signal to a task's program. The caller has checked the request and that
-// the task belongs to the node. The errors are those of OpenExec.
+// Signal has the node send a signal to a task's program. The caller has checked the request and
+// that the task belongs to the node. The errors are those of OpenExec.
 func (d *Dispatcher) Signal(ctx context.Context, nodeID string, req *api.SignalRequest) error {
 	s, err := d.serving(nodeID)
 	if err != nil {

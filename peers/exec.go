@@ -32,7 +32,8 @@ func (e *Execs) Open(ctx context.Context, nodeID string, start *api.ExecStart) (
 }
 
 // askAll calls ask for all managers at once, and returns the first answer of a manager that has the
-// node's session. Later answers without an error are passed to discard. ask must limit its own time.
+// node's session. Later answers without an error are passed to discard. ask must limit its own
+// time.
 func askAll[T any](p *Peers, ask func(holder string) (T, error), discard func(T)) (none T, err error) {
 	type answer struct {
 		value T
