@@ -6172,7 +6172,11 @@ type EventsRequest struct {
 	// If true, the first event has the action "start", and no change after it is missed. Updates
 	// list their changes, and a node is also reported when its NodeState changes. Managers before
 	// apply version 8 ignore this field.
-	Detailed      bool `protobuf:"varint,5,opt,name=detailed,proto3" json:"detailed,omitempty"`
+	Detailed bool `protobuf:"varint,5,opt,name=detailed,proto3" json:"detailed,omitempty"`
+	// If set, the stream reports only the task or the service with this full ID, and the tasks of
+	// that service. Its cost then does not grow with the cluster. It has no other kinds and no past
+	// events. Managers before apply version 9 ignore this field.
+	OnlyId        string `protobuf:"bytes,6,opt,name=only_id,json=onlyId,proto3" json:"only_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6240,6 +6244,13 @@ func (x *EventsRequest) GetDetailed() bool {
 		return x.Detailed
 	}
 	return false
+}
+
+func (x *EventsRequest) GetOnlyId() string {
+	if x != nil {
+		return x.OnlyId
+	}
+	return ""
 }
 
 // Event is one committed change.
@@ -7032,14 +7043,15 @@ const file_control_proto_rawDesc = "" +
 	"references\x12\x16\n" +
 	"\x06follow\x18\x02 \x01(\bR\x06follow\x12\x12\n" +
 	"\x04tail\x18\x03 \x01(\x03R\x04tail\x12\x19\n" +
-	"\bsince_ns\x18\x04 \x01(\x03R\asinceNs\"\xa9\x01\n" +
+	"\bsince_ns\x18\x04 \x01(\x03R\asinceNs\"\xc2\x01\n" +
 	"\rEventsRequest\x12%\n" +
 	"\x05kinds\x18\x01 \x03(\x0e2\x0f.warden.v1.KindR\x05kinds\x12\x1f\n" +
 	"\vsince_index\x18\x02 \x01(\x04R\n" +
 	"sinceIndex\x12\x19\n" +
 	"\bsince_ns\x18\x03 \x01(\x03R\asinceNs\x12\x19\n" +
 	"\buntil_ns\x18\x04 \x01(\x03R\auntilNs\x12\x1a\n" +
-	"\bdetailed\x18\x05 \x01(\bR\bdetailed\"\xe1\x01\n" +
+	"\bdetailed\x18\x05 \x01(\bR\bdetailed\x12\x17\n" +
+	"\aonly_id\x18\x06 \x01(\tR\x06onlyId\"\xe1\x01\n" +
 	"\x05Event\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12#\n" +
