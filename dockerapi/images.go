@@ -209,7 +209,7 @@ func inspectImage(r *request) error {
 	i := images[at]
 	shown := struct {
 		image.InspectResponse
-		Config struct{} // Clients expect the object, but nodes do not report the settings of an image.
+		Config struct{} // Clients expect the object, but nodes do not report its settings.
 		Nodes  []string
 	}{InspectResponse: image.InspectResponse{ID: i.id, RepoTags: i.tags, RepoDigests: i.digests, Size: i.bytes, Os: "linux", Architecture: i.nodes[0].GetDescription().GetArch()}}
 	for _, n := range i.nodes {

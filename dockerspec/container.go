@@ -107,7 +107,7 @@ type containerParser struct {
 
 	service                    swarm.ServiceSpec
 	program                    *swarm.ContainerSpec // of service
-	variables                  []string             // the environment without constraints and affinities
+	variables                  []string             // without constraints and affinities
 	affinities, antiAffinities []string
 }
 
