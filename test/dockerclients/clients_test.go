@@ -36,6 +36,7 @@ func TestClients(t *testing.T) {
 	t.Run("ansible", func(t *testing.T) { testAnsible(t, subject) })
 	t.Run("both", func(t *testing.T) { testBothCommands(t, warden) })
 	t.Run("prometheus", func(t *testing.T) { testPrometheus(t, warden, images) })
+	t.Run("containers", func(t *testing.T) { testContainers(t, b, warden, images) }) // last, because it adds nodes
 }
 
 // testBothCommands: each command deploys a stack, and the other one takes it over.

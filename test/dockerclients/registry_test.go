@@ -44,6 +44,10 @@ echo "version $VERSION"
 cd /tmp && hostname >index.html && echo "app_version $VERSION" >metrics
 httpd -f -p 8000 & wait`
 
+func appConfig(version string) v1.Config {
+	return v1.Config{Cmd: []string{"sh", "-c", app}, Env: []string{"PATH=/bin", "VERSION=" + version}}
+}
+
 // registry is a real registry in the test's process.
 type registry struct{ http.Handler }
 
@@ -52,7 +56,7 @@ func newRegistry(t *testing.T) *registry {
 	need(t, "busybox", "busybox-static")
 	r := &registry{ggcr.New(ggcr.Logger(log.New(io.Discard, "", 0)))}
 	for _, version := range []string{"1", "2"} {
-		r.push(t, appImage+":"+version, v1.Config{Cmd: []string{"sh", "-c", app}, Env: []string{"PATH=/bin", "VERSION=" + version}}, "busybox")
+		r.push(t, appImage+":"+version, appConfig(version), "busybox")
 	}
 	return r
 }
@@ -135,7 +139,7 @@ func rootOf(t *testing.T, program string) []byte {
 		add(library[1:], library)
 	}
 	if program == "busybox" {
-		for _, applet := range strings.Fields("sh cat false hostname httpd ls sleep stat true wget") {
+		for _, applet := range strings.Fields("sh cat false hostname httpd ls sleep stat stty true wget") {
 			err = errors.Join(err, w.WriteHeader(&tar.Header{Name: "bin/" + applet, Typeflag: tar.TypeSymlink, Linkname: "busybox"}))
 		}
 	}
