@@ -54,7 +54,7 @@ type record struct {
 	HostNetwork bool          `json:",omitempty"` // whether the task uses the host's network
 	TTY         bool          `json:",omitempty"` // whether the task has a terminal
 	Stdin       bool          `json:",omitempty"` // whether clients can write to the program
-	StdinOnce   bool          `json:",omitempty"` // whether the end of a client's input ends the program's
+	StdinOnce   bool          `json:",omitempty"` // whether the input ends with its first client
 	First       bool          `json:",omitempty"` // whether the program is process 1
 	Setuid      bool          `json:",omitempty"` // whether set-uid programs gain their privileges
 	StopSignal  string        // the container's stop signal, or ""

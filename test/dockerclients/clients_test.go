@@ -36,7 +36,8 @@ func TestClients(t *testing.T) {
 	t.Run("ansible", func(t *testing.T) { testAnsible(t, subject) })
 	t.Run("both", func(t *testing.T) { testBothCommands(t, warden) })
 	t.Run("prometheus", func(t *testing.T) { testPrometheus(t, warden, images) })
-	t.Run("containers", func(t *testing.T) { testContainers(t, b, warden, images) }) // last, because it adds nodes
+	// This story is the last one, because it adds nodes.
+	t.Run("containers", func(t *testing.T) { testContainers(t, b, warden, images) })
 }
 
 // testBothCommands: each command deploys a stack, and the other one takes it over.
