@@ -81,7 +81,7 @@ func testPlacement(t *testing.T, c *cluster) {
 	c.expect(t, "docker run --rm -e constraint:storage==tape $IMAGE:1 true", `^exit 125\n.*storage ?== ?tape`)
 	c.expect(t, "docker inspect w1/web", `^exit 1\n.*o such object`)
 	c.prints(t, "docker volume ls -q | grep w2/", "w2/site")
-	c.prints(t, "docker images --filter node=w2 --format '{{.Repository}}'", appImage)
+	c.prints(t, "docker images --filter node=w2 --format '{{.Repository}}:{{.Tag}}'", appImage+":1")
 }
 
 func testPorts(t *testing.T, c *cluster, w2 *bed.Host, images *registry) {
@@ -174,7 +174,7 @@ func testRefusals(t *testing.T, c *cluster) {
 func testZones(t *testing.T, c *cluster) {
 	alice, bob := c.operator(t, "alice", "deployer", "pci"), c.operator(t, "bob", "viewer", "default")
 	alice.must(t, "docker run -d --name vault -v cards:/cards $IMAGE:2")
-	alice.prints(t, "docker ps -a --format '{{.Names}}'; docker volume ls -q; docker images -q | wc -l", "w3/vault\nw3/cards\n1")
+	alice.prints(t, "docker ps -a --format '{{.Names}}'; docker volume ls -q; docker images --format '{{.Tag}}'", "w3/vault\nw3/cards\n2")
 	alice.prints(t, "docker info 2>&1 | grep -oE ' (m1|w[0-9]):' | xargs", "w3:")
 	alice.expect(t, "docker run --rm --label warden.zone=default $IMAGE:1 true", `^exit 125\n.*deployer:default`)
 	alice.expect(t, "docker run --rm -e constraint:node==w2 $IMAGE:2 true", `^exit 125\n`)
