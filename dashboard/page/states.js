@@ -40,7 +40,7 @@ export function serviceState({ update, waits, mode, wanted = 0, running = 0, don
   const undone = update?.state === 'rollback completed';
   if (update && !undone) return state(update.paused ? 'warn' : 'busy', capital(update.state));
   if (done && done >= wanted) return state('good', 'Complete');
-  if (!wanted) return state('idle', 'No tasks');
+  if (!wanted) return state('idle', mode === 'container' ? 'Stopped' : 'No tasks');
   if (running + done >= wanted) return state('good', undone ? 'Running after a rollback' : 'Running');
   if (!waits?.some((wait) => wait.why)) return state('busy', mode.endsWith('job') ? 'In progress' : 'Starting');
   return running ? state('warn', 'Degraded') : state('bad', 'Not running');

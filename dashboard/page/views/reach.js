@@ -63,6 +63,7 @@ export const outbound = ({ egress, net, reach = [] }) => [
 
 // The ways in which a caller reaches a service.
 const NETWORK = { kind: 'shared', symbol: 'check', text: 'Shared network' };
+const NODE = { kind: 'shared', symbol: 'nodes', text: 'If on the same node' };
 const PORT = { kind: 'port', symbol: 'port', text: 'Open ports only' };
 const EGRESS = { kind: 'port', symbol: 'arrow', text: 'May call out' };
 
@@ -71,6 +72,7 @@ function way(from, to) {
   if (from.networks?.some((key) => to.networks?.includes(key))) return NETWORK;
   if (from.net === 'none') return null;
   if (from.net !== 'own' && (to.net === 'host' || to.net === 'bridge')) return NETWORK; // that of the nodes
+  if (from.net === 'host' && to.net === 'own' && from.zone === to.zone) return NODE;
   const atOwnNode = to.net === 'host' && from.zone === to.zone && tables.zones.get(from.zone)?.hostPorts;
   return (atOwnNode || (from.egress && to.ports)) && PORT;
 }
@@ -81,7 +83,7 @@ function matrix(rows) {
   const cell = (found) =>
     h('td', { title: found ? found.text : null }, found ? [sign(found), unseen(found.text)] : unseen('No'));
   const self = h('td.self', unseen('Itself'));
-  const legend = h('ul.several.muted', [NETWORK, PORT, EGRESS].map((one) => h('li.legend', sign(one), one.text)));
+  const legend = h('ul.several.muted', [NETWORK, NODE, PORT, EGRESS].map((one) => h('li.legend', sign(one), one.text)));
   return h('div.roomy', panel('Who can call whom',
     h('table.matrix', { 'aria-label': 'Callers in rows, and the services that they can call in columns' },
       h('thead', h('tr',
