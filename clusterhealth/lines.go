@@ -6,8 +6,8 @@ import (
 	"warden/api"
 )
 
-// This file holds the beginnings of the lines of a StatusReply. Managers write the lines with them,
-// so a client that has more to say about a subject can tell which line is about that subject.
+// This file holds fixed parts of the lines of a StatusReply. Managers write the lines with them, so
+// a client that has more to say about a subject can tell which line is about that subject.
 
 const (
 	// AboutUpdates begins the line that names the services whose update is paused.
@@ -16,8 +16,14 @@ const (
 	AboutAutolock = "autolock is off"
 )
 
-// AboutNode begins each line about one node.
+// AboutNode begins each line about one node. A node chooses its host name freely, so such a line
+// can begin like any other. A client must therefore look for the lines about nodes first.
 func AboutNode(n *api.Node) string { return fmt.Sprintf("%s (%s)", n.GetHostname(), n.GetId()) }
+
+// RemoveStolen ends the message of a node whose key is also used elsewhere.
+func RemoveStolen(nodeID string) string {
+	return ". Remove the node with `wardenctl node rm --force --compromised " + nodeID + "`"
+}
 
 // AboutManagers begins the line that names the unreachable managers.
 func AboutManagers(r *api.StatusReply) string {

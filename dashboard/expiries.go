@@ -29,10 +29,7 @@ func (s *scene) expiryRows() map[string]any {
 	if s.holds(policy.View, "") { // Other roles do not see where the root key is.
 		root.Detail, issuing.Detail = "its key is "+c.RootKeyPlace(), fmt.Sprintf("generation %d", c.GetIssuingGeneration())
 		root.Step = new(s.step("See how to replace it", "swarm ca --help"))
-		issuing.Step = &step{Text: "To replace it, " + c.HowToRotateIssuing()}
-		if place := c.GetRootPlace(); place == api.RootPlace_ROOT_PLACE_STATE || place == api.RootPlace_ROOT_PLACE_HSM {
-			issuing.Step = new(s.needing(policy.Administer, "", s.step("Replace it", "swarm ca --rotate-issuing")))
-		}
+		issuing.Step = new(s.rotateIssuing())
 	}
 	add("", clusterhealth.NotAfter(c.GetRootCert()), clusterhealth.CAWarning, root)
 	add("", clusterhealth.NotAfter(c.GetIssuingCert()), clusterhealth.CAWarning, issuing)
@@ -52,6 +49,14 @@ func (s *scene) expiryRows() map[string]any {
 		}
 	}
 	return rows
+}
+
+// rotateIssuing returns the step that replaces the issuing CA.
+func (s *scene) rotateIssuing() step {
+	if place := s.cluster.GetRootPlace(); place == api.RootPlace_ROOT_PLACE_FILE || place == api.RootPlace_ROOT_PLACE_ORGANISATION {
+		return step{Text: "To replace the issuing CA, " + s.cluster.HowToRotateIssuing()}
+	}
+	return s.needing(policy.Administer, "", s.step("Replace the issuing CA", "swarm ca --rotate-issuing"))
 }
 
 func (s *scene) leafRow(n *api.Node) expiryRow {

@@ -48,7 +48,9 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 	s.findUpdates(f, ids, services)
 	for _, line := range s.status.GetUnwell() {
 		switch {
-		case strings.HasPrefix(line, clusterhealth.AboutUpdates):
+		case s.subjectOf(line) != nil:
+			f.add(line, s.findingOf(line, orderCluster))
+		case strings.HasPrefix(line, clusterhealth.AboutUpdates): // It may quote a task's output.
 		case strings.HasPrefix(line, clusterhealth.AboutManagers(s.status)) && silent == s.status.GetManagers()-s.status.GetManagersReachable():
 		case strings.HasPrefix(line, clusterhealth.AboutWorkers(s.status)) && s.findWorkers(f, nodes):
 		case line == clusterhealth.AboutTasks(s.status) && s.findServices(f, ids, services, nodes):
@@ -62,22 +64,42 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 	return f
 }
 
-// findingOf returns the finding for one line of the status.
+// subjectOf returns the node that a line of the status is about, or nil. A host name may imitate
+// the beginning of a line about another node, so the longest match counts.
+func (s *scene) subjectOf(line string) (subject *api.Node) {
+	for part := range strings.SplitSeq(line, " (") {
+		id, _, _ := strings.Cut(part, ")")
+		if n := s.nodes[id]; n != nil && strings.HasPrefix(line, clusterhealth.AboutNode(n)+": ") {
+			subject = n
+		}
+	}
+	return subject
+}
+
+// findingOf returns the finding for one line of the status. Its commands are made from the records
+// and never taken from the line, which may quote a node.
 func (s *scene) findingOf(line string, order int) findingRow {
 	row := findingRow{Order: order, Text: line}
-	_, rest, _ := strings.Cut(line, " (")
-	id, _, _ := strings.Cut(rest, ")")
-	switch n := s.nodes[id]; {
-	case n != nil && strings.HasPrefix(line, clusterhealth.AboutNode(n)):
-		row.Node, row.Text = id, n.GetHostname()+strings.TrimPrefix(line, clusterhealth.AboutNode(n))
-		if s.states[id].GetWaitsAt() != "" {
-			row.Steps = []step{s.onNode(n, "If you have started the node at that address, approve it", "node approve %s")}
-		} else if order != orderNote {
+	switch n := s.subjectOf(line); {
+	case n != nil:
+		text := strings.TrimPrefix(line, clusterhealth.AboutNode(n))
+		row.Node, row.Text = n.GetId(), n.GetHostname()+text
+		switch st, remedy := s.states[n.GetId()], clusterhealth.RemoveStolen(n.GetId()); {
+		case order == orderNote:
+		case strings.HasSuffix(st.GetMessage(), remedy): // The node's address may be the thief's.
+			row.Text = strings.TrimSuffix(row.Text, remedy)
+			row.Steps = []step{s.removeStolen(n, "Remove the node, and give its secrets new values")}
+		case st.GetWaitsAt() != "":
+			row.Steps = []step{s.onNode(n, "If you have started the node at "+st.GetWaitsAt()+", approve it", "node approve %s")}
+		default:
 			row.Steps = []step{atHost(n, "Ask the node's daemon", "status")}
 		}
 	case strings.HasPrefix(line, clusterhealth.AboutAutolock):
 		row.Steps = []step{s.needing(policy.Administer, "", s.step("Turn autolock on, and keep the key that the command prints", "swarm update --autolock"))}
 	case order == orderNote:
+	case strings.HasSuffix(line, ": "+s.cluster.HowToRotateIssuing()):
+		row.Text = strings.TrimSuffix(line, ": "+s.cluster.HowToRotateIssuing())
+		row.Steps = []step{s.rotateIssuing()}
 	case strings.Contains(line, "`"): // The line names its own command.
 	default:
 		row.Steps = []step{s.step("See the whole status", "status")}
@@ -118,7 +140,8 @@ func (s *scene) findManagers(f findings, nodes []*api.Node) (count uint32) {
 	return count
 }
 
-// findWorkers adds the workers that are not ready. It reports whether it has added them all.
+// findWorkers adds the workers that are not ready. It reports whether there are any, and it has
+// added them all.
 func (s *scene) findWorkers(f findings, nodes []*api.Node) bool {
 	count := 0
 	for _, n := range nodes {
@@ -163,7 +186,8 @@ func (s *scene) findUpdates(f findings, ids []string, services map[string]servic
 	}
 }
 
-// findServices adds the services that lack tasks. It reports whether it has added them all.
+// findServices adds the services that lack tasks. It reports whether there are any, and it has
+// added them all.
 func (s *scene) findServices(f findings, ids []string, services map[string]serviceRow, nodes []*api.Node) bool {
 	count := 0
 	for _, id := range ids {

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"log/slog"
@@ -33,8 +34,9 @@ type world struct {
 	server          *control.Server
 	self            string
 
-	mu   sync.Mutex // guards down
-	down map[string]bool
+	mu     sync.Mutex // guards all below
+	down   map[string]bool
+	states map[string]*api.NodeState // replace the usual states
 }
 
 func newWorld(t *testing.T, records ...store.Record) *world {
@@ -68,7 +70,7 @@ func (w *world) NodeStates(ids []string) (states []*api.NodeState) {
 		if w.down[id] {
 			st.Liveness, st.Reachable = api.Liveness_LIVENESS_DOWN, false
 		}
-		states = append(states, st)
+		states = append(states, cmp.Or(w.states[id], st))
 	}
 	return states
 }

@@ -48,6 +48,7 @@ func (s *scene) addReach(row *serviceRow, sv *api.Service) {
 		say("Its tasks have only a loopback device.")
 	case row.Net == netHost:
 		say("Its tasks share the network of their nodes. They can call whatever a node can call, including the node's own programs and all published ports.")
+		say("They can also call every port of every task on the same node, even of a task whose networks are all internal.")
 		say("Whoever reaches one of these nodes can call every port on which the tasks listen.")
 	case row.Net == netBridge:
 		say("Its tasks are on the Docker Engine's default bridge. They can call the other containers on that bridge, their nodes, all published ports and hosts outside the cluster.")
@@ -64,6 +65,9 @@ func (s *scene) addReach(row *serviceRow, sv *api.Service) {
 		return netOf(old) != row.Net || !slices.Equal(old.NetworkIDs(), specs[0].NetworkIDs())
 	}) {
 		say("Some tasks still have the network settings from before the last update.")
+	}
+	if isStopped(sv) {
+		say("The container is stopped, so these rules apply only after its next start.")
 	}
 }
 

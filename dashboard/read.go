@@ -31,7 +31,7 @@ type records struct {
 	operators []*api.Operator
 
 	tasks     map[string][]*api.Line        // by service ID, in the order of api.CompareTasks
-	oldSpecs  map[specKey]*api.TaskSpec     // of the tasks that hold a node with an earlier spec
+	oldSpecs  map[specKey]*api.TaskSpec     // see specOf
 	versions  map[string]*api.SecretVersion // the current version of each secret, by its ID
 	exposures map[string][]*api.Exposure    // by node ID
 	audit     []*api.SearchAuditReply

@@ -124,8 +124,11 @@ type specKey struct {
 	version uint64
 }
 
-// specOf returns the spec with the secrets, configs and networks of a task that holds a node. The
-// lines of tasks lack these, because a copy for each task would make the list many times longer.
+func isOrphan(t *api.Task) bool { return t.GetStatus().GetState() == api.TaskState_TASK_ORPHANED }
+
+// specOf returns the whole spec of a task. The lines of tasks have only the image and the zone,
+// because a copy for each task would make the list many times longer. specOf may return nil for a
+// task that has an earlier spec, unless the task holds a node or is orphaned.
 func (r *records) specOf(t *api.Task) *api.TaskSpec {
 	if s := r.services[t.GetServiceId()]; s != nil && s.GetSpecVersion() == t.GetSpecVersion() {
 		return s.GetSpec().GetTask()
@@ -133,7 +136,7 @@ func (r *records) specOf(t *api.Task) *api.TaskSpec {
 	return r.oldSpecs[specKey{t.GetServiceId(), t.GetSpecVersion()}]
 }
 
-// readOldSpecs reads one whole task for each earlier spec that is still in use.
+// readOldSpecs reads one whole task for each earlier spec that may still be in use.
 func (r *reader) readOldSpecs(ctx context.Context) error {
 	next := map[specKey]*api.TaskSpec{}
 	for service, lines := range r.tasks {
@@ -141,7 +144,7 @@ func (r *reader) readOldSpecs(ctx context.Context) error {
 		for _, l := range lines {
 			t := taskOf(l)
 			key := specKey{service, t.GetSpecVersion()}
-			if !t.Holds() || s != nil && s.GetSpecVersion() == key.version || next[key] != nil {
+			if !t.Holds() && !isOrphan(t) || s != nil && s.GetSpecVersion() == key.version || next[key] != nil {
 				continue
 			}
 			if next[key] = r.oldSpecs[key]; next[key] != nil {

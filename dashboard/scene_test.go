@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/policy"
 	"warden/store"
 	"warden/store/storetest"
@@ -94,6 +95,93 @@ func TestTheftIsWhatRemovalReports(t *testing.T) {
 			t.Errorf("theftOf(the manager) = %s, want everything", text(all))
 		}
 	})
+}
+
+// A stolen node is down, so its tasks are orphaned, and their service may have changed since.
+func TestTheftOfANodeThatIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, front := worker("a", "default"), storetest.Network("front", "default")
+		web, db := storetest.Attach(storetest.Service("web", "default"), front), storetest.Attach(storetest.Service("db", "default"), front)
+		stopped := storetest.Attach(container("stopped"), front)
+		stopped.Spec.Run.Stopped = true
+		orphan := storetest.Placed(storetest.Task(web, 1), n.Id)
+		orphan.DesiredState, orphan.Status.State = api.TaskState_TASK_SHUTDOWN, api.TaskState_TASK_ORPHANED
+		orphan.Spec.Configs = []*api.SecretReference{{SecretName: "settings"}}
+		web.SpecVersion++
+		w := newWorld(t, n, front, web, db, stopped, orphan)
+		b := w.open(root)
+		if got := b.shown.scene.theftOf(n); len(got.Services)+len(got.Configs)+len(got.Reachable) > 0 {
+			t.Errorf("theftOf(a node that has come back) = %s, want no task", text(got))
+		}
+		w.setDown(n)
+		b.after(idleRound)
+		got := b.shown.scene.theftOf(n)
+		if got, want := fmt.Sprint(got.Services, got.Configs, got.Networks, got.Reachable), fmt.Sprintf("[%s] [settings] [%s] [%s]", web.Id, front.Id, db.Id); got != want {
+			t.Errorf("services, configs, networks and reach of a node that is down = %s, want %s", got, want)
+		}
+	})
+}
+
+// The removal warns of a secret that was removed and created again, so the page does too.
+func TestTheftOfAnEarlierSecret(t *testing.T) {
+	n, secret := worker("a", "default"), storetest.Secret("key")
+	s := &scene{records: records{secrets: map[string]*api.Secret{secret.Id: secret},
+		exposures: map[string][]*api.Exposure{n.Id: {{SecretId: "removed", SecretName: "key", Version: 1}}}}}
+	if got := s.theftOf(n).Steps; len(got) != 2 || got[1].Command != "wardenctl secret rotate key FILE" {
+		t.Errorf("theftOf(a).Steps = %s, want the removal and a rotation", text(got))
+	}
+}
+
+func container(name string) *api.Service {
+	sv := storetest.Service(name, "default")
+	sv.Spec.Run, sv.Spec.Task.Restart, sv.Spec.Task.Force = &api.Run{}, api.RestartCondition_RESTART_NONE, 1
+	return sv
+}
+
+// The leader marks a container as stopped only some time after its end, and never with --rm.
+func TestAContainerMayEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, sv := worker("a", "default"), container("job")
+		sv.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_UPDATING, StartedNs: 1}
+		task := storetest.Placed(storetest.Task(sv, 1), n.Id)
+		task.Status = &api.TaskStatus{State: api.TaskState_TASK_FAILED, ExitCode: 3}
+		b := newWorld(t, n, sv, task, storetest.Service("missing", "default")).open(root)
+		if row := b.service(sv.Id); row.Mode != "container" || row.Wanted != 0 || row.Waits != nil || row.Update != nil || len(b.rows[tableTasks]) > 0 || b.rows[tableFindings]["service "+sv.Id] != nil {
+			t.Errorf("a container that has ended = %s with the tasks %s, want no problem", text(row), text(b.rows[tableTasks]))
+		}
+		if got := b.shown.scene.theftOf(n).Services; len(got) != 1 {
+			t.Errorf("the services of its node = %v, want the container, whose output is still there", got)
+		}
+	})
+}
+
+// No host name hides the alarm about a node's key, or passes it to another node.
+func TestAlarmOfANode(t *testing.T) {
+	victim := worker("victim", "default")
+	for _, name := range []string{"plain", clusterhealth.AboutUpdates + "web", clusterhealth.AboutNode(victim) + ": x", "a (b)"} {
+		synctest.Test(t, func(t *testing.T) {
+			n := worker("a", "default")
+			n.Hostname = name
+			w := newWorld(t, n, victim)
+			w.states = map[string]*api.NodeState{n.Id: {NodeId: n.Id, Liveness: api.Liveness_LIVENESS_READY, WaitsAt: "192.0.2.66", Message: "two hosts have its key" + clusterhealth.RemoveStolen(n.Id)}}
+			var got []findingRow
+			for _, row := range w.open(root).rows[tableFindings] {
+				if f := row.(findingRow); strings.Contains(f.Text, "two hosts") {
+					got = append(got, f)
+				}
+			}
+			if len(got) != 1 || got[0].Node != n.Id || len(got[0].Steps) != 1 || got[0].Steps[0].Command != "wardenctl --context prod node rm --compromised --rotate "+n.Id {
+				t.Errorf("the alarm of the node %q = %s, want its removal as the only step", name, text(got))
+			}
+		})
+	}
+}
+
+func TestAnExposedIssuingCAHasItsCommand(t *testing.T) {
+	s := &scene{records: records{cluster: &api.Cluster{}}}
+	if got := s.findingOf("it is known: "+s.cluster.HowToRotateIssuing(), orderCluster); got.Text != "it is known" || len(got.Steps) != 1 || got.Steps[0].Command != "wardenctl swarm ca --rotate-issuing" {
+		t.Errorf("findingOf(a line about the issuing CA) = %s", text(got))
+	}
 }
 
 func TestReach(t *testing.T) {

@@ -9,12 +9,11 @@ import (
 	"warden/policy"
 )
 
-// placed yields the tasks that hold a node.
-func (s *scene) placed() iter.Seq[*api.Task] {
+func (s *scene) allTasks() iter.Seq[*api.Task] {
 	return func(yield func(*api.Task) bool) {
 		for _, lines := range s.tasks {
 			for _, l := range lines {
-				if t := taskOf(l); t.Holds() && !yield(t) {
+				if !yield(taskOf(l)) {
 					return
 				}
 			}
@@ -39,7 +38,10 @@ func (s *scene) secretRows() map[string]any {
 			services.add(r.GetSecretId(), id)
 		}
 	}
-	for t := range s.placed() {
+	for t := range s.allTasks() {
+		if !t.Holds() {
+			continue
+		}
 		has := func(r *api.SecretReference) {
 			if s.nodes[t.GetNodeId()] != nil {
 				nodes.add(r.GetSecretId(), t.GetNodeId())

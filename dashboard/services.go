@@ -22,7 +22,7 @@ func (s *scene) serviceRows() (services map[string]serviceRow, tasks map[string]
 	}
 	for _, lines := range s.tasks {
 		for i, l := range lines {
-			if t := taskOf(l); t.GetDesiredState() == api.TaskState_TASK_RUNNING || t.Holds() {
+			if t := taskOf(l); t.GetDesiredState() == api.TaskState_TASK_RUNNING && !s.hasExited(t) || t.Holds() {
 				tasks[t.GetId()] = taskRow{
 					Service: t.GetServiceId(), Node: t.GetNodeId(), Slot: t.GetSlot(), State: t.GetStatus().GetState().Word(),
 					Stopping: t.GetDesiredState() != api.TaskState_TASK_RUNNING, Outdated: l.Current != nil && !l.GetCurrent(), Why: whyNotRunning(lines[i:]),
@@ -33,11 +33,26 @@ func (s *scene) serviceRows() (services map[string]serviceRow, tasks map[string]
 	return services, tasks
 }
 
+// isContainer reports whether the service is a container of `docker run`.
+func isContainer(sv *api.Service) bool { return sv.GetSpec().GetRun() != nil }
+
+func isStopped(sv *api.Service) bool { return sv.GetSpec().GetRun().GetStopped() }
+
+// hasExited reports whether the task belongs to a container that has ended, which is no problem.
+// Service.Exited needs a part of the spec that the task's line lacks.
+func (s *scene) hasExited(t *api.Task) bool {
+	sv := s.services[t.GetServiceId()]
+	return isContainer(sv) && sv.Exited(&api.Task{Status: t.GetStatus(), Spec: s.specOf(t)})
+}
+
 func (s *scene) serviceRow(sv *api.Service) serviceRow {
 	spec := sv.GetSpec()
 	row := serviceRow{
 		Name: spec.GetName(), Zone: spec.GetTask().GetZone(), Stack: spec.GetLabels()[dockerspec.StackLabel], Image: spec.GetTask().GetImage(),
 		Mode: strings.ReplaceAll(spec.GetMode().Word(), "-", " "), Wanted: sv.Wanted(),
+	}
+	if isContainer(sv) {
+		row.Mode = "container"
 	}
 	for _, p := range sv.GetPorts() {
 		_, protocol, _ := strings.Cut((&api.HostPort{Protocol: p.GetProtocol()}).Text(), "/")
@@ -47,10 +62,11 @@ func (s *scene) serviceRow(sv *api.Service) serviceRow {
 	waits, lines := map[waitRow]int{}, s.tasks[sv.GetId()]
 	for i, l := range lines {
 		t := taskOf(l)
-		if sv.Exited(t) { // A container of `docker run` may end without being unwell.
+		if s.hasExited(t) {
 			row.Wanted = 0
+			continue
 		}
-		if t.GetDesiredState() != api.TaskState_TASK_RUNNING || sv.Exited(t) {
+		if t.GetDesiredState() != api.TaskState_TASK_RUNNING {
 			continue
 		}
 		if l.GetCurrent() {
@@ -115,13 +131,13 @@ func reasonOf(t *api.Task) string {
 }
 
 // updateOf returns nil unless an update runs, is paused or was rolled back. The first rollout of a
-// new service counts only while it is paused.
+// new service, and the start or stop of a container, count only while they are paused.
 func (s *scene) updateOf(sv *api.Service, updated uint64) *updateRow {
 	st := sv.GetUpdateStatus()
 	switch state := st.GetState(); {
 	case state == api.UpdateState_UPDATE_UNSPECIFIED, state == api.UpdateState_UPDATE_COMPLETED:
 		return nil
-	case !state.Paused() && st.GetStartedNs() == sv.GetMeta().GetCreatedNs():
+	case !state.Paused() && (isContainer(sv) || st.GetStartedNs() == sv.GetMeta().GetCreatedNs()):
 		return nil
 	}
 	message := st.GetMessage()

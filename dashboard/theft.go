@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 
@@ -14,7 +15,7 @@ import (
 // `wardenctl node rm --compromised` would list.
 func (s *scene) theftOf(n *api.Node) theft {
 	t := theft{Node: n.GetId(), Name: n.GetHostname(), Everything: n.GetWasManager(), Secrets: s.stolenSecrets(n),
-		Summary: "A thief gets each secret that was ever sent to this node, the configs and variables of its tasks, and its volumes. " +
+		Summary: "A thief gets each secret that was ever sent to this node, the configs, variables and output of its tasks, and its volumes. " +
 			"The thief can call every task that shares a network with these tasks, and read what clients send to this node's published ports. " +
 			"Until the node is removed, it may get further tasks of zone " + n.GetZone() + ", with their secrets."}
 	switch {
@@ -25,18 +26,28 @@ func (s *scene) theftOf(n *api.Node) theft {
 		}
 	case t.Everything:
 		t.Summary = "This node was a manager, so it has known the whole state and the cluster's keys. Treat every secret as exposed."
+	case isManager(n):
+		t.Summary = "This node has joined as a manager, but has never connected. Until the node is removed, a thief can connect with its key and get the whole state."
 	}
 	if !s.holds(policy.View, "") {
 		t.Limit = "The node may also have had secrets, and may reach services, that your roles do not show."
 	}
 	s.addStolenData(&t)
-	t.Steps = []step{s.onNode(n, "If the node is stolen, remove it and give its secrets new values", "node rm --compromised --rotate %s")}
-	for _, seen := range s.seenBy(n) {
-		if seen.Secret.GetLogin() != nil {
-			t.Steps = append(t.Steps, s.rotation(seen.Secret))
+	t.Steps = []step{s.removeStolen(n, "If the node is stolen, remove it and give its secrets new values")}
+	for _, seen := range s.seenBy(n) { // The removal rotates neither of these kinds.
+		switch st := s.rotation(seen.Secret); {
+		case seen.Secret.GetLogin() != nil:
+			t.Steps = append(t.Steps, st)
+		case seen.Earlier:
+			st.Text = "The node had an earlier secret with the name " + seen.Secret.GetName() + ", and the present secret may have the same value. " + st.Text
+			t.Steps = append(t.Steps, st)
 		}
 	}
 	return t
+}
+
+func (s *scene) removeStolen(n *api.Node, text string) step {
+	return s.onNode(n, text, "node rm --compromised --rotate %s")
 }
 
 // seenBy returns the existing secrets of which the node has had a version.
@@ -67,14 +78,26 @@ func (s *scene) stolenSecrets(n *api.Node) []stolenSecret {
 	return slices.SortedFunc(maps.Values(byID), func(a, b stolenSecret) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.First, b.First)) })
 }
 
+// tasksAt yields the tasks whose data is on the node. A stolen node is usually down, and the
+// cluster orphans the tasks of such a node at once, although they may still run there. A container
+// that has ended keeps its output until it is removed.
+func (s *scene) tasksAt(nodeID string) iter.Seq[*api.Task] {
+	away := s.states[nodeID].GetLiveness() != api.Liveness_LIVENESS_READY
+	return func(yield func(*api.Task) bool) {
+		for t := range s.allTasks() {
+			there := t.Holds() || away && isOrphan(t) || isContainer(s.services[t.GetServiceId()])
+			if there && t.GetNodeId() == nodeID && !yield(t) {
+				return
+			}
+		}
+	}
+}
+
 // addStolenData adds what the node's tasks have and can reach. The cluster does not record which
 // configs a worker had earlier.
 func (s *scene) addStolenData(t *theft) {
 	services, configs, networks, reachable := map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}
-	for task := range s.placed() {
-		if task.GetNodeId() != t.Node {
-			continue
-		}
+	for task := range s.tasksAt(t.Node) {
 		if s.services[task.GetServiceId()] != nil {
 			services[task.GetServiceId()] = true
 		}
@@ -82,7 +105,7 @@ func (s *scene) addStolenData(t *theft) {
 			configs[r.GetSecretName()] = true
 		}
 		for _, id := range s.specOf(task).NetworkIDs() {
-			if s.networks[id] != nil {
+			if s.networks[id] != nil && (task.Holds() || isOrphan(task)) {
 				networks[id] = true
 			}
 		}
@@ -99,7 +122,7 @@ func (s *scene) addStolenData(t *theft) {
 		return slices.ContainsFunc(spec.NetworkIDs(), func(id string) bool { return networks[id] })
 	}
 	for id, sv := range s.services {
-		if !services[id] && (t.Everything || slices.ContainsFunc(s.specsInUse(sv), shares)) {
+		if !services[id] && !isStopped(sv) && (t.Everything || slices.ContainsFunc(s.specsInUse(sv), shares)) {
 			reachable[id] = true
 		}
 	}

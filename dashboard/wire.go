@@ -114,7 +114,7 @@ type serviceRow struct {
 	Zone    string     `json:"zone"`
 	Stack   string     `json:"stack,omitempty"`
 	Image   string     `json:"image"`
-	Mode    string     `json:"mode"` // "replicated", "global", "replicated job" or "global job"
+	Mode    string     `json:"mode"` // "replicated", "global", either with " job", or "container"
 	Wanted  uint64     `json:"wanted,omitempty"`
 	Running uint64     `json:"running,omitempty"`
 	Done    uint64     `json:"done,omitempty"` // tasks that have completed and stay so
