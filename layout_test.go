@@ -87,7 +87,7 @@ var may = map[string]string{
 	"orchestrator":         ". api store scheduler taskspec internal/tally",
 	"control":              ". api audit taskspec autolock store store/auditlog policy scheduler secrets servicespec tokens internal/sensitive internal/tally ca/subject clusterhealth",
 	"internal/allowance":   ".",
-	"liveness":             ". api ca store store/rafttransport internal/allowance",
+	"liveness":             ". api ca clusterhealth store store/rafttransport internal/allowance",
 	"clusterkeys":          ". api audit ca ca/hsm secrets store internal/sensitive",
 	"peers":                ". advertise api audit ca door store store/auditlog",
 	"membership":           ". api liveness store",

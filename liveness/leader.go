@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/internal/allowance"
 	"warden/store"
 )
@@ -201,7 +202,7 @@ func (l *Leader) Describe(s *api.NodeState) {
 		s.Message = a
 		// For the alarm about an operator's key, package control adds the remedy.
 		if l.cfg.Store.View().Node(s.NodeId) != nil {
-			s.Message += fmt.Sprintf(". Remove the node with `wardenctl node rm --force --compromised %s`", s.NodeId)
+			s.Message += clusterhealth.RemoveStolen(s.NodeId)
 		}
 	}
 	if s.Raft != "" {
