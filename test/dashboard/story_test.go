@@ -47,6 +47,8 @@ func TestDashboard(t *testing.T) {
 		"zone create pci",
 		"network create --internal --zone pci backend",
 		"network create --zone pci front",
+		"network create --internal side",
+		"service create --name zed --replicas 0 --network side host sleep 1000",
 		"service create --name web --replicas 2 --secret web-key host sleep 1000",
 		"service create --name " + long + " host sleep 1000",
 		"service create --name shop --zone pci --network backend --network front --publish 8080:80 host sleep 1000",
@@ -104,6 +106,8 @@ func (s *story) views(t *testing.T) {
 	p.see("#view tbody", "^[^.]*Join token .* mule .*Node certificate .*Root CA")
 	p.visit("reach?q=backend")
 	p.see(".matrix tbody", "^db Itself Shared network No shop Shared network Itself May call out Outside No Open ports only Itself$")
+	p.visit("reach?q=zone:default") // web is on the host network, and zed in an internal network.
+	p.see(".matrix tbody tr:nth-child(2)", "^web .* If on the same node May call out$")
 	p.visit("audit?q=create+secret")
 	p.see("#view tbody", "^Create secret .* secret web-key")
 
