@@ -24,8 +24,13 @@ var eventKinds = []api.Kind{
 // request asks for. A watcher that falls too far behind gets one "resync" event.
 func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.Event) error) error {
 	const op = "watching events"
-	kinds := r.Kinds
-	if len(kinds) == 0 {
+	kinds, selected := r.Kinds, only(r.OnlyId)
+	if err := selected.check(op, r); err != nil {
+		return err
+	}
+	if len(kinds) == 0 && selected != "" {
+		kinds = []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_TASK}
+	} else if len(kinds) == 0 {
 		kinds = eventKinds
 	}
 	for _, k := range kinds {
@@ -44,7 +49,7 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 	w := s.cfg.Store.Watch(watched...)
 	defer w.Close()
 	start := s.view()
-	told := snapshot(start, watched)
+	told := selected.snapshot(start, watched)
 	if r.Detailed {
 		if err := s.announce(ctx, r, start, send); err != nil {
 			return err
@@ -70,10 +75,10 @@ func (s *call) events(ctx context.Context, r *api.EventsRequest, send func(*api.
 			if err := send(&api.Event{TimeNs: time.Now().UnixNano(), Index: now.Index(), Action: api.EventResync, Detail: "events were lost: read the lists again"}); err != nil {
 				return err
 			}
-			told = snapshot(now, watched)
+			told = selected.snapshot(now, watched)
 		}
 		var events []*api.Event
-		for _, k := range withFollowers(now, kinds, told, ch.Keys) {
+		for _, k := range withFollowers(now, kinds, told, selected.keys(now, told, ch.Keys)) {
 			after := now.Object(k.Kind, k.ID)
 			e := shownEvent(now, event(told[k], after, k, now))
 			if r.Detailed {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"net/http"
-	"strings"
 
 	"warden/api"
 )
@@ -36,10 +35,7 @@ func (r *request) watchContainer(c *container) iter.Seq2[*container, error] {
 func (r *request) watchHistory(ctx context.Context, c *container) iter.Seq2[history, error] {
 	return func(yield func(history, error) bool) {
 		h := history{container: c}
-		for e, err := range r.Source.Events(ctx, &api.EventsRequest{Kinds: []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_TASK}, Detailed: true}) {
-			if err == nil && !concerns(e, c) {
-				continue
-			}
+		for _, err := range r.Source.Events(ctx, &api.EventsRequest{OnlyId: c.id(), Detailed: true}) {
 			if err == nil {
 				h, err = r.readHistory(ctx, h)
 			}
@@ -57,12 +53,6 @@ func (r *request) watchHistory(ctx context.Context, c *container) iter.Seq2[hist
 		}
 		yield(history{}, err)
 	}
-}
-
-// concerns reports whether an event may have changed the container.
-func concerns(e *api.Event, c *container) bool {
-	return e.GetAction() == api.EventStart || e.GetAction() == api.EventResync || e.GetId() == c.id() ||
-		c.run() != nil && strings.HasPrefix(e.GetName(), c.service.Spec.Name+".")
 }
 
 // readHistory reads a container again from this replica. It repeats the reads until the service is
