@@ -52,7 +52,10 @@ func (r *reconciler) container(s *api.Service, tasks []*api.Task) {
 		x.current.AwaitClient = run.GetAwaitClient() && !ran
 		r.starts = append(r.starts, Step{put(x.current)})
 	case !s.Started(x.current):
-		r.replace(w, x, "the container was started again").AwaitClient = run.GetAwaitClient()
+		// A client waits only for the start of a container that has ended. Otherwise the field is
+		// left from an earlier start, as after `service update --force`.
+		awaited := run.GetAwaitClient() && x.current.GetStatus().GetState().Ended()
+		r.replace(w, x, "the container was started again").AwaitClient = awaited
 	case !ran && foundNoNode(x.current) && r.in.Now >= x.current.GetMeta().GetUpdatedNs()+int64(StartDeadline):
 		r.retire(s)
 		return

@@ -133,6 +133,35 @@ func TestContainerWithRestartPolicy(t *testing.T) {
 	b.want(id, "1:failed@a 1:failed@a 1:failed@a")
 }
 
+func TestMovingContainerNeverRunsTwice(t *testing.T) {
+	b := newBed(t)
+	b.node("a", b.token)
+	id := b.container("db", func(s *api.Service) { s.Spec.Task.Restart = api.RestartCondition_RESTART_ANY })
+	first := b.start(id)
+	b.runAll(id)
+	b.node("b", b.token)
+	b.changeNode(first.NodeId, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_DRAIN })
+	b.after(time.Second)
+	b.want(id, "1:pending 1:running!@a")
+	b.report(first, api.TaskState_TASK_SHUTDOWN)
+	b.after(time.Second)
+	b.want(id, "1:assigned@b 1:shutdown@a")
+}
+
+func TestForcedUpdateAwaitsNoClient(t *testing.T) {
+	b := newBed(t)
+	b.node("a", b.token, func(n *api.Node) { n.Description.ApplyVersion = warden.RunVersion })
+	id := b.container("shell", func(s *api.Service) { s.Spec.Run.AwaitClient = true })
+	b.report(b.start(id), api.TaskState_TASK_FAILED)
+	if !b.start(id).AwaitClient { // The leader has not seen the end yet.
+		t.Error("the start of an ended container does not wait for its client")
+	}
+	b.runAll(id)
+	if b.start(id).AwaitClient {
+		t.Error("the successor of a running task waits for the client of an earlier start")
+	}
+}
+
 func TestContainerIsRemovedAfterItsEnd(t *testing.T) {
 	b := newBed(t)
 	b.node("a", b.token)

@@ -536,9 +536,10 @@ func (r *reconciler) replace(w *want, x *slot, why string) *api.Task {
 }
 
 // waitsFor reports whether the new task of a slot must wait until the old task has stopped. It must
-// if their specs differ. A task that only moves to another node starts at once.
+// if their specs differ, or if they belong to a container, whose program never runs twice at once.
+// Any other task that only moves to another node starts at once.
 func waitsFor(fresh, old *api.Task) bool {
-	return api.Changed(fresh.GetSpec(), old.GetSpec()) || api.Behind(fresh.GetSpec(), old.GetSpec()) || !slices.Equal(fresh.GetSpec().GetConstraints(), old.GetSpec().GetConstraints())
+	return fresh.GetOfRun() || api.Changed(fresh.GetSpec(), old.GetSpec()) || api.Behind(fresh.GetSpec(), old.GetSpec()) || !slices.Equal(fresh.GetSpec().GetConstraints(), old.GetSpec().GetConstraints())
 }
 
 // tidy cleans up the tasks of a slot that were told to stop. It orphans those whose node is lost,
