@@ -27,7 +27,7 @@ func keepRun(now, next *api.ServiceSpec) {
 	next.Task.Force = max(next.Task.Force, now.Task.Force)
 }
 
-// runWarnings says so if an update leaves a running container as it is.
+// runWarnings returns a warning if a running container gets an update only at its next start.
 func runWarnings(now, next *api.Service) []string {
 	was, is := now.GetSpec().GetTask(), next.GetSpec().GetTask()
 	if !next.RunsOnce() || next.Wanted() == 0 || was.GetForce() != is.GetForce() || !api.Changed(is, was) {

@@ -143,6 +143,10 @@ func (s *call) scaleService(ctx context.Context, r *api.ScaleServiceRequest) (*a
 		if now.Spec.Mode.Global() {
 			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, "scaling service "+r.Reference, "it has one task on each node that fits"), "choose the nodes with `wardenctl service update --constraint-add`")
 		}
+		// The store refuses all other numbers. This one would report success and start nothing.
+		if r.Replicas == 1 && now.Spec.Run.GetStopped() {
+			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, "scaling service "+r.Reference, "it is a container of `docker run` that is stopped"), "use `docker start "+now.Spec.Name+"`")
+		}
 		sv := api.Clone(now) // a paused update stays paused
 		sv.Spec.Replicas, sv.Previous = r.Replicas, nil
 		if r.Replicas > now.Spec.Replicas { // A higher slot can make a name too long.
@@ -178,6 +182,9 @@ func (s *call) rollBackService(ctx context.Context, r *api.ReferenceRequest) (re
 		c.ops = []*api.Operation{{Of: &api.Operation_RollBack{RollBack: &api.RollBack{ServiceId: id, Expect: now.Meta.Version}}}}
 		if err := s.authorise(v, c.ops...); err != nil {
 			return c, warden.Wrap(op, err)
+		}
+		if now.Spec.Run != nil {
+			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is a container of `docker run`, which keeps no earlier settings"), "change the settings with `wardenctl service update "+now.Spec.Name+"`")
 		}
 		has := func(id string, version uint64) bool { return v.FileVersion(id, version) != nil }
 		if _, err := now.BeforeUpdate(has, func(id string) uint64 { return v.File(id).GetCurrentVersion() }); err != nil {

@@ -99,6 +99,12 @@ func pruneContainers(r *request) error {
 		if _, created := shown.Identity(); !selects(time.Unix(0, created), shown.Summary(time.Now()).Labels) {
 			continue
 		}
+		// Removing thousands of containers takes a while, and somebody may start one meanwhile.
+		if h, err := r.readHistory(r.ctx, history{container: c}); err != nil {
+			return err
+		} else if h.removed || !h.atRest() {
+			continue
+		}
 		switch err := r.discard(c); warden.CodeOf(err) {
 		case "":
 			report.ContainersDeleted = append(report.ContainersDeleted, c.id())

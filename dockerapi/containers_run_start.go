@@ -51,8 +51,8 @@ func startContainer(r *request) error {
 	return r.reply(http.StatusNoContent, nil)
 }
 
-// beginStart asks for a new task of the container, and returns the version of the service that
-// does. Unless again is set, it leaves a running container alone and returns 0.
+// beginStart asks for a new task of the container, and returns the new version of the service.
+// Unless again is set, it leaves a running container alone and returns 0.
 func (r *request) beginStart(c *container, again bool) (version uint64, err error) {
 	version, err = r.changeContainer(r.ctx, c, func(c *container, spec *api.ServiceSpec) bool {
 		starts := again || spec.Run.Stopped || c.atRest()
@@ -140,7 +140,7 @@ func (r *request) placementPatience(zone string) time.Duration {
 }
 
 // exitWords hides the words from which the docker command would conclude that the program is
-// missing (exit code 127) or cannot be run (126). The command compares them case by case.
+// missing (exit code 127) or cannot be run (126). The command's search is case-sensitive.
 var exitWords = strings.NewReplacer("no such file or directory", "No such file or directory", "executable file not found", "Executable file not found",
 	"permission denied", "Permission denied", "is a directory", "is a folder")
 
@@ -159,8 +159,9 @@ func startError(c *container, why string, exitCode int32) error {
 	return dockerError(status, "starting container %s: %s%s", c.name(), words, exitWords.Replace(why))
 }
 
-// undoStart stops the container whose start has this force, or removes it if it has auto_remove.
-// The client gets the error of the start, so a failure here only goes to the log.
+// undoStart removes a container that has auto_remove. It stops any other container, unless a later
+// start has raised TaskSpec.Force above force. The client gets the error of the start, so a failure
+// here only goes to the log.
 func (r *request) undoStart(c *container, force uint64) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), undoTimeout)
 	defer cancel()

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	dockercontainer "github.com/moby/moby/api/types/container"
+	"google.golang.org/grpc"
 
 	"warden"
 	"warden/api"
@@ -280,6 +281,12 @@ func TestContainerLife(t *testing.T) {
 		}
 		c.gets("POST /containers/kept/stop", http.StatusNoContent)
 		c.fails("POST /services/kept/update"+atVersion(service("kept").Meta.Version), `{}`, http.StatusConflict, "docker start kept")
+		if _, err = control.ScaleService(t.Context(), &api.ScaleServiceRequest{Reference: id, Replicas: 1}); !strings.Contains(warden.HintOf(api.FromError(err)), "docker start kept") {
+			t.Errorf("scaling a stopped container to 1 = %v, want a refusal that names `docker start`", err)
+		}
+		if _, err = control.RollBackService(t.Context(), &api.ReferenceRequest{Reference: id}); !strings.Contains(fmt.Sprint(err), "it is a container") {
+			t.Errorf("rolling back a container = %v, want a refusal that names the reason", err)
+		}
 		_, err = control.RemoveTask(t.Context(), &api.ReferenceRequest{Reference: tasks("kept")[0].Id})
 		if warden.CodeOf(api.FromError(err)) != warden.CodeInUse {
 			t.Errorf("removing the task of a container = %v, want in-use", err)
@@ -327,6 +334,36 @@ func TestContainerLife(t *testing.T) {
 			t.Errorf("after pruning, the stopped and the running container are %v and %v, want only the second", service("old"), service("busy"))
 		}
 	})
+}
+
+// afterRemoval is a client of Control that calls a function after each removal of a service.
+type afterRemoval struct {
+	api.ControlClient
+	do func()
+}
+
+func (c afterRemoval) RemoveService(ctx context.Context, r *api.ReferenceRequest, _ ...grpc.CallOption) (*api.ChangeReply, error) {
+	defer c.do()
+	return c.ControlClient.RemoveService(ctx, r)
+}
+
+func TestPruneSparesWhatStartsMeanwhile(t *testing.T) {
+	w := newWorld(t)
+	runClient{w.client}.create("a", runBody("serve", ""))
+	runClient{w.client}.create("b", runBody("serve", ""))
+	caller := OperatorCaller("pruner", w.conn)
+	caller.Control = afterRemoval{caller.Control, func() {
+		for _, s := range w.store.View().Services() {
+			s = api.Clone(s)
+			s.Spec.Run.Stopped, s.Spec.Task.Force = false, 1
+			if _, err := w.store.Propose(t.Context(), storetest.Command(store.Put(s, s.Meta.Version))); err != nil {
+				t.Error(err)
+			}
+		}
+	}}
+	if got := ask[dockercontainer.PruneReport](w.as(caller), "POST /containers/prune", nil).ContainersDeleted; len(got) != 1 {
+		t.Errorf("pruning removed %v, want only the container that was not started", got)
+	}
 }
 
 func TestContainersNeedUpgradedManagers(t *testing.T) {

@@ -14,7 +14,7 @@ func (x *tx) isContainer(s *api.Service) bool {
 	return s.GetSpec().GetRun() != nil && x.version() >= warden.RunVersion
 }
 
-// known returns the service as the rules in force see it: without its Run before that counts.
+// known returns the service as the rules in force see it. Before warden.RunVersion, it has no Run.
 func (x *tx) known(s *api.Service) *api.Service {
 	if s.GetSpec().GetRun() != nil && !x.isContainer(s) {
 		s = api.Clone(s)
