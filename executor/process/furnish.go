@@ -84,7 +84,6 @@ func detachedSysfs() (*os.File, error) {
 	return os.NewFile(uintptr(fd), "sysfs"), nil
 }
 
-// socketPair returns a pair of connected sockets that can pass file descriptors.
 func (m imageMounts) all() []*os.File {
 	return []*os.File{m.root, m.secrets, m.configs, m.sys, m.cgroups}
 }

@@ -301,9 +301,13 @@ func (s *supervisor) giveToTask(pipe *os.File) error {
 // attend waits for the task to end, and handles stop requests in the meantime.
 func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 	end := make(chan report, 1)
-	go func() { // ends when init has reported or died
+	go func() { // ends when init has exited
 		var r report
 		_ = readFrame(s.reports, &r)
+		s.console.End()
+		// After its report, init copies the rest of the terminal's output. The task's other
+		// processes live that long and can slow the copy down, so a stop must still kill them.
+		awaitExit(s.init.Process.Pid)
 		end <- r
 	}()
 	var kill <-chan time.Time
@@ -328,6 +332,16 @@ func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 		case r := <-end:
 			s.drain()
 			return s.exit(r)
+		}
+	}
+}
+
+// awaitExit waits until a child has exited. It does not reap the child, so the PID stays reserved.
+func awaitExit(pid int) {
+	for {
+		var info unix.Siginfo
+		if err := unix.Waitid(unix.P_PID, pid, &info, unix.WEXITED|unix.WNOWAIT, nil); !errors.Is(err, unix.EINTR) {
+			return
 		}
 	}
 }
