@@ -11,8 +11,8 @@ import (
 )
 
 // queueMax is how many frames of output the daemon holds for a client. While the program runs, the
-// console sends at most window of them. The others take what an ended program has left in its
-// pipes, which hold 1 MiB each at most.
+// console sends at most window of them. The rest of the queue takes the output that an ended
+// program has left in its two pipes, which hold at most 1 MiB each.
 const queueMax = 256
 
 // Attach implements executor.Attacher for the task whose directory is dir, if that task has a

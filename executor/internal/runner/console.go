@@ -3,6 +3,7 @@ package runner
 import (
 	"encoding/json"
 	"io"
+	"iter"
 	"maps"
 	"net"
 	"os"
@@ -78,8 +79,8 @@ func (c *Console) Size() executor.TerminalSize {
 	return c.size
 }
 
-// Connect starts to write the clients' input to the program. input is the writing end of a pipe or
-// Terminal.Ours. The console closes that file when the input ends.
+// Connect starts to write the clients' input to the program. input is the writing end of a pipe, or
+// a Terminal.Ours. The console closes that file when the input ends.
 func (c *Console) Connect(input *os.File, isTerminal bool) {
 	if isTerminal {
 		c.mu.Lock()
@@ -92,7 +93,7 @@ func (c *Console) Connect(input *os.File, isTerminal bool) {
 		for {
 			select {
 			case data := <-c.input:
-				_, _ = input.Write(data) // if the program has closed its input, the data is dropped
+				_, _ = input.Write(data) // fails only when the task has ended
 			case <-c.noInput:
 				return
 			}
@@ -146,8 +147,9 @@ func (c *Console) attached() []*client {
 	return slices.Collect(maps.Keys(c.clients))
 }
 
-// End refuses new clients, and stops waiting for slow ones. The daemon keeps the rest of the output
-// for them, so no client delays the end of the task. End is idempotent.
+// End refuses new clients, and stops waiting for slow ones. The daemon keeps up to queueMax frames
+// for each slow client. If more output remains, the client has restTime to catch up, and is then
+// detached. End is idempotent.
 func (c *Console) End() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -155,7 +157,12 @@ func (c *Console) End() {
 		return
 	}
 	close(c.ended)
-	for to := range c.clients {
+	limitWrites(maps.Keys(c.clients))
+}
+
+// limitWrites gives the daemon restTime from now to read what is sent to the clients.
+func limitWrites(clients iter.Seq[*client]) {
+	for to := range clients {
 		_ = to.SetWriteDeadline(time.Now().Add(restTime))
 	}
 }
@@ -164,7 +171,9 @@ func (c *Console) End() {
 func (c *Console) Close() {
 	c.End()
 	c.endInput()
-	for _, to := range c.attached() {
+	clients := c.attached()
+	limitWrites(slices.Values(clients)) // the deadline of End may have passed
+	for _, to := range clients {
 		_ = to.send(kindResult, nil)
 		to.Close()
 	}

@@ -40,12 +40,6 @@ func (s *Server) Serve(socket *os.File) error {
 	return accept(l, s.answer)
 }
 
-// Exit codes of a command that never ran, as in a shell.
-const (
-	codeCannotRun = 126
-	codeNotFound  = 127
-)
-
 // answer reads one request, runs its command, and sends the result.
 func (s *Server) answer(l *link) {
 	defer l.Close()
@@ -55,12 +49,12 @@ func (s *Server) answer(l *link) {
 	}
 	// The error is not wrapped, because a missing directory does not mean "command not found".
 	if err := enterable(r.Workdir); err != nil {
-		_ = l.sendJSON(kindResult, result{Code: codeCannotRun, Problem: fmt.Sprintf("the working directory %.200q: %v", r.Workdir, err)})
+		_ = l.sendJSON(kindResult, result{Code: executor.CodeCannotRun, Problem: fmt.Sprintf("the working directory %.200q: %v", r.Workdir, err)})
 		return
 	}
 	f, err := openFiles(r)
 	if err != nil {
-		_ = l.sendJSON(kindResult, result{Code: codeCannotRun, Problem: "opening the command's input and output: " + err.Error()})
+		_ = l.sendJSON(kindResult, result{Code: executor.CodeCannotRun, Problem: "opening the command's input and output: " + err.Error()})
 		return
 	}
 	defer closeAll(f.input, f.stdout, f.stderr)
@@ -129,10 +123,10 @@ func (s *Server) start(r request, f files) (pid int, end <-chan syscall.WaitStat
 
 // refusal returns the result of a command that could not be started.
 func refusal(name string, err error) result {
-	r, why := result{Code: codeCannotRun}, err.Error()
+	r, why := result{Code: executor.CodeCannotRun}, err.Error()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		r.Code, why = codeNotFound, "the task does not have this program or its interpreter"
+		r.Code, why = executor.CodeNotFound, "the task does not have this program or its interpreter"
 	case errors.Is(err, fs.ErrPermission):
 		why = "the task's user may not run this program"
 	case errors.Is(err, unix.ENOEXEC):
