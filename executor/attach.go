@@ -21,7 +21,7 @@ type Attacher interface {
 
 // Streams are the input and output of an attached client.
 type Streams struct {
-	// Stdin may be nil, and is not read unless the task has a taskspec.Container.Stdin. Attach does
+	// Stdin may be nil. It is read only if the task's taskspec.Container.Stdin is set. Attach does
 	// not wait for a Read that is in progress when the connection ends.
 	Stdin io.Reader
 	// If the task has a terminal, all output goes to Stdout.
@@ -37,7 +37,7 @@ type Streams struct {
 type Signaller interface {
 	// Signal sends the program a signal, such as "SIGHUP", and does not wait for its effect.
 	// SIGKILL ends all processes of the task. Errors: CodeInvalid for an unknown name; CodeConflict
-	// if the task has ended; CodeUnsupported if an older version of Warden started the task.
+	// if the task has ended.
 	Signal(ctx context.Context, name string) error
 }
 
