@@ -79,7 +79,7 @@ func (p *containerParser) parseFilter(flag, text string) (e filterExpr, ok bool)
 	case e.key == "" || e.value == "" || e.value[0] == '=':
 		p.refuse(e.flag, "this is not a comparison", "write KEY==VALUE or KEY!=VALUE")
 	case e.value[0] == '~':
-		p.refuse(e.flag, "the scheduler has only requirements, and no wishes", "leave out the ~")
+		p.refuse(e.flag, "the scheduler has only hard requirements", "leave out the ~")
 	case strings.Contains(e.value, "*"), len(e.value) > 1 && e.value[0] == '/' && strings.HasSuffix(e.value, "/"):
 		p.refuse(e.flag, "the scheduler compares whole values, and knows no patterns", "give the nodes a common label, and name that label")
 	default:
@@ -96,36 +96,42 @@ var standardKeys = map[string]string{
 }
 
 // constraint chooses what a key means from the nodes of the container's zone. A node reports its
-// engine labels itself, so they count for == only if operators have given no node such a label.
+// engine labels itself, so they never change the meaning of a key that operators or Warden define.
+// They count for == only if operators have given no node such a label, and then with a warning.
 func (p *containerParser) constraint(e filterExpr, nodes []*api.Node) {
-	var labelled, reported, isID bool
+	var labelled, reported bool
 	for _, n := range nodes {
 		_, own := n.GetLabels()[e.key]
 		_, engine := n.GetDescription().GetEngineLabels()[e.key]
-		labelled, reported, isID = labelled || own, reported || engine, isID || n.GetId() == e.value
+		labelled, reported = labelled || own, reported || engine
 	}
 	lower := strings.ToLower(e.key)
 	standard, isStandard := standardKeys[lower]
+	if lower == "operatingsystem" && !strings.EqualFold(e.value, "linux") {
+		standard = "" // The value names a distribution.
+	}
 	switch {
 	case namesZone(e.key):
 		p.refuse(e.flag, "a constraint does not choose the zone", "use --label "+ZoneLabel+"=ZONE")
-	case lower == "node" && isID:
+	case lower == "node" && warden.ValidID(e.value): // Any node could take an ID as its host name.
 		p.require("node.id", e.op, e.value)
 	case lower == "node":
 		p.require("node.hostname", e.op, e.value)
 	case !labelled && (strings.HasPrefix(lower, "node.") || strings.HasPrefix(lower, "engine.labels.")):
 		p.require(e.key, e.op, e.value)
-	case reported && e.op == "!=":
-		p.require("node.labels."+e.key, e.op, e.value)
-		fallthrough
-	case reported && !labelled:
-		p.require("engine.labels."+e.key, e.op, e.value)
-	case labelled || !isStandard:
-		p.require("node.labels."+e.key, e.op, e.value)
-	case standard == "", lower == "operatingsystem" && !strings.EqualFold(e.value, "linux"):
-		p.refuse(e.flag, "nodes do not report their distribution, kernel or drivers", "give the nodes such a label with `docker node update --label-add`")
-	default:
+	case !labelled && standard != "":
 		p.require(standard, e.op, e.value)
+	case !labelled && !reported && isStandard:
+		p.refuse(e.flag, "nodes do not report their distribution, kernel or drivers", "give the nodes such a label with `docker node update --label-add`")
+	case e.op == "!=": // A node that joins later may have either kind of label.
+		p.require("node.labels."+e.key, e.op, e.value)
+		p.require("engine.labels."+e.key, e.op, e.value)
+	case !labelled && reported:
+		p.warn(e.flag, "no operator has given a node of the zone this label, so any node that reports the label itself can get the container",
+			"set the label with `docker node update --label-add`; to accept what nodes report, write engine.labels. before the key")
+		p.require("engine.labels."+e.key, e.op, e.value)
+	default:
+		p.require("node.labels."+e.key, e.op, e.value)
 	}
 }
 

@@ -27,7 +27,7 @@ var (
 	containerOptions = dockerspec.ContainerOptions{Options: dockerspec.Options{ApplyVersion: warden.ApplyVersion},
 		Nodes: func() ([]*api.Node, error) {
 			return []*api.Node{
-				{Id: firstNode, Zone: "default", Labels: map[string]string{"both": "1"}, Description: &api.NodeDescription{EngineLabels: map[string]string{"both": "2", "rack": "7"}}},
+				{Id: firstNode, Zone: "default", Labels: map[string]string{"both": "1"}, Description: &api.NodeDescription{EngineLabels: map[string]string{"both": "2", "rack": "7", "architecture": "arm64"}}},
 				{Id: secondNode, Zone: "pci", Labels: map[string]string{"rack": "1"}},
 			}, nil
 		},
@@ -167,7 +167,10 @@ func TestContainerSettings(t *testing.T) {
 
 		`"Env":["constraint:storage==ssd","A=constraint:x","constraint:disk=big"]`: `task{env:"A=constraint:x" constraints:["node.labels.storage==ssd","node.labels.disk==big"]}`,
 		`"Env":["constraint:node!=n1","constraint:node==` + firstNode + `"]`:       `task{constraints:["node.hostname!=n1","node.id==` + firstNode + `"]}`,
-		`"Env":["constraint:rack==7","constraint:both==2"]`:                        `task{constraints:["engine.labels.rack==7","node.labels.both==2"]}`,
+		`"Env":["constraint:engine.labels.rack==7","constraint:both==2"]`:          `task{constraints:["engine.labels.rack==7","node.labels.both==2"]}`,
+		`"Env":["constraint:new!=2"]`:                                              `task{constraints:["node.labels.new!=2","engine.labels.new!=2"]}`,
+		`"Env":["constraint:architecture!=arm64"]`:                                 `task{constraints:"node.platform.arch!=arm64"}`,
+		`"Env":["constraint:node==` + secondNode + `"]`:                            `task{constraints:"node.id==` + secondNode + `"}`,
 		`"Env":["constraint:both!=2"]`:                                             `task{constraints:["node.labels.both!=2","engine.labels.both!=2"]}`,
 		`"Env":["constraint:ostype==linux","constraint:node.role==worker"]`:        `task{constraints:["node.platform.os==linux","node.role==worker"]}`,
 		`"Env":["affinity:container==node1/db","affinity:tier!=cache"]`:            `placement{affinities:"service==db" anti_affinities:"container.labels.tier==cache"}`,
@@ -185,6 +188,13 @@ func TestContainerSettings(t *testing.T) {
 		if spec.DockerFields, expected.DockerFields = nil, nil; len(found) > 0 || !proto.Equal(spec, expected) {
 			t.Errorf("ParseContainer(%s) = %v, %v; want %v", members, spec, found, expected)
 		}
+	}
+}
+
+func TestAConstraintOnAReportedLabelWarns(t *testing.T) {
+	spec, found := parseContainer(t, `"Env":["constraint:rack==7"]`)
+	if got := fmt.Sprint(spec.Task.Constraints, found.Err(""), found.Warnings()); !strings.HasPrefix(got, "[engine.labels.rack==7] <nil>") || !strings.Contains(got, "reports the label itself") {
+		t.Errorf("constraint:rack==7 gives %s, want the engine label and a warning", got)
 	}
 }
 
