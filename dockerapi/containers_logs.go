@@ -25,7 +25,7 @@ func containerLogs(r *request) error {
 		return err
 	}
 	format.details = false // An engine's details are the attributes that --log-opt selects.
-	until, err := r.unixTime("until")
+	until, err := r.logTime("until")
 	if err != nil {
 		return err
 	}

@@ -67,10 +67,10 @@ func streamEvents(r *request) error {
 func eventsRequest(f filters, since, until string) (*api.EventsRequest, error) {
 	request := &api.EventsRequest{Detailed: true}
 	var err error
-	if request.SinceNs, err = eventTime("since", since); err != nil {
+	if request.SinceNs, err = unixTime("since", since); err != nil {
 		return nil, err
 	}
-	if request.UntilNs, err = eventTime("until", until); err != nil {
+	if request.UntilNs, err = unixTime("until", until); err != nil {
 		return nil, err
 	}
 	if request.UntilNs != 0 && request.SinceNs > request.UntilNs {
@@ -89,9 +89,9 @@ func eventsRequest(f filters, since, until string) (*api.EventsRequest, error) {
 	return request, nil
 }
 
-// eventTime reads a time in Docker's form SECONDS[.FRACTION] as nanoseconds since 1970. It returns
+// unixTime reads a time in Docker's form SECONDS[.FRACTION] as nanoseconds since 1970. It returns
 // 0 only for an empty text, and the nearest possible time for one that is out of range.
-func eventTime(name, text string) (int64, error) {
+func unixTime(name, text string) (int64, error) {
 	if text == "" {
 		return 0, nil
 	}

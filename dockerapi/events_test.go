@@ -152,10 +152,10 @@ func TestBadEventRequests(t *testing.T) {
 	}
 }
 
-func TestEventTime(t *testing.T) {
+func TestUnixTime(t *testing.T) {
 	for text, want := range map[string]int64{"": 0, "0": 1, "-5": 1, "12": 12e9, "12.5": 12.5e9, "1.0000000019": 1e9 + 1, "9223372036.9": math.MaxInt64} {
-		if got, err := eventTime("since", text); got != want || err != nil {
-			t.Errorf("eventTime(%q) = %d, %v; want %d", text, got, err, want)
+		if got, err := unixTime("since", text); got != want || err != nil {
+			t.Errorf("unixTime(%q) = %d, %v; want %d", text, got, err, want)
 		}
 	}
 }

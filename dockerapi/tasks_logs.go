@@ -6,7 +6,6 @@ import (
 	"iter"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"warden"
@@ -126,27 +125,16 @@ func (r *request) logsRequest(serviceID string, spec *api.TaskSpec) (format logF
 			asked.Tail = n
 		}
 	}
-	asked.SinceNs, err = r.unixTime("since")
+	asked.SinceNs, err = r.logTime("since")
 	return format, asked, err
 }
 
-// unixTime reads a parameter with parseUnixTime.
-func (r *request) unixTime(name string) (ns int64, err error) {
-	ns, ok := parseUnixTime(r.query(name))
-	if !ok {
-		return 0, dockerError(http.StatusBadRequest, `invalid value for "%s": '%s' is not a number of seconds since 1970`, name, warden.Clip(r.query(name)))
+// logTime reads a bound of a log with unixTime. As on an engine, "0" means that there is no bound.
+func (r *request) logTime(name string) (ns int64, err error) {
+	if r.query(name) == "0" {
+		return 0, nil
 	}
-	return ns, nil
-}
-
-// parseUnixTime converts seconds since 1970, with an optional fraction, to nanoseconds. An empty
-// text gives 0.
-func parseUnixTime(text string) (ns int64, ok bool) {
-	if text == "" {
-		return 0, true
-	}
-	d, err := time.ParseDuration(text + "s")
-	return int64(d), err == nil && strings.Trim(text, "0123456789.") == ""
+	return unixTime(name, r.query(name))
 }
 
 // noLogYet reports whether reading a log has failed only because no task has started. Swarm answers
