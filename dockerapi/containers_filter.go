@@ -91,7 +91,7 @@ func (f *containerFilter) admits(c dockerspec.Container) bool {
 		return true
 	default: // A pattern with ^ may begin at any part of /NODE/NAME.
 		name := dockerspec.ContainerName(c.Service, c.Task)
-		full := "/" + c.Node.GetHostname() + "/" + name
+		full := "/" + dockerspec.NodeName(c.Node.GetHostname()) + "/" + name
 		return f.name(full) || f.name(name) || f.name("/"+name) || f.name(full[1:])
 	}
 	return false

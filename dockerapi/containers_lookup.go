@@ -12,7 +12,8 @@ import (
 )
 
 // taskPrefixMin is the length of the shortest ID prefix that finds a task of a service. IDs use all
-// letters, so among 10,000 tasks `docker rm -f web` would otherwise hit one in five times.
+// letters. Among 10,000 tasks, the chance that an ID begins with "web" is one in five, and `docker
+// rm -f web` must not hit that task.
 const taskPrefixMin = 6
 
 // container is what Docker's clients see as one container: either a service that has an api.Run,
@@ -83,13 +84,14 @@ func (r *request) containersOf(name string) (found []*container, err error) {
 		switch {
 		case err != nil:
 			return nil, err
-		case exact && s.GetSpec().GetRun() == nil: // `docker inspect` goes on to the service.
-			return r.slotContainer(name)
-		case exact: // A container must not hide a task by taking its ID or its name.
+		case exact: // A service or a container must not hide a task by taking its ID or its name.
 			if id := name[strings.LastIndexByte(name, '.')+1:]; warden.ValidID(id) && id != s.GetId() {
 				if line, _, err := r.findTask(name); err == nil {
 					return listOf(r.taskContainer(line))
 				}
+			}
+			if s.GetSpec().GetRun() == nil { // `docker inspect` goes on to the service.
+				return r.slotContainer(name)
 			}
 			return listOf(r.runContainer(s))
 		case s.GetSpec().GetRun() != nil && len(prefixed) < 2:
@@ -138,7 +140,7 @@ func (r *request) runContainer(s *api.Service) (*container, error) {
 	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{s.GetId()}, Local: true}) {
 		// The newest task comes first. While it waits for a node, the container keeps its name.
 		first := c.task == nil
-		c.task, c.hostname = cmp.Or(c.task, line.GetObject().GetTask()), line.GetHostname()
+		c.task, c.hostname = cmp.Or(c.task, line.GetObject().GetTask()), dockerspec.NodeName(line.GetHostname())
 		if err != nil || !first || c.task.GetNodeId() != "" {
 			return c, err
 		}
@@ -157,7 +159,7 @@ func (r *request) taskContainer(line *api.Line) (*container, error) {
 	case s.GetSpec().GetRun() != nil:
 		return r.runContainer(s)
 	}
-	return &container{service: s, task: t, hostname: line.GetHostname()}, nil
+	return &container{service: s, task: t, hostname: dockerspec.NodeName(line.GetHostname())}, nil
 }
 
 // slotContainer finds the task with the name SERVICE.SLOT.ID, or the newest task of SERVICE.SLOT.
@@ -201,7 +203,7 @@ func (r *request) slotContainer(name string) ([]*container, error) {
 		if err != nil || tasks.Nodes == nil && t.GetSlot() > slot+1 {
 			return nil, err
 		}
-		if c := (&container{service: service, task: t, hostname: line.GetHostname()}); c.name() == name+"."+t.GetId() {
+		if c := (&container{service: service, task: t, hostname: dockerspec.NodeName(line.GetHostname())}); c.name() == name+"."+t.GetId() {
 			return listOf(c, nil)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/moby/moby/api/pkg/stdcopy"
 	engine "github.com/moby/moby/api/types/container"
@@ -20,15 +21,19 @@ import (
 	"warden/store/storetest"
 )
 
-// imageHolders answers for the images of nodes, by their IDs. Other nodes cannot be reached.
+// imageHolders answers for the images of nodes, by their IDs. Other nodes stay silent until the
+// deadline, which passes at once.
 type imageHolders struct {
 	*cluster
 	images map[string][]*api.NodeImage
 }
 
-func (c imageHolders) NodeImages(_ context.Context, id string, _ *api.ImagesRequest) (*api.ImagesReply, error) {
+func (c imageHolders) NodeImages(ctx context.Context, id string, _ *api.ImagesRequest) (*api.ImagesReply, error) {
+	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > imageCallFor {
+		return nil, warden.Errorf(warden.CodeInvalid, "", "the call could wait for too long")
+	}
 	if c.images[id] == nil {
-		return nil, warden.Errorf(warden.CodeUnavailable, "", "the node has no session")
+		return nil, context.DeadlineExceeded
 	}
 	return &api.ImagesReply{Images: c.images[id]}, nil
 }
@@ -39,6 +44,7 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 	web, job, fresh, vault := storetest.Service("web", "default"), storetest.Service("my.job", "default"), storetest.Service("fresh", "default"), storetest.Service("vault", "pci")
 	job.Spec.Run, fresh.Spec.Run = &api.Run{}, &api.Run{Stopped: true}
 	web.Spec.Task.Env, web.Spec.Task.Labels, web.Spec.Task.Resources = []string{"PASSWORD=hunter2"}, map[string]string{"tier": "front"}, &api.Resources{ReserveNanoCpus: 5e8}
+	web.Spec.Task.Command = []string{"serve", "--password=hunter2"}
 	web.Spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "web", Target: "/data"}}
 	web.Ports = []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Target: 80, Published: 8080, Mode: api.PublishMode_PUBLISH_HOST}}
 	job.Spec.Task.Image = "example.test/a/web:1@sha256:cc"
@@ -50,7 +56,7 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 		return t
 	}
 	old, running := task(web, n2, api.TaskState_TASK_FAILED, 2), task(web, n1, api.TaskState_TASK_RUNNING, 0)
-	job.Meta, fresh.Meta = tick(), tick()
+	job.Meta, fresh.Meta, old.Status.Error = tick(), tick(), "wrong password hunter2"
 	first, second, secret := task(job, n2, api.TaskState_TASK_COMPLETE, 0), task(job, n2, api.TaskState_TASK_FAILED, 3), task(vault, safe, api.TaskState_TASK_RUNNING, 0)
 	records := []store.Record{n1, n2, safe, web, job, fresh, vault, old, running, first, second, secret, operatorRecord("vic", "viewer:default")}
 	for n, names := range map[*api.Node][]string{n1: {"data", "web"}, n2: {"data"}, safe: {"keys"}} {
@@ -119,8 +125,14 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 		if got := fmt.Sprint(c.State.Running, c.Config.Env, c.NetworkSettings.Ports); got != "true [PASSWORD=hunter2] map[80/tcp:[{192.0.2.1 8080}]]" {
 			t.Errorf("inspect = %s", got)
 		}
-		if _, body := vic.call("GET /containers/web.1/json", nil); strings.Contains(string(body), "hunter2") || !strings.Contains(string(body), `"Name":"n1"`) {
-			t.Errorf("a viewer gets %s, want the node and no password", body)
+		for _, path := range []string{"web.1/json", old.Id + "/json", "json?all=1"} {
+			_, whole := w.call("GET /containers/"+path, nil)
+			if status, body := vic.call("GET /containers/"+path, nil); status != http.StatusOK || strings.Contains(string(body), "hunter2") || !strings.Contains(string(whole), "hunter2") {
+				t.Errorf("GET /containers/%s = %s for a viewer and %s for an admin, want the password only for the admin", path, body, whole)
+			}
+		}
+		if c := ask[struct{ Node struct{ Name string } }](vic, "GET /containers/web.1/json", nil); c.Node.Name != "n1" {
+			t.Errorf("the node = %q, want n1", c.Node.Name)
 		}
 		if task := ask[swarm.Task](vic, "GET /containers/"+running.Id+"/json", nil); task.NodeID != n1.Id || task.Status.State != "running" {
 			t.Errorf("the fields of the task = %+v", task)
@@ -138,7 +150,8 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 			}
 			return nil
 		}
-		for path, want := range map[string]string{"my.job/logs?follow=1": "1234", "my.job/logs?tail=3": "234", "my.job/logs?tail=1": "4", "my.job/logs?until=3": "123", "fresh/logs?follow=1": ""} {
+		for path, want := range map[string]string{"my.job/logs?follow=1": "1234", "my.job/logs?tail=3": "234", "my.job/logs?tail=1": "4", "my.job/logs?until=3": "123",
+			"my.job/logs?until=0": "1234", "my.job/logs?until=99999999999": "1234", "fresh/logs?follow=1": ""} {
 			var out strings.Builder
 			_, err := stdcopy.StdCopy(&out, &out, w.open("GET /containers/"+path+"&stdout=1", nil).Body)
 			if got := strings.ReplaceAll(out.String(), "\n", ""); got != want || err != nil {
@@ -221,6 +234,35 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 		}
 		w.fails("GET /plugins/web/json", nil, http.StatusNotFound, "No such plugin")
 	})
+}
+
+func TestOddNamesAndSilentNodes(t *testing.T) {
+	odd, quiet, s := workerIn("default", "db a/b\u009b"), workerIn("default", "quiet"), storetest.Service("web", "default")
+	task := taskOn(s, 1, odd, api.TaskState_TASK_RUNNING)
+	w := newWorld(t, odd, quiet, s, task, storetest.Service(task.Id, "default"), &api.Volume{Id: odd.Id + "/data", NodeId: odd.Id, Name: "data", Zone: odd.Zone})
+	w.config.Cluster = imageHolders{w.cluster, map[string][]*api.NodeImage{odd.Id: {{Id: "a\nb", Names: []string{"c d\x1b"}}}, w.self: {}}}
+	w.restart()
+
+	name := "/db_a_b_/web.1." + task.Id
+	if list := ask[[]engine.Summary](w.client, "GET /containers/json", nil); len(list) != 1 || list[0].Names[0] != name {
+		t.Errorf("the list = %+v, want %s", list, name)
+	}
+	for _, ref := range []string{name[1:], task.Id} { // A service has the task's ID as its name.
+		if got := ask[engine.InspectResponse](w.client, "GET /containers/"+ref+"/json", nil).ID; got != task.Id {
+			t.Errorf("container %s = %s, want %s", ref, got, task.Id)
+		}
+	}
+	if v := ask[volume.Volume](w.client, "GET /volumes/db_a_b_/data", nil); v.Name != "db_a_b_/data" {
+		t.Errorf("the volume = %q, want db_a_b_/data", v.Name)
+	}
+	if list := ask[[]image.Summary](w.client, "GET /images/json", nil); len(list) != 1 || fmt.Sprint(list[0].ID, list[0].RepoTags) != `a\nb[c\x20d\x1b:latest]` {
+		t.Errorf("the images = %+v, want one with escapes", list)
+	}
+	const missing = "1 of the nodes did not list their images: quiet"
+	if got := w.open("GET /images/json", nil).Header.Get("Warning"); !strings.Contains(got, missing) {
+		t.Errorf("the warning = %q, want %q", got, missing)
+	}
+	w.fails("GET /images/other:1/json", nil, http.StatusNotFound, missing)
 }
 
 func TestARestartingContainerKeepsItsName(t *testing.T) {

@@ -3,10 +3,12 @@ package dockerapi
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"net/http"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -33,12 +35,12 @@ type clusterImage struct {
 	nodes         []*api.Node
 }
 
-// clusterImages asks the ready nodes that the caller can see for their images. It leaves out the
-// nodes that do not answer in time, and fails only if none answers.
-func (r *request) clusterImages() ([]*clusterImage, error) {
+// clusterImages asks the ready nodes that the caller can see for their images. It fails only if
+// none answers. If some do not answer in time, missing is a sentence that names them.
+func (r *request) clusterImages() (all []*clusterImage, missing string, err error) {
 	lines, err := r.all(api.Kind_KIND_NODE)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, imageCallsFor)
 	defer cancel()
@@ -48,6 +50,7 @@ func (r *request) clusterImages() ([]*clusterImage, error) {
 		mu       sync.Mutex // guards the variables below
 		images   = map[string]*clusterImage{}
 		answered bool
+		silent   []string
 		failure  error
 	)
 	r.idle(func() {
@@ -67,10 +70,11 @@ func (r *request) clusterImages() ([]*clusterImage, error) {
 				// A node that runs only programs of its host has no images.
 				if err = api.FromError(err); err == nil || warden.CodeOf(err) == warden.CodeUnsupported {
 					answered = true
+				} else {
+					silent, failure = append(silent, dockerspec.NodeName(n.GetHostname())), cmp.Or(failure, err)
 				}
-				failure = cmp.Or(failure, err)
 				for _, found := range reply.GetImages() {
-					id := dockerspec.PlainText(found.GetId())
+					id := oneWord(found.GetId())
 					images[id] = cmp.Or(images[id], &clusterImage{id: id, tags: []string{}, digests: []string{}})
 					images[id].add(n, found)
 				}
@@ -79,11 +83,11 @@ func (r *request) clusterImages() ([]*clusterImage, error) {
 		calls.Wait()
 	})
 	if !answered && failure != nil {
-		return nil, failure
+		return nil, "", failure
 	}
 	tags, err := r.pinnedTags()
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	for _, i := range images {
 		slices.Sort(i.digests)
@@ -95,10 +99,19 @@ func (r *request) clusterImages() ([]*clusterImage, error) {
 		i.tags = slices.Compact(i.tags)
 		slices.SortFunc(i.nodes, func(a, b *api.Node) int { return strings.Compare(a.GetHostname(), b.GetHostname()) })
 	}
+	if len(silent) > 0 {
+		slices.Sort(silent)
+		missing = fmt.Sprintf("%d of the nodes did not list their images: %s", len(silent), warden.Clip(strings.Join(silent, ", ")))
+	}
 	return slices.SortedFunc(maps.Values(images), func(a, b *clusterImage) int {
 		return cmp.Or(slices.Compare(a.tags, b.tags), strings.Compare(a.id, b.id))
-	}), nil
+	}), missing, nil
 }
+
+// oneWord escapes a text from a node, so that it adds no line or column to a table.
+func oneWord(text string) string { return blankEscapes.Replace(dockerspec.PlainText(text)) }
+
+var blankEscapes = strings.NewReplacer("\n", `\n`, " ", `\x20`)
 
 // pinnedTags returns the tags that services have pinned, by REPOSITORY@DIGEST. Nodes pull such an
 // image by its digest, and do not know the tag.
@@ -125,7 +138,7 @@ func (i *clusterImage) add(n *api.Node, found *api.NodeImage) {
 
 // addName takes a name that may have both a tag and a digest, which Docker keeps apart.
 func (i *clusterImage) addName(name string) {
-	name, digest, pinned := strings.Cut(dockerspec.PlainText(name), "@")
+	name, digest, pinned := strings.Cut(oneWord(name), "@")
 	tagged := dockerspec.FamiliarImage(name)
 	if !pinned || strings.Contains(path.Base(name), ":") {
 		i.tags = append(i.tags, tagged)
@@ -156,9 +169,13 @@ func listImages(r *request) error {
 	if err != nil {
 		return err
 	}
-	images, err := r.clusterImages()
+	images, missing, err := r.clusterImages()
 	if err != nil {
 		return err
+	}
+	if missing != "" { // The list has no field for a warning.
+		r.w.Header().Set("Warning", "199 - "+strconv.QuoteToASCII(missing))
+		r.server.cfg.Logger.Warn("a list of images is incomplete", "reason", missing)
 	}
 	unwanted := func(name string) bool {
 		return len(wanted["reference"]) > 0 && !slices.ContainsFunc(wanted["reference"], func(pattern string) bool {
@@ -190,7 +207,7 @@ func inspectImage(r *request) error {
 	if noun := r.swarmObject(ref); noun != "" {
 		return dockerError(http.StatusNotFound, "No such image: %s; a %s has this name, so name the image with its tag", warden.Clip(ref), noun)
 	}
-	images, err := r.clusterImages()
+	images, missing, err := r.clusterImages()
 	if err != nil { // With any other status, `docker inspect` would not try other kinds of objects.
 		return dockerError(http.StatusNotFound, "No such image: %s; %s", warden.Clip(ref), withHint(err))
 	}
@@ -203,7 +220,9 @@ func inspectImage(r *request) error {
 	if at < 0 && len(prefix) >= taskPrefixMin {
 		at = slices.IndexFunc(images, func(i *clusterImage) bool { return strings.HasPrefix(strings.TrimPrefix(i.id, "sha256:"), prefix) })
 	}
-	if at < 0 {
+	if at < 0 && missing != "" {
+		return dockerError(http.StatusNotFound, "No such image: %s; %s", warden.Clip(ref), missing)
+	} else if at < 0 {
 		return dockerError(http.StatusNotFound, "No such image: %s", warden.Clip(ref))
 	}
 	i := images[at]
@@ -213,7 +232,7 @@ func inspectImage(r *request) error {
 		Nodes  []string
 	}{InspectResponse: image.InspectResponse{ID: i.id, RepoTags: i.tags, RepoDigests: i.digests, Size: i.bytes, Os: "linux", Architecture: i.nodes[0].GetDescription().GetArch()}}
 	for _, n := range i.nodes {
-		shown.Nodes = append(shown.Nodes, n.GetHostname())
+		shown.Nodes = append(shown.Nodes, dockerspec.NodeName(n.GetHostname()))
 	}
 	return r.reply(http.StatusOK, shown)
 }

@@ -134,7 +134,7 @@ func appendNodeStatus(status [][2]string, line *api.Line, load nodeLoad) [][2]st
 	}
 	cores := func(nano int64) string { return strconv.FormatFloat(float64(nano)/1e9, 'f', -1, 64) }
 	return append(status,
-		[2]string{" " + dockerspec.PlainText(n.GetHostname()), n.GetIp()},
+		[2]string{" " + dockerspec.NodeName(n.GetHostname()), n.GetIp()},
 		[2]string{"  └ ID", n.GetId()},
 		[2]string{"  └ Status", nodeHealth[line.GetNode().GetLiveness()]},
 		[2]string{"  └ Availability", n.GetAvailability().Word()},

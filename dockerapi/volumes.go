@@ -19,7 +19,7 @@ func volumeOf(line *api.Line) volume.Volume {
 	labels := map[string]string{}
 	maps.Copy(labels, v.GetLabels())
 	labels[dockerspec.ZoneLabel] = v.GetZone()
-	return volume.Volume{Name: line.GetHostname() + "/" + v.GetName(), Driver: "local", Scope: "local", Labels: labels,
+	return volume.Volume{Name: dockerspec.NodeName(line.GetHostname()) + "/" + v.GetName(), Driver: "local", Scope: "local", Labels: labels,
 		CreatedAt: dockerspec.FormatMeta(v.GetMeta()).CreatedAt.Format(time.RFC3339)}
 }
 
@@ -65,7 +65,7 @@ func inspectVolume(r *request) error {
 	var found []*api.Line
 	for _, line := range lines {
 		v := line.GetObject().GetVolume()
-		if node, name, _ := strings.Cut(ref, "/"); ref == v.GetName() || ref == v.GetId() || name == v.GetName() && strings.EqualFold(node, line.GetHostname()) {
+		if node, name, _ := strings.Cut(ref, "/"); ref == v.GetName() || ref == v.GetId() || name == v.GetName() && strings.EqualFold(node, dockerspec.NodeName(line.GetHostname())) {
 			found = append(found, line)
 		}
 	}

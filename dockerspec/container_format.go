@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
@@ -34,6 +35,17 @@ func ContainerName(service *api.Service, t *api.Task) string {
 		return service.GetSpec().GetName()
 	}
 	return TaskName(t, &swarm.Task{ID: t.GetId(), Slot: shownSlot(t, service), NodeID: cmp.Or(t.GetNodeId(), t.GetOnlyNode())})
+}
+
+// NodeName returns a host name as the NODE of NODE/NAME. A node chooses its own host name, so every
+// character that could split the name in a script or steer a terminal becomes an underscore.
+func NodeName(hostname string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) || r == '.' || r == '-' {
+			return r
+		}
+		return '_'
+	}, hostname)
 }
 
 // IsTask reports whether the container is a task of a service that `docker run` has not made.
@@ -70,7 +82,7 @@ func (c Container) Summary(now time.Time) container.Summary {
 		NetworkSettings: &container.NetworkSettingsSummary{Networks: c.networks(phase)}, Mounts: mountPoints(spec),
 	}
 	if c.Node != nil {
-		s.Names[0] = "/" + c.Node.GetHostname() + "/" + name
+		s.Names[0] = "/" + NodeName(c.Node.GetHostname()) + "/" + name
 	}
 	if health := healthOf(c.Task); health != container.NoHealthcheck && phase == container.StateRunning {
 		s.Health = &container.HealthSummary{Status: health}

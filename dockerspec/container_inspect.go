@@ -79,7 +79,7 @@ func (c Container) Inspect() InspectedContainer {
 		net.Ports[port] = bindings
 	}
 	if n, d := c.Node, c.Node.GetDescription(); n != nil {
-		shown.Node = &inspectedNode{ID: n.GetId(), IP: n.GetIp(), Addr: cmp.Or(n.GetAddress(), n.GetIp()), Name: n.GetHostname(),
+		shown.Node = &inspectedNode{ID: n.GetId(), IP: n.GetIp(), Addr: cmp.Or(n.GetAddress(), n.GetIp()), Name: NodeName(n.GetHostname()),
 			Cpus: d.GetNanoCpus() / 1e9, Memory: d.GetMemoryBytes(), Labels: NodeLabels(n)}
 	}
 	return shown
