@@ -2,7 +2,6 @@ package dockerapi
 
 import (
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/network"
@@ -82,8 +81,8 @@ func pruneTime(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	if sinceEpoch, err := time.ParseDuration(text + "s"); err == nil && strings.Trim(text, "0123456789.") == "" {
-		return time.Unix(0, 0).Add(sinceEpoch), nil
+	if ns, err := unixTime("until", text); err == nil && ns != 0 {
+		return time.Unix(0, ns), nil
 	}
 	return time.Time{}, dockerError(http.StatusBadRequest, "invalid filter: until=%s is neither a time nor a duration", warden.Clip(text))
 }
