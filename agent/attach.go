@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync"
 	"time"
 
 	"warden"
@@ -29,6 +30,8 @@ const (
 // client is a caller that attaches to a task's program.
 type client struct {
 	*command
+	// held ends the executor's connection. It ends after ctx; see onlyInput.killIfCutOff.
+	held     context.Context
 	steers   bool
 	attached chan error   // gets the result of attach; capacity 1
 	done     <-chan error // from the executor; set before attached gets nil
@@ -37,7 +40,7 @@ type client struct {
 // attach connects the client to the program, and reports whether that has worked.
 func (c *client) attach(a executor.Attacher) bool {
 	var err error
-	c.done, err = a.Attach(c.ctx, executor.Streams{Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, Terminal: c.Terminal, Resize: c.Resize})
+	c.done, err = a.Attach(c.held, executor.Streams{Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, Terminal: c.Terminal, Resize: c.Resize})
 	c.attached <- err
 	return err == nil
 }
@@ -48,22 +51,35 @@ func (c *client) attach(a executor.Attacher) bool {
 func (t *task) serve(c *command, start *api.ExecStart) (executor.Exit, error) {
 	t.a.mu.Lock()
 	t.clients++
-	reads := t.record.GetSpec().GetContainer().GetStdin() != api.Stdin_STDIN_UNSPECIFIED
+	life, settings := t.a.life, t.record.GetSpec().GetContainer()
 	t.a.mu.Unlock()
-	if !reads { // Input that nobody takes would hold up the sizes behind it.
+	input := &onlyInput{t: t, from: c.Stdin}
+	if settings.GetStdin() == api.Stdin_STDIN_UNSPECIFIED { // Input that nobody takes would hold up the sizes behind it.
 		c.stdin.Close()
 		c.Stdin = nil
+	} else if c.Stdin != nil && settings.GetStdin() == api.Stdin_STDIN_ONCE && !settings.GetTty() {
+		c.Stdin = input
 	}
+	held, detach := context.WithCancel(context.WithoutCancel(c.ctx))
+	defer detach()
+	lose := sync.OnceFunc(func() {
+		input.killIfCutOff(life)
+		detach()
+	})
+	defer context.AfterFunc(c.ctx, lose)()
 	if c.Resize = c.sizes; !start.GetSteers() {
 		c.Terminal, c.Resize = nil, nil
 	}
 	written, complete, sent := make(chan *api.ExecOutput), make(chan struct{}), make(chan struct{})
-	c.Stdout, c.Stderr = outlet{c.ctx, written, false}, outlet{c.ctx, written, true}
+	c.Stdout, c.Stderr = outlet{held, written, false}, outlet{held, written, true}
 	go func() { // ends with c.ctx at the latest
 		defer close(sent)
 		spool(c.ctx, written, c.output, t.exited, complete)
 	}()
-	exit, err := t.stream(&client{command: c, steers: start.GetSteers(), attached: make(chan error, 1)})
+	exit, err := t.stream(&client{command: c, held: held, steers: start.GetSteers(), attached: make(chan error, 1)})
+	if c.ctx.Err() != nil {
+		lose()
+	}
 	t.a.mu.Lock()
 	t.clients--
 	t.a.wake()
@@ -98,13 +114,16 @@ func (t *task) stream(c *client) (executor.Exit, error) {
 	if t.exec == nil {
 		return t.neverRan()
 	}
-	if err := <-c.done; err != nil {
+	if err := <-c.done; warden.CodeOf(err) == warden.CodeConflict {
+		// To callers, CodeConflict means that there was no program to attach to.
+		return executor.Exit{}, warden.Recode(warden.CodeInternal, "", err)
+	} else if err != nil {
 		return executor.Exit{}, err
 	}
 	if err := executor.Await(c.ctx, t.exited); err != nil {
 		return executor.Exit{}, err
 	}
-	return t.exit, warden.Wrap("waiting for the program", t.waitError)
+	return t.exit, warden.Recode(warden.CodeInternal, "waiting for the program", t.waitError)
 }
 
 // neverRan returns what a client learns of a task that has ended without a program.

@@ -28,7 +28,7 @@ func (t *fakeTask) note(what string) {
 }
 
 // Attach prints the terminal's sizes and echoes the input. Once the image "big" has ended, Attach
-// writes tailBytes, unless the task is removed first.
+// writes tailBytes, unless the task is removed first. A task that runs out of memory loses output.
 func (t *fakeTask) Attach(ctx context.Context, s executor.Streams) (<-chan error, error) {
 	done := make(chan error, 1)
 	if s.Stdin != nil {
@@ -52,7 +52,11 @@ func (t *fakeTask) Attach(ctx context.Context, s executor.Streams) (<-chan error
 				for n := 0; t.big && n < tailBytes && t.e.has(t.id); n += api.ExecChunkMax {
 					s.Stdout.Write(make([]byte, api.ExecChunkMax))
 				}
-				done <- nil
+				if t.exit.OutOfMemory {
+					done <- warden.Errorf(warden.CodeConflict, "", "output may be missing")
+				} else {
+					done <- nil
+				}
 				return
 			}
 		}
@@ -186,6 +190,52 @@ func TestAttachWithoutAProgram(t *testing.T) {
 		time.Sleep(api.ClientWait)
 		wantCommands(t, c.exec, once, "EOF")
 		wantCommands(t, c.exec, open, "")
+	})
+}
+
+// A program dies before it can take a part of its input for the whole. A client that has sent all
+// of its input, or none, leaves the program running.
+func TestAttachWithCutOffInput(t *testing.T) {
+	inRunCluster(t, func(t *testing.T, c *cluster, _ func() error) {
+		part, end := input([]byte("DELETE FROM t")), &api.ExecInput{Of: &api.ExecInput_StdinClosed{StdinClosed: true}}
+		once := &api.Container{Stdin: api.Stdin_STDIN_ONCE}
+		for _, k := range []struct {
+			settings *api.Container
+			sent     []*api.ExecInput
+			want     string
+		}{
+			{once, []*api.ExecInput{part}, "SIGKILL EOF"},
+			{once, []*api.ExecInput{part, end}, "EOF"},
+			{once, nil, "EOF"},
+			{&api.Container{Stdin: api.Stdin_STDIN_ONCE, Tty: true}, []*api.ExecInput{part}, "EOF"},
+		} {
+			start := attachment(c.container("host", true, k.settings), true)
+			start.Stdin = true
+			call := c.begin(start)
+			for _, in := range k.sent {
+				call.Send(in)
+			}
+			synctest.Wait()
+			call.Close()
+			got := c.status(start.Reference)
+			wantCommands(t, c.exec, start.Reference, k.want)
+			if killed := k.want != "EOF"; strings.Contains(got.Error, "its input broke") != killed {
+				t.Errorf("after %v and a lost client, the status is %v, want killed = %t", k.sent, got, killed)
+			}
+		}
+	})
+}
+
+// Clients take CodeConflict for a task that had ended before they came.
+func TestLostOutputIsNoConflict(t *testing.T) {
+	inRunCluster(t, func(t *testing.T, c *cluster, _ func() error) {
+		id := c.container("host", false, nil)
+		call := c.begin(attachment(id, true))
+		synctest.Wait()
+		c.exec.task(id).end(executor.Exit{OutOfMemory: true})
+		if _, _, _, err := outcome(call); warden.CodeOf(err) != warden.CodeInternal {
+			t.Errorf("a client whose output is lost gets %v, want [internal]", err)
+		}
 	})
 }
 

@@ -22,6 +22,8 @@ const (
 type signals struct {
 	sent []signalKey // oldest first
 	at   time.Time   // of the newest
+	// cutOff is true if the node has killed the program because its input broke off.
+	cutOff bool
 }
 
 // signalKey identifies a request. The signal is part of it, because a client may use one request ID
@@ -58,7 +60,7 @@ func (s *session) Signal(ctx context.Context, req *api.SignalRequest) (*api.Sign
 		return nil, err
 	}
 	// The signal is noted first, because the task may end before the executor returns.
-	t.signals = signals{append(t.signals.sent[max(0, len(t.signals.sent)+1-signalsKept):], key), time.Now()}
+	t.signals.sent, t.signals.at = append(t.signals.sent[max(0, len(t.signals.sent)+1-signalsKept):], key), time.Now()
 	life, grace, ownSignal := a.life, t.grace, t.record.GetSpec().GetContainer().GetStopSignal()
 	a.mu.Unlock()
 
@@ -90,30 +92,35 @@ func (t *task) signal(ctx context.Context, name string) error {
 	return signaller.Signal(ctx, name)
 }
 
+// kill sends SIGKILL. It returns nil if the task has ended already.
+func (t *task) kill(ctx context.Context) error {
+	if err := t.signal(ctx, "SIGKILL"); warden.CodeOf(err) != warden.CodeConflict {
+		return err
+	}
+	return nil
+}
+
 // killAfter kills the task unless its program ends within the grace period.
 func (t *task) killAfter(ctx context.Context, grace time.Duration) {
 	late := time.NewTimer(grace)
 	defer late.Stop()
 	select {
 	case <-late.C:
-		t.insist(ctx, "killing task", func() error {
-			if err := t.signal(ctx, "SIGKILL"); warden.CodeOf(err) != warden.CodeConflict {
-				return err
-			}
-			return nil
-		})
+		t.insist(ctx, "killing task", func() error { return t.kill(ctx) })
 	case <-t.exited:
 	case <-ctx.Done():
 	}
 }
 
-// afterSignal returns the words that end the description of an exit if an operator has caused the
-// exit, or "". They do not name the operator, because every viewer of the zone reads them.
+// afterSignal returns the words that end the description of an exit if an operator or a lost client
+// has caused the exit, or "". They name nobody, because every viewer of the zone reads them.
 func (t *task) afterSignal(exit executor.Exit) string {
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()
 	sent := t.signals.sent
 	switch {
+	case t.signals.cutOff && exit.Code != 0:
+		return ", because the connection that carried its input broke"
 	case len(sent) == 0:
 		return ""
 	case slices.ContainsFunc(sent, func(k signalKey) bool { return k.stop }):

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"warden"
@@ -42,6 +43,8 @@ type task struct {
 	exit                executor.Exit
 	waitError           error
 	beginOnce, exitOnce sync.Once // close begun and exited
+
+	inputEnded atomic.Bool // a client has ended the program's input; see onlyInput
 
 	// The fields below are guarded by Agent.mu.
 	record             *api.Task       // nil for an adopted task until a manager assigns it

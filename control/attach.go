@@ -21,7 +21,7 @@ func (s *call) attach(from execStream, asked *api.ExecStart) error {
 	e.start.Attach = true
 	attached := s.attaches.Add(1)
 	defer s.attaches.Add(-1)
-	return e.relay(from, "that does not stop the program; attach again, or read its output with `wardenctl service logs`", func(ctx context.Context) error {
+	return e.relay(from, "the program keeps running unless its input was cut off; see `docker ps -a` and `docker logs`", func(ctx context.Context) error {
 		if attached > attachesMax {
 			return warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d clients are attached through this manager already; that is the limit", attachesMax), "detach one of these clients, or use another manager")
 		}
