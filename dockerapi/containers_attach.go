@@ -45,22 +45,40 @@ func (r *request) attach() error {
 	defer r.server.attached.add(r.ID, c.id(), a)()
 	format := logFormat{raw: settings.GetTty(), stdout: r.flag("stdout"), stderr: r.flag("stderr")}
 	return r.hijack(format, func(to *console) {
-		var err error
-		if r.flag("logs") && c.task != nil {
-			err = r.replayLog(to, c.task)
-		}
-		task := c.task
-		if err == nil && a.early {
-			task, err = r.nextTask(c)
-			r.server.attached.begin(a)
-		}
-		if err == nil && task != nil && r.flag("stream") {
-			err = r.attachTo(to, task, a.size)
-		}
-		if err != nil {
+		if err := r.serveAttachment(to, c, a); err != nil {
 			to.report(frameError, err)
 		}
 	})
+}
+
+// serveAttachment sends the log if the client asks for it, and then relays between the client and
+// the program until one of them ends. The client learns the exit code from a request of its own.
+func (r *request) serveAttachment(to *console, c *container, a *attachment) (err error) {
+	early := a.early
+	if r.flag("logs") && c.task != nil {
+		err = r.replayLog(to, c.task)
+	}
+	if err == nil && early {
+		c, err = r.nextTask(c)
+		r.server.attached.begin(a)
+	}
+	if err != nil || c == nil || !r.flag("stream") {
+		return err
+	}
+	task := c.task
+	accepted, err := r.attachTo(to, task, a.size)
+	switch ended := warden.CodeOf(api.FromError(err)) == warden.CodeConflict; {
+	case ended && early:
+		return r.replayMissed(to, c, task)
+	case ended:
+		return nil // The request that awaits the container says how the task has ended.
+	case !accepted && early && task.AwaitClient && to.ctx.Err() == nil:
+		// The program would wait for this client in vain, and then run without its input. The
+		// docker command shows no frameError after a failed start.
+		to.report(frameStderr, err)
+		r.undoStart(c, task.Spec.GetForce())
+	}
+	return err
 }
 
 // replayLog sends the output that a task has written so far.
@@ -76,45 +94,60 @@ func (r *request) replayLog(to *console, task *api.Task) error {
 	return nil
 }
 
-// nextTask waits until the container has a newer task. It returns nil if the container is removed.
-func (r *request) nextTask(old *container) (*api.Task, error) {
+// replayMissed sends the log of a task that has ended before its waiting client could attach.
+func (r *request) replayMissed(to *console, old *container, task *api.Task) error {
+	for h, err := range r.watchHistory(r.ctx, old) {
+		i := slices.IndexFunc(h.tasks, func(t *api.Task) bool { return t.Id == task.GetId() })
+		switch {
+		case err != nil || i < 0:
+			return err
+		case programBegan(h.tasks[i]):
+			return r.replayLog(to, task)
+		case h.tasks[i].GetStatus().GetState().Ended():
+			return nil
+		}
+	}
+	return nil
+}
+
+// nextTask returns the container once it has a newer task, or nil if the container is removed.
+func (r *request) nextTask(old *container) (*container, error) {
 	for c, err := range r.watchContainer(old) {
 		if err != nil || c == nil {
 			return nil, err
 		}
 		if c.task != nil && c.task.Id != old.task.GetId() {
-			return c.task, nil
+			return c, nil
 		}
 	}
 	return nil, nil
 }
 
-// attachTo relays between the client and a task's program until one of them ends. The client learns
-// the exit code from a request of its own.
-func (r *request) attachTo(to *console, task *api.Task, size *terminal) error {
+// attachTo relays between the client and a task's program, and reports whether the node has
+// accepted the client. CodeConflict means that the task has ended before the client got any output.
+func (r *request) attachTo(to *console, task *api.Task, size *terminal) (accepted bool, err error) {
 	settings := task.GetSpec().GetContainer()
 	start := &api.ExecStart{Reference: task.Id, Stdin: r.flag("stdin") && settings.GetStdin() != api.Stdin_STDIN_UNSPECIFIED}
 	if settings.GetTty() {
 		start.Terminal = size.get()
 	}
+	closes := settings.GetStdin() == api.Stdin_STDIN_ONCE && !settings.GetTty()
 	call, err := api.OpenExec(to.ctx, r.Control.Attach, start, 0)
-	if err == nil {
-		var inputEnded func() bool
-		if start.Stdin {
-			inputEnded = func() bool {
-				closes := settings.GetStdin() == api.Stdin_STDIN_ONCE && !settings.GetTty()
-				if !closes {
-					time.AfterFunc(detachAfter, func() { to.end(errDetached) })
-				}
-				return closes
+	if err != nil {
+		return false, err
+	}
+	var inputEnded func() bool
+	if start.Stdin {
+		to.feeds.Store(closes)
+		inputEnded = func() bool {
+			if !closes {
+				time.AfterFunc(detachAfter, func() { to.end(errDetached) })
 			}
+			return closes
 		}
-		_, err = to.relay(call, size, inputEnded)
 	}
-	if warden.CodeOf(api.FromError(err)) == warden.CodeConflict {
-		return nil // The task has ended. The request that starts or awaits the container says how.
-	}
-	return err
+	_, err = to.relay(call, size, inputEnded)
+	return true, err
 }
 
 // resizeContainer sets the size of a container's terminal through the caller's attachments.

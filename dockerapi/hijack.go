@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"warden"
@@ -24,9 +25,8 @@ var (
 // console is a connection that has stopped speaking HTTP. It carries the input and output of a
 // program or a command.
 type console struct {
-	conn     net.Conn
-	format   logFormat // uses only raw, stdout and stderr
-	patience time.Duration
+	conn   net.Conn
+	format logFormat // uses only raw, stdout and stderr
 	// ctx ends with the request, or when the client has gone.
 	ctx context.Context
 	end context.CancelCauseFunc
@@ -34,6 +34,9 @@ type console struct {
 	// closed when the client has closed its side of the connection.
 	input chan []byte
 	frame []byte // the buffer of write
+	// If feeds is true, the program needs the client's whole input. Libraries write that input and
+	// hang up at once, so the console then outlasts a client that has written anything.
+	feeds, hasWritten atomic.Bool
 }
 
 // hijack answers the request, and passes its connection to use as a console. It closes the
@@ -51,7 +54,7 @@ func (r *request) hijack(format logFormat, use func(*console)) error {
 	// A caller who loses access must not keep the connection by not reading from it.
 	defer context.AfterFunc(r.ctx, func() { conn.SetDeadline(time.Now().Add(probePeriod)) })()
 
-	c := &console{conn: conn, format: format, patience: r.server.timeouts.stream, input: make(chan []byte)}
+	c := &console{conn: conn, format: format, input: make(chan []byte)}
 	access := r.ctx
 	c.ctx, c.end = context.WithCancelCause(access)
 	defer c.end(nil)
@@ -85,6 +88,7 @@ func (c *console) read(from io.Reader) {
 	for buffer := make([]byte, api.ExecChunkMax); ; {
 		n, err := from.Read(buffer)
 		if n > 0 {
+			c.hasWritten.Store(true)
 			select {
 			case c.input <- bytes.Clone(buffer[:n]):
 			case <-c.ctx.Done():
@@ -112,25 +116,21 @@ func (c *console) probe() {
 		conn = secured.NetConn()
 	}
 	for warden.Sleep(c.ctx, probePeriod) {
-		if _, err := conn.Write(nil); err != nil {
+		if _, err := conn.Write(nil); err != nil && !(c.feeds.Load() && c.hasWritten.Load()) {
 			c.end(errClientGone)
 		}
 	}
 }
 
-// send writes bytes as they are.
+// send writes bytes as they are. It waits for a slow client without a limit, because clients take a
+// closed connection for the end of the output.
 func (c *console) send(b []byte) error {
-	patience := c.patience
 	if c.ctx.Err() != nil {
-		patience = probePeriod
+		c.conn.SetWriteDeadline(time.Now().Add(probePeriod))
 	}
-	c.conn.SetWriteDeadline(time.Now().Add(patience))
 	if _, err := c.conn.Write(b); err != nil {
 		c.end(errClientGone)
 		return errClientGone
-	}
-	if c.ctx.Err() == nil {
-		c.conn.SetWriteDeadline(time.Time{}) // An expired deadline would fail the probe.
 	}
 	return nil
 }
