@@ -391,7 +391,7 @@ func (d *Daemon) startAgent() {
 				d.logger.Error("failed to store the list of managers", "error", err)
 			}
 		},
-		Evicted: d.evicted, Offline: offline, ReadAPI: d.newReadAPI(id.NodeID, id.ClusterID), Logger: d.logger.With("part", "agent"),
+		Evicted: d.evicted, Offline: heartbeats{offline, i}, ReadAPI: d.newReadAPI(id.NodeID, id.ClusterID), Logger: d.logger.With("part", "agent"),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})

@@ -131,10 +131,8 @@ func (d *Daemon) scout(ctx context.Context) {
 		var session string
 		if i == nil || a == nil {
 			d.leads.drop(func(lead) bool { return true })
-		} else if session, _ = a.Session(); session != "" {
-			// A session keeps the list of managers current. Without this call, the pin would be
-			// loose as soon as a quiet session breaks, which is when discovery comes into play.
-			i.heard()
+		} else {
+			session, _ = a.Session()
 		}
 		lost := i != nil && a != nil && d.lost(session, m)
 		if !lost {

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"crypto"
 	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,6 +21,7 @@ import (
 	"warden/autolock"
 	"warden/ca"
 	"warden/discovery"
+	"warden/join"
 	"warden/test/backend"
 	"warden/test/testca"
 	"warden/test/testcluster"
@@ -306,21 +309,65 @@ func TestAHangingBackEndHoldsNothingUp(t *testing.T) {
 	await(t, "the session has ended", func() bool { return w.info().SessionManager == "" })
 	m.start()
 	w.awaitSession()
+}
 
-	// A session keeps the pin tight, however long ago the last list of managers has arrived.
+func TestAQuietSessionKeepsThePinTight(t *testing.T) {
+	t.Parallel()
+	m, w := founded(t), newPlace(t)
+	w.start()
+	w.join(m, api.Role_ROLE_WORKER)
 	w.end()
 	d := newDaemon(t.Context(), w.cfg)
 	if err := d.load(); err != nil {
 		t.Fatal(err)
 	}
 	defer d.halt()
-	defer d.startDiscovery(t.Context())()
-	for range 2 { // The first set of the session may refresh the pin once.
-		await(t, "the node has a session", func() bool { return d.info().SessionManager != "" })
-		d.identity.mu.Lock()
-		d.identity.contact = time.Time{}
-		d.identity.mu.Unlock()
-		await(t, "the pin is tight", func() bool { _, stale := d.identity.known(); return !stale })
+	i := d.identity
+	swap := func(contact time.Time) (was time.Time) {
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		was, i.contact = i.contact, contact
+		return was
+	}
+	await(t, "the node has a session", func() bool { return d.info().SessionManager != "" })
+	old := time.Now().Add(-warden.PinStale / 2)
+	swap(old)
+	for range 2 { // The session's first list of managers may count as one contact.
+		await(t, "a heartbeat counts as contact", func() bool { return swap(old).After(old) })
+	}
+	d.halt()
+	swap(time.Time{})
+	if i.keepTight(); !swap(time.Time{}).IsZero() {
+		t.Error("a heartbeat has tightened a loose pin, although no list of managers has arrived")
+	}
+}
+
+// TestOverlappingJoinsMakeOneNode sends one request to the leader and to a follower at once.
+func TestOverlappingJoinsMakeOneNode(t *testing.T) {
+	t.Parallel()
+	leader, follower := founded(t), newPlace(t)
+	follower.start()
+	follower.join(leader, api.Role_ROLE_MANAGER)
+	follower.awaitSession()
+	token := must[tokens.Token](t)(tokens.Parse(leader.once(api.Role_ROLE_WORKER)))
+	request := join.Request{Key: must[crypto.Signer](t)(ca.NewKey()), Hostname: "h"}
+	ids := make([]string, 6)
+	var joins sync.WaitGroup
+	for k := range ids {
+		joins.Go(func() {
+			at := []*place{leader, follower}[k%2].cfg.Listen
+			for end := time.Now().Add(time.Minute); ids[k] == ""; {
+				grant, err := askManagers(t.Context(), []string{at}, token, request)
+				// On a busy machine, the managers may have an election.
+				if ids[k] = grant.GetNodeId(); err != nil && (!api.Transient(err) || time.Now().After(end) || !warden.Sleep(t.Context(), joinRetryMin)) {
+					t.Errorf("askManagers(%s) = %v, want a grant", at, err)
+					return
+				}
+			}
+		})
+	}
+	if joins.Wait(); len(slices.Compact(ids)) != 1 {
+		t.Errorf("the joins have made the nodes %q, want one", ids)
 	}
 }
 

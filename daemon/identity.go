@@ -19,6 +19,7 @@ import (
 
 	"warden"
 	"warden/advertise"
+	"warden/agent"
 	"warden/api"
 	"warden/autolock"
 	"warden/ca"
@@ -432,12 +433,40 @@ func (i *identity) keepManagers(l *api.ManagerList) error {
 func (i *identity) known() (l *api.ManagerList, stale bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return i.managers, time.Since(i.contact).Abs() > warden.PinStale
+	return i.managers, i.stale()
 }
+
+// stale reports whether the pin is loose. i.mu is held.
+func (i *identity) stale() bool { return time.Since(i.contact).Abs() > warden.PinStale }
 
 // heard records a contact with a manager whose key is pinned.
 func (i *identity) heard() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.contact = time.Now()
+}
+
+// keepTight records a heartbeat of the session. A session sends the list of managers only when the
+// list changes, so the pin would otherwise be loose as soon as a quiet session breaks. A loose pin
+// stays loose until a list arrives, because its keys may all be outdated. keepTight does not block:
+// while a file is being written, it leaves the record to the next heartbeat.
+func (i *identity) keepTight() {
+	if !i.mu.TryLock() {
+		return
+	}
+	defer i.mu.Unlock()
+	if !i.stale() {
+		i.contact = time.Now()
+	}
+}
+
+// heartbeats is an agent.Offline that also tells the identity of each heartbeat.
+type heartbeats struct {
+	agent.Offline
+	identity *identity
+}
+
+func (h heartbeats) Heard() {
+	h.Offline.Heard()
+	h.identity.keepTight()
 }
