@@ -26,16 +26,19 @@ const (
 // tokenFileMax leaves room for comments in a token file.
 const tokenFileMax = 64 << 10
 
-// markLeft records for ever that this host has left a cluster or was evicted. It must be durable
-// before the key file goes, or a crash would let the host join by itself again.
-func (s stateDir) markLeft() error {
-	return warden.Wrap("noting that this node has left its cluster", durable.WriteFile(s.file(leftFile), nil, 0o600))
+// markJoined records for ever that this host has been in a cluster. The record is written when the
+// node starts, so that it also covers a key file that is lost or deleted by hand. A leave and an
+// eviction make sure of the record before they remove the key file.
+func (s stateDir) markJoined() error {
+	if s.has(joinedFile) {
+		return nil
+	}
+	return warden.Wrap("noting that this host has been in a cluster", durable.WriteFile(s.file(joinedFile), nil, 0o600))
 }
 
-// mayJoinByItself reports whether the node has a token file, is in no cluster and has never left
-// one.
+// mayJoinByItself reports whether the node has a token file, and has never been in a cluster.
 func (d *Daemon) mayJoinByItself() bool {
-	return d.cfg.JoinTokenFile != "" && d.fresh("") == nil && !d.dir.has(leftFile)
+	return d.cfg.JoinTokenFile != "" && d.fresh("") == nil && !d.dir.has(joinedFile)
 }
 
 // autoJoinNote says what a daemon without a cluster does about its token file, or returns "".
@@ -44,7 +47,7 @@ func (d *Daemon) autoJoinNote() string {
 	case d.mayJoinByItself():
 		return "it keeps trying to join with the token in " + d.cfg.JoinTokenFile
 	case d.cfg.JoinTokenFile != "" && d.fresh("") == nil:
-		return "it has left a cluster or was removed from one, so it does not join by itself"
+		return "it has been in a cluster before, so it does not join by itself"
 	}
 	return ""
 }
@@ -110,7 +113,7 @@ func (d *Daemon) enterAsWorker(grant *api.JoinGrant, request join.Request) error
 	defer d.op.Unlock()
 	switch {
 	case !d.mayJoinByItself():
-		return warden.Errorf(warden.CodeInitialized, "", "this node has got into a cluster by other means")
+		return warden.Errorf(warden.CodeInitialized, "", "a command has put this node into a cluster meanwhile")
 	case grant.Role != api.Role_ROLE_WORKER:
 		return warden.Errorf(warden.CodeWrongRole, "", "the token is not for a worker")
 	}

@@ -287,6 +287,9 @@ func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
 	if err := writeCert(d.cfg.StateDir, id.Chain); err != nil {
 		d.logger.Warn("could not write the node's certificate for other programs", "error", err)
 	}
+	if err := d.dir.markJoined(); err != nil {
+		d.logger.Warn("could not write to the state directory", "error", err)
+	}
 	d.startNetwork()
 	d.startAgent()
 	d.set(func() { d.state, d.message, d.locked, d.inbox = StateRunning, "", nil, nil })
@@ -483,7 +486,7 @@ func (d *Daemon) evict(r *api.EvictRequest) {
 	if id, _ := i.now(); id.NodeID != r.NodeId {
 		return // The node has left and joined again, so the order is for its old identity.
 	}
-	if err := d.dir.markLeft(); err != nil {
+	if err := d.dir.markJoined(); err != nil {
 		d.fail(err)
 		return
 	}

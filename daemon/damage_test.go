@@ -38,6 +38,7 @@ type fates struct{ missing, damaged fate }
 var (
 	managerFates = map[string]fates{
 		"lock":                     {survives, survives},
+		"joined":                   {survives, survives},
 		"identity":                 {stops, stops},
 		"identity/node.key":        {stops, stops},
 		"identity/node.crt":        {survives, survives},
@@ -58,9 +59,8 @@ var (
 		"raft/snapshots/OLD/state": {survives, survives},
 	}
 	workerFates = map[string]fates{
-		"lock": {survives, survives},
-		// The worker has left a cluster before. Without the file, it may join by itself again.
-		"left": {survives, survives},
+		"lock":   {survives, survives},
+		"joined": {survives, survives},
 		// Without tasks, nothing else is left of the node.
 		"identity":               {forgets, forgets},
 		"identity/node.key":      {stops, stops},
@@ -79,8 +79,6 @@ func TestEveryFileHarmed(t *testing.T) {
 	limit := int64(time.Hour)
 	must[*api.ChangeReply](t)(m.ctl.UpdateZone(t.Context(), &api.UpdateZoneRequest{Reference: warden.DefaultZone, OfflineLimitNs: &limit}))
 	w.start()
-	w.join(m, api.Role_ROLE_WORKER)
-	must[*api.LeaveReply](t)(w.local.Leave(t.Context(), &api.LeaveRequest{}))
 	worker := w.join(m, api.Role_ROLE_WORKER).NodeId
 	await(t, "both nodes have stored the offline limit", func() bool { return exists(m.path(offlineFile)) && exists(w.path(offlineFile)) })
 	w.end()

@@ -59,7 +59,7 @@ func (p *place) hasTrouble(text string) bool {
 	return slices.ContainsFunc(p.info().Troubles, func(e *api.ErrorDetail) bool { return strings.Contains(e.Text, text) })
 }
 
-// wantNoJoin restarts a daemon that has a good token, and wants it to stay out.
+// wantNoJoin restarts a daemon that has a token file, and wants it to stay out.
 func (p *place) wantNoJoin() {
 	p.t.Helper()
 	p.end()
@@ -269,7 +269,21 @@ func TestHostileDiscoveryOnlyDelays(t *testing.T) {
 	}
 }
 
-// TestDiscoveryAndALoosePin holds what docs/threats.md says about the keys of a removed manager.
+func TestANodeThatLostItsKeyDoesNotJoinByItself(t *testing.T) {
+	t.Parallel()
+	p := discovering(t, testcluster.Address(2377))
+	p.becomeWorker(newPKI(t, warden.NewID()).node(t, warden.NewID(), ca.RoleWorker))
+	p.giveToken("")
+	p.start()
+	p.end()
+	if err := os.RemoveAll(p.path(identityDir)); err != nil {
+		t.Fatal(err)
+	}
+	p.start()
+	p.wantNoJoin()
+}
+
+// TestDiscoveryAndALoosePin holds what docs/discovery-threats.md says about a removed manager.
 func TestDiscoveryAndALoosePin(t *testing.T) {
 	t.Parallel()
 	cluster, p := newPKI(t, warden.NewID()), newPlace(t)

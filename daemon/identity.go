@@ -46,8 +46,8 @@ const (
 
 	// If unfinishedFile exists and the key file does not, the next start wipes the state directory.
 	unfinishedFile = "unfinished"
-	// leftFile exists once the host has left a cluster or was evicted. No wipe removes it.
-	leftFile = "left"
+	// joinedFile exists once the host has been in a cluster. No wipe removes it.
+	joinedFile = "joined"
 	// newManagerFile exists from a join or a promotion until the new manager has a log.
 	newManagerFile = "identity/new-manager"
 )

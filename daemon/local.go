@@ -131,7 +131,7 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "this node is a manager"),
 			"demote it first with `wardenctl node demote`. With --force, the remaining managers still count it for their majority")
 	}
-	if err := d.dir.markLeft(); err != nil {
+	if err := d.dir.markJoined(); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	told := false

@@ -27,7 +27,7 @@ const (
 // costs has the parts of a worker's state directory. TASK is the ID of its task, and N a number.
 // Package daemon harms the identity and the replicated state, and package process harms task.json.
 var costs = map[string]cost{
-	"lock": elsewhere, "identity": elsewhere,
+	"lock": elsewhere, "joined": elsewhere, "identity": elsewhere,
 
 	"network": elsewhere, "network/lock": nothing, "network/log": nothing, "network/socket": nothing, "network/wdfN": nothing,
 

@@ -235,7 +235,7 @@ func checkNode(base string, notes []string) error {
 		if acked != 0 && acked < 4 {
 			return fmt.Errorf("%s is acknowledged, and the key file is gone", nodeStages[acked-1])
 		}
-		if _, err := os.Lstat(filepath.Join(state(base), "left")); acked != 0 && err != nil {
+		if _, err := os.Lstat(filepath.Join(state(base), "joined")); acked != 0 && err != nil {
 			return fmt.Errorf("the node was evicted, and could join by itself again: %w", err)
 		}
 		return leftoversMayGo(base)
