@@ -22,15 +22,15 @@ const (
 	searchMax = 15 * time.Second
 )
 
-// leads holds the addresses from discovery at which a manager has proved its identity. They exist
-// only in memory, and the handshake of each connection verifies the manager again. The zero value
-// is ready to use. Safe for concurrent use.
+// leads holds the node's leads. They exist only in memory, and the handshake of each connection
+// verifies the manager again. The zero value is ready to use. Safe for concurrent use.
 type leads struct {
 	mu    sync.Mutex // guards all below
 	found []lead
 	inUse lead // the lead over which the node has opened its session, if any
 }
 
+// A lead is an address from discovery at which a manager has proved its identity.
 type lead struct{ managerID, address string }
 
 // add stores a lead, unless there are too many.
@@ -92,11 +92,12 @@ type outcome struct {
 	err error
 }
 
-// note stores err, and logs the message if the attempt before has ended differently.
+// note stores err, and logs the message if err has another code or hint than the previous error. It
+// does not compare the texts, which may name another address at each attempt.
 func (o *outcome) note(err error, logger *slog.Logger, message string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if err != nil && warden.CodeOf(err) != warden.CodeOf(o.err) {
+	if err != nil && (warden.CodeOf(err) != warden.CodeOf(o.err) || warden.HintOf(err) != warden.HintOf(o.err)) {
 		logger.Warn(message, "error", err, "hint", warden.HintOf(err))
 	}
 	o.err = err
@@ -121,7 +122,8 @@ func (d *Daemon) startDiscovery(ctx context.Context) (stop func()) {
 	return func() { cancel(); jobs.Wait() }
 }
 
-// scout searches for managers whenever the node is lost, until ctx ends.
+// scout searches for managers whenever the node is lost, until ctx ends. It also moves a session
+// from a lead to the manager's own address.
 func (d *Daemon) scout(ctx context.Context) {
 	var due time.Time
 	for pause := searchMin; warden.Sleep(ctx, searchMin); {

@@ -403,6 +403,17 @@ func TestReadToken(t *testing.T) {
 	}
 }
 
+func TestEachNewReasonIsLoggedOnce(t *testing.T) {
+	var o outcome
+	log := new(page)
+	for _, hint := range []string{"write a token", "write a token", "use a worker's token"} {
+		o.note(warden.Hint(warden.Errorf(warden.CodeInvalid, "", "no"), hint), slog.New(slog.NewTextHandler(log, nil)), "waiting")
+	}
+	if got := log.text.String(); strings.Count(got, "waiting") != 2 {
+		t.Errorf("log = %q, want two lines", got)
+	}
+}
+
 func TestALeadOutlastsAManagerWithoutALeader(t *testing.T) {
 	d, x := newDaemon(t.Context(), newPlace(t).cfg), lead{"m", "192.0.2.1:2377"}
 	d.leads.add(x)
