@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,11 @@ import (
 
 // probePeriod is how often the server checks whether the client of a console is still there.
 const probePeriod = time.Second
+
+// pythonPause separates the head of an answer from the first output for Python's library. That
+// library reads the head through a buffer and the output from the socket, so it loses output that
+// arrives before it has read the head. No protocol says when it has.
+const pythonPause = 100 * time.Millisecond
 
 // These reasons for the end of a console are not failures.
 var (
@@ -34,6 +40,8 @@ type console struct {
 	// closed when the client has closed its side of the connection.
 	input chan []byte
 	frame []byte // the buffer of write
+	// quiet, if not nil, delays the first output; see pythonPause.
+	quiet <-chan time.Time
 	// If feeds is true, the program needs the client's whole input. Libraries write that input and
 	// hang up at once, so the console then outlasts a client that has written anything.
 	feeds, hasWritten atomic.Bool
@@ -72,6 +80,9 @@ func (r *request) hijack(format logFormat, use func(*console)) error {
 		c.read(io.MultiReader(bytes.NewReader(buffered), conn))
 	}()
 	go c.probe() // ends with c.ctx
+	if strings.HasPrefix(r.http.UserAgent(), "docker-sdk-python/") {
+		c.quiet = time.After(pythonPause)
+	}
 	use(c)
 
 	// Closing a connection with unread input resets it, and the client could lose the last output.
@@ -125,6 +136,10 @@ func (c *console) probe() {
 // send writes bytes as they are. It waits for a slow client without a limit, because clients take a
 // closed connection for the end of the output.
 func (c *console) send(b []byte) error {
+	if c.quiet != nil {
+		<-c.quiet
+		c.quiet = nil
+	}
 	if c.ctx.Err() != nil {
 		c.conn.SetWriteDeadline(time.Now().Add(probePeriod))
 	}

@@ -79,7 +79,7 @@ func (c *client) upgrade(path, body, early string) (*net.UnixConn, *bufio.Reader
 	}
 	c.t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(patience))
-	fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s%s", path, len(body), body, early)
+	fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: docker\r\nUser-Agent: %s\r\nConnection: Upgrade\r\nUpgrade: tcp\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s%s", path, c.header.Get("User-Agent"), len(body), body, early)
 	from := bufio.NewReader(conn)
 	if response, err := http.ReadResponse(from, nil); err != nil || response.StatusCode != http.StatusSwitchingProtocols {
 		c.t.Fatalf("POST %s = %v, %v, want 101", path, response, err)
@@ -141,6 +141,16 @@ func TestExec(t *testing.T) {
 		}
 		conn.CloseWrite()
 		io.Copy(io.Discard, from)
+		ended(path, 3)
+	})
+	t.Run("Python gets the time to read the head alone", func(t *testing.T) {
+		path, begun := create(engine.ExecCreateRequest{AttachStdin: true}), time.Now()
+		conn, from := c.with("User-Agent", "docker-sdk-python/7.1.0").upgrade(path+"/start", "{}", "x")
+		conn.CloseWrite()
+		if stdout, _ := demultiplex(t, from); stdout != "x" || time.Since(begun) < pythonPause {
+			t.Errorf("got %q after %s, want x after at least %s", stdout, time.Since(begun), pythonPause)
+		}
+		<-echo.starts
 		ended(path, 3)
 	})
 	t.Run("a silent command ends when its client has gone", func(t *testing.T) {
