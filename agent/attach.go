@@ -54,8 +54,8 @@ func (t *task) serve(c *command, start *api.ExecStart) (executor.Exit, error) {
 	life, settings := t.a.life, t.record.GetSpec().GetContainer()
 	t.a.mu.Unlock()
 	input := &onlyInput{t: t, from: c.Stdin}
-	if settings.GetStdin() == api.Stdin_STDIN_UNSPECIFIED { // Input that nobody takes would hold up the sizes behind it.
-		c.stdin.Close()
+	if settings.GetStdin() == api.Stdin_STDIN_UNSPECIFIED {
+		c.stdin.Close() // Input that nobody takes would hold up the sizes behind it.
 		c.Stdin = nil
 	} else if c.Stdin != nil && settings.GetStdin() == api.Stdin_STDIN_ONCE && !settings.GetTty() {
 		c.Stdin = input

@@ -115,7 +115,8 @@ func TestExec(t *testing.T) {
 
 	t.Run("bytes pass unchanged, and the command runs once", func(t *testing.T) {
 		path := create(engine.ExecCreateRequest{AttachStdin: true, Env: []string{"A=b"}})
-		w.fails("POST "+path+"/start", "{}", http.StatusNotFound, "No such exec instance") // another caller
+		// Another caller does not find the command.
+		w.fails("POST "+path+"/start", "{}", http.StatusNotFound, "No such exec instance")
 		input := strings.Repeat("\x00\xff\r\n", 100_000)
 		conn, from := c.upgrade(path+"/start", "{}", "early")
 		go func() { io.WriteString(conn, input); conn.CloseWrite() }()
