@@ -10,8 +10,8 @@ import { date, sentence } from './words.js';
 
 const NEW_ADDRESS = 'For a new address, press Enter in the terminal where `wardenctl dashboard` runs.';
 
-// `title` heads the page without data, and `banner` a page with old data. `about` stands in for a
-// missing hint from wardenctl, and `last` follows the hint.
+// `title` is the heading of a page without data. `banner` is shown above old data. `about` is shown
+// if wardenctl has sent no hint, and `last` is shown after the hint.
 const STATES = {
   live: { tone: 'good', text: 'Live', title: 'Reading the cluster…' },
   connecting: { tone: 'busy', text: 'Connecting', title: 'Reading the cluster…' },
@@ -39,7 +39,7 @@ const STATES = {
   spent: {
     tone: 'idle',
     text: 'Signed out',
-    title: 'This address is used up',
+    title: 'This address was used or has expired',
     about: 'An address opens the dashboard only once, and only for a short time. ' +
       `If somebody else may have opened this one, stop the command with Ctrl-C. ${NEW_ADDRESS}`,
   },
@@ -62,7 +62,7 @@ export function linkBanner() {
   const state = STATES[link.state];
   return state.banner && h('div.banner', { class: state.tone }, icon(state.tone),
     h('div',
-      h('p.strong', state.banner, link.since && ` It was last current on ${date(link.since)}.`),
+      h('p.strong', state.banner, link.since && ` Last update: ${date(link.since)}.`),
       reasons(state)));
 }
 

@@ -16,7 +16,10 @@ export function apply(update) {
   clockOffset = update.now - Date.now();
   if (update.reset) clear();
   for (const [name, rows] of Object.entries(update.set ?? {})) {
-    for (const [key, row] of Object.entries(rows)) tables[name].set(key, Object.assign(row, { key }));
+    for (const key in rows) {
+      rows[key].key = key;
+      tables[name].set(key, rows[key]);
+    }
   }
   for (const [name, keys] of Object.entries(update.remove ?? {})) {
     for (const key of keys) tables[name].delete(key);
@@ -78,9 +81,10 @@ function index(rows, keysOf) {
 
 // The tasks are in the order of their services, and then of their slots.
 const tasks = derived(() => {
-  const ranks = new Map(services().map((service, i) => [service.key, i]));
-  const rank = (task) => ranks.get(task.service) ?? ranks.size;
-  return [...tables.tasks.values()].sort((a, b) => rank(a) - rank(b) || (a.slot ?? 0) - (b.slot ?? 0));
+  const groups = new Map(services().map((service) => [service.key, []]));
+  const orphans = [];
+  tables.tasks.forEach((task) => (groups.get(task.service) ?? orphans).push(task));
+  return [...groups.values(), orphans].flatMap((group) => group.sort((a, b) => (a.slot ?? 0) - (b.slot ?? 0)));
 });
 
 export const nodesIn = index(nodes, (node) => [node.zone]);

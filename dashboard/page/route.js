@@ -20,12 +20,14 @@ export function setFilter(filter) {
 }
 
 // matcher returns a function that says whether its arguments, which are texts or lists of texts,
-// contain every word of the filter. Case does not matter.
+// contain every word of the filter. Case does not matter. A word such as zone:prod must be a whole
+// text, so that it does not select the zone prod-eu.
 export function matcher(filter) {
-  const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
+  const words = filter.toLowerCase().split(/\s+/).filter(Boolean)
+    .map((word) => (/^zone:./.test(word) ? `\n${word}\n` : word));
   return (...texts) => {
     if (!words.length) return true;
-    const all = texts.flat(Infinity).join('\n').toLowerCase();
+    const all = `\n${texts.flat(Infinity).join('\n')}\n`.toLowerCase();
     return words.every((word) => all.includes(word));
   };
 }

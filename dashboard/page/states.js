@@ -28,6 +28,10 @@ const LOCKS = new Map([
 
 export const lockState = (manager) => LOCKS.get(manager.lock) ?? nodeState(manager);
 
+// Without autolock, a manager's lock says nothing about its health.
+export const managerState = (manager) =>
+  (manager.lock === 'off' ? nodeState({ state: manager.state }) : lockState(manager));
+
 export function taskState(task) {
   if (task.stopping) return state('idle', 'Stopping');
   if (task.state === 'running') return state('good', 'Running');

@@ -35,9 +35,8 @@ func (present) NodeStates(ids []string) (states []*api.NodeState) {
 func (present) Managers() *api.ManagerList                     { return &api.ManagerList{} }
 func (present) AwaitManagers(context.Context, uint64) []string { return nil }
 
-// fullSize serves a real Control over a real store, which has 1,000 workers in two
-// zones and 10,000 running tasks. It returns the socket, the store, and the last task of the last
-// worker.
+// fullSize serves a real Control over a real store, which has 1,000 workers in two zones and 10,000
+// running tasks. It returns the socket, the store, and the last task of the last worker.
 func fullSize(t testing.TB) (socket string, s *store.Store, last *api.Task) {
 	t.Helper()
 	needChromium(t)
@@ -52,6 +51,8 @@ func fullSize(t testing.TB) (socket string, s *store.Store, last *api.Task) {
 		var nodes []*api.Node
 		for i := range fullNodes / 2 {
 			nodes = append(nodes, storetest.Node(fmt.Sprintf("%s-%d", zone, i+1), &api.Token{Role: api.Role_ROLE_WORKER, Zone: zone}))
+			nodes[i].LeafNotBeforeNs = time.Now().UnixNano()
+			nodes[i].LeafNotAfterNs = time.Now().Add(90 * 24 * time.Hour).UnixNano()
 			add(nodes[i])
 		}
 		for i := range fullServices / 2 {
@@ -87,6 +88,7 @@ func TestThousandNodes(t *testing.T) {
 	socket, s, last := fullSize(t)
 	p := open(t, atSocket(t, socket))
 	p.see(".figures", "Tasks running 10,000 of 10,000")
+	p.see(".entries", "Ready") // Autolock is off, so the manager is listed with its health.
 	for _, view := range views {
 		p.visit(view)
 		if got := eval[int](p, `() => document.querySelectorAll('*').length`); got > fullTasks/2 {

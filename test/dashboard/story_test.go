@@ -98,7 +98,9 @@ func (s *story) views(t *testing.T) {
 
 	p.visit("services?q=pci+SHOP")
 	p.see("#view tbody", `^shop host pci 0 of 1 8080 → 80/tcp Not running 1 task pending: .*node`)
-	p.visit("services?q=nonsense")
+	p.visit("services?q=zone:PCI")
+	p.see("#view tbody th a", "^db shop$")
+	p.visit("services?q=zone:pc") // A zone needs its whole name.
 	p.see("#view", "Nothing matches")
 	p.visit("services/%zz")
 	p.see("h1", "No such service")
@@ -145,8 +147,16 @@ func (s *story) keyboard(t *testing.T) {
 	p.see(".steps", "wardenctl")
 	p.tabTo("^Copy$")
 	want := eval[string](p, `() => document.activeElement.previousSibling.textContent`)
+	// The announcement lasts only two seconds, so the page records it.
+	eval[bool](p, `() => {
+		const said = document.getElementById('said');
+		window.announced = new Promise(done => new MutationObserver(() => done(said.textContent)).observe(said, {childList: true}));
+		return true;
+	}`)
 	p.press(kb.Enter)
-	p.see("#said", "Copied")
+	if got := eval[string](p, `() => announced`); got != "Copied" {
+		t.Errorf("the page announces %q, want %q", got, "Copied")
+	}
 
 	p.tabTo("^Nodes$")
 	p.press(kb.Enter)
@@ -189,6 +199,9 @@ func (s *story) readable(t *testing.T) {
 	checkAll := func(width int) (background string) {
 		for _, view := range all {
 			p.visit(view)
+			if strings.HasPrefix(view, "theft/") {
+				p.see(".steps", "wardenctl") // The report comes with a request of its own.
+			}
 			if faint := eval[[]string](p, p.script("contrast.js")); len(faint) > 0 {
 				t.Errorf("%s at %d px has texts with too little contrast: %q", view, width, faint)
 			}
@@ -221,7 +234,7 @@ func (s *story) addressWorksOnce(t *testing.T) {
 
 	second.expect("401.*/api/session")
 	second.do(chromedp.Navigate(address))
-	second.see("main", "^This address is used up .* press Enter")
+	second.see("main", "^This address was used or has expired .* press Enter")
 	second.shot("used-up")
 	second.do(chromedp.Reload())
 	second.see("main", "^This tab is not signed in")

@@ -32,7 +32,7 @@ function title(row) {
   return [node ? nodeLink(node) : name(row.name), row.detail && note(name(row.detail))];
 }
 
-// The step of a row that is well stays folded.
+// The command stays folded until the row needs attention.
 function state(row) {
   const current = expiryState(row);
   if (!row.step) return status(current);

@@ -14,7 +14,7 @@ export function nodeView({ id }) {
   if (!node) return gone('node');
   const findings = findingsAbout(id);
   const labels = Object.entries(node.labels ?? {}).map((pair) => pair.join('='));
-  const size = [node.cpus && count(node.cpus, 'CPU'), node.memory && bytes(node.memory)];
+  const size = [node.cpus > 0 && count(node.cpus, 'CPU'), node.memory > 0 && bytes(node.memory)];
   return {
     title: node.name,
     badge: status(nodeState(node)),

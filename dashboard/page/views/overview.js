@@ -1,4 +1,4 @@
-// The first view: what is unwell and what mends it, and the start of the other views.
+// The first view: the problems with their remedies, and a summary of the other views.
 
 import { blocks } from '../blocks.js';
 import { finding } from '../commands.js';
@@ -7,7 +7,7 @@ import { h } from '../dom.js';
 import * as model from '../model.js';
 import { empty, figure, limits, muted, name, nodeLink, note, onward, panel, status, when } from '../parts.js';
 import { href } from '../route.js';
-import { expiryState, lockState, nodeRole, serviceState } from '../states.js';
+import { expiryState, managerState, nodeRole, serviceState } from '../states.js';
 import { capital, count, number } from '../words.js';
 import { cell } from './cell.js';
 import { expiryKind } from './expiry.js';
@@ -60,7 +60,7 @@ function attention() {
   const calm = link.state === 'live'
     ? empty('good', 'Nothing needs your attention',
       h('p', 'A problem would appear here, with the command that mends it.'))
-    : empty('warn', 'Nothing was unwell when the page last had news');
+    : empty('warn', 'The last update showed no problem');
   return panel('Needs attention', problems.length ? list('problems', problems) : calm);
 }
 
@@ -86,7 +86,7 @@ function managers() {
   if (!all.length) return null;
   return panel('Managers', h('ul.entries', all.map((node) => entry(node.key,
     [nodeLink(node), ' ', node.leader && muted(nodeRole(node))],
-    status(lockState(node))))),
+    status(managerState(node))))),
   muted(model.cluster().autolock ? 'Autolock is on' : 'Autolock is off'));
 }
 

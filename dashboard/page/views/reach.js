@@ -34,7 +34,8 @@ export function reachView({ filter, matches }) {
         { title: 'Shares a network with', width: 'wide', cell: (service) => peers(service, 6) },
         { title: 'From outside', cell: inbound },
         { title: 'To outside', cell: outbound },
-      ]), rows.length > MOST_IN_MATRIX && muted(`Filter down to ${count(MOST_IN_MATRIX, 'service')} for a matrix`)),
+      ]), rows.length > MOST_IN_MATRIX &&
+        h('span.muted.roomy', `Filter down to ${count(MOST_IN_MATRIX, 'service')} for a matrix`)),
     ]],
   };
 }
@@ -55,7 +56,7 @@ export function inbound(service) {
   return service.ports ? ports(service, 3) : muted('Closed');
 }
 
-// The first sentence about an ordinary service only repeats "Allowed" or "Blocked".
+// For a service with its own namespace, the first sentence only repeats "Allowed" or "Blocked".
 export const outbound = ({ egress, net, reach = [] }) => [
   egress ? 'Allowed' : muted('Blocked'),
   reach.slice(net === 'own' ? 1 : 0).map((text) => note(text)),
@@ -71,7 +72,8 @@ const EGRESS = { kind: 'port', symbol: 'arrow', text: 'May call out' };
 function way(from, to) {
   if (from.networks?.some((key) => to.networks?.includes(key))) return NETWORK;
   if (from.net === 'none') return null;
-  if (from.net !== 'own' && (to.net === 'host' || to.net === 'bridge')) return NETWORK; // that of the nodes
+  // Tasks on the host network or on the bridge share the network of the nodes.
+  if (from.net !== 'own' && (to.net === 'host' || to.net === 'bridge')) return NETWORK;
   if (from.net === 'host' && to.net === 'own' && from.zone === to.zone) return NODE;
   const atOwnNode = to.net === 'host' && from.zone === to.zone && tables.zones.get(from.zone)?.hostPorts;
   return (atOwnNode || (from.egress && to.ports)) && PORT;

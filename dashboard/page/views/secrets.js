@@ -1,4 +1,4 @@
-// Secrets by age, and one secret with all who have it. The page never gets a secret's value.
+// Secrets by age, and one secret with its services and nodes. The page never gets a secret's value.
 
 import { step } from '../commands.js';
 import { h } from '../dom.js';
@@ -66,6 +66,6 @@ export function secretView({ id }) {
         ]), past(secret))),
       h('div.stack',
         panel('Details', facts([['Age', age(secret)], ['Zones', zones(secret)], ['ID', h('code', id)]])),
-        secret.step && panel('Change it', h('div.padded', step(secret.step))))),
+        secret.step && panel('New value', h('div.padded', step(secret.step))))),
   };
 }

@@ -36,7 +36,7 @@ export function targetsView({ filter, matches }) {
       { title: 'Role', width: 'narrow', cell: nodeRole },
       { title: 'Zone', width: 'narrow', cell: (node) => tag(node.zone) },
       { title: 'Tasks', width: 'narrow', cell: (node) => number(tasksOn(node.key).length) },
-      { title: 'Secrets that it has now', width: 'wide', cell: held },
+      { title: 'Current secrets', width: 'wide', cell: held },
     ]))],
   };
 }
@@ -87,13 +87,13 @@ function reportBody(report) {
     !report.everything && h('div.figures',
       figure('Secrets exposed', exposed, { of: tables.secrets.size }),
       figure('Services on the node', report.services?.length ?? 0, { of: tables.services.size }),
-      figure('Further services in reach', report.reachable?.length ?? 0)),
+      figure('Other services reachable', report.reachable?.length ?? 0)),
     h('div.split',
       h('div.stack',
         secretsPanel(report.secrets ?? []),
         panel('What else the thief gets', facts([
           ['Services', services(report.services)],
-          ['In reach', services(report.reachable)],
+          ['Reachable', services(report.reachable)],
           ['Networks', names(rowsOf(tables.networks, report.networks).map((network) => network.name))],
           ['Configs', names(report.configs)],
           ['Volumes', names(report.volumes)],
@@ -106,10 +106,10 @@ function secretsPanel(secrets) {
   const versions = ({ versions: list, older }) =>
     [list ? list.join(', ') : 'All', older > 0 && note(`and ${count(older, 'deleted version')}`)];
   const value = ({ current, removed }) => {
-    if (removed) return status({ tone: 'idle', text: 'Removed since' });
-    return status(current ? { tone: 'warn', text: 'Still in use' } : { tone: 'good', text: 'Rotated since' });
+    if (removed) return status({ tone: 'idle', text: 'Removed' });
+    return status(current ? { tone: 'warn', text: 'Still in use' } : { tone: 'good', text: 'Rotated' });
   };
-  const nothing = empty('secrets', 'This node has had no secret that you can see');
+  const nothing = empty('secrets', 'This node has received none of the secrets that you can see');
   return panel('Secrets that the thief gets',
     !secrets.length ? nothing : table('Exposed secrets', secrets, [
       { title: 'Secret', cell: (secret) => [name(secret.name), secret.login && note('Registry login')] },
