@@ -217,7 +217,8 @@ func TestHijackedConnectionsEndWithTheAccess(t *testing.T) {
 	w.server.cfg.Accept = func(_ context.Context, conn net.Conn) (context.Context, *Caller, error) {
 		return w.accept(access, conn)
 	}
-	_, from := w.upgrade("/containers/box/attach?stream=1&stdout=1", "", "")
+	// Only a listener that starts after the change may read the new function.
+	_, from := w.as(LocalCaller("uid:0", w.conn)).upgrade("/containers/box/attach?stream=1&stdout=1", "", "")
 	revoke(warden.Errorf(warden.CodeRevoked, "", "the operator was removed"))
 	if _, err := stdcopy.StdCopy(io.Discard, io.Discard, from); err == nil || !strings.Contains(err.Error(), "the operator was removed") {
 		t.Errorf("the stream ends with %v, want the reason", err)
