@@ -48,7 +48,7 @@ function navigation(current) {
 function caller({ caller: who = '', grants = [], source = '', manager }) {
   return [
     h('p.strong', icon('person'), unseen('Signed in as '), name(who)),
-    several(grants, name, { most: 3, none: 'Full access via the socket' }),
+    several(grants, name, { most: 3, none: 'Full access' }),
     h('p.source', { title: source }, manager && [name(manager), ' via '], name(source)),
   ];
 }
