@@ -22,7 +22,7 @@ type Reach int
 const (
 	Outward Reach = iota // a network card or an equivalent device
 	Pair                 // one end of a veth pair, often a container's only interface
-	Inward               // a bridge for local containers or VMs, such as docker0
+	Inward               // one of Warden's devices, or a bridge for local containers or VMs
 )
 
 // candidate is an address that a host can be reached at.
@@ -33,7 +33,7 @@ type candidate struct {
 
 // candidates returns the addresses at which other hosts may reach this host. They all come from the
 // most preferred kind of interface that has any, and are IPv6 only if that kind has no IPv4
-// address. Loopback addresses, link-local addresses and inward bridges are excluded.
+// address. Loopback addresses, link-local addresses and inward interfaces are excluded.
 func candidates(all []Interface) []candidate {
 	for _, reach := range []Reach{Outward, Pair} {
 		for _, v4 := range []bool{true, false} {
@@ -86,6 +86,9 @@ func (i Interface) address() (netip.Addr, error) {
 	return netip.Addr{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%s has no address", i.Name), "see `ip addr`, or give an IP address or a host name")
 }
 
+// ownPrefix begins the names of the devices that connect Warden's tasks (package network/rules).
+const ownPrefix = "wd"
+
 // Interfaces returns the interfaces of this host that are up.
 func Interfaces() ([]Interface, error) {
 	const op = "listing network interfaces"
@@ -102,6 +105,9 @@ func Interfaces() ([]Interface, error) {
 		addrs, err := i.Addrs()
 		if err != nil || i.Flags&net.FlagUp == 0 {
 			continue // The interface is down or has just disappeared.
+		}
+		if strings.HasPrefix(i.Name, ownPrefix) {
+			reach[i.Index] = Inward
 		}
 		own := Interface{Name: i.Name, Reach: reach[i.Index]}
 		for _, a := range addrs {
