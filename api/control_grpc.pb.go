@@ -198,9 +198,9 @@ type ControlClient interface {
 	// Requires apply version 6.
 	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
 	// Attach connects the caller to the input and output of a task's program. It follows the steps of
-	// Exec, with a start that has no command. The task may still be waiting for its node or its image.
-	// If the call ends early, the program keeps running. This call and the next two require apply
-	// version 9.
+	// Exec, with a start that has no command. The task may still be waiting for its node or its
+	// image. If the call ends early, the program keeps running. This call and the next two require
+	// apply version 9.
 	Attach(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
 	// SignalTask sends a signal to the program of a task. If the program ends, the task's service
 	// treats that like any other end.
@@ -1015,9 +1015,9 @@ type ControlServer interface {
 	// Requires apply version 6.
 	Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
 	// Attach connects the caller to the input and output of a task's program. It follows the steps of
-	// Exec, with a start that has no command. The task may still be waiting for its node or its image.
-	// If the call ends early, the program keeps running. This call and the next two require apply
-	// version 9.
+	// Exec, with a start that has no command. The task may still be waiting for its node or its
+	// image. If the call ends early, the program keeps running. This call and the next two require
+	// apply version 9.
 	Attach(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
 	// SignalTask sends a signal to the program of a task. If the program ends, the task's service
 	// treats that like any other end.

@@ -78,8 +78,8 @@ func incoming(ctx context.Context) context.Context {
 	return metadata.NewIncomingContext(metadata.NewOutgoingContext(ctx, nil), md)
 }
 
-// encode returns the wire format of a request. A request that a network would not carry, such as one
-// with invalid UTF-8 or nil elements, therefore never reaches a handler as it is.
+// encode returns the wire format of a request. A request that a network would not carry, such as
+// one with invalid UTF-8 or nil elements, therefore never reaches a handler as it is.
 func encode(request any) ([]byte, error) {
 	wire, err := proto.Marshal(request.(proto.Message))
 	if err != nil {
