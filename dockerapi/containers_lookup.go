@@ -39,14 +39,6 @@ func (c *container) id() string {
 // name returns the container's name without its node.
 func (c *container) name() string { return dockerspec.ContainerName(c.service, c.task) }
 
-// fullName returns NODE/NAME, or only the name while the container has no node.
-func (c *container) fullName() string {
-	if c.hostname == "" {
-		return c.name()
-	}
-	return c.hostname + "/" + c.name()
-}
-
 // container returns the container that the route's {id} names.
 func (r *request) container() (*container, error) { return r.containerOf(r.id()) }
 
