@@ -48,10 +48,38 @@ func Self(logger *slog.Logger) (string, error) {
 	return self, nil
 }
 
-// keptFrom is the lowest file descriptor that the helper's file may have. A child process gets its
-// extra files as descriptors 3, 4 and so on, which would overwrite a low descriptor before the
-// exec.
-const keptFrom = 64
+// A child process runs the helper through an inherited file descriptor, which it must not overwrite
+// before the exec. The child overwrites the descriptors 0, 1, 2 and so on with the files that it is
+// given. To move those files, package syscall also uses the descriptors just above the highest one
+// among them. So the helper's descriptor is not low, and follows a row of descriptors that no other
+// file can have.
+const (
+	keptFrom  = 64 // the lowest descriptor of the row
+	keptBelow = 16 // the length of the row; it exceeds the number of files that a child is given
+)
+
+// keep duplicates f onto keptBelow+1 consecutive descriptors, and returns the last one.
+func keep(f *os.File) (last int, err error) {
+	for row := 0; row <= keptBelow; row++ {
+		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, max(keptFrom, last+1))
+		if err != nil || fd != last+1 { // The row starts again.
+			closeRow(last, row)
+			row = 0
+		}
+		if err != nil {
+			return 0, os.NewSyscallError("fcntl", err)
+		}
+		last = fd
+	}
+	return last, nil
+}
+
+// closeRow closes n consecutive descriptors, of which last is the highest.
+func closeRow(last, n int) {
+	for i := range n {
+		unix.Close(last - i)
+	}
+}
 
 // inMemory writes content to a sealed, executable in-memory file, checks that the file runs, and
 // returns its path.
@@ -80,17 +108,16 @@ func inMemory(name string, content []byte) (string, error) {
 		return "", err
 	}
 	defer readable.Close()
-	// This descriptor stays open until the process exits.
-	kept, err := unix.FcntlInt(readable.Fd(), unix.F_DUPFD_CLOEXEC, keptFrom)
+	kept, err := keep(readable) // The descriptors stay open until the process exits.
 	if err != nil {
-		return "", os.NewSyscallError("fcntl", err)
+		return "", err
 	}
 	if err := f.Close(); err != nil {
 		return "", err
 	}
 	path := fmt.Sprintf("/proc/self/fd/%d", kept)
 	if err := (&exec.Cmd{Path: path, Args: []string{"warden", checkVerb}, Dir: "/", Env: []string{}}).Run(); err != nil {
-		unix.Close(kept)
+		closeRow(kept, keptBelow+1)
 		return "", err
 	}
 	return path, nil

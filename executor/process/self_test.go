@@ -39,7 +39,7 @@ func InMemory(t testing.TB, path string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = unix.Close(fd) })
+	t.Cleanup(func() { closeRow(fd, keptBelow+1) })
 	return self
 }
 
@@ -62,15 +62,25 @@ func TestInMemory(t *testing.T) {
 	}
 }
 
-// TestInMemoryWithFiles checks that the helper runs no matter how many files it inherits, or how
-// few files the daemon had open before.
+// TestInMemoryWithFiles checks that the helper runs with as many files as a supervisor inherits,
+// also if one of them has the nearest free descriptor below the helper's.
 func TestInMemoryWithFiles(t *testing.T) {
-	cmd := exec.Command(InMemory(t, BuildHelper(t)), checkVerb)
-	for range keptFrom - 3 {
-		cmd.ExtraFiles = append(cmd.ExtraFiles, os.Stderr)
+	path := InMemory(t, BuildHelper(t))
+	cmd := exec.Command(path, checkVerb)
+	kept, _ := strconv.Atoi(filepath.Base(path))
+	for from := kept - 1; cmd.ExtraFiles == nil; from-- {
+		fd, err := unix.FcntlInt(os.Stderr.Fd(), unix.F_DUPFD_CLOEXEC, from)
+		if err != nil {
+			t.Fatal(err)
+		}
+		f := os.NewFile(uintptr(fd), "near")
+		defer f.Close()
+		if fd < kept {
+			cmd.ExtraFiles = []*os.File{f, os.Stderr, os.Stderr, os.Stderr, os.Stderr, os.Stderr}
+		}
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("running the helper with %d files = %v\n%s", len(cmd.ExtraFiles), err, out)
+		t.Errorf("running the helper = %v\n%s", err, out)
 	}
 }
 
