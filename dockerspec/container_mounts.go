@@ -82,23 +82,39 @@ func (p *containerParser) bind(text string) mount.Mount {
 }
 
 func (p *containerParser) tmpfs(target, options string) mount.Mount {
-	m := mount.Mount{Type: mount.TypeTmpfs, Target: target, TmpfsOptions: &mount.TmpfsOptions{}}
+	m, unknown := ParseTmpfs(target, options)
+	if slices.Contains(slices.Concat(m.TmpfsOptions.Options...), "exec") {
+		unknown = append(unknown, "exec")
+	}
+	m.TmpfsOptions.Options = nil // Every tmpfs is noexec.
+	for _, option := range unknown {
+		p.refuse("--tmpfs "+quote(target), "the option "+quote(option)+" is not supported", "use ro, rw, size=64m or mode=1777; programs can run from a volume")
+	}
+	return m
+}
+
+// ParseTmpfs reads the options of a tmpfs as `docker run --tmpfs` and stack files write them, such
+// as "size=64m,ro". It also returns the options that it does not know.
+func ParseTmpfs(target, options string) (m mount.Mount, unknown []string) {
+	m = mount.Mount{Type: mount.TypeTmpfs, Target: target, TmpfsOptions: &mount.TmpfsOptions{}}
 	for option := range strings.SplitSeq(options, ",") {
 		key, value, _ := strings.Cut(option, "=")
 		size, sizeErr := units.RAMInBytes(value)
 		mode, modeErr := strconv.ParseUint(value, 8, 12)
 		switch {
-		case option == "", option == "noexec", option == "nosuid", option == "nodev":
+		case option == "", option == "nosuid", option == "nodev":
 			// Every tmpfs has these options.
 		case option == "ro", option == "rw":
 			m.ReadOnly = option == "ro"
+		case option == "exec", option == "noexec":
+			m.TmpfsOptions.Options = append(m.TmpfsOptions.Options, []string{option})
 		case key == "size" && sizeErr == nil:
 			m.TmpfsOptions.SizeBytes = size
-		case key == "mode" && modeErr == nil && mode != 0:
+		case key == "mode" && modeErr == nil && mode != 0: // 0 would select the default mode.
 			m.TmpfsOptions.Mode = os.FileMode(mode)
 		default:
-			p.refuse("--tmpfs "+quote(target), "the option "+quote(option)+" is not supported", "use ro, rw, size=64m or mode=1777; programs can run from a volume")
+			unknown = append(unknown, option)
 		}
 	}
-	return m
+	return m, unknown
 }

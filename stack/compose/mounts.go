@@ -12,8 +12,9 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/docker/go-units"
 	"github.com/moby/moby/api/types/mount"
+
+	"warden/dockerspec"
 )
 
 // longMount expands [SOURCE:]TARGET[:OPTIONS].
@@ -200,24 +201,9 @@ func (b *builder) volume(m *mount.Mount, n *node, at string) bool {
 // tmpfs converts an item of the key tmpfs: TARGET[:OPTIONS].
 func (b *builder) tmpfs(n *node) mount.Mount {
 	target, options, _ := strings.Cut(n.text, ":")
-	m := mount.Mount{Type: mount.TypeTmpfs, Target: target, TmpfsOptions: &mount.TmpfsOptions{}}
-	for option := range strings.SplitSeq(options, ",") {
-		key, value, _ := strings.Cut(option, "=")
-		size, sizeErr := units.RAMInBytes(value)
-		mode, modeErr := strconv.ParseUint(value, 8, 12)
-		switch {
-		case option == "", option == "nosuid", option == "nodev":
-		case option == "ro" || option == "rw":
-			m.ReadOnly = option == "ro"
-		case option == "exec" || option == "noexec":
-			m.TmpfsOptions.Options = append(m.TmpfsOptions.Options, []string{option})
-		case key == "size" && sizeErr == nil:
-			m.TmpfsOptions.SizeBytes = size
-		case key == "mode" && modeErr == nil:
-			m.TmpfsOptions.Mode = os.FileMode(mode)
-		default:
-			b.fail(n, n.shown()+" has an option that is not valid for the tmpfs of a service", "write TARGET[:size=64m,mode=1777,ro]")
-		}
+	m, unknown := dockerspec.ParseTmpfs(target, options)
+	if len(unknown) > 0 {
+		b.fail(n, n.shown()+" has an option that is not valid for the tmpfs of a service", "write TARGET[:size=64m,mode=1777,ro]")
 	}
 	return m
 }
