@@ -116,8 +116,6 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,softhsm2-util,softhsm2)
 	@$(call INSTALL,gcc,gcc libc6-dev)
 	@$(call INSTALL,haproxy,haproxy)
-	@$(call INSTALL,etcd,etcd-server)
-	@$(call INSTALL,/usr/share/zookeeper/bin/zkServer.sh,zookeeper)
 	@$(call INSTALL,ping,iputils-ping)
 	@$(call INSTALL,busybox,busybox-static)
 	@$(call INSTALL,sudo,sudo)
