@@ -216,6 +216,7 @@ func TestContainerRefusalsNameTheFlag(t *testing.T) {
 		`"HostConfig":{"Binds":["/a:/b:ro,rw"]}`:                              "contradict",
 		`"HostConfig":{"Binds":["/a:/b:readonly"]}`:                           "not an option",
 		`"HostConfig":{"Tmpfs":{"/t":"exec"}}`:                                "--tmpfs ",
+		`"HostConfig":{"Tmpfs":{"/t":"mode=0"}}`:                              "--tmpfs ",
 		`"HostConfig":{"Memory":-1}`:                                          "--memory: ",
 		`"HostConfig":{"AutoRemove":true,"RestartPolicy":{"Name":"always"}}`:  "--restart: ",
 		`"Labels":{"Warden.Zone":"pci"}`:                                      "--label: ",
