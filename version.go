@@ -8,7 +8,7 @@ package warden
 // effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
 // that writes a field or a value that an older rule would refuse or ignore must check that version
 // too. The leader raises the version in the record when every manager supports the new one.
-const ApplyVersion = 9
+const ApplyVersion = 10
 
 // Each constant is the first apply version that has a feature. In a cluster with a lower version,
 // an operator's request for the feature is refused. A node that knows only a lower version does not
@@ -111,4 +111,11 @@ const (
 	// RunVersion adds what `docker run` needs: services that behave like containers (api.Run), a
 	// standard input for programs, attaching to programs, signals, and removing an ended task.
 	RunVersion = 9
+
+	// AutoUnlockVersion lets a cluster allow its managers to unlock themselves with a program.
+	AutoUnlockVersion = 10
+	// BackupVersion adds the recipients of backups and the role that may take backups.
+	BackupVersion = 10
+	// RestoreVersion adds the restore from a backup, and the hold that follows a restore.
+	RestoreVersion = 10
 )
