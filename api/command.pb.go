@@ -546,7 +546,10 @@ type AuditNote struct {
 	// lets a manager send the notes about several callers in one command.
 	Actor *Actor `protobuf:"bytes,5,opt,name=actor,proto3" json:"actor,omitempty"`
 	// When the first of the calls happened, if the note was not sent at once.
-	OccurredNs    int64 `protobuf:"varint,6,opt,name=occurred_ns,json=occurredNs,proto3" json:"occurred_ns,omitempty"`
+	OccurredNs int64 `protobuf:"varint,6,opt,name=occurred_ns,json=occurredNs,proto3" json:"occurred_ns,omitempty"`
+	// True if the note says that a backup of the current state was stored. The state keeps the time
+	// of the last such note. Requires apply version 10.
+	BackupStored  bool `protobuf:"varint,120,opt,name=backup_stored,json=backupStored,proto3" json:"backup_stored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -621,6 +624,13 @@ func (x *AuditNote) GetOccurredNs() int64 {
 		return x.OccurredNs
 	}
 	return 0
+}
+
+func (x *AuditNote) GetBackupStored() bool {
+	if x != nil {
+		return x.BackupStored
+	}
+	return false
 }
 
 // WitnessTime advances AuditAge.witnessed_ns. from_ns must equal the value in the state, so that no
@@ -1624,8 +1634,10 @@ type SnapshotHeader struct {
 	NextNodeNumber uint32 `protobuf:"varint,7,opt,name=next_node_number,json=nextNodeNumber,proto3" json:"next_node_number,omitempty"`
 	NextPort       uint32 `protobuf:"varint,8,opt,name=next_port,json=nextPort,proto3" json:"next_port,omitempty"`
 	// Absent while the audit log is empty. Requires apply version 7.
-	Audit         *AuditTree `protobuf:"bytes,9,opt,name=audit,proto3" json:"audit,omitempty"`
-	AuditAge      *AuditAge  `protobuf:"bytes,10,opt,name=audit_age,json=auditAge,proto3" json:"audit_age,omitempty"`
+	Audit    *AuditTree `protobuf:"bytes,9,opt,name=audit,proto3" json:"audit,omitempty"`
+	AuditAge *AuditAge  `protobuf:"bytes,10,opt,name=audit_age,json=auditAge,proto3" json:"audit_age,omitempty"`
+	// The command time at which the last backup was stored, or 0. Requires apply version 10.
+	LastBackupNs  int64 `protobuf:"varint,120,opt,name=last_backup_ns,json=lastBackupNs,proto3" json:"last_backup_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1730,6 +1742,13 @@ func (x *SnapshotHeader) GetAuditAge() *AuditAge {
 	return nil
 }
 
+func (x *SnapshotHeader) GetLastBackupNs() int64 {
+	if x != nil {
+		return x.LastBackupNs
+	}
+	return 0
+}
+
 type StoredResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -1827,7 +1846,7 @@ const file_command_proto_rawDesc = "" +
 	"pruneAudit\x125\n" +
 	"\n" +
 	"export_key\x18( \x01(\v2\x14.warden.v1.ExportKeyH\x00R\texportKeyB\x04\n" +
-	"\x02of\"\xc8\x01\n" +
+	"\x02of\"\xed\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x14\n" +
@@ -1835,7 +1854,8 @@ const file_command_proto_rawDesc = "" +
 	"\aobjects\x18\x04 \x03(\v2\x16.warden.v1.AuditObjectR\aobjects\x12&\n" +
 	"\x05actor\x18\x05 \x01(\v2\x10.warden.v1.ActorR\x05actor\x12\x1f\n" +
 	"\voccurred_ns\x18\x06 \x01(\x03R\n" +
-	"occurredNs\"E\n" +
+	"occurredNs\x12#\n" +
+	"\rbackup_stored\x18x \x01(\bR\fbackupStored\"E\n" +
 	"\vWitnessTime\x12\x17\n" +
 	"\afrom_ns\x18\x01 \x01(\x03R\x06fromNs\x12\x1d\n" +
 	"\n" +
@@ -1901,7 +1921,7 @@ const file_command_proto_rawDesc = "" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x1a\n" +
-	"\bversions\x18\x05 \x03(\x04R\bversions\"\xcf\x02\n" +
+	"\bversions\x18\x05 \x03(\x04R\bversions\"\xf5\x02\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x17\n" +
@@ -1914,7 +1934,8 @@ const file_command_proto_rawDesc = "" +
 	"\tnext_port\x18\b \x01(\rR\bnextPort\x12*\n" +
 	"\x05audit\x18\t \x01(\v2\x14.warden.v1.AuditTreeR\x05audit\x120\n" +
 	"\taudit_age\x18\n" +
-	" \x01(\v2\x13.warden.v1.AuditAgeR\bauditAge\"X\n" +
+	" \x01(\v2\x13.warden.v1.AuditAgeR\bauditAge\x12$\n" +
+	"\x0elast_backup_ns\x18x \x01(\x03R\flastBackupNs\"X\n" +
 	"\fStoredResult\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12)\n" +

@@ -5336,8 +5336,10 @@ type ManagerFacts struct {
 	NetworkLag *Histogram `protobuf:"bytes,23,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`
 	// The number of open connections of operators, which connections does not count.
 	OperatorConnections uint64 `protobuf:"varint,24,opt,name=operator_connections,json=operatorConnections,proto3" json:"operator_connections,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// True while this manager fails to write its scheduled backups.
+	BackupFailing bool `protobuf:"varint,120,opt,name=backup_failing,json=backupFailing,proto3" json:"backup_failing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ManagerFacts) Reset() {
@@ -5494,6 +5496,13 @@ func (x *ManagerFacts) GetOperatorConnections() uint64 {
 		return x.OperatorConnections
 	}
 	return 0
+}
+
+func (x *ManagerFacts) GetBackupFailing() bool {
+	if x != nil {
+		return x.BackupFailing
+	}
+	return false
 }
 
 type RaftFacts struct {
@@ -5734,9 +5743,12 @@ type ClusterFacts struct {
 	// The number of task records by state, including tasks that have ended.
 	Tasks []*TaskCount `protobuf:"bytes,21,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// The number of tasks for which no node fits, by reason.
-	Unplaced      []*ReasonCount `protobuf:"bytes,22,rep,name=unplaced,proto3" json:"unplaced,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Unplaced []*ReasonCount `protobuf:"bytes,22,rep,name=unplaced,proto3" json:"unplaced,omitempty"`
+	// The time at which the last backup was stored, or 0 if there is none.
+	LastBackupNs     int64  `protobuf:"varint,120,opt,name=last_backup_ns,json=lastBackupNs,proto3" json:"last_backup_ns,omitempty"`
+	BackupRecipients uint64 `protobuf:"varint,121,opt,name=backup_recipients,json=backupRecipients,proto3" json:"backup_recipients,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ClusterFacts) Reset() {
@@ -5921,6 +5933,20 @@ func (x *ClusterFacts) GetUnplaced() []*ReasonCount {
 		return x.Unplaced
 	}
 	return nil
+}
+
+func (x *ClusterFacts) GetLastBackupNs() int64 {
+	if x != nil {
+		return x.LastBackupNs
+	}
+	return 0
+}
+
+func (x *ClusterFacts) GetBackupRecipients() uint64 {
+	if x != nil {
+		return x.BackupRecipients
+	}
+	return 0
 }
 
 // LeaderFacts holds the facts that exist only in the leader's memory.
@@ -6514,7 +6540,7 @@ var File_control_proto protoreflect.FileDescriptor
 
 const file_control_proto_rawDesc = "" +
 	"\n" +
-	"\rcontrol.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\n" +
+	"\rcontrol.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
 	"exec.proto\x1a\x0eoperator.proto\x1a\n" +
 	"node.proto\"\x99\x01\n" +
 	"\vListRequest\x12#\n" +
@@ -6946,7 +6972,7 @@ const file_control_proto_rawDesc = "" +
 	" \x03(\v2\x14.warden.v1.TaskCountR\x05tasks\x123\n" +
 	"\binstalls\x18\v \x03(\v2\x17.warden.v1.RenewalCountR\binstalls\x12\x1a\n" +
 	"\bconnects\x18\x14 \x01(\bR\bconnects\x12'\n" +
-	"\x0fnetwork_trouble\x18\x15 \x01(\bR\x0enetworkTrouble\"\xcd\x05\n" +
+	"\x0fnetwork_trouble\x18\x15 \x01(\bR\x0enetworkTrouble\"\xf4\x05\n" +
 	"\fManagerFacts\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\bR\x05lease\x123\n" +
@@ -6969,7 +6995,8 @@ const file_control_proto_rawDesc = "" +
 	"\rnetwork_bytes\x18\x16 \x01(\x04R\fnetworkBytes\x125\n" +
 	"\vnetwork_lag\x18\x17 \x01(\v2\x14.warden.v1.HistogramR\n" +
 	"networkLag\x121\n" +
-	"\x14operator_connections\x18\x18 \x01(\x04R\x13operatorConnections\"\xbd\x05\n" +
+	"\x14operator_connections\x18\x18 \x01(\x04R\x13operatorConnections\x12%\n" +
+	"\x0ebackup_failing\x18x \x01(\bR\rbackupFailing\"\xbd\x05\n" +
 	"\tRaftFacts\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12!\n" +
 	"\fleader_known\x18\x02 \x01(\bR\vleaderKnown\x12\x18\n" +
@@ -6996,7 +7023,7 @@ const file_control_proto_rawDesc = "" +
 	"\raudit_missing\x18\x12 \x01(\x04R\fauditMissing\x12#\n" +
 	"\raudit_failing\x18\x13 \x01(\bR\fauditFailing\x12\x1f\n" +
 	"\vaudit_bytes\x18\x14 \x01(\x04R\n" +
-	"auditBytes\"\xd6\x06\n" +
+	"auditBytes\"\xa9\a\n" +
 	"\fClusterFacts\x12)\n" +
 	"\x11root_not_after_ns\x18\x01 \x01(\x03R\x0erootNotAfterNs\x12/\n" +
 	"\x14issuing_not_after_ns\x18\x02 \x01(\x03R\x11issuingNotAfterNs\x12-\n" +
@@ -7020,7 +7047,9 @@ const file_control_proto_rawDesc = "" +
 	"\rnodes_removed\x18\x13 \x01(\x04R\fnodesRemoved\x12!\n" +
 	"\ftasks_wanted\x18\x14 \x01(\x04R\vtasksWanted\x12*\n" +
 	"\x05tasks\x18\x15 \x03(\v2\x14.warden.v1.TaskCountR\x05tasks\x122\n" +
-	"\bunplaced\x18\x16 \x03(\v2\x16.warden.v1.ReasonCountR\bunplaced\"\x89\x02\n" +
+	"\bunplaced\x18\x16 \x03(\v2\x16.warden.v1.ReasonCountR\bunplaced\x12$\n" +
+	"\x0elast_backup_ns\x18x \x01(\x03R\flastBackupNs\x12+\n" +
+	"\x11backup_recipients\x18y \x01(\x04R\x10backupRecipients\"\x89\x02\n" +
 	"\vLeaderFacts\x122\n" +
 	"\bmanagers\x18\x01 \x03(\v2\x16.warden.v1.ManagerLockR\bmanagers\x12\x1a\n" +
 	"\bsessions\x18\x02 \x01(\x04R\bsessions\x12\x1f\n" +
@@ -7084,7 +7113,7 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\x9f!\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\x86#\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -7153,7 +7182,10 @@ const file_control_proto_rawDesc = "" +
 	"\vSearchAudit\x12\x1d.warden.v1.SearchAuditRequest\x1a\x1b.warden.v1.SearchAuditReply0\x01\x12E\n" +
 	"\vExportAudit\x12\x1d.warden.v1.ExportAuditRequest\x1a\x15.warden.v1.AuditLines0\x01\x12F\n" +
 	"\n" +
-	"CheckAudit\x12\x1c.warden.v1.CheckAuditRequest\x1a\x1a.warden.v1.CheckAuditReplyB\fZ\n" +
+	"CheckAudit\x12\x1c.warden.v1.CheckAuditRequest\x1a\x1a.warden.v1.CheckAuditReply\x12R\n" +
+	"\x12AddBackupRecipient\x12$.warden.v1.AddBackupRecipientRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
+	"\x15RemoveBackupRecipient\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12C\n" +
+	"\fCreateBackup\x12\x16.warden.v1.BackupInput\x1a\x17.warden.v1.BackupOutput(\x010\x01B\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -7171,128 +7203,131 @@ func file_control_proto_rawDescGZIP() []byte {
 var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_control_proto_goTypes = []any{
-	(Liveness)(0),                   // 0: warden.v1.Liveness
-	(ZoneStep)(0),                   // 1: warden.v1.ZoneStep
-	(StepEffect)(0),                 // 2: warden.v1.StepEffect
-	(*ListRequest)(nil),             // 3: warden.v1.ListRequest
-	(*ListReply)(nil),               // 4: warden.v1.ListReply
-	(*NetworkUse)(nil),              // 5: warden.v1.NetworkUse
-	(*NetworkMember)(nil),           // 6: warden.v1.NetworkMember
-	(*SecretUse)(nil),               // 7: warden.v1.SecretUse
-	(*BrowseRequest)(nil),           // 8: warden.v1.BrowseRequest
-	(*Filter)(nil),                  // 9: warden.v1.Filter
-	(*BrowseReply)(nil),             // 10: warden.v1.BrowseReply
-	(*Line)(nil),                    // 11: warden.v1.Line
-	(*Rollout)(nil),                 // 12: warden.v1.Rollout
-	(*SecretUsers)(nil),             // 13: warden.v1.SecretUsers
-	(*NodeState)(nil),               // 14: warden.v1.NodeState
-	(*ChangeReply)(nil),             // 15: warden.v1.ChangeReply
-	(*ReferenceRequest)(nil),        // 16: warden.v1.ReferenceRequest
-	(*UpdateClusterRequest)(nil),    // 17: warden.v1.UpdateClusterRequest
-	(*RotateUnlockKeyRequest)(nil),  // 18: warden.v1.RotateUnlockKeyRequest
-	(*RotateDEKRequest)(nil),        // 19: warden.v1.RotateDEKRequest
-	(*RotateIssuingRequest)(nil),    // 20: warden.v1.RotateIssuingRequest
-	(*RequestIssuingRequest)(nil),   // 21: warden.v1.RequestIssuingRequest
-	(*RotateCARequest)(nil),         // 22: warden.v1.RotateCARequest
-	(*RotateTunnelKeysRequest)(nil), // 23: warden.v1.RotateTunnelKeysRequest
-	(*ResetTimeRequest)(nil),        // 24: warden.v1.ResetTimeRequest
-	(*ResetTimeReply)(nil),          // 25: warden.v1.ResetTimeReply
-	(*CreateTokenRequest)(nil),      // 26: warden.v1.CreateTokenRequest
-	(*CreateTokenReply)(nil),        // 27: warden.v1.CreateTokenReply
-	(*UpdateNodeRequest)(nil),       // 28: warden.v1.UpdateNodeRequest
-	(*RemoveNodeRequest)(nil),       // 29: warden.v1.RemoveNodeRequest
-	(*RemoveNodeReply)(nil),         // 30: warden.v1.RemoveNodeReply
-	(*CreateZoneRequest)(nil),       // 31: warden.v1.CreateZoneRequest
-	(*UpdateZoneRequest)(nil),       // 32: warden.v1.UpdateZoneRequest
-	(*CreateNetworkRequest)(nil),    // 33: warden.v1.CreateNetworkRequest
-	(*DiagnoseNetworkRequest)(nil),  // 34: warden.v1.DiagnoseNetworkRequest
-	(*DiagnoseNetworkReply)(nil),    // 35: warden.v1.DiagnoseNetworkReply
-	(*NodeFinding)(nil),             // 36: warden.v1.NodeFinding
-	(*CreateServiceRequest)(nil),    // 37: warden.v1.CreateServiceRequest
-	(*UpdateServiceRequest)(nil),    // 38: warden.v1.UpdateServiceRequest
-	(*ScaleServiceRequest)(nil),     // 39: warden.v1.ScaleServiceRequest
-	(*NodeImagesRequest)(nil),       // 40: warden.v1.NodeImagesRequest
-	(*ResolveImageRequest)(nil),     // 41: warden.v1.ResolveImageRequest
-	(*ResolveImageReply)(nil),       // 42: warden.v1.ResolveImageReply
-	(*ExplainPlacementRequest)(nil), // 43: warden.v1.ExplainPlacementRequest
-	(*ExplainPlacementReply)(nil),   // 44: warden.v1.ExplainPlacementReply
-	(*NodeVerdict)(nil),             // 45: warden.v1.NodeVerdict
-	(*CheckPlanRequest)(nil),        // 46: warden.v1.CheckPlanRequest
-	(*PlanStep)(nil),                // 47: warden.v1.PlanStep
-	(*CheckPlanReply)(nil),          // 48: warden.v1.CheckPlanReply
-	(*StepVerdict)(nil),             // 49: warden.v1.StepVerdict
-	(*StepFinding)(nil),             // 50: warden.v1.StepFinding
-	(*CreateSecretRequest)(nil),     // 51: warden.v1.CreateSecretRequest
-	(*LogInRequest)(nil),            // 52: warden.v1.LogInRequest
-	(*RotateSecretRequest)(nil),     // 53: warden.v1.RotateSecretRequest
-	(*RotateSecretReply)(nil),       // 54: warden.v1.RotateSecretReply
-	(*UpdateSecretRequest)(nil),     // 55: warden.v1.UpdateSecretRequest
-	(*UpdateSecretReply)(nil),       // 56: warden.v1.UpdateSecretReply
-	(*CreateVolumeRequest)(nil),     // 57: warden.v1.CreateVolumeRequest
-	(*RemoveVolumeRequest)(nil),     // 58: warden.v1.RemoveVolumeRequest
-	(*StatusRequest)(nil),           // 59: warden.v1.StatusRequest
-	(*TaskProblem)(nil),             // 60: warden.v1.TaskProblem
-	(*StatusReply)(nil),             // 61: warden.v1.StatusReply
-	(*Facts)(nil),                   // 62: warden.v1.Facts
-	(*Histogram)(nil),               // 63: warden.v1.Histogram
-	(*TaskCount)(nil),               // 64: warden.v1.TaskCount
-	(*RefusalCount)(nil),            // 65: warden.v1.RefusalCount
-	(*RenewalCount)(nil),            // 66: warden.v1.RenewalCount
-	(*ReasonCount)(nil),             // 67: warden.v1.ReasonCount
-	(*NodeFacts)(nil),               // 68: warden.v1.NodeFacts
-	(*ManagerFacts)(nil),            // 69: warden.v1.ManagerFacts
-	(*RaftFacts)(nil),               // 70: warden.v1.RaftFacts
-	(*ClusterFacts)(nil),            // 71: warden.v1.ClusterFacts
-	(*LeaderFacts)(nil),             // 72: warden.v1.LeaderFacts
-	(*ManagerLock)(nil),             // 73: warden.v1.ManagerLock
-	(*ControlLogsRequest)(nil),      // 74: warden.v1.ControlLogsRequest
-	(*EventsRequest)(nil),           // 75: warden.v1.EventsRequest
-	(*Event)(nil),                   // 76: warden.v1.Event
-	(*EventChange)(nil),             // 77: warden.v1.EventChange
-	(*RevocationListRequest)(nil),   // 78: warden.v1.RevocationListRequest
-	(*RevocationListPart)(nil),      // 79: warden.v1.RevocationListPart
-	nil,                             // 80: warden.v1.UpdateNodeRequest.LabelsAddEntry
-	nil,                             // 81: warden.v1.CreateNetworkRequest.LabelsEntry
-	nil,                             // 82: warden.v1.CreateNetworkRequest.OptionsEntry
-	nil,                             // 83: warden.v1.CreateSecretRequest.LabelsEntry
-	nil,                             // 84: warden.v1.UpdateSecretRequest.LabelsEntry
-	nil,                             // 85: warden.v1.CreateVolumeRequest.LabelsEntry
-	(Kind)(0),                       // 86: warden.v1.Kind
-	(*Object)(nil),                  // 87: warden.v1.Object
-	(PlacementStrategy)(0),          // 88: warden.v1.PlacementStrategy
-	(RootPlace)(0),                  // 89: warden.v1.RootPlace
-	(OnDeadline)(0),                 // 90: warden.v1.OnDeadline
-	(*RootChain)(nil),               // 91: warden.v1.RootChain
-	(Role)(0),                       // 92: warden.v1.Role
-	(Availability)(0),               // 93: warden.v1.Availability
-	(*Exposure)(nil),                // 94: warden.v1.Exposure
-	(*HostPort)(nil),                // 95: warden.v1.HostPort
-	(*TaskPolicy)(nil),              // 96: warden.v1.TaskPolicy
-	(Confinement)(0),                // 97: warden.v1.Confinement
-	(*NetworkFinding)(nil),          // 98: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),             // 99: warden.v1.ServiceSpec
-	(*ExecInput)(nil),               // 100: warden.v1.ExecInput
-	(*SignalRequest)(nil),           // 101: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),   // 102: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),   // 103: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),           // 104: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),         // 105: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),   // 106: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),        // 107: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),      // 108: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),      // 109: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),       // 110: warden.v1.CheckAuditRequest
-	(*ImagesReply)(nil),             // 111: warden.v1.ImagesReply
-	(*LogChunk)(nil),                // 112: warden.v1.LogChunk
-	(*ExecOutput)(nil),              // 113: warden.v1.ExecOutput
-	(*SignalReply)(nil),             // 114: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),     // 115: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),             // 116: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),           // 117: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),          // 118: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),        // 119: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),              // 120: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),         // 121: warden.v1.CheckAuditReply
+	(Liveness)(0),                     // 0: warden.v1.Liveness
+	(ZoneStep)(0),                     // 1: warden.v1.ZoneStep
+	(StepEffect)(0),                   // 2: warden.v1.StepEffect
+	(*ListRequest)(nil),               // 3: warden.v1.ListRequest
+	(*ListReply)(nil),                 // 4: warden.v1.ListReply
+	(*NetworkUse)(nil),                // 5: warden.v1.NetworkUse
+	(*NetworkMember)(nil),             // 6: warden.v1.NetworkMember
+	(*SecretUse)(nil),                 // 7: warden.v1.SecretUse
+	(*BrowseRequest)(nil),             // 8: warden.v1.BrowseRequest
+	(*Filter)(nil),                    // 9: warden.v1.Filter
+	(*BrowseReply)(nil),               // 10: warden.v1.BrowseReply
+	(*Line)(nil),                      // 11: warden.v1.Line
+	(*Rollout)(nil),                   // 12: warden.v1.Rollout
+	(*SecretUsers)(nil),               // 13: warden.v1.SecretUsers
+	(*NodeState)(nil),                 // 14: warden.v1.NodeState
+	(*ChangeReply)(nil),               // 15: warden.v1.ChangeReply
+	(*ReferenceRequest)(nil),          // 16: warden.v1.ReferenceRequest
+	(*UpdateClusterRequest)(nil),      // 17: warden.v1.UpdateClusterRequest
+	(*RotateUnlockKeyRequest)(nil),    // 18: warden.v1.RotateUnlockKeyRequest
+	(*RotateDEKRequest)(nil),          // 19: warden.v1.RotateDEKRequest
+	(*RotateIssuingRequest)(nil),      // 20: warden.v1.RotateIssuingRequest
+	(*RequestIssuingRequest)(nil),     // 21: warden.v1.RequestIssuingRequest
+	(*RotateCARequest)(nil),           // 22: warden.v1.RotateCARequest
+	(*RotateTunnelKeysRequest)(nil),   // 23: warden.v1.RotateTunnelKeysRequest
+	(*ResetTimeRequest)(nil),          // 24: warden.v1.ResetTimeRequest
+	(*ResetTimeReply)(nil),            // 25: warden.v1.ResetTimeReply
+	(*CreateTokenRequest)(nil),        // 26: warden.v1.CreateTokenRequest
+	(*CreateTokenReply)(nil),          // 27: warden.v1.CreateTokenReply
+	(*UpdateNodeRequest)(nil),         // 28: warden.v1.UpdateNodeRequest
+	(*RemoveNodeRequest)(nil),         // 29: warden.v1.RemoveNodeRequest
+	(*RemoveNodeReply)(nil),           // 30: warden.v1.RemoveNodeReply
+	(*CreateZoneRequest)(nil),         // 31: warden.v1.CreateZoneRequest
+	(*UpdateZoneRequest)(nil),         // 32: warden.v1.UpdateZoneRequest
+	(*CreateNetworkRequest)(nil),      // 33: warden.v1.CreateNetworkRequest
+	(*DiagnoseNetworkRequest)(nil),    // 34: warden.v1.DiagnoseNetworkRequest
+	(*DiagnoseNetworkReply)(nil),      // 35: warden.v1.DiagnoseNetworkReply
+	(*NodeFinding)(nil),               // 36: warden.v1.NodeFinding
+	(*CreateServiceRequest)(nil),      // 37: warden.v1.CreateServiceRequest
+	(*UpdateServiceRequest)(nil),      // 38: warden.v1.UpdateServiceRequest
+	(*ScaleServiceRequest)(nil),       // 39: warden.v1.ScaleServiceRequest
+	(*NodeImagesRequest)(nil),         // 40: warden.v1.NodeImagesRequest
+	(*ResolveImageRequest)(nil),       // 41: warden.v1.ResolveImageRequest
+	(*ResolveImageReply)(nil),         // 42: warden.v1.ResolveImageReply
+	(*ExplainPlacementRequest)(nil),   // 43: warden.v1.ExplainPlacementRequest
+	(*ExplainPlacementReply)(nil),     // 44: warden.v1.ExplainPlacementReply
+	(*NodeVerdict)(nil),               // 45: warden.v1.NodeVerdict
+	(*CheckPlanRequest)(nil),          // 46: warden.v1.CheckPlanRequest
+	(*PlanStep)(nil),                  // 47: warden.v1.PlanStep
+	(*CheckPlanReply)(nil),            // 48: warden.v1.CheckPlanReply
+	(*StepVerdict)(nil),               // 49: warden.v1.StepVerdict
+	(*StepFinding)(nil),               // 50: warden.v1.StepFinding
+	(*CreateSecretRequest)(nil),       // 51: warden.v1.CreateSecretRequest
+	(*LogInRequest)(nil),              // 52: warden.v1.LogInRequest
+	(*RotateSecretRequest)(nil),       // 53: warden.v1.RotateSecretRequest
+	(*RotateSecretReply)(nil),         // 54: warden.v1.RotateSecretReply
+	(*UpdateSecretRequest)(nil),       // 55: warden.v1.UpdateSecretRequest
+	(*UpdateSecretReply)(nil),         // 56: warden.v1.UpdateSecretReply
+	(*CreateVolumeRequest)(nil),       // 57: warden.v1.CreateVolumeRequest
+	(*RemoveVolumeRequest)(nil),       // 58: warden.v1.RemoveVolumeRequest
+	(*StatusRequest)(nil),             // 59: warden.v1.StatusRequest
+	(*TaskProblem)(nil),               // 60: warden.v1.TaskProblem
+	(*StatusReply)(nil),               // 61: warden.v1.StatusReply
+	(*Facts)(nil),                     // 62: warden.v1.Facts
+	(*Histogram)(nil),                 // 63: warden.v1.Histogram
+	(*TaskCount)(nil),                 // 64: warden.v1.TaskCount
+	(*RefusalCount)(nil),              // 65: warden.v1.RefusalCount
+	(*RenewalCount)(nil),              // 66: warden.v1.RenewalCount
+	(*ReasonCount)(nil),               // 67: warden.v1.ReasonCount
+	(*NodeFacts)(nil),                 // 68: warden.v1.NodeFacts
+	(*ManagerFacts)(nil),              // 69: warden.v1.ManagerFacts
+	(*RaftFacts)(nil),                 // 70: warden.v1.RaftFacts
+	(*ClusterFacts)(nil),              // 71: warden.v1.ClusterFacts
+	(*LeaderFacts)(nil),               // 72: warden.v1.LeaderFacts
+	(*ManagerLock)(nil),               // 73: warden.v1.ManagerLock
+	(*ControlLogsRequest)(nil),        // 74: warden.v1.ControlLogsRequest
+	(*EventsRequest)(nil),             // 75: warden.v1.EventsRequest
+	(*Event)(nil),                     // 76: warden.v1.Event
+	(*EventChange)(nil),               // 77: warden.v1.EventChange
+	(*RevocationListRequest)(nil),     // 78: warden.v1.RevocationListRequest
+	(*RevocationListPart)(nil),        // 79: warden.v1.RevocationListPart
+	nil,                               // 80: warden.v1.UpdateNodeRequest.LabelsAddEntry
+	nil,                               // 81: warden.v1.CreateNetworkRequest.LabelsEntry
+	nil,                               // 82: warden.v1.CreateNetworkRequest.OptionsEntry
+	nil,                               // 83: warden.v1.CreateSecretRequest.LabelsEntry
+	nil,                               // 84: warden.v1.UpdateSecretRequest.LabelsEntry
+	nil,                               // 85: warden.v1.CreateVolumeRequest.LabelsEntry
+	(Kind)(0),                         // 86: warden.v1.Kind
+	(*Object)(nil),                    // 87: warden.v1.Object
+	(PlacementStrategy)(0),            // 88: warden.v1.PlacementStrategy
+	(RootPlace)(0),                    // 89: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 90: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 91: warden.v1.RootChain
+	(Role)(0),                         // 92: warden.v1.Role
+	(Availability)(0),                 // 93: warden.v1.Availability
+	(*Exposure)(nil),                  // 94: warden.v1.Exposure
+	(*HostPort)(nil),                  // 95: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 96: warden.v1.TaskPolicy
+	(Confinement)(0),                  // 97: warden.v1.Confinement
+	(*NetworkFinding)(nil),            // 98: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 99: warden.v1.ServiceSpec
+	(*ExecInput)(nil),                 // 100: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 101: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 102: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 103: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 104: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 105: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 106: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 107: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 108: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 109: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 110: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 111: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 112: warden.v1.BackupInput
+	(*ImagesReply)(nil),               // 113: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 114: warden.v1.LogChunk
+	(*ExecOutput)(nil),                // 115: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 116: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 117: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 118: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 119: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 120: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 121: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 122: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 123: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 124: warden.v1.BackupOutput
 }
 var file_control_proto_depIdxs = []int32{
 	86,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -7433,68 +7468,74 @@ var file_control_proto_depIdxs = []int32{
 	108, // 135: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
 	109, // 136: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
 	110, // 137: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	4,   // 138: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	10,  // 139: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	15,  // 140: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	15,  // 141: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	15,  // 142: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	15,  // 143: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 144: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 145: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	15,  // 146: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	25,  // 147: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	27,  // 148: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	15,  // 149: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	15,  // 150: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	15,  // 151: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	30,  // 152: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	15,  // 153: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	15,  // 154: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	15,  // 155: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	15,  // 156: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	15,  // 157: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	35,  // 158: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	15,  // 159: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	15,  // 160: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	15,  // 161: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	15,  // 162: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	15,  // 163: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	15,  // 164: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	42,  // 165: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	44,  // 166: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	48,  // 167: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	111, // 168: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	15,  // 169: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	54,  // 170: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	15,  // 171: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	15,  // 172: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	15,  // 173: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	54,  // 174: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	15,  // 175: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	56,  // 176: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	56,  // 177: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	15,  // 178: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	15,  // 179: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	61,  // 180: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	79,  // 181: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	112, // 182: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	113, // 183: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	113, // 184: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	114, // 185: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	15,  // 186: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	76,  // 187: warden.v1.Control.Events:output_type -> warden.v1.Event
-	115, // 188: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	15,  // 189: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	15,  // 190: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	116, // 191: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	117, // 192: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	15,  // 193: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	118, // 194: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	119, // 195: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	120, // 196: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	121, // 197: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	138, // [138:198] is the sub-list for method output_type
-	78,  // [78:138] is the sub-list for method input_type
+	111, // 138: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	16,  // 139: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	112, // 140: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	4,   // 141: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	10,  // 142: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	15,  // 143: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	15,  // 144: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	15,  // 145: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	15,  // 146: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 147: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 148: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	15,  // 149: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	25,  // 150: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	27,  // 151: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	15,  // 152: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	15,  // 153: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	15,  // 154: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	30,  // 155: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	15,  // 156: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	15,  // 157: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	15,  // 158: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	15,  // 159: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	15,  // 160: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	35,  // 161: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	15,  // 162: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	15,  // 163: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	15,  // 164: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	15,  // 165: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	15,  // 166: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	15,  // 167: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	42,  // 168: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	44,  // 169: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	48,  // 170: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	113, // 171: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	15,  // 172: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	54,  // 173: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	15,  // 174: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	15,  // 175: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	15,  // 176: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	54,  // 177: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	15,  // 178: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	56,  // 179: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	56,  // 180: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	15,  // 181: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	15,  // 182: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	61,  // 183: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	79,  // 184: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	114, // 185: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	115, // 186: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	115, // 187: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	116, // 188: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	15,  // 189: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	76,  // 190: warden.v1.Control.Events:output_type -> warden.v1.Event
+	117, // 191: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	15,  // 192: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	15,  // 193: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	118, // 194: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	119, // 195: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	15,  // 196: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	120, // 197: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	121, // 198: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	122, // 199: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	123, // 200: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	15,  // 201: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	15,  // 202: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	124, // 203: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	141, // [141:204] is the sub-list for method output_type
+	78,  // [78:141] is the sub-list for method input_type
 	78,  // [78:78] is the sub-list for extension type_name
 	78,  // [78:78] is the sub-list for extension extendee
 	0,   // [0:78] is the sub-list for field type_name
@@ -7508,6 +7549,7 @@ func file_control_proto_init() {
 	file_objects_proto_init()
 	file_audit_export_proto_init()
 	file_audit_search_proto_init()
+	file_backup_proto_init()
 	file_exec_proto_init()
 	file_operator_proto_init()
 	file_node_proto_init()

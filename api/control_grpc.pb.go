@@ -19,66 +19,69 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Control_List_FullMethodName             = "/warden.v1.Control/List"
-	Control_Browse_FullMethodName           = "/warden.v1.Control/Browse"
-	Control_UpdateCluster_FullMethodName    = "/warden.v1.Control/UpdateCluster"
-	Control_RotateUnlockKey_FullMethodName  = "/warden.v1.Control/RotateUnlockKey"
-	Control_RotateDEK_FullMethodName        = "/warden.v1.Control/RotateDEK"
-	Control_RotateIssuing_FullMethodName    = "/warden.v1.Control/RotateIssuing"
-	Control_RequestIssuing_FullMethodName   = "/warden.v1.Control/RequestIssuing"
-	Control_RotateCA_FullMethodName         = "/warden.v1.Control/RotateCA"
-	Control_RotateTunnelKeys_FullMethodName = "/warden.v1.Control/RotateTunnelKeys"
-	Control_ResetTime_FullMethodName        = "/warden.v1.Control/ResetTime"
-	Control_CreateToken_FullMethodName      = "/warden.v1.Control/CreateToken"
-	Control_RevokeToken_FullMethodName      = "/warden.v1.Control/RevokeToken"
-	Control_UpdateNode_FullMethodName       = "/warden.v1.Control/UpdateNode"
-	Control_ApproveNode_FullMethodName      = "/warden.v1.Control/ApproveNode"
-	Control_RemoveNode_FullMethodName       = "/warden.v1.Control/RemoveNode"
-	Control_CreateZone_FullMethodName       = "/warden.v1.Control/CreateZone"
-	Control_UpdateZone_FullMethodName       = "/warden.v1.Control/UpdateZone"
-	Control_RemoveZone_FullMethodName       = "/warden.v1.Control/RemoveZone"
-	Control_CreateNetwork_FullMethodName    = "/warden.v1.Control/CreateNetwork"
-	Control_RemoveNetwork_FullMethodName    = "/warden.v1.Control/RemoveNetwork"
-	Control_DiagnoseNetwork_FullMethodName  = "/warden.v1.Control/DiagnoseNetwork"
-	Control_CreateService_FullMethodName    = "/warden.v1.Control/CreateService"
-	Control_UpdateService_FullMethodName    = "/warden.v1.Control/UpdateService"
-	Control_ScaleService_FullMethodName     = "/warden.v1.Control/ScaleService"
-	Control_RemoveService_FullMethodName    = "/warden.v1.Control/RemoveService"
-	Control_RollBackService_FullMethodName  = "/warden.v1.Control/RollBackService"
-	Control_RebalanceService_FullMethodName = "/warden.v1.Control/RebalanceService"
-	Control_ResolveImage_FullMethodName     = "/warden.v1.Control/ResolveImage"
-	Control_ExplainPlacement_FullMethodName = "/warden.v1.Control/ExplainPlacement"
-	Control_CheckPlan_FullMethodName        = "/warden.v1.Control/CheckPlan"
-	Control_Images_FullMethodName           = "/warden.v1.Control/Images"
-	Control_CreateSecret_FullMethodName     = "/warden.v1.Control/CreateSecret"
-	Control_RotateSecret_FullMethodName     = "/warden.v1.Control/RotateSecret"
-	Control_RemoveSecret_FullMethodName     = "/warden.v1.Control/RemoveSecret"
-	Control_LogIn_FullMethodName            = "/warden.v1.Control/LogIn"
-	Control_CreateConfig_FullMethodName     = "/warden.v1.Control/CreateConfig"
-	Control_RotateConfig_FullMethodName     = "/warden.v1.Control/RotateConfig"
-	Control_RemoveConfig_FullMethodName     = "/warden.v1.Control/RemoveConfig"
-	Control_UpdateSecret_FullMethodName     = "/warden.v1.Control/UpdateSecret"
-	Control_UpdateConfig_FullMethodName     = "/warden.v1.Control/UpdateConfig"
-	Control_CreateVolume_FullMethodName     = "/warden.v1.Control/CreateVolume"
-	Control_RemoveVolume_FullMethodName     = "/warden.v1.Control/RemoveVolume"
-	Control_Status_FullMethodName           = "/warden.v1.Control/Status"
-	Control_RevocationList_FullMethodName   = "/warden.v1.Control/RevocationList"
-	Control_Logs_FullMethodName             = "/warden.v1.Control/Logs"
-	Control_Exec_FullMethodName             = "/warden.v1.Control/Exec"
-	Control_Attach_FullMethodName           = "/warden.v1.Control/Attach"
-	Control_SignalTask_FullMethodName       = "/warden.v1.Control/SignalTask"
-	Control_RemoveTask_FullMethodName       = "/warden.v1.Control/RemoveTask"
-	Control_Events_FullMethodName           = "/warden.v1.Control/Events"
-	Control_InviteOperator_FullMethodName   = "/warden.v1.Control/InviteOperator"
-	Control_UpdateOperator_FullMethodName   = "/warden.v1.Control/UpdateOperator"
-	Control_RemoveOperator_FullMethodName   = "/warden.v1.Control/RemoveOperator"
-	Control_WhoAmI_FullMethodName           = "/warden.v1.Control/WhoAmI"
-	Control_RenewKey_FullMethodName         = "/warden.v1.Control/RenewKey"
-	Control_CreateOperator_FullMethodName   = "/warden.v1.Control/CreateOperator"
-	Control_ExportKey_FullMethodName        = "/warden.v1.Control/ExportKey"
-	Control_SearchAudit_FullMethodName      = "/warden.v1.Control/SearchAudit"
-	Control_ExportAudit_FullMethodName      = "/warden.v1.Control/ExportAudit"
-	Control_CheckAudit_FullMethodName       = "/warden.v1.Control/CheckAudit"
+	Control_List_FullMethodName                  = "/warden.v1.Control/List"
+	Control_Browse_FullMethodName                = "/warden.v1.Control/Browse"
+	Control_UpdateCluster_FullMethodName         = "/warden.v1.Control/UpdateCluster"
+	Control_RotateUnlockKey_FullMethodName       = "/warden.v1.Control/RotateUnlockKey"
+	Control_RotateDEK_FullMethodName             = "/warden.v1.Control/RotateDEK"
+	Control_RotateIssuing_FullMethodName         = "/warden.v1.Control/RotateIssuing"
+	Control_RequestIssuing_FullMethodName        = "/warden.v1.Control/RequestIssuing"
+	Control_RotateCA_FullMethodName              = "/warden.v1.Control/RotateCA"
+	Control_RotateTunnelKeys_FullMethodName      = "/warden.v1.Control/RotateTunnelKeys"
+	Control_ResetTime_FullMethodName             = "/warden.v1.Control/ResetTime"
+	Control_CreateToken_FullMethodName           = "/warden.v1.Control/CreateToken"
+	Control_RevokeToken_FullMethodName           = "/warden.v1.Control/RevokeToken"
+	Control_UpdateNode_FullMethodName            = "/warden.v1.Control/UpdateNode"
+	Control_ApproveNode_FullMethodName           = "/warden.v1.Control/ApproveNode"
+	Control_RemoveNode_FullMethodName            = "/warden.v1.Control/RemoveNode"
+	Control_CreateZone_FullMethodName            = "/warden.v1.Control/CreateZone"
+	Control_UpdateZone_FullMethodName            = "/warden.v1.Control/UpdateZone"
+	Control_RemoveZone_FullMethodName            = "/warden.v1.Control/RemoveZone"
+	Control_CreateNetwork_FullMethodName         = "/warden.v1.Control/CreateNetwork"
+	Control_RemoveNetwork_FullMethodName         = "/warden.v1.Control/RemoveNetwork"
+	Control_DiagnoseNetwork_FullMethodName       = "/warden.v1.Control/DiagnoseNetwork"
+	Control_CreateService_FullMethodName         = "/warden.v1.Control/CreateService"
+	Control_UpdateService_FullMethodName         = "/warden.v1.Control/UpdateService"
+	Control_ScaleService_FullMethodName          = "/warden.v1.Control/ScaleService"
+	Control_RemoveService_FullMethodName         = "/warden.v1.Control/RemoveService"
+	Control_RollBackService_FullMethodName       = "/warden.v1.Control/RollBackService"
+	Control_RebalanceService_FullMethodName      = "/warden.v1.Control/RebalanceService"
+	Control_ResolveImage_FullMethodName          = "/warden.v1.Control/ResolveImage"
+	Control_ExplainPlacement_FullMethodName      = "/warden.v1.Control/ExplainPlacement"
+	Control_CheckPlan_FullMethodName             = "/warden.v1.Control/CheckPlan"
+	Control_Images_FullMethodName                = "/warden.v1.Control/Images"
+	Control_CreateSecret_FullMethodName          = "/warden.v1.Control/CreateSecret"
+	Control_RotateSecret_FullMethodName          = "/warden.v1.Control/RotateSecret"
+	Control_RemoveSecret_FullMethodName          = "/warden.v1.Control/RemoveSecret"
+	Control_LogIn_FullMethodName                 = "/warden.v1.Control/LogIn"
+	Control_CreateConfig_FullMethodName          = "/warden.v1.Control/CreateConfig"
+	Control_RotateConfig_FullMethodName          = "/warden.v1.Control/RotateConfig"
+	Control_RemoveConfig_FullMethodName          = "/warden.v1.Control/RemoveConfig"
+	Control_UpdateSecret_FullMethodName          = "/warden.v1.Control/UpdateSecret"
+	Control_UpdateConfig_FullMethodName          = "/warden.v1.Control/UpdateConfig"
+	Control_CreateVolume_FullMethodName          = "/warden.v1.Control/CreateVolume"
+	Control_RemoveVolume_FullMethodName          = "/warden.v1.Control/RemoveVolume"
+	Control_Status_FullMethodName                = "/warden.v1.Control/Status"
+	Control_RevocationList_FullMethodName        = "/warden.v1.Control/RevocationList"
+	Control_Logs_FullMethodName                  = "/warden.v1.Control/Logs"
+	Control_Exec_FullMethodName                  = "/warden.v1.Control/Exec"
+	Control_Attach_FullMethodName                = "/warden.v1.Control/Attach"
+	Control_SignalTask_FullMethodName            = "/warden.v1.Control/SignalTask"
+	Control_RemoveTask_FullMethodName            = "/warden.v1.Control/RemoveTask"
+	Control_Events_FullMethodName                = "/warden.v1.Control/Events"
+	Control_InviteOperator_FullMethodName        = "/warden.v1.Control/InviteOperator"
+	Control_UpdateOperator_FullMethodName        = "/warden.v1.Control/UpdateOperator"
+	Control_RemoveOperator_FullMethodName        = "/warden.v1.Control/RemoveOperator"
+	Control_WhoAmI_FullMethodName                = "/warden.v1.Control/WhoAmI"
+	Control_RenewKey_FullMethodName              = "/warden.v1.Control/RenewKey"
+	Control_CreateOperator_FullMethodName        = "/warden.v1.Control/CreateOperator"
+	Control_ExportKey_FullMethodName             = "/warden.v1.Control/ExportKey"
+	Control_SearchAudit_FullMethodName           = "/warden.v1.Control/SearchAudit"
+	Control_ExportAudit_FullMethodName           = "/warden.v1.Control/ExportAudit"
+	Control_CheckAudit_FullMethodName            = "/warden.v1.Control/CheckAudit"
+	Control_AddBackupRecipient_FullMethodName    = "/warden.v1.Control/AddBackupRecipient"
+	Control_RemoveBackupRecipient_FullMethodName = "/warden.v1.Control/RemoveBackupRecipient"
+	Control_CreateBackup_FullMethodName          = "/warden.v1.Control/CreateBackup"
 )
 
 // ControlClient is the client API for Control service.
@@ -228,6 +231,11 @@ type ControlClient interface {
 	ExportAudit(ctx context.Context, in *ExportAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditLines], error)
 	// CheckAudit makes every manager check its copy of the audit log.
 	CheckAudit(ctx context.Context, in *CheckAuditRequest, opts ...grpc.CallOption) (*CheckAuditReply, error)
+	// AddBackupRecipient adds a key to which every later backup is encrypted.
+	AddBackupRecipient(ctx context.Context, in *AddBackupRecipientRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	RemoveBackupRecipient(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// CreateBackup streams an encrypted backup from the manager that receives the call.
+	CreateBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BackupInput, BackupOutput], error)
 }
 
 type controlClient struct {
@@ -898,6 +906,39 @@ func (c *controlClient) CheckAudit(ctx context.Context, in *CheckAuditRequest, o
 	return out, nil
 }
 
+func (c *controlClient) AddBackupRecipient(ctx context.Context, in *AddBackupRecipientRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_AddBackupRecipient_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RemoveBackupRecipient(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_RemoveBackupRecipient_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) CreateBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BackupInput, BackupOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[8], Control_CreateBackup_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[BackupInput, BackupOutput]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_CreateBackupClient = grpc.BidiStreamingClient[BackupInput, BackupOutput]
+
 // ControlServer is the server API for Control service.
 // All implementations must embed UnimplementedControlServer
 // for forward compatibility.
@@ -1045,6 +1086,11 @@ type ControlServer interface {
 	ExportAudit(*ExportAuditRequest, grpc.ServerStreamingServer[AuditLines]) error
 	// CheckAudit makes every manager check its copy of the audit log.
 	CheckAudit(context.Context, *CheckAuditRequest) (*CheckAuditReply, error)
+	// AddBackupRecipient adds a key to which every later backup is encrypted.
+	AddBackupRecipient(context.Context, *AddBackupRecipientRequest) (*ChangeReply, error)
+	RemoveBackupRecipient(context.Context, *ReferenceRequest) (*ChangeReply, error)
+	// CreateBackup streams an encrypted backup from the manager that receives the call.
+	CreateBackup(grpc.BidiStreamingServer[BackupInput, BackupOutput]) error
 	mustEmbedUnimplementedControlServer()
 }
 
@@ -1234,6 +1280,15 @@ func (UnimplementedControlServer) ExportAudit(*ExportAuditRequest, grpc.ServerSt
 }
 func (UnimplementedControlServer) CheckAudit(context.Context, *CheckAuditRequest) (*CheckAuditReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckAudit not implemented")
+}
+func (UnimplementedControlServer) AddBackupRecipient(context.Context, *AddBackupRecipientRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method AddBackupRecipient not implemented")
+}
+func (UnimplementedControlServer) RemoveBackupRecipient(context.Context, *ReferenceRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveBackupRecipient not implemented")
+}
+func (UnimplementedControlServer) CreateBackup(grpc.BidiStreamingServer[BackupInput, BackupOutput]) error {
+	return status.Error(codes.Unimplemented, "method CreateBackup not implemented")
 }
 func (UnimplementedControlServer) mustEmbedUnimplementedControlServer() {}
 func (UnimplementedControlServer) testEmbeddedByValue()                 {}
@@ -2272,6 +2327,49 @@ func _Control_CheckAudit_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_AddBackupRecipient_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddBackupRecipientRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).AddBackupRecipient(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_AddBackupRecipient_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).AddBackupRecipient(ctx, req.(*AddBackupRecipientRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RemoveBackupRecipient_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReferenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RemoveBackupRecipient(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RemoveBackupRecipient_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RemoveBackupRecipient(ctx, req.(*ReferenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_CreateBackup_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ControlServer).CreateBackup(&grpc.GenericServerStream[BackupInput, BackupOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_CreateBackupServer = grpc.BidiStreamingServer[BackupInput, BackupOutput]
+
 // Control_ServiceDesc is the grpc.ServiceDesc for Control service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2487,6 +2585,14 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "CheckAudit",
 			Handler:    _Control_CheckAudit_Handler,
 		},
+		{
+			MethodName: "AddBackupRecipient",
+			Handler:    _Control_AddBackupRecipient_Handler,
+		},
+		{
+			MethodName: "RemoveBackupRecipient",
+			Handler:    _Control_RemoveBackupRecipient_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -2530,6 +2636,12 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "ExportAudit",
 			Handler:       _Control_ExportAudit_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "CreateBackup",
+			Handler:       _Control_CreateBackup_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "control.proto",

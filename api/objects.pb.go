@@ -1473,8 +1473,10 @@ type Cluster struct {
 	// The API CA's private key in PKCS #8, sealed with the keyset and bound to (cluster,
 	// "api-ca-key").
 	SealedApiCaKey []byte `protobuf:"bytes,91,opt,name=sealed_api_ca_key,json=sealedApiCaKey,proto3" json:"sealed_api_ca_key,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The keys to which backups are encrypted. Requires apply version 10.
+	BackupRecipients []*BackupRecipient `protobuf:"bytes,120,rep,name=backup_recipients,json=backupRecipients,proto3" json:"backup_recipients,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -1836,6 +1838,13 @@ func (x *Cluster) GetSealedApiCaKey() []byte {
 	return nil
 }
 
+func (x *Cluster) GetBackupRecipients() []*BackupRecipient {
+	if x != nil {
+		return x.BackupRecipients
+	}
+	return nil
+}
+
 // AuditKey is a public key that verifies checkpoints of the audit log.
 type AuditKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1975,7 +1984,7 @@ func (x *Operator) GetSubjects() []string {
 // Grant gives an operator a role. Package policy says what each role may do.
 type Grant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "viewer", "deployer", "maintainer", "auditor" or "admin".
+	// "viewer", "deployer", "maintainer", "backup", "auditor" or "admin".
 	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
 	// The names of the zones in which the role applies, sorted. Empty for the roles that apply to the
 	// whole cluster.
@@ -7467,14 +7476,14 @@ var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
 	"\n" +
-	"\robjects.proto\x12\twarden.v1\"t\n" +
+	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\"t\n" +
 	"\x04Meta\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xf8\x0e\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xc1\x0f\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -7530,7 +7539,8 @@ const file_objects_proto_rawDesc = "" +
 	"\vaudit_epoch\x18S \x01(\x04R\n" +
 	"auditEpoch\x12\x1e\n" +
 	"\vapi_ca_cert\x18Z \x01(\fR\tapiCaCert\x12)\n" +
-	"\x11sealed_api_ca_key\x18[ \x01(\fR\x0esealedApiCaKey\"&\n" +
+	"\x11sealed_api_ca_key\x18[ \x01(\fR\x0esealedApiCaKey\x12G\n" +
+	"\x11backup_recipients\x18x \x03(\v2\x1a.warden.v1.BackupRecipientR\x10backupRecipients\"&\n" +
 	"\bAuditKey\x12\x1a\n" +
 	"\bverifier\x18\x01 \x01(\tR\bverifier\"\xc5\x01\n" +
 	"\bOperator\x12\x0e\n" +
@@ -8345,6 +8355,7 @@ var file_objects_proto_goTypes = []any{
 	nil,                       // 87: warden.v1.ServiceSpec.DockerFieldsEntry
 	nil,                       // 88: warden.v1.Secret.LabelsEntry
 	nil,                       // 89: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 90: warden.v1.BackupRecipient
 }
 var file_objects_proto_depIdxs = []int32{
 	22,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -8355,126 +8366,127 @@ var file_objects_proto_depIdxs = []int32{
 	30,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	28,  // 6: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	24,  // 7: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	22,  // 8: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	26,  // 9: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	27,  // 10: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	4,   // 11: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	76,  // 12: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	35,  // 13: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	32,  // 14: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	77,  // 15: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	33,  // 16: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	33,  // 17: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	22,  // 18: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 19: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 20: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 21: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	78,  // 22: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	31,  // 23: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 24: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	34,  // 25: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	37,  // 26: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 27: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 28: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	37,  // 29: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 30: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	41,  // 31: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	40,  // 32: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	9,   // 33: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	5,   // 34: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	22,  // 35: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	79,  // 36: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	80,  // 37: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	22,  // 38: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	22,  // 39: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 40: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 41: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	81,  // 42: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	82,  // 43: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	45,  // 44: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	46,  // 45: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 46: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	55,  // 47: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	52,  // 48: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	45,  // 49: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	51,  // 50: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	50,  // 51: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	49,  // 52: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	48,  // 53: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	83,  // 54: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	8,   // 55: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	84,  // 56: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 57: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	85,  // 58: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	53,  // 59: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	54,  // 60: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	11,  // 61: warden.v1.Container.init:type_name -> warden.v1.Init
-	10,  // 62: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	12,  // 63: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	56,  // 64: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 65: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	13,  // 66: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	15,  // 67: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	16,  // 68: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	86,  // 69: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	47,  // 70: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	58,  // 71: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	57,  // 72: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	14,  // 73: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	58,  // 74: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	18,  // 75: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	61,  // 76: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	87,  // 77: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	60,  // 78: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	17,  // 79: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	22,  // 80: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	59,  // 81: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	64,  // 82: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	65,  // 83: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	63,  // 84: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	57,  // 85: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	19,  // 86: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	59,  // 87: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	20,  // 88: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	21,  // 89: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	41,  // 90: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	41,  // 91: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	22,  // 92: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	20,  // 93: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	66,  // 94: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	47,  // 95: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	45,  // 96: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	69,  // 97: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	68,  // 98: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	20,  // 99: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	22,  // 100: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	88,  // 101: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	71,  // 102: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	22,  // 103: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	22,  // 104: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	22,  // 105: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	89,  // 106: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	23,  // 107: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	36,  // 108: warden.v1.Object.node:type_name -> warden.v1.Node
-	38,  // 109: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	39,  // 110: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	44,  // 111: warden.v1.Object.token:type_name -> warden.v1.Token
-	62,  // 112: warden.v1.Object.service:type_name -> warden.v1.Service
-	67,  // 113: warden.v1.Object.task:type_name -> warden.v1.Task
-	70,  // 114: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	72,  // 115: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	73,  // 116: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	42,  // 117: warden.v1.Object.network:type_name -> warden.v1.Network
-	43,  // 118: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	70,  // 119: warden.v1.Object.config:type_name -> warden.v1.Secret
-	72,  // 120: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	74,  // 121: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	25,  // 122: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	123, // [123:123] is the sub-list for method output_type
-	123, // [123:123] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	90,  // 8: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	22,  // 9: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	26,  // 10: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	27,  // 11: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	4,   // 12: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
+	76,  // 13: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	35,  // 14: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	32,  // 15: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	77,  // 16: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	33,  // 17: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	33,  // 18: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	22,  // 19: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 20: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 21: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 22: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	78,  // 23: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	31,  // 24: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 25: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	34,  // 26: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	37,  // 27: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 28: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 29: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	37,  // 30: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 31: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	41,  // 32: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	40,  // 33: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	9,   // 34: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	5,   // 35: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	22,  // 36: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	79,  // 37: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	80,  // 38: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	22,  // 39: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	22,  // 40: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 41: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 42: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	81,  // 43: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	82,  // 44: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	45,  // 45: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	46,  // 46: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 47: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	55,  // 48: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	52,  // 49: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	45,  // 50: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	51,  // 51: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	50,  // 52: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	49,  // 53: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	48,  // 54: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	83,  // 55: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	8,   // 56: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	84,  // 57: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 58: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	85,  // 59: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	53,  // 60: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	54,  // 61: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	11,  // 62: warden.v1.Container.init:type_name -> warden.v1.Init
+	10,  // 63: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	12,  // 64: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	56,  // 65: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 66: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	13,  // 67: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	15,  // 68: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	16,  // 69: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	86,  // 70: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	47,  // 71: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	58,  // 72: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	57,  // 73: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	14,  // 74: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	58,  // 75: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	18,  // 76: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	61,  // 77: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	87,  // 78: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	60,  // 79: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	17,  // 80: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	22,  // 81: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	59,  // 82: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	64,  // 83: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	65,  // 84: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	63,  // 85: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	57,  // 86: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	19,  // 87: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	59,  // 88: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	20,  // 89: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	21,  // 90: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	41,  // 91: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	41,  // 92: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	22,  // 93: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	20,  // 94: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	66,  // 95: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	47,  // 96: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	45,  // 97: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	69,  // 98: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	68,  // 99: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	20,  // 100: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	22,  // 101: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	88,  // 102: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	71,  // 103: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	22,  // 104: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	22,  // 105: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	22,  // 106: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	89,  // 107: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	23,  // 108: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	36,  // 109: warden.v1.Object.node:type_name -> warden.v1.Node
+	38,  // 110: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	39,  // 111: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	44,  // 112: warden.v1.Object.token:type_name -> warden.v1.Token
+	62,  // 113: warden.v1.Object.service:type_name -> warden.v1.Service
+	67,  // 114: warden.v1.Object.task:type_name -> warden.v1.Task
+	70,  // 115: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	72,  // 116: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	73,  // 117: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	42,  // 118: warden.v1.Object.network:type_name -> warden.v1.Network
+	43,  // 119: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	70,  // 120: warden.v1.Object.config:type_name -> warden.v1.Secret
+	72,  // 121: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	74,  // 122: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	25,  // 123: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	124, // [124:124] is the sub-list for method output_type
+	124, // [124:124] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -8482,6 +8494,7 @@ func file_objects_proto_init() {
 	if File_objects_proto != nil {
 		return
 	}
+	file_backup_proto_init()
 	file_objects_proto_msgTypes[53].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),

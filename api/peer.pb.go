@@ -682,7 +682,9 @@ type ReportRequest struct {
 	// What is wrong with this manager's copy of the audit log. Empty if the copy is complete.
 	AuditTrouble string `protobuf:"bytes,21,opt,name=audit_trouble,json=auditTrouble,proto3" json:"audit_trouble,omitempty"`
 	// The audit records that this manager has, in ascending order.
-	AuditHeld     []*AuditSpan `protobuf:"bytes,22,rep,name=audit_held,json=auditHeld,proto3" json:"audit_held,omitempty"`
+	AuditHeld []*AuditSpan `protobuf:"bytes,22,rep,name=audit_held,json=auditHeld,proto3" json:"audit_held,omitempty"`
+	// Why this manager fails to write its scheduled backups, or empty.
+	BackupTrouble string `protobuf:"bytes,120,opt,name=backup_trouble,json=backupTrouble,proto3" json:"backup_trouble,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -820,6 +822,13 @@ func (x *ReportRequest) GetAuditHeld() []*AuditSpan {
 		return x.AuditHeld
 	}
 	return nil
+}
+
+func (x *ReportRequest) GetBackupTrouble() string {
+	if x != nil {
+		return x.BackupTrouble
+	}
+	return ""
 }
 
 // Alarm reports a problem with a node that needs an operator's attention.
@@ -1003,7 +1012,7 @@ const file_peer_proto_rawDesc = "" +
 	"renewError\"X\n" +
 	"\x0eNodeTaskReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12-\n" +
-	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xfd\x05\n" +
+	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xa4\x06\n" +
 	"\rReportRequest\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12/\n" +
 	"\x06claims\x18\x02 \x03(\v2\x17.warden.v1.SessionClaimR\x06claims\x12/\n" +
@@ -1022,7 +1031,8 @@ const file_peer_proto_rawDesc = "" +
 	"\boutlived\x18\f \x03(\tR\boutlived\x12#\n" +
 	"\raudit_trouble\x18\x15 \x01(\tR\fauditTrouble\x123\n" +
 	"\n" +
-	"audit_held\x18\x16 \x03(\v2\x14.warden.v1.AuditSpanR\tauditHeld\x1a:\n" +
+	"audit_held\x18\x16 \x03(\v2\x14.warden.v1.AuditSpanR\tauditHeld\x12%\n" +
+	"\x0ebackup_trouble\x18x \x01(\tR\rbackupTrouble\x1a:\n" +
 	"\fOriginsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
