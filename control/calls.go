@@ -267,6 +267,18 @@ func (c caller) ExportAudit(r *api.ExportAuditRequest, to grpc.ServerStreamingSe
 	return stream(c, api.Control_ExportAudit_FullMethodName, r, to, (*call).exportAudit)
 }
 
+func (c caller) AddBackupRecipient(ctx context.Context, r *api.AddBackupRecipientRequest) (*api.ChangeReply, error) {
+	return c.server.AddBackupRecipient(ctx, r)
+}
+
+func (c caller) RemoveBackupRecipient(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return c.server.RemoveBackupRecipient(ctx, r)
+}
+
+func (c caller) CreateBackup(client api.Control_CreateBackupServer) error {
+	return c.server.CreateBackup(client)
+}
+
 // answer is a typed wrapper around caller.answer.
 func answer[Q, R proto.Message](ctx context.Context, c caller, method string, r Q, do func(*call, context.Context, Q) (R, error)) (R, error) {
 	var none R
