@@ -1074,6 +1074,8 @@ type NodeState struct {
 	UnlockKeyId string `protobuf:"bytes,10,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
 	// For managers, the generation of the data encryption key (DEK).
 	DekGeneration uint64 `protobuf:"varint,11,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	// Set for managers that have reported to the leader.
+	Protection *KeyProtection `protobuf:"bytes,110,opt,name=protection,proto3" json:"protection,omitempty"`
 	// While the node's renewal waits for approval, the IP address from which the node connects.
 	// Otherwise empty.
 	WaitsAt string `protobuf:"bytes,12,opt,name=waits_at,json=waitsAt,proto3" json:"waits_at,omitempty"`
@@ -1192,6 +1194,13 @@ func (x *NodeState) GetDekGeneration() uint64 {
 		return x.DekGeneration
 	}
 	return 0
+}
+
+func (x *NodeState) GetProtection() *KeyProtection {
+	if x != nil {
+		return x.Protection
+	}
+	return nil
 }
 
 func (x *NodeState) GetWaitsAt() string {
@@ -1351,6 +1360,8 @@ type UpdateClusterRequest struct {
 	Autolock *bool `protobuf:"varint,2,opt,name=autolock,proto3,oneof" json:"autolock,omitempty"`
 	// The X25519 public key of a new unlock key. Needed when autolock is turned on.
 	UnlockRecipient []byte `protobuf:"bytes,3,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
+	// Whether managers may unlock themselves. If absent, the setting is unchanged.
+	AutoUnlock *bool `protobuf:"varint,110,opt,name=auto_unlock,json=autoUnlock,proto3,oneof" json:"auto_unlock,omitempty"`
 	// Additional IP prefixes for task addresses and virtual IPs.
 	AddressPoolsAdd []string `protobuf:"bytes,4,rep,name=address_pools_add,json=addressPoolsAdd,proto3" json:"address_pools_add,omitempty"`
 	// If unspecified, the strategy is unchanged.
@@ -1414,6 +1425,13 @@ func (x *UpdateClusterRequest) GetUnlockRecipient() []byte {
 		return x.UnlockRecipient
 	}
 	return nil
+}
+
+func (x *UpdateClusterRequest) GetAutoUnlock() bool {
+	if x != nil && x.AutoUnlock != nil {
+		return *x.AutoUnlock
+	}
+	return false
 }
 
 func (x *UpdateClusterRequest) GetAddressPoolsAdd() []string {
@@ -4499,6 +4517,7 @@ type StatusReply struct {
 	AppliedIndex      uint64 `protobuf:"varint,5,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	CommitIndex       uint64 `protobuf:"varint,6,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	Autolock          bool   `protobuf:"varint,7,opt,name=autolock,proto3" json:"autolock,omitempty"`
+	AutoUnlock        bool   `protobuf:"varint,110,opt,name=auto_unlock,json=autoUnlock,proto3" json:"auto_unlock,omitempty"`
 	Managers          uint32 `protobuf:"varint,8,opt,name=managers,proto3" json:"managers,omitempty"`
 	ManagersReachable uint32 `protobuf:"varint,9,opt,name=managers_reachable,json=managersReachable,proto3" json:"managers_reachable,omitempty"`
 	Workers           uint32 `protobuf:"varint,10,opt,name=workers,proto3" json:"workers,omitempty"`
@@ -4610,6 +4629,13 @@ func (x *StatusReply) GetCommitIndex() uint64 {
 func (x *StatusReply) GetAutolock() bool {
 	if x != nil {
 		return x.Autolock
+	}
+	return false
+}
+
+func (x *StatusReply) GetAutoUnlock() bool {
+	if x != nil {
+		return x.AutoUnlock
 	}
 	return false
 }
@@ -5161,9 +5187,13 @@ type NodeFacts struct {
 	UnlockKeyId string `protobuf:"bytes,4,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
 	// For managers, the generation of the data encryption key (DEK). 0 means unknown, for example
 	// while the manager is locked.
-	DekGeneration   uint64 `protobuf:"varint,5,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
-	LeafNotBeforeNs int64  `protobuf:"varint,6,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`
-	LeafNotAfterNs  int64  `protobuf:"varint,7,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
+	DekGeneration uint64 `protobuf:"varint,5,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	// For managers, true if the key file holds a key that an unlock program has wrapped.
+	AutoUnlock bool `protobuf:"varint,110,opt,name=auto_unlock,json=autoUnlock,proto3" json:"auto_unlock,omitempty"`
+	// True if the last run of the unlock program failed.
+	UnlockProgramFailing bool  `protobuf:"varint,111,opt,name=unlock_program_failing,json=unlockProgramFailing,proto3" json:"unlock_program_failing,omitempty"`
+	LeafNotBeforeNs      int64 `protobuf:"varint,6,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`
+	LeafNotAfterNs       int64 `protobuf:"varint,7,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
 	// True if the node has a session with a manager.
 	Session        bool  `protobuf:"varint,8,opt,name=session,proto3" json:"session,omitempty"`
 	SessionSinceNs int64 `protobuf:"varint,9,opt,name=session_since_ns,json=sessionSinceNs,proto3" json:"session_since_ns,omitempty"`
@@ -5242,6 +5272,20 @@ func (x *NodeFacts) GetDekGeneration() uint64 {
 		return x.DekGeneration
 	}
 	return 0
+}
+
+func (x *NodeFacts) GetAutoUnlock() bool {
+	if x != nil {
+		return x.AutoUnlock
+	}
+	return false
+}
+
+func (x *NodeFacts) GetUnlockProgramFailing() bool {
+	if x != nil {
+		return x.UnlockProgramFailing
+	}
+	return false
 }
 
 func (x *NodeFacts) GetLeafNotBeforeNs() int64 {
@@ -6048,9 +6092,10 @@ type ManagerLock struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Empty if the manager has not reported yet.
-	LockState     string `protobuf:"bytes,2,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`
-	UnlockKeyId   string `protobuf:"bytes,3,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
-	DekGeneration uint64 `protobuf:"varint,4,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	LockState     string         `protobuf:"bytes,2,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`
+	UnlockKeyId   string         `protobuf:"bytes,3,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	DekGeneration uint64         `protobuf:"varint,4,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	Protection    *KeyProtection `protobuf:"bytes,110,opt,name=protection,proto3" json:"protection,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6111,6 +6156,13 @@ func (x *ManagerLock) GetDekGeneration() uint64 {
 		return x.DekGeneration
 	}
 	return 0
+}
+
+func (x *ManagerLock) GetProtection() *KeyProtection {
+	if x != nil {
+		return x.Protection
+	}
+	return nil
 }
 
 type ControlLogsRequest struct {
@@ -6615,7 +6667,7 @@ const file_control_proto_rawDesc = "" +
 	"\bversions\x18\x01 \x01(\rR\bversions\x12\x1a\n" +
 	"\bservices\x18\x02 \x01(\rR\bservices\x12\x14\n" +
 	"\x05names\x18\x03 \x03(\tR\x05names\x12\x14\n" +
-	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xf2\x03\n" +
+	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xac\x04\n" +
 	"\tNodeState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12/\n" +
 	"\bliveness\x18\x02 \x01(\x0e2\x13.warden.v1.LivenessR\bliveness\x12'\n" +
@@ -6629,7 +6681,10 @@ const file_control_proto_rawDesc = "" +
 	"lock_state\x18\t \x01(\tR\tlockState\x12\"\n" +
 	"\runlock_key_id\x18\n" +
 	" \x01(\tR\vunlockKeyId\x12%\n" +
-	"\x0edek_generation\x18\v \x01(\x04R\rdekGeneration\x12\x19\n" +
+	"\x0edek_generation\x18\v \x01(\x04R\rdekGeneration\x128\n" +
+	"\n" +
+	"protection\x18n \x01(\v2\x18.warden.v1.KeyProtectionR\n" +
+	"protection\x12\x19\n" +
 	"\bwaits_at\x18\f \x01(\tR\awaitsAt\x120\n" +
 	"\tzone_step\x18\x14 \x01(\x0e2\x13.warden.v1.ZoneStepR\bzoneStep\x12\x1d\n" +
 	"\n" +
@@ -6643,17 +6698,20 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\xf6\x02\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\xac\x03\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
-	"\x10unlock_recipient\x18\x03 \x01(\fR\x0funlockRecipient\x12*\n" +
+	"\x10unlock_recipient\x18\x03 \x01(\fR\x0funlockRecipient\x12$\n" +
+	"\vauto_unlock\x18n \x01(\bH\x01R\n" +
+	"autoUnlock\x88\x01\x01\x12*\n" +
 	"\x11address_pools_add\x18\x04 \x03(\tR\x0faddressPoolsAdd\x12K\n" +
 	"\x12placement_strategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategy\x12$\n" +
 	"\x0edata_path_port\x18\x06 \x01(\rR\fdataPathPort\x12,\n" +
 	"\x12audit_retention_ns\x18\a \x01(\x03R\x10auditRetentionNs\x12\x18\n" +
 	"\aversion\x18\b \x01(\x04R\aversionB\v\n" +
-	"\t_autolock\"C\n" +
+	"\t_autolockB\x0e\n" +
+	"\f_auto_unlock\"C\n" +
 	"\x16RotateUnlockKeyRequest\x12)\n" +
 	"\x10unlock_recipient\x18\x01 \x01(\fR\x0funlockRecipient\"\x12\n" +
 	"\x10RotateDEKRequest\"\x16\n" +
@@ -6899,7 +6957,7 @@ const file_control_proto_rawDesc = "" +
 	"\fservice_name\x18\x02 \x01(\tR\vserviceName\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\x04R\x04slot\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\tR\x05state\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xd0\a\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xf1\a\n" +
 	"\vStatusReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -6908,7 +6966,9 @@ const file_control_proto_rawDesc = "" +
 	"\x0fleader_hostname\x18\x04 \x01(\tR\x0eleaderHostname\x12#\n" +
 	"\rapplied_index\x18\x05 \x01(\x04R\fappliedIndex\x12!\n" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12\x1a\n" +
-	"\bautolock\x18\a \x01(\bR\bautolock\x12\x1a\n" +
+	"\bautolock\x18\a \x01(\bR\bautolock\x12\x1f\n" +
+	"\vauto_unlock\x18n \x01(\bR\n" +
+	"autoUnlock\x12\x1a\n" +
 	"\bmanagers\x18\b \x01(\rR\bmanagers\x12-\n" +
 	"\x12managers_reachable\x18\t \x01(\rR\x11managersReachable\x12\x18\n" +
 	"\aworkers\x18\n" +
@@ -6956,14 +7016,17 @@ const file_control_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\";\n" +
 	"\vReasonCount\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\x04R\x05count\"\xe1\x03\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\"\xb8\x04\n" +
 	"\tNodeFacts\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1d\n" +
 	"\n" +
 	"lock_state\x18\x03 \x01(\tR\tlockState\x12\"\n" +
 	"\runlock_key_id\x18\x04 \x01(\tR\vunlockKeyId\x12%\n" +
-	"\x0edek_generation\x18\x05 \x01(\x04R\rdekGeneration\x12+\n" +
+	"\x0edek_generation\x18\x05 \x01(\x04R\rdekGeneration\x12\x1f\n" +
+	"\vauto_unlock\x18n \x01(\bR\n" +
+	"autoUnlock\x124\n" +
+	"\x16unlock_program_failing\x18o \x01(\bR\x14unlockProgramFailing\x12+\n" +
 	"\x12leaf_not_before_ns\x18\x06 \x01(\x03R\x0fleafNotBeforeNs\x12)\n" +
 	"\x11leaf_not_after_ns\x18\a \x01(\x03R\x0eleafNotAfterNs\x12\x18\n" +
 	"\asession\x18\b \x01(\bR\asession\x12(\n" +
@@ -7059,13 +7122,16 @@ const file_control_proto_rawDesc = "" +
 	"nodes_down\x18\x04 \x01(\x04R\tnodesDown\x12#\n" +
 	"\rnodes_unknown\x18\x05 \x01(\x04R\fnodesUnknown\x12-\n" +
 	"\x12managers_reachable\x18\x06 \x01(\x04R\x11managersReachable\x12\x16\n" +
-	"\x06alarms\x18\a \x01(\x04R\x06alarms\"\x90\x01\n" +
+	"\x06alarms\x18\a \x01(\x04R\x06alarms\"\xca\x01\n" +
 	"\vManagerLock\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"lock_state\x18\x02 \x01(\tR\tlockState\x12\"\n" +
 	"\runlock_key_id\x18\x03 \x01(\tR\vunlockKeyId\x12%\n" +
-	"\x0edek_generation\x18\x04 \x01(\x04R\rdekGeneration\"{\n" +
+	"\x0edek_generation\x18\x04 \x01(\x04R\rdekGeneration\x128\n" +
+	"\n" +
+	"protection\x18n \x01(\v2\x18.warden.v1.KeyProtectionR\n" +
+	"protection\"{\n" +
 	"\x12ControlLogsRequest\x12\x1e\n" +
 	"\n" +
 	"references\x18\x01 \x03(\tR\n" +
@@ -7291,43 +7357,44 @@ var file_control_proto_goTypes = []any{
 	nil,                               // 85: warden.v1.CreateVolumeRequest.LabelsEntry
 	(Kind)(0),                         // 86: warden.v1.Kind
 	(*Object)(nil),                    // 87: warden.v1.Object
-	(PlacementStrategy)(0),            // 88: warden.v1.PlacementStrategy
-	(RootPlace)(0),                    // 89: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 90: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 91: warden.v1.RootChain
-	(Role)(0),                         // 92: warden.v1.Role
-	(Availability)(0),                 // 93: warden.v1.Availability
-	(*Exposure)(nil),                  // 94: warden.v1.Exposure
-	(*HostPort)(nil),                  // 95: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 96: warden.v1.TaskPolicy
-	(Confinement)(0),                  // 97: warden.v1.Confinement
-	(*NetworkFinding)(nil),            // 98: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 99: warden.v1.ServiceSpec
-	(*ExecInput)(nil),                 // 100: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 101: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 102: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 103: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 104: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 105: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 106: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 107: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 108: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 109: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 110: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 111: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 112: warden.v1.BackupInput
-	(*ImagesReply)(nil),               // 113: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 114: warden.v1.LogChunk
-	(*ExecOutput)(nil),                // 115: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 116: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 117: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 118: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 119: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 120: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 121: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 122: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 123: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 124: warden.v1.BackupOutput
+	(*KeyProtection)(nil),             // 88: warden.v1.KeyProtection
+	(PlacementStrategy)(0),            // 89: warden.v1.PlacementStrategy
+	(RootPlace)(0),                    // 90: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 91: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 92: warden.v1.RootChain
+	(Role)(0),                         // 93: warden.v1.Role
+	(Availability)(0),                 // 94: warden.v1.Availability
+	(*Exposure)(nil),                  // 95: warden.v1.Exposure
+	(*HostPort)(nil),                  // 96: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 97: warden.v1.TaskPolicy
+	(Confinement)(0),                  // 98: warden.v1.Confinement
+	(*NetworkFinding)(nil),            // 99: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 100: warden.v1.ServiceSpec
+	(*ExecInput)(nil),                 // 101: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 102: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 103: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 104: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 105: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 106: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 107: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 108: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 109: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 110: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 111: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 112: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 113: warden.v1.BackupInput
+	(*ImagesReply)(nil),               // 114: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 115: warden.v1.LogChunk
+	(*ExecOutput)(nil),                // 116: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 117: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 118: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 119: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 120: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 121: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 122: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 123: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 124: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 125: warden.v1.BackupOutput
 }
 var file_control_proto_depIdxs = []int32{
 	86,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -7344,201 +7411,203 @@ var file_control_proto_depIdxs = []int32{
 	12,  // 11: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
 	13,  // 12: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
 	0,   // 13: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
-	1,   // 14: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	88,  // 15: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	89,  // 16: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	90,  // 17: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	91,  // 18: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	92,  // 19: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	93,  // 20: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	80,  // 21: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	92,  // 22: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	92,  // 23: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	94,  // 24: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	95,  // 25: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	96,  // 26: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	95,  // 27: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	95,  // 28: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	97,  // 29: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	81,  // 30: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	82,  // 31: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	36,  // 32: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	36,  // 33: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	98,  // 34: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	99,  // 35: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	99,  // 36: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	99,  // 37: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	45,  // 38: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	47,  // 39: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	33,  // 40: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	51,  // 41: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	51,  // 42: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	53,  // 43: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	53,  // 44: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	37,  // 45: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	38,  // 46: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	16,  // 47: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	49,  // 48: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	2,   // 49: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	50,  // 50: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	83,  // 51: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	84,  // 52: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	54,  // 53: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	85,  // 54: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	60,  // 55: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	14,  // 56: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	62,  // 57: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	68,  // 58: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	69,  // 59: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	71,  // 60: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	72,  // 61: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	64,  // 62: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	66,  // 63: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	65,  // 64: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	66,  // 65: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	63,  // 66: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	63,  // 67: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	70,  // 68: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	63,  // 69: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	63,  // 70: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	63,  // 71: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	64,  // 72: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	67,  // 73: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	73,  // 74: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	86,  // 75: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	86,  // 76: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	77,  // 77: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	3,   // 78: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	8,   // 79: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	17,  // 80: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	18,  // 81: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	19,  // 82: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	20,  // 83: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	21,  // 84: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	22,  // 85: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	23,  // 86: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	24,  // 87: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	26,  // 88: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	16,  // 89: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	28,  // 90: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	16,  // 91: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	29,  // 92: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	31,  // 93: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	32,  // 94: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	16,  // 95: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	33,  // 96: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	16,  // 97: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	34,  // 98: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	37,  // 99: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	38,  // 100: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	39,  // 101: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	16,  // 102: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	16,  // 103: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	16,  // 104: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	41,  // 105: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	43,  // 106: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	46,  // 107: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	40,  // 108: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	51,  // 109: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	53,  // 110: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	16,  // 111: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	52,  // 112: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	51,  // 113: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	53,  // 114: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	16,  // 115: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	55,  // 116: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	55,  // 117: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	57,  // 118: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	58,  // 119: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	59,  // 120: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	78,  // 121: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	74,  // 122: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	100, // 123: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	100, // 124: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	101, // 125: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	16,  // 126: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	75,  // 127: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	102, // 128: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	103, // 129: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	16,  // 130: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	104, // 131: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	105, // 132: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	106, // 133: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	107, // 134: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	108, // 135: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	109, // 136: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	110, // 137: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	111, // 138: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	16,  // 139: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	112, // 140: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	4,   // 141: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	10,  // 142: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	15,  // 143: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	15,  // 144: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	15,  // 145: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	15,  // 146: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 147: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 148: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	15,  // 149: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	25,  // 150: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	27,  // 151: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	15,  // 152: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	15,  // 153: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	15,  // 154: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	30,  // 155: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	15,  // 156: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	15,  // 157: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	15,  // 158: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	15,  // 159: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	15,  // 160: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	35,  // 161: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	15,  // 162: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	15,  // 163: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	15,  // 164: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	15,  // 165: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	15,  // 166: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	15,  // 167: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	42,  // 168: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	44,  // 169: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	48,  // 170: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	113, // 171: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	15,  // 172: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	54,  // 173: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	15,  // 174: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	15,  // 175: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	15,  // 176: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	54,  // 177: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	15,  // 178: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	56,  // 179: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	56,  // 180: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	15,  // 181: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	15,  // 182: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	61,  // 183: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	79,  // 184: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	114, // 185: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	115, // 186: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	115, // 187: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	116, // 188: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	15,  // 189: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	76,  // 190: warden.v1.Control.Events:output_type -> warden.v1.Event
-	117, // 191: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	15,  // 192: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	15,  // 193: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	118, // 194: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	119, // 195: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	15,  // 196: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	120, // 197: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	121, // 198: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	122, // 199: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	123, // 200: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	15,  // 201: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	15,  // 202: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	124, // 203: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	141, // [141:204] is the sub-list for method output_type
-	78,  // [78:141] is the sub-list for method input_type
-	78,  // [78:78] is the sub-list for extension type_name
-	78,  // [78:78] is the sub-list for extension extendee
-	0,   // [0:78] is the sub-list for field type_name
+	88,  // 14: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
+	1,   // 15: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
+	89,  // 16: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	90,  // 17: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	91,  // 18: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	92,  // 19: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	93,  // 20: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	94,  // 21: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	80,  // 22: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	93,  // 23: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	93,  // 24: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	95,  // 25: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	96,  // 26: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	97,  // 27: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	96,  // 28: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	96,  // 29: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	98,  // 30: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	81,  // 31: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	82,  // 32: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	36,  // 33: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	36,  // 34: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	99,  // 35: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	100, // 36: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	100, // 37: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	100, // 38: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	45,  // 39: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	47,  // 40: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	33,  // 41: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	51,  // 42: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	51,  // 43: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	53,  // 44: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	53,  // 45: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	37,  // 46: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	38,  // 47: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	16,  // 48: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	49,  // 49: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	2,   // 50: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	50,  // 51: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	83,  // 52: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	84,  // 53: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	54,  // 54: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	85,  // 55: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	60,  // 56: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	14,  // 57: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	62,  // 58: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	68,  // 59: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	69,  // 60: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	71,  // 61: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	72,  // 62: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	64,  // 63: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	66,  // 64: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	65,  // 65: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	66,  // 66: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	63,  // 67: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	63,  // 68: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	70,  // 69: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	63,  // 70: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	63,  // 71: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	63,  // 72: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	64,  // 73: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	67,  // 74: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	73,  // 75: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	88,  // 76: warden.v1.ManagerLock.protection:type_name -> warden.v1.KeyProtection
+	86,  // 77: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	86,  // 78: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	77,  // 79: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	3,   // 80: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	8,   // 81: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	17,  // 82: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	18,  // 83: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	19,  // 84: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	20,  // 85: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	21,  // 86: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	22,  // 87: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	23,  // 88: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	24,  // 89: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	26,  // 90: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	16,  // 91: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	28,  // 92: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	16,  // 93: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	29,  // 94: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	31,  // 95: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	32,  // 96: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	16,  // 97: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	33,  // 98: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	16,  // 99: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	34,  // 100: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	37,  // 101: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	38,  // 102: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	39,  // 103: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	16,  // 104: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	16,  // 105: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	16,  // 106: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	41,  // 107: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	43,  // 108: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	46,  // 109: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	40,  // 110: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	51,  // 111: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	53,  // 112: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	16,  // 113: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	52,  // 114: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	51,  // 115: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	53,  // 116: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	16,  // 117: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	55,  // 118: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	55,  // 119: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	57,  // 120: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	58,  // 121: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	59,  // 122: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	78,  // 123: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	74,  // 124: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	101, // 125: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	101, // 126: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	102, // 127: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	16,  // 128: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	75,  // 129: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	103, // 130: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	104, // 131: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	16,  // 132: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	105, // 133: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	106, // 134: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	107, // 135: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	108, // 136: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	109, // 137: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	110, // 138: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	111, // 139: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	112, // 140: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	16,  // 141: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	113, // 142: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	4,   // 143: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	10,  // 144: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	15,  // 145: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	15,  // 146: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	15,  // 147: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	15,  // 148: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 149: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 150: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	15,  // 151: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	25,  // 152: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	27,  // 153: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	15,  // 154: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	15,  // 155: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	15,  // 156: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	30,  // 157: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	15,  // 158: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	15,  // 159: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	15,  // 160: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	15,  // 161: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	15,  // 162: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	35,  // 163: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	15,  // 164: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	15,  // 165: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	15,  // 166: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	15,  // 167: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	15,  // 168: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	15,  // 169: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	42,  // 170: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	44,  // 171: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	48,  // 172: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	114, // 173: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	15,  // 174: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	54,  // 175: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	15,  // 176: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	15,  // 177: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	15,  // 178: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	54,  // 179: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	15,  // 180: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	56,  // 181: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	56,  // 182: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	15,  // 183: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	15,  // 184: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	61,  // 185: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	79,  // 186: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	115, // 187: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	116, // 188: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	116, // 189: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	117, // 190: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	15,  // 191: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	76,  // 192: warden.v1.Control.Events:output_type -> warden.v1.Event
+	118, // 193: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	15,  // 194: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	15,  // 195: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	119, // 196: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	120, // 197: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	15,  // 198: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	121, // 199: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	122, // 200: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	123, // 201: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	124, // 202: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	15,  // 203: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	15,  // 204: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	125, // 205: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	143, // [143:206] is the sub-list for method output_type
+	80,  // [80:143] is the sub-list for method input_type
+	80,  // [80:80] is the sub-list for extension type_name
+	80,  // [80:80] is the sub-list for extension extendee
+	0,   // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }

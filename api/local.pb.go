@@ -765,6 +765,8 @@ type InfoReply struct {
 	ApplyVersion uint32 `protobuf:"varint,22,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`
 	// The problems that keep this node from working, with the root cause first.
 	Troubles []*ErrorDetail `protobuf:"bytes,30,rep,name=troubles,proto3" json:"troubles,omitempty"`
+	// Weaknesses of this host that do not keep the node from working, such as swap.
+	Notes []string `protobuf:"bytes,110,rep,name=notes,proto3" json:"notes,omitempty"`
 	// What the node reports about itself, and the managers that it knows. Set only if
 	// InfoRequest.host is true.
 	Description *NodeDescription `protobuf:"bytes,31,opt,name=description,proto3" json:"description,omitempty"`
@@ -966,6 +968,13 @@ func (x *InfoReply) GetTroubles() []*ErrorDetail {
 	return nil
 }
 
+func (x *InfoReply) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
 func (x *InfoReply) GetDescription() *NodeDescription {
 	if x != nil {
 		return x.Description
@@ -1047,7 +1056,7 @@ const file_local_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"7\n" +
 	"\vInfoRequest\x12\x14\n" +
 	"\x05facts\x18\x01 \x01(\bR\x05facts\x12\x12\n" +
-	"\x04host\x18\x02 \x01(\bR\x04host\"\x98\a\n" +
+	"\x04host\x18\x02 \x01(\bR\x04host\"\xae\a\n" +
 	"\tInfoReply\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1d\n" +
 	"\n" +
@@ -1073,7 +1082,8 @@ const file_local_proto_rawDesc = "" +
 	"\x05facts\x18\x14 \x01(\v2\x10.warden.v1.FactsR\x05facts\x12%\n" +
 	"\x0eneeds_approval\x18\x15 \x01(\bR\rneedsApproval\x12#\n" +
 	"\rapply_version\x18\x16 \x01(\rR\fapplyVersion\x122\n" +
-	"\btroubles\x18\x1e \x03(\v2\x16.warden.v1.ErrorDetailR\btroubles\x12<\n" +
+	"\btroubles\x18\x1e \x03(\v2\x16.warden.v1.ErrorDetailR\btroubles\x12\x14\n" +
+	"\x05notes\x18n \x03(\tR\x05notes\x12<\n" +
 	"\vdescription\x18\x1f \x01(\v2\x1a.warden.v1.NodeDescriptionR\vdescription\x122\n" +
 	"\bmanagers\x18  \x03(\v2\x16.warden.v1.ManagerInfoR\bmanagers\x12\x1c\n" +
 	"\tdiscovery\x18! \x01(\tR\tdiscovery2\xed\x02\n" +

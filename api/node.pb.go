@@ -947,6 +947,7 @@ type LockState struct {
 	// The cluster's lock_generation. Of two lock states, the one with the higher generation wins.
 	Generation    uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
 	DekGeneration uint64 `protobuf:"varint,5,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	AutoUnlock    bool   `protobuf:"varint,110,opt,name=auto_unlock,json=autoUnlock,proto3" json:"auto_unlock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1016,6 +1017,77 @@ func (x *LockState) GetDekGeneration() uint64 {
 	return 0
 }
 
+func (x *LockState) GetAutoUnlock() bool {
+	if x != nil {
+		return x.AutoUnlock
+	}
+	return false
+}
+
+// KeyProtection is a manager's own report on how its host guards its keys.
+type KeyProtection struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if the key file holds a key that an unlock program has wrapped.
+	AutoUnlock bool `protobuf:"varint,1,opt,name=auto_unlock,json=autoUnlock,proto3" json:"auto_unlock,omitempty"`
+	// Why the last run of the unlock program failed. Empty if the run succeeded.
+	ProgramFailure string `protobuf:"bytes,2,opt,name=program_failure,json=programFailure,proto3" json:"program_failure,omitempty"`
+	// Weaknesses of the host, such as swap or a warning of the unlock program.
+	Notes         []string `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyProtection) Reset() {
+	*x = KeyProtection{}
+	mi := &file_node_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyProtection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyProtection) ProtoMessage() {}
+
+func (x *KeyProtection) ProtoReflect() protoreflect.Message {
+	mi := &file_node_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyProtection.ProtoReflect.Descriptor instead.
+func (*KeyProtection) Descriptor() ([]byte, []int) {
+	return file_node_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *KeyProtection) GetAutoUnlock() bool {
+	if x != nil {
+		return x.AutoUnlock
+	}
+	return false
+}
+
+func (x *KeyProtection) GetProgramFailure() string {
+	if x != nil {
+		return x.ProgramFailure
+	}
+	return ""
+}
+
+func (x *KeyProtection) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
 type InstallRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The certificates of the node, the issuing CA and the root, in this order, in DER.
@@ -1030,7 +1102,7 @@ type InstallRequest struct {
 
 func (x *InstallRequest) Reset() {
 	*x = InstallRequest{}
-	mi := &file_node_proto_msgTypes[15]
+	mi := &file_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1114,7 @@ func (x *InstallRequest) String() string {
 func (*InstallRequest) ProtoMessage() {}
 
 func (x *InstallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[15]
+	mi := &file_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1127,7 @@ func (x *InstallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallRequest.ProtoReflect.Descriptor instead.
 func (*InstallRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{15}
+	return file_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *InstallRequest) GetChain() [][]byte {
@@ -1101,7 +1173,7 @@ type InstallReply struct {
 
 func (x *InstallReply) Reset() {
 	*x = InstallReply{}
-	mi := &file_node_proto_msgTypes[16]
+	mi := &file_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1113,7 +1185,7 @@ func (x *InstallReply) String() string {
 func (*InstallReply) ProtoMessage() {}
 
 func (x *InstallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[16]
+	mi := &file_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1126,7 +1198,7 @@ func (x *InstallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallReply.ProtoReflect.Descriptor instead.
 func (*InstallReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{16}
+	return file_node_proto_rawDescGZIP(), []int{17}
 }
 
 type LogsRequest struct {
@@ -1143,7 +1215,7 @@ type LogsRequest struct {
 
 func (x *LogsRequest) Reset() {
 	*x = LogsRequest{}
-	mi := &file_node_proto_msgTypes[17]
+	mi := &file_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1227,7 @@ func (x *LogsRequest) String() string {
 func (*LogsRequest) ProtoMessage() {}
 
 func (x *LogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[17]
+	mi := &file_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1240,7 @@ func (x *LogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogsRequest.ProtoReflect.Descriptor instead.
 func (*LogsRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{17}
+	return file_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LogsRequest) GetTaskId() string {
@@ -1216,7 +1288,7 @@ type LogChunk struct {
 
 func (x *LogChunk) Reset() {
 	*x = LogChunk{}
-	mi := &file_node_proto_msgTypes[18]
+	mi := &file_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1300,7 @@ func (x *LogChunk) String() string {
 func (*LogChunk) ProtoMessage() {}
 
 func (x *LogChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[18]
+	mi := &file_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1313,7 @@ func (x *LogChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogChunk.ProtoReflect.Descriptor instead.
 func (*LogChunk) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{18}
+	return file_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LogChunk) GetTaskId() string {
@@ -1302,7 +1374,7 @@ type DeleteVolumeRequest struct {
 
 func (x *DeleteVolumeRequest) Reset() {
 	*x = DeleteVolumeRequest{}
-	mi := &file_node_proto_msgTypes[19]
+	mi := &file_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1386,7 @@ func (x *DeleteVolumeRequest) String() string {
 func (*DeleteVolumeRequest) ProtoMessage() {}
 
 func (x *DeleteVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[19]
+	mi := &file_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1399,7 @@ func (x *DeleteVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVolumeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{19}
+	return file_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteVolumeRequest) GetName() string {
@@ -1345,7 +1417,7 @@ type DeleteVolumeReply struct {
 
 func (x *DeleteVolumeReply) Reset() {
 	*x = DeleteVolumeReply{}
-	mi := &file_node_proto_msgTypes[20]
+	mi := &file_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1357,7 +1429,7 @@ func (x *DeleteVolumeReply) String() string {
 func (*DeleteVolumeReply) ProtoMessage() {}
 
 func (x *DeleteVolumeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[20]
+	mi := &file_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1370,7 +1442,7 @@ func (x *DeleteVolumeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVolumeReply.ProtoReflect.Descriptor instead.
 func (*DeleteVolumeReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{20}
+	return file_node_proto_rawDescGZIP(), []int{21}
 }
 
 type EvictRequest struct {
@@ -1384,7 +1456,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_node_proto_msgTypes[21]
+	mi := &file_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1396,7 +1468,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[21]
+	mi := &file_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1409,7 +1481,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{21}
+	return file_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EvictRequest) GetNodeId() string {
@@ -1441,7 +1513,7 @@ type EvictReply struct {
 
 func (x *EvictReply) Reset() {
 	*x = EvictReply{}
-	mi := &file_node_proto_msgTypes[22]
+	mi := &file_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1453,7 +1525,7 @@ func (x *EvictReply) String() string {
 func (*EvictReply) ProtoMessage() {}
 
 func (x *EvictReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[22]
+	mi := &file_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1466,7 +1538,7 @@ func (x *EvictReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictReply.ProtoReflect.Descriptor instead.
 func (*EvictReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{22}
+	return file_node_proto_rawDescGZIP(), []int{23}
 }
 
 // NetworkSet carries part of a node's network state. Package network merges the sets.
@@ -1483,7 +1555,7 @@ type NetworkSet struct {
 
 func (x *NetworkSet) Reset() {
 	*x = NetworkSet{}
-	mi := &file_node_proto_msgTypes[23]
+	mi := &file_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1567,7 @@ func (x *NetworkSet) String() string {
 func (*NetworkSet) ProtoMessage() {}
 
 func (x *NetworkSet) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[23]
+	mi := &file_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1580,7 @@ func (x *NetworkSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkSet.ProtoReflect.Descriptor instead.
 func (*NetworkSet) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{23}
+	return file_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NetworkSet) GetIndex() uint64 {
@@ -1555,7 +1627,7 @@ type NetworkSettings struct {
 
 func (x *NetworkSettings) Reset() {
 	*x = NetworkSettings{}
-	mi := &file_node_proto_msgTypes[24]
+	mi := &file_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1567,7 +1639,7 @@ func (x *NetworkSettings) String() string {
 func (*NetworkSettings) ProtoMessage() {}
 
 func (x *NetworkSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[24]
+	mi := &file_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1580,7 +1652,7 @@ func (x *NetworkSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkSettings.ProtoReflect.Descriptor instead.
 func (*NetworkSettings) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{24}
+	return file_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NetworkSettings) GetZone() string {
@@ -1669,7 +1741,7 @@ type NetworkScope struct {
 
 func (x *NetworkScope) Reset() {
 	*x = NetworkScope{}
-	mi := &file_node_proto_msgTypes[25]
+	mi := &file_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1681,7 +1753,7 @@ func (x *NetworkScope) String() string {
 func (*NetworkScope) ProtoMessage() {}
 
 func (x *NetworkScope) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[25]
+	mi := &file_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1694,7 +1766,7 @@ func (x *NetworkScope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkScope.ProtoReflect.Descriptor instead.
 func (*NetworkScope) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{25}
+	return file_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *NetworkScope) GetId() string {
@@ -1799,7 +1871,7 @@ type NetworkPeer struct {
 
 func (x *NetworkPeer) Reset() {
 	*x = NetworkPeer{}
-	mi := &file_node_proto_msgTypes[26]
+	mi := &file_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +1883,7 @@ func (x *NetworkPeer) String() string {
 func (*NetworkPeer) ProtoMessage() {}
 
 func (x *NetworkPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[26]
+	mi := &file_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +1896,7 @@ func (x *NetworkPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkPeer.ProtoReflect.Descriptor instead.
 func (*NetworkPeer) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{26}
+	return file_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NetworkPeer) GetNodeId() string {
@@ -1900,7 +1972,7 @@ type ServiceEndpoint struct {
 
 func (x *ServiceEndpoint) Reset() {
 	*x = ServiceEndpoint{}
-	mi := &file_node_proto_msgTypes[27]
+	mi := &file_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1912,7 +1984,7 @@ func (x *ServiceEndpoint) String() string {
 func (*ServiceEndpoint) ProtoMessage() {}
 
 func (x *ServiceEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[27]
+	mi := &file_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1925,7 +1997,7 @@ func (x *ServiceEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceEndpoint.ProtoReflect.Descriptor instead.
 func (*ServiceEndpoint) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{27}
+	return file_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ServiceEndpoint) GetServiceId() string {
@@ -1991,7 +2063,7 @@ type TaskEndpoint struct {
 
 func (x *TaskEndpoint) Reset() {
 	*x = TaskEndpoint{}
-	mi := &file_node_proto_msgTypes[28]
+	mi := &file_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2003,7 +2075,7 @@ func (x *TaskEndpoint) String() string {
 func (*TaskEndpoint) ProtoMessage() {}
 
 func (x *TaskEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[28]
+	mi := &file_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2016,7 +2088,7 @@ func (x *TaskEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskEndpoint.ProtoReflect.Descriptor instead.
 func (*TaskEndpoint) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{28}
+	return file_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TaskEndpoint) GetTaskId() string {
@@ -2104,7 +2176,7 @@ type NetworkAck struct {
 
 func (x *NetworkAck) Reset() {
 	*x = NetworkAck{}
-	mi := &file_node_proto_msgTypes[29]
+	mi := &file_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2116,7 +2188,7 @@ func (x *NetworkAck) String() string {
 func (*NetworkAck) ProtoMessage() {}
 
 func (x *NetworkAck) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[29]
+	mi := &file_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2129,7 +2201,7 @@ func (x *NetworkAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAck.ProtoReflect.Descriptor instead.
 func (*NetworkAck) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{29}
+	return file_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NetworkAck) GetIndex() uint64 {
@@ -2165,7 +2237,7 @@ type CheckNetworkRequest struct {
 
 func (x *CheckNetworkRequest) Reset() {
 	*x = CheckNetworkRequest{}
-	mi := &file_node_proto_msgTypes[30]
+	mi := &file_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2177,7 +2249,7 @@ func (x *CheckNetworkRequest) String() string {
 func (*CheckNetworkRequest) ProtoMessage() {}
 
 func (x *CheckNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[30]
+	mi := &file_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2190,7 +2262,7 @@ func (x *CheckNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckNetworkRequest.ProtoReflect.Descriptor instead.
 func (*CheckNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{30}
+	return file_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckNetworkRequest) GetTaskId() string {
@@ -2218,7 +2290,7 @@ type CheckNetworkReply struct {
 
 func (x *CheckNetworkReply) Reset() {
 	*x = CheckNetworkReply{}
-	mi := &file_node_proto_msgTypes[31]
+	mi := &file_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2230,7 +2302,7 @@ func (x *CheckNetworkReply) String() string {
 func (*CheckNetworkReply) ProtoMessage() {}
 
 func (x *CheckNetworkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[31]
+	mi := &file_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2243,7 +2315,7 @@ func (x *CheckNetworkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckNetworkReply.ProtoReflect.Descriptor instead.
 func (*CheckNetworkReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{31}
+	return file_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CheckNetworkReply) GetFindings() []*NetworkFinding {
@@ -2275,7 +2347,7 @@ type NetworkFinding struct {
 
 func (x *NetworkFinding) Reset() {
 	*x = NetworkFinding{}
-	mi := &file_node_proto_msgTypes[32]
+	mi := &file_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2287,7 +2359,7 @@ func (x *NetworkFinding) String() string {
 func (*NetworkFinding) ProtoMessage() {}
 
 func (x *NetworkFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[32]
+	mi := &file_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2300,7 +2372,7 @@ func (x *NetworkFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkFinding.ProtoReflect.Descriptor instead.
 func (*NetworkFinding) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{32}
+	return file_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NetworkFinding) GetClass() string {
@@ -2343,7 +2415,7 @@ type ImagesRequest struct {
 
 func (x *ImagesRequest) Reset() {
 	*x = ImagesRequest{}
-	mi := &file_node_proto_msgTypes[33]
+	mi := &file_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2355,7 +2427,7 @@ func (x *ImagesRequest) String() string {
 func (*ImagesRequest) ProtoMessage() {}
 
 func (x *ImagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[33]
+	mi := &file_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2368,7 +2440,7 @@ func (x *ImagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagesRequest.ProtoReflect.Descriptor instead.
 func (*ImagesRequest) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{33}
+	return file_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ImagesRequest) GetPrune() bool {
@@ -2396,7 +2468,7 @@ type ImagesReply struct {
 
 func (x *ImagesReply) Reset() {
 	*x = ImagesReply{}
-	mi := &file_node_proto_msgTypes[34]
+	mi := &file_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2408,7 +2480,7 @@ func (x *ImagesReply) String() string {
 func (*ImagesReply) ProtoMessage() {}
 
 func (x *ImagesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[34]
+	mi := &file_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2421,7 +2493,7 @@ func (x *ImagesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagesReply.ProtoReflect.Descriptor instead.
 func (*ImagesReply) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{34}
+	return file_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ImagesReply) GetImages() []*NodeImage {
@@ -2454,7 +2526,7 @@ type NodeImage struct {
 
 func (x *NodeImage) Reset() {
 	*x = NodeImage{}
-	mi := &file_node_proto_msgTypes[35]
+	mi := &file_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2538,7 @@ func (x *NodeImage) String() string {
 func (*NodeImage) ProtoMessage() {}
 
 func (x *NodeImage) ProtoReflect() protoreflect.Message {
-	mi := &file_node_proto_msgTypes[35]
+	mi := &file_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2551,7 @@ func (x *NodeImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeImage.ProtoReflect.Descriptor instead.
 func (*NodeImage) Descriptor() ([]byte, []int) {
-	return file_node_proto_rawDescGZIP(), []int{35}
+	return file_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *NodeImage) GetId() string {
@@ -2585,7 +2657,7 @@ const file_node_proto_rawDesc = "" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"\x1e\n" +
 	"\n" +
 	"RenewReply\x12\x10\n" +
-	"\x03csr\x18\x01 \x01(\fR\x03csr\"\xa3\x01\n" +
+	"\x03csr\x18\x01 \x01(\fR\x03csr\"\xc4\x01\n" +
 	"\tLockState\x12\x1a\n" +
 	"\bautolock\x18\x01 \x01(\bR\bautolock\x12\x1c\n" +
 	"\trecipient\x18\x02 \x01(\fR\trecipient\x12\x15\n" +
@@ -2593,7 +2665,14 @@ const file_node_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x04 \x01(\x04R\n" +
 	"generation\x12%\n" +
-	"\x0edek_generation\x18\x05 \x01(\x04R\rdekGeneration\"\xbd\x01\n" +
+	"\x0edek_generation\x18\x05 \x01(\x04R\rdekGeneration\x12\x1f\n" +
+	"\vauto_unlock\x18n \x01(\bR\n" +
+	"autoUnlock\"o\n" +
+	"\rKeyProtection\x12\x1f\n" +
+	"\vauto_unlock\x18\x01 \x01(\bR\n" +
+	"autoUnlock\x12'\n" +
+	"\x0fprogram_failure\x18\x02 \x01(\tR\x0eprogramFailure\x12\x14\n" +
+	"\x05notes\x18\x03 \x03(\tR\x05notes\"\xbd\x01\n" +
 	"\x0eInstallRequest\x12\x14\n" +
 	"\x05chain\x18\x01 \x03(\fR\x05chain\x12#\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x0f.warden.v1.RoleR\x04role\x12\x12\n" +
@@ -2751,7 +2830,7 @@ func file_node_proto_rawDescGZIP() []byte {
 }
 
 var file_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_node_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_node_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_node_proto_goTypes = []any{
 	(LineEnd)(0),                // 0: warden.v1.LineEnd
 	(*ManagerInfo)(nil),         // 1: warden.v1.ManagerInfo
@@ -2769,102 +2848,103 @@ var file_node_proto_goTypes = []any{
 	(*RenewRequest)(nil),        // 13: warden.v1.RenewRequest
 	(*RenewReply)(nil),          // 14: warden.v1.RenewReply
 	(*LockState)(nil),           // 15: warden.v1.LockState
-	(*InstallRequest)(nil),      // 16: warden.v1.InstallRequest
-	(*InstallReply)(nil),        // 17: warden.v1.InstallReply
-	(*LogsRequest)(nil),         // 18: warden.v1.LogsRequest
-	(*LogChunk)(nil),            // 19: warden.v1.LogChunk
-	(*DeleteVolumeRequest)(nil), // 20: warden.v1.DeleteVolumeRequest
-	(*DeleteVolumeReply)(nil),   // 21: warden.v1.DeleteVolumeReply
-	(*EvictRequest)(nil),        // 22: warden.v1.EvictRequest
-	(*EvictReply)(nil),          // 23: warden.v1.EvictReply
-	(*NetworkSet)(nil),          // 24: warden.v1.NetworkSet
-	(*NetworkSettings)(nil),     // 25: warden.v1.NetworkSettings
-	(*NetworkScope)(nil),        // 26: warden.v1.NetworkScope
-	(*NetworkPeer)(nil),         // 27: warden.v1.NetworkPeer
-	(*ServiceEndpoint)(nil),     // 28: warden.v1.ServiceEndpoint
-	(*TaskEndpoint)(nil),        // 29: warden.v1.TaskEndpoint
-	(*NetworkAck)(nil),          // 30: warden.v1.NetworkAck
-	(*CheckNetworkRequest)(nil), // 31: warden.v1.CheckNetworkRequest
-	(*CheckNetworkReply)(nil),   // 32: warden.v1.CheckNetworkReply
-	(*NetworkFinding)(nil),      // 33: warden.v1.NetworkFinding
-	(*ImagesRequest)(nil),       // 34: warden.v1.ImagesRequest
-	(*ImagesReply)(nil),         // 35: warden.v1.ImagesReply
-	(*NodeImage)(nil),           // 36: warden.v1.NodeImage
-	nil,                         // 37: warden.v1.NetworkAck.HaveEntry
-	nil,                         // 38: warden.v1.NetworkAck.SumsEntry
-	(*OldRoot)(nil),             // 39: warden.v1.OldRoot
-	(*NodeDescription)(nil),     // 40: warden.v1.NodeDescription
-	(*Task)(nil),                // 41: warden.v1.Task
-	(*TaskPolicy)(nil),          // 42: warden.v1.TaskPolicy
-	(*TaskStatus)(nil),          // 43: warden.v1.TaskStatus
-	(Role)(0),                   // 44: warden.v1.Role
-	(*HostPort)(nil),            // 45: warden.v1.HostPort
-	(*Network)(nil),             // 46: warden.v1.Network
-	(*TunnelKey)(nil),           // 47: warden.v1.TunnelKey
-	(*PortConfig)(nil),          // 48: warden.v1.PortConfig
-	(*ExecInput)(nil),           // 49: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 50: warden.v1.SignalRequest
-	(*ExecOutput)(nil),          // 51: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 52: warden.v1.SignalReply
+	(*KeyProtection)(nil),       // 16: warden.v1.KeyProtection
+	(*InstallRequest)(nil),      // 17: warden.v1.InstallRequest
+	(*InstallReply)(nil),        // 18: warden.v1.InstallReply
+	(*LogsRequest)(nil),         // 19: warden.v1.LogsRequest
+	(*LogChunk)(nil),            // 20: warden.v1.LogChunk
+	(*DeleteVolumeRequest)(nil), // 21: warden.v1.DeleteVolumeRequest
+	(*DeleteVolumeReply)(nil),   // 22: warden.v1.DeleteVolumeReply
+	(*EvictRequest)(nil),        // 23: warden.v1.EvictRequest
+	(*EvictReply)(nil),          // 24: warden.v1.EvictReply
+	(*NetworkSet)(nil),          // 25: warden.v1.NetworkSet
+	(*NetworkSettings)(nil),     // 26: warden.v1.NetworkSettings
+	(*NetworkScope)(nil),        // 27: warden.v1.NetworkScope
+	(*NetworkPeer)(nil),         // 28: warden.v1.NetworkPeer
+	(*ServiceEndpoint)(nil),     // 29: warden.v1.ServiceEndpoint
+	(*TaskEndpoint)(nil),        // 30: warden.v1.TaskEndpoint
+	(*NetworkAck)(nil),          // 31: warden.v1.NetworkAck
+	(*CheckNetworkRequest)(nil), // 32: warden.v1.CheckNetworkRequest
+	(*CheckNetworkReply)(nil),   // 33: warden.v1.CheckNetworkReply
+	(*NetworkFinding)(nil),      // 34: warden.v1.NetworkFinding
+	(*ImagesRequest)(nil),       // 35: warden.v1.ImagesRequest
+	(*ImagesReply)(nil),         // 36: warden.v1.ImagesReply
+	(*NodeImage)(nil),           // 37: warden.v1.NodeImage
+	nil,                         // 38: warden.v1.NetworkAck.HaveEntry
+	nil,                         // 39: warden.v1.NetworkAck.SumsEntry
+	(*OldRoot)(nil),             // 40: warden.v1.OldRoot
+	(*NodeDescription)(nil),     // 41: warden.v1.NodeDescription
+	(*Task)(nil),                // 42: warden.v1.Task
+	(*TaskPolicy)(nil),          // 43: warden.v1.TaskPolicy
+	(*TaskStatus)(nil),          // 44: warden.v1.TaskStatus
+	(Role)(0),                   // 45: warden.v1.Role
+	(*HostPort)(nil),            // 46: warden.v1.HostPort
+	(*Network)(nil),             // 47: warden.v1.Network
+	(*TunnelKey)(nil),           // 48: warden.v1.TunnelKey
+	(*PortConfig)(nil),          // 49: warden.v1.PortConfig
+	(*ExecInput)(nil),           // 50: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 51: warden.v1.SignalRequest
+	(*ExecOutput)(nil),          // 52: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 53: warden.v1.SignalReply
 }
 var file_node_proto_depIdxs = []int32{
 	1,  // 0: warden.v1.ManagerList.managers:type_name -> warden.v1.ManagerInfo
-	39, // 1: warden.v1.ManagerList.old_roots:type_name -> warden.v1.OldRoot
-	40, // 2: warden.v1.DescribeReply.description:type_name -> warden.v1.NodeDescription
-	41, // 3: warden.v1.AssignmentSet.put_tasks:type_name -> warden.v1.Task
+	40, // 1: warden.v1.ManagerList.old_roots:type_name -> warden.v1.OldRoot
+	41, // 2: warden.v1.DescribeReply.description:type_name -> warden.v1.NodeDescription
+	42, // 3: warden.v1.AssignmentSet.put_tasks:type_name -> warden.v1.Task
 	5,  // 4: warden.v1.AssignmentSet.put_secrets:type_name -> warden.v1.SecretMaterial
 	2,  // 5: warden.v1.AssignmentSet.managers:type_name -> warden.v1.ManagerList
-	42, // 6: warden.v1.AssignmentSet.task_policy:type_name -> warden.v1.TaskPolicy
-	40, // 7: warden.v1.WatchReply.description:type_name -> warden.v1.NodeDescription
+	43, // 6: warden.v1.AssignmentSet.task_policy:type_name -> warden.v1.TaskPolicy
+	41, // 7: warden.v1.WatchReply.description:type_name -> warden.v1.NodeDescription
 	10, // 8: warden.v1.WatchReply.reports:type_name -> warden.v1.TaskReport
-	43, // 9: warden.v1.TaskReport.status:type_name -> warden.v1.TaskStatus
-	44, // 10: warden.v1.InstallRequest.role:type_name -> warden.v1.Role
+	44, // 9: warden.v1.TaskReport.status:type_name -> warden.v1.TaskStatus
+	45, // 10: warden.v1.InstallRequest.role:type_name -> warden.v1.Role
 	15, // 11: warden.v1.InstallRequest.lock:type_name -> warden.v1.LockState
 	2,  // 12: warden.v1.InstallRequest.managers:type_name -> warden.v1.ManagerList
 	0,  // 13: warden.v1.LogChunk.end:type_name -> warden.v1.LineEnd
-	25, // 14: warden.v1.NetworkSet.settings:type_name -> warden.v1.NetworkSettings
-	26, // 15: warden.v1.NetworkSet.scopes:type_name -> warden.v1.NetworkScope
-	45, // 16: warden.v1.NetworkSettings.host_ports:type_name -> warden.v1.HostPort
-	46, // 17: warden.v1.NetworkScope.network:type_name -> warden.v1.Network
-	27, // 18: warden.v1.NetworkScope.put_peers:type_name -> warden.v1.NetworkPeer
-	28, // 19: warden.v1.NetworkScope.put_services:type_name -> warden.v1.ServiceEndpoint
-	29, // 20: warden.v1.NetworkScope.put_tasks:type_name -> warden.v1.TaskEndpoint
-	47, // 21: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
-	48, // 22: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
-	45, // 23: warden.v1.TaskEndpoint.silent:type_name -> warden.v1.HostPort
-	37, // 24: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
-	38, // 25: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
-	33, // 26: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
-	33, // 27: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
-	36, // 28: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
+	26, // 14: warden.v1.NetworkSet.settings:type_name -> warden.v1.NetworkSettings
+	27, // 15: warden.v1.NetworkSet.scopes:type_name -> warden.v1.NetworkScope
+	46, // 16: warden.v1.NetworkSettings.host_ports:type_name -> warden.v1.HostPort
+	47, // 17: warden.v1.NetworkScope.network:type_name -> warden.v1.Network
+	28, // 18: warden.v1.NetworkScope.put_peers:type_name -> warden.v1.NetworkPeer
+	29, // 19: warden.v1.NetworkScope.put_services:type_name -> warden.v1.ServiceEndpoint
+	30, // 20: warden.v1.NetworkScope.put_tasks:type_name -> warden.v1.TaskEndpoint
+	48, // 21: warden.v1.NetworkPeer.keys:type_name -> warden.v1.TunnelKey
+	49, // 22: warden.v1.ServiceEndpoint.ports:type_name -> warden.v1.PortConfig
+	46, // 23: warden.v1.TaskEndpoint.silent:type_name -> warden.v1.HostPort
+	38, // 24: warden.v1.NetworkAck.have:type_name -> warden.v1.NetworkAck.HaveEntry
+	39, // 25: warden.v1.NetworkAck.sums:type_name -> warden.v1.NetworkAck.SumsEntry
+	34, // 26: warden.v1.CheckNetworkReply.findings:type_name -> warden.v1.NetworkFinding
+	34, // 27: warden.v1.CheckNetworkReply.notes:type_name -> warden.v1.NetworkFinding
+	37, // 28: warden.v1.ImagesReply.images:type_name -> warden.v1.NodeImage
 	3,  // 29: warden.v1.Session.Describe:input_type -> warden.v1.DescribeRequest
 	6,  // 30: warden.v1.Session.Assign:input_type -> warden.v1.AssignmentSet
 	8,  // 31: warden.v1.Session.Watch:input_type -> warden.v1.WatchRequest
 	13, // 32: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
-	16, // 33: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
-	24, // 34: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
-	31, // 35: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
-	34, // 36: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
-	18, // 37: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
-	49, // 38: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
-	50, // 39: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
-	20, // 40: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
+	17, // 33: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
+	25, // 34: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
+	32, // 35: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
+	35, // 36: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
+	19, // 37: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
+	50, // 38: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
+	51, // 39: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
+	21, // 40: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
 	11, // 41: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
-	22, // 42: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
+	23, // 42: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
 	4,  // 43: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
 	7,  // 44: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
 	9,  // 45: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
 	14, // 46: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	17, // 47: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	30, // 48: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	32, // 49: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	35, // 50: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
-	19, // 51: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	51, // 52: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
-	52, // 53: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
-	21, // 54: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	18, // 47: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	31, // 48: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	33, // 49: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	36, // 50: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	20, // 51: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	52, // 52: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
+	53, // 53: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
+	22, // 54: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
 	12, // 55: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
-	23, // 56: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	24, // 56: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
 	43, // [43:57] is the sub-list for method output_type
 	29, // [29:43] is the sub-list for method input_type
 	29, // [29:29] is the sub-list for extension type_name
@@ -2885,7 +2965,7 @@ func file_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_proto_rawDesc), len(file_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

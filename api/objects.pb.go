@@ -1389,6 +1389,9 @@ type Cluster struct {
 	// The X25519 public key of the unlock key. Empty if autolock is off.
 	UnlockRecipient []byte `protobuf:"bytes,11,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
 	UnlockKeyId     string `protobuf:"bytes,12,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	// True if managers may unlock themselves with their unlock programs. Requires autolock and apply
+	// version 10.
+	AutoUnlock bool `protobuf:"varint,110,opt,name=auto_unlock,json=autoUnlock,proto3" json:"auto_unlock,omitempty"`
 	// The Tink AEAD keyset. Only managers can read the keyset, because all state on disk is sealed.
 	Keyset           []byte `protobuf:"bytes,13,opt,name=keyset,proto3" json:"keyset,omitempty"`
 	KeysetGeneration uint64 `protobuf:"varint,14,opt,name=keyset_generation,json=keysetGeneration,proto3" json:"keyset_generation,omitempty"`
@@ -1399,7 +1402,7 @@ type Cluster struct {
 	RotatedIndex uint64 `protobuf:"varint,17,opt,name=rotated_index,json=rotatedIndex,proto3" json:"rotated_index,omitempty"`
 	// The concatenated SHA-256 sums of the issuing CA certificates that the cluster does not accept.
 	DistrustedIssuers []byte `protobuf:"bytes,16,opt,name=distrusted_issuers,json=distrustedIssuers,proto3" json:"distrusted_issuers,omitempty"`
-	// Increases with each change of autolock or unlock_recipient.
+	// Increases with each change of autolock, unlock_recipient or auto_unlock.
 	LockGeneration uint64 `protobuf:"varint,18,opt,name=lock_generation,json=lockGeneration,proto3" json:"lock_generation,omitempty"`
 	// A manager replaces its data encryption key (DEK) and its node key if they belong to an older
 	// generation than this one.
@@ -1591,6 +1594,13 @@ func (x *Cluster) GetUnlockKeyId() string {
 		return x.UnlockKeyId
 	}
 	return ""
+}
+
+func (x *Cluster) GetAutoUnlock() bool {
+	if x != nil {
+		return x.AutoUnlock
+	}
+	return false
 }
 
 func (x *Cluster) GetKeyset() []byte {
@@ -7483,7 +7493,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xc1\x0f\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xe2\x0f\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -7497,7 +7507,9 @@ const file_objects_proto_rawDesc = "" +
 	"\bautolock\x18\n" +
 	" \x01(\bR\bautolock\x12)\n" +
 	"\x10unlock_recipient\x18\v \x01(\fR\x0funlockRecipient\x12\"\n" +
-	"\runlock_key_id\x18\f \x01(\tR\vunlockKeyId\x12\x16\n" +
+	"\runlock_key_id\x18\f \x01(\tR\vunlockKeyId\x12\x1f\n" +
+	"\vauto_unlock\x18n \x01(\bR\n" +
+	"autoUnlock\x12\x16\n" +
 	"\x06keyset\x18\r \x01(\fR\x06keyset\x12+\n" +
 	"\x11keyset_generation\x18\x0e \x01(\x04R\x10keysetGeneration\x12#\n" +
 	"\rapply_version\x18\x0f \x01(\rR\fapplyVersion\x12#\n" +

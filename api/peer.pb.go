@@ -668,7 +668,8 @@ type ReportRequest struct {
 	// The ID of the unlock key that seals the manager's key file. Empty if the file is not sealed.
 	UnlockKeyId string `protobuf:"bytes,7,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
 	// The generation of the manager's data encryption key (DEK).
-	DekGeneration uint64 `protobuf:"varint,8,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	DekGeneration uint64         `protobuf:"varint,8,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
+	Protection    *KeyProtection `protobuf:"bytes,110,opt,name=protection,proto3" json:"protection,omitempty"`
 	// The newest apply version that the manager supports. 0 means 1.
 	ApplyVersion uint32 `protobuf:"varint,9,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`
 	// The source IP addresses of the other managers' connections, by node ID.
@@ -773,6 +774,13 @@ func (x *ReportRequest) GetDekGeneration() uint64 {
 		return x.DekGeneration
 	}
 	return 0
+}
+
+func (x *ReportRequest) GetProtection() *KeyProtection {
+	if x != nil {
+		return x.Protection
+	}
+	return nil
 }
 
 func (x *ReportRequest) GetApplyVersion() uint32 {
@@ -1012,7 +1020,7 @@ const file_peer_proto_rawDesc = "" +
 	"renewError\"X\n" +
 	"\x0eNodeTaskReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12-\n" +
-	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xa4\x06\n" +
+	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xde\x06\n" +
 	"\rReportRequest\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12/\n" +
 	"\x06claims\x18\x02 \x03(\v2\x17.warden.v1.SessionClaimR\x06claims\x12/\n" +
@@ -1022,7 +1030,10 @@ const file_peer_proto_rawDesc = "" +
 	"\atime_ns\x18\x05 \x01(\x03R\x06timeNs\x12(\n" +
 	"\x06alarms\x18\x06 \x03(\v2\x10.warden.v1.AlarmR\x06alarms\x12\"\n" +
 	"\runlock_key_id\x18\a \x01(\tR\vunlockKeyId\x12%\n" +
-	"\x0edek_generation\x18\b \x01(\x04R\rdekGeneration\x12#\n" +
+	"\x0edek_generation\x18\b \x01(\x04R\rdekGeneration\x128\n" +
+	"\n" +
+	"protection\x18n \x01(\v2\x18.warden.v1.KeyProtectionR\n" +
+	"protection\x12#\n" +
 	"\rapply_version\x18\t \x01(\rR\fapplyVersion\x12?\n" +
 	"\aorigins\x18\n" +
 	" \x03(\v2%.warden.v1.ReportRequest.OriginsEntryR\aorigins\x12?\n" +
@@ -1101,20 +1112,21 @@ var file_peer_proto_goTypes = []any{
 	(*Actor)(nil),               // 19: warden.v1.Actor
 	(*NodeDescription)(nil),     // 20: warden.v1.NodeDescription
 	(*TaskReport)(nil),          // 21: warden.v1.TaskReport
-	(*LogsRequest)(nil),         // 22: warden.v1.LogsRequest
-	(*ExecInput)(nil),           // 23: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 24: warden.v1.SignalRequest
-	(*Command)(nil),             // 25: warden.v1.Command
-	(*CheckAuditRequest)(nil),   // 26: warden.v1.CheckAuditRequest
-	(*LogChunk)(nil),            // 27: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 28: warden.v1.CheckNetworkReply
-	(*DeleteVolumeReply)(nil),   // 29: warden.v1.DeleteVolumeReply
-	(*ImagesReply)(nil),         // 30: warden.v1.ImagesReply
-	(*ExecOutput)(nil),          // 31: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 32: warden.v1.SignalReply
-	(*Result)(nil),              // 33: warden.v1.Result
-	(*LockState)(nil),           // 34: warden.v1.LockState
-	(*AuditCopy)(nil),           // 35: warden.v1.AuditCopy
+	(*KeyProtection)(nil),       // 22: warden.v1.KeyProtection
+	(*LogsRequest)(nil),         // 23: warden.v1.LogsRequest
+	(*ExecInput)(nil),           // 24: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 25: warden.v1.SignalRequest
+	(*Command)(nil),             // 26: warden.v1.Command
+	(*CheckAuditRequest)(nil),   // 27: warden.v1.CheckAuditRequest
+	(*LogChunk)(nil),            // 28: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 29: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 30: warden.v1.DeleteVolumeReply
+	(*ImagesReply)(nil),         // 31: warden.v1.ImagesReply
+	(*ExecOutput)(nil),          // 32: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 33: warden.v1.SignalReply
+	(*Result)(nil),              // 34: warden.v1.Result
+	(*LockState)(nil),           // 35: warden.v1.LockState
+	(*AuditCopy)(nil),           // 36: warden.v1.AuditCopy
 }
 var file_peer_proto_depIdxs = []int32{
 	16, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
@@ -1126,38 +1138,39 @@ var file_peer_proto_depIdxs = []int32{
 	9,  // 6: warden.v1.ReportRequest.claims:type_name -> warden.v1.SessionClaim
 	10, // 7: warden.v1.ReportRequest.tasks:type_name -> warden.v1.NodeTaskReport
 	12, // 8: warden.v1.ReportRequest.alarms:type_name -> warden.v1.Alarm
-	14, // 9: warden.v1.ReportRequest.origins:type_name -> warden.v1.ReportRequest.OriginsEntry
-	15, // 10: warden.v1.ReportRequest.waiting:type_name -> warden.v1.ReportRequest.WaitingEntry
-	3,  // 11: warden.v1.ReportRequest.audit_held:type_name -> warden.v1.AuditSpan
-	7,  // 12: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
-	11, // 13: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
-	22, // 14: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
-	4,  // 15: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
-	5,  // 16: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
-	6,  // 17: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
-	23, // 18: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
-	24, // 19: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
-	25, // 20: warden.v1.Peer.Propose:input_type -> warden.v1.Command
-	0,  // 21: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	26, // 22: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
-	1,  // 23: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
-	8,  // 24: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	13, // 25: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	27, // 26: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	28, // 27: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	29, // 28: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
-	30, // 29: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
-	31, // 30: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
-	32, // 31: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
-	33, // 32: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	34, // 33: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	35, // 34: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
-	2,  // 35: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
-	24, // [24:36] is the sub-list for method output_type
-	12, // [12:24] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	22, // 9: warden.v1.ReportRequest.protection:type_name -> warden.v1.KeyProtection
+	14, // 10: warden.v1.ReportRequest.origins:type_name -> warden.v1.ReportRequest.OriginsEntry
+	15, // 11: warden.v1.ReportRequest.waiting:type_name -> warden.v1.ReportRequest.WaitingEntry
+	3,  // 12: warden.v1.ReportRequest.audit_held:type_name -> warden.v1.AuditSpan
+	7,  // 13: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
+	11, // 14: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
+	23, // 15: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
+	4,  // 16: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
+	5,  // 17: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
+	6,  // 18: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
+	24, // 19: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
+	25, // 20: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
+	26, // 21: warden.v1.Peer.Propose:input_type -> warden.v1.Command
+	0,  // 22: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
+	27, // 23: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
+	1,  // 24: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
+	8,  // 25: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	13, // 26: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	28, // 27: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	29, // 28: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	30, // 29: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	31, // 30: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	32, // 31: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
+	33, // 32: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
+	34, // 33: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	35, // 34: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	36, // 35: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
+	2,  // 36: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
+	25, // [25:37] is the sub-list for method output_type
+	13, // [13:25] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
