@@ -1362,6 +1362,8 @@ type UpdateClusterRequest struct {
 	UnlockRecipient []byte `protobuf:"bytes,3,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
 	// Whether managers may unlock themselves. If absent, the setting is unchanged.
 	AutoUnlock *bool `protobuf:"varint,110,opt,name=auto_unlock,json=autoUnlock,proto3,oneof" json:"auto_unlock,omitempty"`
+	// Set if the caller has split the new unlock key into shares.
+	UnlockShares *KeyShares `protobuf:"bytes,100,opt,name=unlock_shares,json=unlockShares,proto3" json:"unlock_shares,omitempty"`
 	// Additional IP prefixes for task addresses and virtual IPs.
 	AddressPoolsAdd []string `protobuf:"bytes,4,rep,name=address_pools_add,json=addressPoolsAdd,proto3" json:"address_pools_add,omitempty"`
 	// If unspecified, the strategy is unchanged.
@@ -1434,6 +1436,13 @@ func (x *UpdateClusterRequest) GetAutoUnlock() bool {
 	return false
 }
 
+func (x *UpdateClusterRequest) GetUnlockShares() *KeyShares {
+	if x != nil {
+		return x.UnlockShares
+	}
+	return nil
+}
+
 func (x *UpdateClusterRequest) GetAddressPoolsAdd() []string {
 	if x != nil {
 		return x.AddressPoolsAdd
@@ -1473,8 +1482,10 @@ type RotateUnlockKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The X25519 public key of the new unlock key.
 	UnlockRecipient []byte `protobuf:"bytes,1,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Set if the caller has split the new unlock key into shares.
+	UnlockShares  *KeyShares `protobuf:"bytes,100,opt,name=unlock_shares,json=unlockShares,proto3" json:"unlock_shares,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RotateUnlockKeyRequest) Reset() {
@@ -1510,6 +1521,13 @@ func (*RotateUnlockKeyRequest) Descriptor() ([]byte, []int) {
 func (x *RotateUnlockKeyRequest) GetUnlockRecipient() []byte {
 	if x != nil {
 		return x.UnlockRecipient
+	}
+	return nil
+}
+
+func (x *RotateUnlockKeyRequest) GetUnlockShares() *KeyShares {
+	if x != nil {
+		return x.UnlockShares
 	}
 	return nil
 }
@@ -6698,22 +6716,24 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\xac\x03\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\xe7\x03\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
 	"\x10unlock_recipient\x18\x03 \x01(\fR\x0funlockRecipient\x12$\n" +
 	"\vauto_unlock\x18n \x01(\bH\x01R\n" +
-	"autoUnlock\x88\x01\x01\x12*\n" +
+	"autoUnlock\x88\x01\x01\x129\n" +
+	"\runlock_shares\x18d \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\x12*\n" +
 	"\x11address_pools_add\x18\x04 \x03(\tR\x0faddressPoolsAdd\x12K\n" +
 	"\x12placement_strategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategy\x12$\n" +
 	"\x0edata_path_port\x18\x06 \x01(\rR\fdataPathPort\x12,\n" +
 	"\x12audit_retention_ns\x18\a \x01(\x03R\x10auditRetentionNs\x12\x18\n" +
 	"\aversion\x18\b \x01(\x04R\aversionB\v\n" +
 	"\t_autolockB\x0e\n" +
-	"\f_auto_unlock\"C\n" +
+	"\f_auto_unlock\"~\n" +
 	"\x16RotateUnlockKeyRequest\x12)\n" +
-	"\x10unlock_recipient\x18\x01 \x01(\fR\x0funlockRecipient\"\x12\n" +
+	"\x10unlock_recipient\x18\x01 \x01(\fR\x0funlockRecipient\x129\n" +
+	"\runlock_shares\x18d \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\"\x12\n" +
 	"\x10RotateDEKRequest\"\x16\n" +
 	"\x14RotateIssuingRequest\"\x17\n" +
 	"\x15RequestIssuingRequest\"\xf6\x02\n" +
@@ -7358,43 +7378,44 @@ var file_control_proto_goTypes = []any{
 	(Kind)(0),                         // 86: warden.v1.Kind
 	(*Object)(nil),                    // 87: warden.v1.Object
 	(*KeyProtection)(nil),             // 88: warden.v1.KeyProtection
-	(PlacementStrategy)(0),            // 89: warden.v1.PlacementStrategy
-	(RootPlace)(0),                    // 90: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 91: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 92: warden.v1.RootChain
-	(Role)(0),                         // 93: warden.v1.Role
-	(Availability)(0),                 // 94: warden.v1.Availability
-	(*Exposure)(nil),                  // 95: warden.v1.Exposure
-	(*HostPort)(nil),                  // 96: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 97: warden.v1.TaskPolicy
-	(Confinement)(0),                  // 98: warden.v1.Confinement
-	(*NetworkFinding)(nil),            // 99: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 100: warden.v1.ServiceSpec
-	(*ExecInput)(nil),                 // 101: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 102: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 103: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 104: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 105: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 106: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 107: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 108: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 109: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 110: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 111: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 112: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 113: warden.v1.BackupInput
-	(*ImagesReply)(nil),               // 114: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 115: warden.v1.LogChunk
-	(*ExecOutput)(nil),                // 116: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 117: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 118: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 119: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 120: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 121: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 122: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 123: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 124: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 125: warden.v1.BackupOutput
+	(*KeyShares)(nil),                 // 89: warden.v1.KeyShares
+	(PlacementStrategy)(0),            // 90: warden.v1.PlacementStrategy
+	(RootPlace)(0),                    // 91: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 92: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 93: warden.v1.RootChain
+	(Role)(0),                         // 94: warden.v1.Role
+	(Availability)(0),                 // 95: warden.v1.Availability
+	(*Exposure)(nil),                  // 96: warden.v1.Exposure
+	(*HostPort)(nil),                  // 97: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 98: warden.v1.TaskPolicy
+	(Confinement)(0),                  // 99: warden.v1.Confinement
+	(*NetworkFinding)(nil),            // 100: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 101: warden.v1.ServiceSpec
+	(*ExecInput)(nil),                 // 102: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 103: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 104: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 105: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 106: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 107: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 108: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 109: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 110: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 111: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 112: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 113: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 114: warden.v1.BackupInput
+	(*ImagesReply)(nil),               // 115: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 116: warden.v1.LogChunk
+	(*ExecOutput)(nil),                // 117: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 118: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 119: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 120: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 121: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 122: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 123: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 124: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 125: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 126: warden.v1.BackupOutput
 }
 var file_control_proto_depIdxs = []int32{
 	86,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -7413,201 +7434,203 @@ var file_control_proto_depIdxs = []int32{
 	0,   // 13: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
 	88,  // 14: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
 	1,   // 15: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	89,  // 16: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	90,  // 17: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	91,  // 18: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	92,  // 19: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	93,  // 20: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	94,  // 21: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	80,  // 22: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	93,  // 23: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	93,  // 24: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	95,  // 25: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	96,  // 26: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	97,  // 27: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	96,  // 28: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	96,  // 29: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	98,  // 30: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	81,  // 31: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	82,  // 32: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	36,  // 33: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	36,  // 34: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	99,  // 35: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	100, // 36: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	100, // 37: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	100, // 38: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	45,  // 39: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	47,  // 40: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	33,  // 41: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	51,  // 42: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	51,  // 43: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	53,  // 44: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	53,  // 45: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	37,  // 46: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	38,  // 47: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	16,  // 48: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	49,  // 49: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	2,   // 50: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	50,  // 51: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	83,  // 52: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	84,  // 53: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	54,  // 54: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	85,  // 55: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	60,  // 56: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	14,  // 57: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	62,  // 58: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	68,  // 59: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	69,  // 60: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	71,  // 61: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	72,  // 62: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	64,  // 63: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	66,  // 64: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	65,  // 65: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	66,  // 66: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	63,  // 67: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	63,  // 68: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	70,  // 69: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	63,  // 70: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	63,  // 71: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	63,  // 72: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	64,  // 73: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	67,  // 74: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	73,  // 75: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	88,  // 76: warden.v1.ManagerLock.protection:type_name -> warden.v1.KeyProtection
-	86,  // 77: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	86,  // 78: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	77,  // 79: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	3,   // 80: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	8,   // 81: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	17,  // 82: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	18,  // 83: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	19,  // 84: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	20,  // 85: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	21,  // 86: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	22,  // 87: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	23,  // 88: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	24,  // 89: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	26,  // 90: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	16,  // 91: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	28,  // 92: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	16,  // 93: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	29,  // 94: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	31,  // 95: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	32,  // 96: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	16,  // 97: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	33,  // 98: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	16,  // 99: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	34,  // 100: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	37,  // 101: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	38,  // 102: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	39,  // 103: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	16,  // 104: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	16,  // 105: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	16,  // 106: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	41,  // 107: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	43,  // 108: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	46,  // 109: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	40,  // 110: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	51,  // 111: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	53,  // 112: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	16,  // 113: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	52,  // 114: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	51,  // 115: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	53,  // 116: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	16,  // 117: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	55,  // 118: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	55,  // 119: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	57,  // 120: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	58,  // 121: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	59,  // 122: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	78,  // 123: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	74,  // 124: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	101, // 125: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	101, // 126: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	102, // 127: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	16,  // 128: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	75,  // 129: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	103, // 130: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	104, // 131: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	16,  // 132: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	105, // 133: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	106, // 134: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	107, // 135: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	108, // 136: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	109, // 137: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	110, // 138: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	111, // 139: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	112, // 140: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	16,  // 141: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	113, // 142: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	4,   // 143: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	10,  // 144: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	15,  // 145: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	15,  // 146: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	15,  // 147: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	15,  // 148: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 149: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 150: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	15,  // 151: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	25,  // 152: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	27,  // 153: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	15,  // 154: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	15,  // 155: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	15,  // 156: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	30,  // 157: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	15,  // 158: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	15,  // 159: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	15,  // 160: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	15,  // 161: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	15,  // 162: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	35,  // 163: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	15,  // 164: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	15,  // 165: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	15,  // 166: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	15,  // 167: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	15,  // 168: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	15,  // 169: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	42,  // 170: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	44,  // 171: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	48,  // 172: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	114, // 173: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	15,  // 174: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	54,  // 175: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	15,  // 176: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	15,  // 177: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	15,  // 178: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	54,  // 179: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	15,  // 180: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	56,  // 181: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	56,  // 182: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	15,  // 183: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	15,  // 184: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	61,  // 185: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	79,  // 186: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	115, // 187: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	116, // 188: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	116, // 189: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	117, // 190: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	15,  // 191: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	76,  // 192: warden.v1.Control.Events:output_type -> warden.v1.Event
-	118, // 193: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	15,  // 194: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	15,  // 195: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	119, // 196: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	120, // 197: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	15,  // 198: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	121, // 199: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	122, // 200: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	123, // 201: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	124, // 202: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	15,  // 203: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	15,  // 204: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	125, // 205: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	143, // [143:206] is the sub-list for method output_type
-	80,  // [80:143] is the sub-list for method input_type
-	80,  // [80:80] is the sub-list for extension type_name
-	80,  // [80:80] is the sub-list for extension extendee
-	0,   // [0:80] is the sub-list for field type_name
+	89,  // 16: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	90,  // 17: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	89,  // 18: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	91,  // 19: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	92,  // 20: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	93,  // 21: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	94,  // 22: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	95,  // 23: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	80,  // 24: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	94,  // 25: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	94,  // 26: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	96,  // 27: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	97,  // 28: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	98,  // 29: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	97,  // 30: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	97,  // 31: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	99,  // 32: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	81,  // 33: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	82,  // 34: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	36,  // 35: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	36,  // 36: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	100, // 37: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	101, // 38: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	101, // 39: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	101, // 40: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	45,  // 41: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	47,  // 42: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	33,  // 43: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	51,  // 44: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	51,  // 45: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	53,  // 46: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	53,  // 47: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	37,  // 48: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	38,  // 49: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	16,  // 50: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	49,  // 51: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	2,   // 52: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	50,  // 53: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	83,  // 54: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	84,  // 55: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	54,  // 56: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	85,  // 57: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	60,  // 58: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	14,  // 59: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	62,  // 60: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	68,  // 61: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	69,  // 62: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	71,  // 63: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	72,  // 64: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	64,  // 65: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	66,  // 66: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	65,  // 67: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	66,  // 68: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	63,  // 69: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	63,  // 70: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	70,  // 71: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	63,  // 72: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	63,  // 73: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	63,  // 74: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	64,  // 75: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	67,  // 76: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	73,  // 77: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	88,  // 78: warden.v1.ManagerLock.protection:type_name -> warden.v1.KeyProtection
+	86,  // 79: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	86,  // 80: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	77,  // 81: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	3,   // 82: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	8,   // 83: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	17,  // 84: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	18,  // 85: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	19,  // 86: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	20,  // 87: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	21,  // 88: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	22,  // 89: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	23,  // 90: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	24,  // 91: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	26,  // 92: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	16,  // 93: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	28,  // 94: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	16,  // 95: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	29,  // 96: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	31,  // 97: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	32,  // 98: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	16,  // 99: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	33,  // 100: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	16,  // 101: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	34,  // 102: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	37,  // 103: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	38,  // 104: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	39,  // 105: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	16,  // 106: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	16,  // 107: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	16,  // 108: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	41,  // 109: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	43,  // 110: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	46,  // 111: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	40,  // 112: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	51,  // 113: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	53,  // 114: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	16,  // 115: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	52,  // 116: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	51,  // 117: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	53,  // 118: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	16,  // 119: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	55,  // 120: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	55,  // 121: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	57,  // 122: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	58,  // 123: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	59,  // 124: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	78,  // 125: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	74,  // 126: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	102, // 127: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	102, // 128: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	103, // 129: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	16,  // 130: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	75,  // 131: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	104, // 132: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	105, // 133: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	16,  // 134: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	106, // 135: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	107, // 136: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	108, // 137: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	109, // 138: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	110, // 139: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	111, // 140: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	112, // 141: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	113, // 142: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	16,  // 143: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	114, // 144: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	4,   // 145: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	10,  // 146: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	15,  // 147: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	15,  // 148: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	15,  // 149: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	15,  // 150: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 151: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 152: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	15,  // 153: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	25,  // 154: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	27,  // 155: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	15,  // 156: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	15,  // 157: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	15,  // 158: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	30,  // 159: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	15,  // 160: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	15,  // 161: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	15,  // 162: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	15,  // 163: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	15,  // 164: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	35,  // 165: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	15,  // 166: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	15,  // 167: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	15,  // 168: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	15,  // 169: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	15,  // 170: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	15,  // 171: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	42,  // 172: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	44,  // 173: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	48,  // 174: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	115, // 175: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	15,  // 176: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	54,  // 177: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	15,  // 178: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	15,  // 179: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	15,  // 180: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	54,  // 181: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	15,  // 182: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	56,  // 183: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	56,  // 184: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	15,  // 185: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	15,  // 186: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	61,  // 187: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	79,  // 188: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	116, // 189: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	117, // 190: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	117, // 191: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	118, // 192: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	15,  // 193: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	76,  // 194: warden.v1.Control.Events:output_type -> warden.v1.Event
+	119, // 195: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	15,  // 196: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	15,  // 197: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	120, // 198: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	121, // 199: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	15,  // 200: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	122, // 201: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	123, // 202: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	124, // 203: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	125, // 204: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	15,  // 205: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	15,  // 206: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	126, // 207: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	145, // [145:208] is the sub-list for method output_type
+	82,  // [82:145] is the sub-list for method input_type
+	82,  // [82:82] is the sub-list for extension type_name
+	82,  // [82:82] is the sub-list for extension extendee
+	0,   // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }

@@ -130,6 +130,8 @@ type InitRequest struct {
 	// With autolock, the X25519 public key of the unlock key. The caller generates the unlock key and
 	// keeps the private half.
 	UnlockRecipient []byte `protobuf:"bytes,5,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
+	// Set if the caller has split the new unlock key into shares.
+	UnlockShares *KeyShares `protobuf:"bytes,100,opt,name=unlock_shares,json=unlockShares,proto3" json:"unlock_shares,omitempty"`
 	// The IP prefixes for task addresses and virtual IPs. If empty, the daemon picks the first
 	// default prefix that overlaps no route of this host.
 	AddressPools []string `protobuf:"bytes,6,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`
@@ -215,6 +217,13 @@ func (x *InitRequest) GetAvailability() Availability {
 func (x *InitRequest) GetUnlockRecipient() []byte {
 	if x != nil {
 		return x.UnlockRecipient
+	}
+	return nil
+}
+
+func (x *InitRequest) GetUnlockShares() *KeyShares {
+	if x != nil {
+		return x.UnlockShares
 	}
 	return nil
 }
@@ -585,10 +594,16 @@ func (x *LeaveReply) GetWarnings() []string {
 	return nil
 }
 
+// An UnlockRequest has one of its fields. Daemons that do not support apply version 10 know only
+// sealed_key.
 type UnlockRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The unlock key in its text form, sealed to InfoReply.unlock_inbox.
-	SealedKey     []byte `protobuf:"bytes,1,opt,name=sealed_key,json=sealedKey,proto3" json:"sealed_key,omitempty"`
+	SealedKey []byte `protobuf:"bytes,1,opt,name=sealed_key,json=sealedKey,proto3" json:"sealed_key,omitempty"`
+	// One share of the unlock key in its text form, sealed to InfoReply.unlock_inbox.
+	SealedShare []byte `protobuf:"bytes,100,opt,name=sealed_share,json=sealedShare,proto3" json:"sealed_share,omitempty"`
+	// If true, the daemon forgets the shares that it has received.
+	ForgetShares  bool `protobuf:"varint,101,opt,name=forget_shares,json=forgetShares,proto3" json:"forget_shares,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -630,9 +645,25 @@ func (x *UnlockRequest) GetSealedKey() []byte {
 	return nil
 }
 
+func (x *UnlockRequest) GetSealedShare() []byte {
+	if x != nil {
+		return x.SealedShare
+	}
+	return nil
+}
+
+func (x *UnlockRequest) GetForgetShares() bool {
+	if x != nil {
+		return x.ForgetShares
+	}
+	return false
+}
+
 type UnlockReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Set if the manager is still locked.
+	Progress      *UnlockProgress `protobuf:"bytes,100,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -674,6 +705,76 @@ func (x *UnlockReply) GetNodeId() string {
 	return ""
 }
 
+func (x *UnlockReply) GetProgress() *UnlockProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+// UnlockProgress says which shares of the unlock key a locked manager has received.
+type UnlockProgress struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Numbers []uint32               `protobuf:"varint,1,rep,packed,name=numbers,proto3" json:"numbers,omitempty"`
+	// How many shares make the key, or 0 if the manager does not know of shares.
+	Threshold uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	// How much longer the manager keeps the shares.
+	KeptForNs     int64 `protobuf:"varint,3,opt,name=kept_for_ns,json=keptForNs,proto3" json:"kept_for_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnlockProgress) Reset() {
+	*x = UnlockProgress{}
+	mi := &file_local_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnlockProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnlockProgress) ProtoMessage() {}
+
+func (x *UnlockProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_local_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnlockProgress.ProtoReflect.Descriptor instead.
+func (*UnlockProgress) Descriptor() ([]byte, []int) {
+	return file_local_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *UnlockProgress) GetNumbers() []uint32 {
+	if x != nil {
+		return x.Numbers
+	}
+	return nil
+}
+
+func (x *UnlockProgress) GetThreshold() uint32 {
+	if x != nil {
+		return x.Threshold
+	}
+	return 0
+}
+
+func (x *UnlockProgress) GetKeptForNs() int64 {
+	if x != nil {
+		return x.KeptForNs
+	}
+	return 0
+}
+
 type InfoRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If true, the reply includes InfoReply.facts.
@@ -686,7 +787,7 @@ type InfoRequest struct {
 
 func (x *InfoRequest) Reset() {
 	*x = InfoRequest{}
-	mi := &file_local_proto_msgTypes[10]
+	mi := &file_local_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +799,7 @@ func (x *InfoRequest) String() string {
 func (*InfoRequest) ProtoMessage() {}
 
 func (x *InfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[10]
+	mi := &file_local_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +812,7 @@ func (x *InfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfoRequest.ProtoReflect.Descriptor instead.
 func (*InfoRequest) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{10}
+	return file_local_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *InfoRequest) GetFacts() bool {
@@ -755,6 +856,11 @@ type InfoReply struct {
 	Address  string   `protobuf:"bytes,18,opt,name=address,proto3" json:"address,omitempty"`
 	// If the daemon is locked, a one-time X25519 public key to which the client seals the unlock key.
 	UnlockInbox []byte `protobuf:"bytes,19,opt,name=unlock_inbox,json=unlockInbox,proto3" json:"unlock_inbox,omitempty"`
+	// If the daemon is locked: the public half of the unlock key that the daemon needs, the record of
+	// that key's shares if the daemon has one, and the shares that have arrived.
+	UnlockRecipient []byte          `protobuf:"bytes,100,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
+	UnlockShares    *KeyShares      `protobuf:"bytes,101,opt,name=unlock_shares,json=unlockShares,proto3" json:"unlock_shares,omitempty"`
+	UnlockProgress  *UnlockProgress `protobuf:"bytes,102,opt,name=unlock_progress,json=unlockProgress,proto3" json:"unlock_progress,omitempty"`
 	// Set only if InfoRequest.facts is true.
 	Facts *Facts `protobuf:"bytes,20,opt,name=facts,proto3" json:"facts,omitempty"`
 	// True if a manager has said that an operator must approve the renewal of this node's leaf
@@ -779,7 +885,7 @@ type InfoReply struct {
 
 func (x *InfoReply) Reset() {
 	*x = InfoReply{}
-	mi := &file_local_proto_msgTypes[11]
+	mi := &file_local_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -791,7 +897,7 @@ func (x *InfoReply) String() string {
 func (*InfoReply) ProtoMessage() {}
 
 func (x *InfoReply) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[11]
+	mi := &file_local_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -804,7 +910,7 @@ func (x *InfoReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfoReply.ProtoReflect.Descriptor instead.
 func (*InfoReply) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{11}
+	return file_local_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *InfoReply) GetState() string {
@@ -940,6 +1046,27 @@ func (x *InfoReply) GetUnlockInbox() []byte {
 	return nil
 }
 
+func (x *InfoReply) GetUnlockRecipient() []byte {
+	if x != nil {
+		return x.UnlockRecipient
+	}
+	return nil
+}
+
+func (x *InfoReply) GetUnlockShares() *KeyShares {
+	if x != nil {
+		return x.UnlockShares
+	}
+	return nil
+}
+
+func (x *InfoReply) GetUnlockProgress() *UnlockProgress {
+	if x != nil {
+		return x.UnlockProgress
+	}
+	return nil
+}
+
 func (x *InfoReply) GetFacts() *Facts {
 	if x != nil {
 		return x.Facts
@@ -1008,13 +1135,14 @@ const file_local_proto_rawDesc = "" +
 	"\x0eReconnectReply\x12\x1d\n" +
 	"\n" +
 	"manager_id\x18\x01 \x01(\tR\tmanagerId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xf9\x03\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xb4\x04\n" +
 	"\vInitRequest\x12\x1c\n" +
 	"\tadvertise\x18\x01 \x01(\tR\tadvertise\x12\x1a\n" +
 	"\bautolock\x18\x02 \x01(\bR\bautolock\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x03 \x01(\x03R\tleafTtlNs\x12;\n" +
 	"\favailability\x18\x04 \x01(\x0e2\x17.warden.v1.AvailabilityR\favailability\x12)\n" +
-	"\x10unlock_recipient\x18\x05 \x01(\fR\x0funlockRecipient\x12#\n" +
+	"\x10unlock_recipient\x18\x05 \x01(\fR\x0funlockRecipient\x129\n" +
+	"\runlock_shares\x18d \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\x12#\n" +
 	"\raddress_pools\x18\x06 \x03(\tR\faddressPools\x12.\n" +
 	"\x13address_mask_length\x18\a \x01(\rR\x11addressMaskLength\x12$\n" +
 	"\x0edata_path_port\x18\f \x01(\rR\fdataPathPort\x12\x19\n" +
@@ -1048,15 +1176,22 @@ const file_local_proto_rawDesc = "" +
 	"\x05force\x18\x01 \x01(\bR\x05force\"(\n" +
 	"\n" +
 	"LeaveReply\x12\x1a\n" +
-	"\bwarnings\x18\x01 \x03(\tR\bwarnings\".\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"v\n" +
 	"\rUnlockRequest\x12\x1d\n" +
 	"\n" +
-	"sealed_key\x18\x01 \x01(\fR\tsealedKey\"&\n" +
+	"sealed_key\x18\x01 \x01(\fR\tsealedKey\x12!\n" +
+	"\fsealed_share\x18d \x01(\fR\vsealedShare\x12#\n" +
+	"\rforget_shares\x18e \x01(\bR\fforgetShares\"]\n" +
 	"\vUnlockReply\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"7\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x125\n" +
+	"\bprogress\x18d \x01(\v2\x19.warden.v1.UnlockProgressR\bprogress\"h\n" +
+	"\x0eUnlockProgress\x12\x18\n" +
+	"\anumbers\x18\x01 \x03(\rR\anumbers\x12\x1c\n" +
+	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x1e\n" +
+	"\vkept_for_ns\x18\x03 \x01(\x03R\tkeptForNs\"7\n" +
 	"\vInfoRequest\x12\x14\n" +
 	"\x05facts\x18\x01 \x01(\bR\x05facts\x12\x12\n" +
-	"\x04host\x18\x02 \x01(\bR\x04host\"\xae\a\n" +
+	"\x04host\x18\x02 \x01(\bR\x04host\"\xd8\b\n" +
 	"\tInfoReply\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1d\n" +
 	"\n" +
@@ -1078,7 +1213,10 @@ const file_local_proto_rawDesc = "" +
 	"\tstate_dir\x18\x10 \x01(\tR\bstateDir\x12\x1a\n" +
 	"\bexecutor\x18\x11 \x01(\tR\bexecutor\x12\x18\n" +
 	"\aaddress\x18\x12 \x01(\tR\aaddress\x12!\n" +
-	"\funlock_inbox\x18\x13 \x01(\fR\vunlockInbox\x12&\n" +
+	"\funlock_inbox\x18\x13 \x01(\fR\vunlockInbox\x12)\n" +
+	"\x10unlock_recipient\x18d \x01(\fR\x0funlockRecipient\x129\n" +
+	"\runlock_shares\x18e \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\x12B\n" +
+	"\x0funlock_progress\x18f \x01(\v2\x19.warden.v1.UnlockProgressR\x0eunlockProgress\x12&\n" +
 	"\x05facts\x18\x14 \x01(\v2\x10.warden.v1.FactsR\x05facts\x12%\n" +
 	"\x0eneeds_approval\x18\x15 \x01(\bR\rneedsApproval\x12#\n" +
 	"\rapply_version\x18\x16 \x01(\rR\fapplyVersion\x122\n" +
@@ -1108,7 +1246,7 @@ func file_local_proto_rawDescGZIP() []byte {
 	return file_local_proto_rawDescData
 }
 
-var file_local_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_local_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_local_proto_goTypes = []any{
 	(*ReconnectRequest)(nil), // 0: warden.v1.ReconnectRequest
 	(*ReconnectReply)(nil),   // 1: warden.v1.ReconnectReply
@@ -1120,41 +1258,47 @@ var file_local_proto_goTypes = []any{
 	(*LeaveReply)(nil),       // 7: warden.v1.LeaveReply
 	(*UnlockRequest)(nil),    // 8: warden.v1.UnlockRequest
 	(*UnlockReply)(nil),      // 9: warden.v1.UnlockReply
-	(*InfoRequest)(nil),      // 10: warden.v1.InfoRequest
-	(*InfoReply)(nil),        // 11: warden.v1.InfoReply
-	(Availability)(0),        // 12: warden.v1.Availability
-	(Role)(0),                // 13: warden.v1.Role
-	(*Facts)(nil),            // 14: warden.v1.Facts
-	(*ErrorDetail)(nil),      // 15: warden.v1.ErrorDetail
-	(*NodeDescription)(nil),  // 16: warden.v1.NodeDescription
-	(*ManagerInfo)(nil),      // 17: warden.v1.ManagerInfo
+	(*UnlockProgress)(nil),   // 10: warden.v1.UnlockProgress
+	(*InfoRequest)(nil),      // 11: warden.v1.InfoRequest
+	(*InfoReply)(nil),        // 12: warden.v1.InfoReply
+	(Availability)(0),        // 13: warden.v1.Availability
+	(*KeyShares)(nil),        // 14: warden.v1.KeyShares
+	(Role)(0),                // 15: warden.v1.Role
+	(*Facts)(nil),            // 16: warden.v1.Facts
+	(*ErrorDetail)(nil),      // 17: warden.v1.ErrorDetail
+	(*NodeDescription)(nil),  // 18: warden.v1.NodeDescription
+	(*ManagerInfo)(nil),      // 19: warden.v1.ManagerInfo
 }
 var file_local_proto_depIdxs = []int32{
-	12, // 0: warden.v1.InitRequest.availability:type_name -> warden.v1.Availability
-	12, // 1: warden.v1.LocalJoinRequest.availability:type_name -> warden.v1.Availability
-	13, // 2: warden.v1.LocalJoinReply.role:type_name -> warden.v1.Role
-	13, // 3: warden.v1.InfoReply.role:type_name -> warden.v1.Role
-	14, // 4: warden.v1.InfoReply.facts:type_name -> warden.v1.Facts
-	15, // 5: warden.v1.InfoReply.troubles:type_name -> warden.v1.ErrorDetail
-	16, // 6: warden.v1.InfoReply.description:type_name -> warden.v1.NodeDescription
-	17, // 7: warden.v1.InfoReply.managers:type_name -> warden.v1.ManagerInfo
-	2,  // 8: warden.v1.Local.Init:input_type -> warden.v1.InitRequest
-	4,  // 9: warden.v1.Local.Join:input_type -> warden.v1.LocalJoinRequest
-	6,  // 10: warden.v1.Local.Leave:input_type -> warden.v1.LeaveRequest
-	8,  // 11: warden.v1.Local.Unlock:input_type -> warden.v1.UnlockRequest
-	10, // 12: warden.v1.Local.Info:input_type -> warden.v1.InfoRequest
-	0,  // 13: warden.v1.Local.Reconnect:input_type -> warden.v1.ReconnectRequest
-	3,  // 14: warden.v1.Local.Init:output_type -> warden.v1.InitReply
-	5,  // 15: warden.v1.Local.Join:output_type -> warden.v1.LocalJoinReply
-	7,  // 16: warden.v1.Local.Leave:output_type -> warden.v1.LeaveReply
-	9,  // 17: warden.v1.Local.Unlock:output_type -> warden.v1.UnlockReply
-	11, // 18: warden.v1.Local.Info:output_type -> warden.v1.InfoReply
-	1,  // 19: warden.v1.Local.Reconnect:output_type -> warden.v1.ReconnectReply
-	14, // [14:20] is the sub-list for method output_type
-	8,  // [8:14] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	13, // 0: warden.v1.InitRequest.availability:type_name -> warden.v1.Availability
+	14, // 1: warden.v1.InitRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	13, // 2: warden.v1.LocalJoinRequest.availability:type_name -> warden.v1.Availability
+	15, // 3: warden.v1.LocalJoinReply.role:type_name -> warden.v1.Role
+	10, // 4: warden.v1.UnlockReply.progress:type_name -> warden.v1.UnlockProgress
+	15, // 5: warden.v1.InfoReply.role:type_name -> warden.v1.Role
+	14, // 6: warden.v1.InfoReply.unlock_shares:type_name -> warden.v1.KeyShares
+	10, // 7: warden.v1.InfoReply.unlock_progress:type_name -> warden.v1.UnlockProgress
+	16, // 8: warden.v1.InfoReply.facts:type_name -> warden.v1.Facts
+	17, // 9: warden.v1.InfoReply.troubles:type_name -> warden.v1.ErrorDetail
+	18, // 10: warden.v1.InfoReply.description:type_name -> warden.v1.NodeDescription
+	19, // 11: warden.v1.InfoReply.managers:type_name -> warden.v1.ManagerInfo
+	2,  // 12: warden.v1.Local.Init:input_type -> warden.v1.InitRequest
+	4,  // 13: warden.v1.Local.Join:input_type -> warden.v1.LocalJoinRequest
+	6,  // 14: warden.v1.Local.Leave:input_type -> warden.v1.LeaveRequest
+	8,  // 15: warden.v1.Local.Unlock:input_type -> warden.v1.UnlockRequest
+	11, // 16: warden.v1.Local.Info:input_type -> warden.v1.InfoRequest
+	0,  // 17: warden.v1.Local.Reconnect:input_type -> warden.v1.ReconnectRequest
+	3,  // 18: warden.v1.Local.Init:output_type -> warden.v1.InitReply
+	5,  // 19: warden.v1.Local.Join:output_type -> warden.v1.LocalJoinReply
+	7,  // 20: warden.v1.Local.Leave:output_type -> warden.v1.LeaveReply
+	9,  // 21: warden.v1.Local.Unlock:output_type -> warden.v1.UnlockReply
+	12, // 22: warden.v1.Local.Info:output_type -> warden.v1.InfoReply
+	1,  // 23: warden.v1.Local.Reconnect:output_type -> warden.v1.ReconnectReply
+	18, // [18:24] is the sub-list for method output_type
+	12, // [12:18] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_local_proto_init() }
@@ -1172,7 +1316,7 @@ func file_local_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_local_proto_rawDesc), len(file_local_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

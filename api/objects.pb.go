@@ -1392,6 +1392,8 @@ type Cluster struct {
 	// True if managers may unlock themselves with their unlock programs. Requires autolock and apply
 	// version 10.
 	AutoUnlock bool `protobuf:"varint,110,opt,name=auto_unlock,json=autoUnlock,proto3" json:"auto_unlock,omitempty"`
+	// Set if the unlock key was split into shares.
+	UnlockShares *KeyShares `protobuf:"bytes,100,opt,name=unlock_shares,json=unlockShares,proto3" json:"unlock_shares,omitempty"`
 	// The Tink AEAD keyset. Only managers can read the keyset, because all state on disk is sealed.
 	Keyset           []byte `protobuf:"bytes,13,opt,name=keyset,proto3" json:"keyset,omitempty"`
 	KeysetGeneration uint64 `protobuf:"varint,14,opt,name=keyset_generation,json=keysetGeneration,proto3" json:"keyset_generation,omitempty"`
@@ -1601,6 +1603,13 @@ func (x *Cluster) GetAutoUnlock() bool {
 		return x.AutoUnlock
 	}
 	return false
+}
+
+func (x *Cluster) GetUnlockShares() *KeyShares {
+	if x != nil {
+		return x.UnlockShares
+	}
+	return nil
 }
 
 func (x *Cluster) GetKeyset() []byte {
@@ -1855,6 +1864,70 @@ func (x *Cluster) GetBackupRecipients() []*BackupRecipient {
 	return nil
 }
 
+// KeyShares is the public record of a key that was split into shares. The record proves a single
+// share, and does not help to find a share or the key.
+type KeyShares struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	KeyId string                 `protobuf:"bytes,1,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	// How many shares make the key.
+	Threshold uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	// The SHA-256 digest of each share, in the order of the shares' numbers.
+	Digests       [][]byte `protobuf:"bytes,3,rep,name=digests,proto3" json:"digests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyShares) Reset() {
+	*x = KeyShares{}
+	mi := &file_objects_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyShares) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyShares) ProtoMessage() {}
+
+func (x *KeyShares) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyShares.ProtoReflect.Descriptor instead.
+func (*KeyShares) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *KeyShares) GetKeyId() string {
+	if x != nil {
+		return x.KeyId
+	}
+	return ""
+}
+
+func (x *KeyShares) GetThreshold() uint32 {
+	if x != nil {
+		return x.Threshold
+	}
+	return 0
+}
+
+func (x *KeyShares) GetDigests() [][]byte {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
 // AuditKey is a public key that verifies checkpoints of the audit log.
 type AuditKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1866,7 +1939,7 @@ type AuditKey struct {
 
 func (x *AuditKey) Reset() {
 	*x = AuditKey{}
-	mi := &file_objects_proto_msgTypes[2]
+	mi := &file_objects_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1878,7 +1951,7 @@ func (x *AuditKey) String() string {
 func (*AuditKey) ProtoMessage() {}
 
 func (x *AuditKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[2]
+	mi := &file_objects_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1891,7 +1964,7 @@ func (x *AuditKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditKey.ProtoReflect.Descriptor instead.
 func (*AuditKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{2}
+	return file_objects_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AuditKey) GetVerifier() string {
@@ -1921,7 +1994,7 @@ type Operator struct {
 
 func (x *Operator) Reset() {
 	*x = Operator{}
-	mi := &file_objects_proto_msgTypes[3]
+	mi := &file_objects_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2006,7 @@ func (x *Operator) String() string {
 func (*Operator) ProtoMessage() {}
 
 func (x *Operator) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[3]
+	mi := &file_objects_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2019,7 @@ func (x *Operator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operator.ProtoReflect.Descriptor instead.
 func (*Operator) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{3}
+	return file_objects_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Operator) GetId() string {
@@ -2005,7 +2078,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_objects_proto_msgTypes[4]
+	mi := &file_objects_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2017,7 +2090,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[4]
+	mi := &file_objects_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2030,7 +2103,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{4}
+	return file_objects_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Grant) GetRole() string {
@@ -2073,7 +2146,7 @@ type OperatorKey struct {
 
 func (x *OperatorKey) Reset() {
 	*x = OperatorKey{}
-	mi := &file_objects_proto_msgTypes[5]
+	mi := &file_objects_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2158,7 @@ func (x *OperatorKey) String() string {
 func (*OperatorKey) ProtoMessage() {}
 
 func (x *OperatorKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[5]
+	mi := &file_objects_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2171,7 @@ func (x *OperatorKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorKey.ProtoReflect.Descriptor instead.
 func (*OperatorKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{5}
+	return file_objects_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *OperatorKey) GetId() string {
@@ -2170,7 +2243,7 @@ type RootChain struct {
 
 func (x *RootChain) Reset() {
 	*x = RootChain{}
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2182,7 +2255,7 @@ func (x *RootChain) String() string {
 func (*RootChain) ProtoMessage() {}
 
 func (x *RootChain) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[6]
+	mi := &file_objects_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2195,7 +2268,7 @@ func (x *RootChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootChain.ProtoReflect.Descriptor instead.
 func (*RootChain) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{6}
+	return file_objects_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RootChain) GetCerts() [][]byte {
@@ -2221,7 +2294,7 @@ type OldRoot struct {
 
 func (x *OldRoot) Reset() {
 	*x = OldRoot{}
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2233,7 +2306,7 @@ func (x *OldRoot) String() string {
 func (*OldRoot) ProtoMessage() {}
 
 func (x *OldRoot) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[7]
+	mi := &file_objects_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2246,7 +2319,7 @@ func (x *OldRoot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldRoot.ProtoReflect.Descriptor instead.
 func (*OldRoot) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{7}
+	return file_objects_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OldRoot) GetCert() []byte {
@@ -2304,7 +2377,7 @@ type RootRotation struct {
 
 func (x *RootRotation) Reset() {
 	*x = RootRotation{}
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2316,7 +2389,7 @@ func (x *RootRotation) String() string {
 func (*RootRotation) ProtoMessage() {}
 
 func (x *RootRotation) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[8]
+	mi := &file_objects_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2329,7 +2402,7 @@ func (x *RootRotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootRotation.ProtoReflect.Descriptor instead.
 func (*RootRotation) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{8}
+	return file_objects_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RootRotation) GetGeneration() uint64 {
@@ -2428,7 +2501,7 @@ type NodeDescription struct {
 
 func (x *NodeDescription) Reset() {
 	*x = NodeDescription{}
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2440,7 +2513,7 @@ func (x *NodeDescription) String() string {
 func (*NodeDescription) ProtoMessage() {}
 
 func (x *NodeDescription) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[9]
+	mi := &file_objects_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2453,7 +2526,7 @@ func (x *NodeDescription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDescription.ProtoReflect.Descriptor instead.
 func (*NodeDescription) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{9}
+	return file_objects_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *NodeDescription) GetHostname() string {
@@ -2579,7 +2652,7 @@ type NetworkReport struct {
 
 func (x *NetworkReport) Reset() {
 	*x = NetworkReport{}
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2591,7 +2664,7 @@ func (x *NetworkReport) String() string {
 func (*NetworkReport) ProtoMessage() {}
 
 func (x *NetworkReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2604,7 +2677,7 @@ func (x *NetworkReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkReport.ProtoReflect.Descriptor instead.
 func (*NetworkReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *NetworkReport) GetKeys() []*TunnelKey {
@@ -2650,7 +2723,7 @@ type TunnelKey struct {
 
 func (x *TunnelKey) Reset() {
 	*x = TunnelKey{}
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2662,7 +2735,7 @@ func (x *TunnelKey) String() string {
 func (*TunnelKey) ProtoMessage() {}
 
 func (x *TunnelKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2675,7 +2748,7 @@ func (x *TunnelKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelKey.ProtoReflect.Descriptor instead.
 func (*TunnelKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TunnelKey) GetEpoch() uint64 {
@@ -2715,7 +2788,7 @@ type NodeNetwork struct {
 
 func (x *NodeNetwork) Reset() {
 	*x = NodeNetwork{}
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2800,7 @@ func (x *NodeNetwork) String() string {
 func (*NodeNetwork) ProtoMessage() {}
 
 func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2813,7 @@ func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeNetwork.ProtoReflect.Descriptor instead.
 func (*NodeNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *NodeNetwork) GetNumber() uint32 {
@@ -2797,7 +2870,7 @@ type Ability struct {
 
 func (x *Ability) Reset() {
 	*x = Ability{}
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2809,7 +2882,7 @@ func (x *Ability) String() string {
 func (*Ability) ProtoMessage() {}
 
 func (x *Ability) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2822,7 +2895,7 @@ func (x *Ability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ability.ProtoReflect.Descriptor instead.
 func (*Ability) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Ability) GetKind() string {
@@ -2968,7 +3041,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3053,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3066,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Node) GetId() string {
@@ -3209,7 +3282,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3221,7 +3294,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3234,7 +3307,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *IssuedCertificate) GetSerial() []byte {
@@ -3293,7 +3366,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3305,7 +3378,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3318,7 +3391,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Tombstone) GetId() string {
@@ -3419,7 +3492,7 @@ type Zone struct {
 
 func (x *Zone) Reset() {
 	*x = Zone{}
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3431,7 +3504,7 @@ func (x *Zone) String() string {
 func (*Zone) ProtoMessage() {}
 
 func (x *Zone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3444,7 +3517,7 @@ func (x *Zone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Zone.ProtoReflect.Descriptor instead.
 func (*Zone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Zone) GetId() string {
@@ -3527,7 +3600,7 @@ type TaskPolicy struct {
 
 func (x *TaskPolicy) Reset() {
 	*x = TaskPolicy{}
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3539,7 +3612,7 @@ func (x *TaskPolicy) String() string {
 func (*TaskPolicy) ProtoMessage() {}
 
 func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3552,7 +3625,7 @@ func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskPolicy.ProtoReflect.Descriptor instead.
 func (*TaskPolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TaskPolicy) GetConfinement() Confinement {
@@ -3622,7 +3695,7 @@ type HostPort struct {
 
 func (x *HostPort) Reset() {
 	*x = HostPort{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3634,7 +3707,7 @@ func (x *HostPort) String() string {
 func (*HostPort) ProtoMessage() {}
 
 func (x *HostPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3647,7 +3720,7 @@ func (x *HostPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPort.ProtoReflect.Descriptor instead.
 func (*HostPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HostPort) GetProtocol() Protocol {
@@ -3692,7 +3765,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3704,7 +3777,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3717,7 +3790,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Network) GetId() string {
@@ -3802,7 +3875,7 @@ type AddressBlock struct {
 
 func (x *AddressBlock) Reset() {
 	*x = AddressBlock{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3814,7 +3887,7 @@ func (x *AddressBlock) String() string {
 func (*AddressBlock) ProtoMessage() {}
 
 func (x *AddressBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3827,7 +3900,7 @@ func (x *AddressBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBlock.ProtoReflect.Descriptor instead.
 func (*AddressBlock) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AddressBlock) GetId() string {
@@ -3910,7 +3983,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3922,7 +3995,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3935,7 +4008,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Token) GetId() string {
@@ -4077,7 +4150,7 @@ type SecretReference struct {
 
 func (x *SecretReference) Reset() {
 	*x = SecretReference{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4162,7 @@ func (x *SecretReference) String() string {
 func (*SecretReference) ProtoMessage() {}
 
 func (x *SecretReference) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4175,7 @@ func (x *SecretReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretReference.ProtoReflect.Descriptor instead.
 func (*SecretReference) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SecretReference) GetSecretId() string {
@@ -4191,7 +4264,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4203,7 +4276,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4216,7 +4289,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Resources) GetReserveNanoCpus() int64 {
@@ -4316,7 +4389,7 @@ type TaskSpec struct {
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4328,7 +4401,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4341,7 +4414,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TaskSpec) GetImage() string {
@@ -4525,7 +4598,7 @@ type LogLimits struct {
 
 func (x *LogLimits) Reset() {
 	*x = LogLimits{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4537,7 +4610,7 @@ func (x *LogLimits) String() string {
 func (*LogLimits) ProtoMessage() {}
 
 func (x *LogLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4550,7 +4623,7 @@ func (x *LogLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLimits.ProtoReflect.Descriptor instead.
 func (*LogLimits) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LogLimits) GetFileBytes() int64 {
@@ -4583,7 +4656,7 @@ type ImagePlatforms struct {
 
 func (x *ImagePlatforms) Reset() {
 	*x = ImagePlatforms{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4595,7 +4668,7 @@ func (x *ImagePlatforms) String() string {
 func (*ImagePlatforms) ProtoMessage() {}
 
 func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4608,7 +4681,7 @@ func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
 func (*ImagePlatforms) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ImagePlatforms) GetImage() string {
@@ -4649,7 +4722,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4661,7 +4734,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4674,7 +4747,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HealthCheck) GetTest() []string {
@@ -4753,7 +4826,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4765,7 +4838,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4778,7 +4851,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Mount) GetType() MountType {
@@ -4912,7 +4985,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4924,7 +4997,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4937,7 +5010,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Container) GetConfinement() Confinement {
@@ -5100,7 +5173,7 @@ type Ulimit struct {
 
 func (x *Ulimit) Reset() {
 	*x = Ulimit{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5112,7 +5185,7 @@ func (x *Ulimit) String() string {
 func (*Ulimit) ProtoMessage() {}
 
 func (x *Ulimit) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5125,7 +5198,7 @@ func (x *Ulimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
 func (*Ulimit) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Ulimit) GetName() string {
@@ -5159,7 +5232,7 @@ type HostEntry struct {
 
 func (x *HostEntry) Reset() {
 	*x = HostEntry{}
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5171,7 +5244,7 @@ func (x *HostEntry) String() string {
 func (*HostEntry) ProtoMessage() {}
 
 func (x *HostEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5184,7 +5257,7 @@ func (x *HostEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
 func (*HostEntry) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{32}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HostEntry) GetName() string {
@@ -5214,7 +5287,7 @@ type TaskNetwork struct {
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5226,7 +5299,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5239,7 +5312,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{33}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -5268,7 +5341,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5280,7 +5353,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5293,7 +5366,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{34}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -5335,7 +5408,7 @@ type PortConfig struct {
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5347,7 +5420,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5360,7 +5433,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{35}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -5420,7 +5493,7 @@ type UpdatePolicy struct {
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5432,7 +5505,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5445,7 +5518,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{36}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -5518,7 +5591,7 @@ type ServiceSpec struct {
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5530,7 +5603,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5543,7 +5616,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{37}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -5655,7 +5728,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5667,7 +5740,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5680,7 +5753,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Run) GetStopped() bool {
@@ -5726,7 +5799,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5738,7 +5811,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5751,7 +5824,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -5814,7 +5887,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5826,7 +5899,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5839,7 +5912,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Service) GetId() string {
@@ -5915,7 +5988,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5927,7 +6000,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5940,7 +6013,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -5982,7 +6055,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5994,7 +6067,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6007,7 +6080,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -6073,7 +6146,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6085,7 +6158,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6098,7 +6171,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -6154,7 +6227,7 @@ type TaskStatus struct {
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6166,7 +6239,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6179,7 +6252,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -6318,7 +6391,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6330,7 +6403,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6343,7 +6416,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Task) GetId() string {
@@ -6527,7 +6600,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6539,7 +6612,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6552,7 +6625,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -6588,7 +6661,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6600,7 +6673,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6613,7 +6686,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{47}
+	return file_objects_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -6656,7 +6729,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6668,7 +6741,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6681,7 +6754,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{48}
+	return file_objects_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Secret) GetId() string {
@@ -6760,7 +6833,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6772,7 +6845,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6785,7 +6858,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{49}
+	return file_objects_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -6827,7 +6900,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6839,7 +6912,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6852,7 +6925,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{50}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -6950,7 +7023,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6962,7 +7035,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6975,7 +7048,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Exposure) GetId() string {
@@ -7084,7 +7157,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7096,7 +7169,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7109,7 +7182,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Volume) GetId() string {
@@ -7203,7 +7276,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7215,7 +7288,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7228,7 +7301,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{53}
+	return file_objects_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -7493,7 +7566,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xe2\x0f\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\x9d\x10\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -7509,7 +7582,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x10unlock_recipient\x18\v \x01(\fR\x0funlockRecipient\x12\"\n" +
 	"\runlock_key_id\x18\f \x01(\tR\vunlockKeyId\x12\x1f\n" +
 	"\vauto_unlock\x18n \x01(\bR\n" +
-	"autoUnlock\x12\x16\n" +
+	"autoUnlock\x129\n" +
+	"\runlock_shares\x18d \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\x12\x16\n" +
 	"\x06keyset\x18\r \x01(\fR\x06keyset\x12+\n" +
 	"\x11keyset_generation\x18\x0e \x01(\x04R\x10keysetGeneration\x12#\n" +
 	"\rapply_version\x18\x0f \x01(\rR\fapplyVersion\x12#\n" +
@@ -7552,7 +7626,11 @@ const file_objects_proto_rawDesc = "" +
 	"auditEpoch\x12\x1e\n" +
 	"\vapi_ca_cert\x18Z \x01(\fR\tapiCaCert\x12)\n" +
 	"\x11sealed_api_ca_key\x18[ \x01(\fR\x0esealedApiCaKey\x12G\n" +
-	"\x11backup_recipients\x18x \x03(\v2\x1a.warden.v1.BackupRecipientR\x10backupRecipients\"&\n" +
+	"\x11backup_recipients\x18x \x03(\v2\x1a.warden.v1.BackupRecipientR\x10backupRecipients\"Z\n" +
+	"\tKeyShares\x12\x15\n" +
+	"\x06key_id\x18\x01 \x01(\tR\x05keyId\x12\x1c\n" +
+	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x18\n" +
+	"\adigests\x18\x03 \x03(\fR\adigests\"&\n" +
 	"\bAuditKey\x12\x1a\n" +
 	"\bverifier\x18\x01 \x01(\tR\bverifier\"\xc5\x01\n" +
 	"\bOperator\x12\x0e\n" +
@@ -8275,7 +8353,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 22)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -8301,204 +8379,206 @@ var file_objects_proto_goTypes = []any{
 	(Health)(0),               // 21: warden.v1.Health
 	(*Meta)(nil),              // 22: warden.v1.Meta
 	(*Cluster)(nil),           // 23: warden.v1.Cluster
-	(*AuditKey)(nil),          // 24: warden.v1.AuditKey
-	(*Operator)(nil),          // 25: warden.v1.Operator
-	(*Grant)(nil),             // 26: warden.v1.Grant
-	(*OperatorKey)(nil),       // 27: warden.v1.OperatorKey
-	(*RootChain)(nil),         // 28: warden.v1.RootChain
-	(*OldRoot)(nil),           // 29: warden.v1.OldRoot
-	(*RootRotation)(nil),      // 30: warden.v1.RootRotation
-	(*NodeDescription)(nil),   // 31: warden.v1.NodeDescription
-	(*NetworkReport)(nil),     // 32: warden.v1.NetworkReport
-	(*TunnelKey)(nil),         // 33: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 34: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 35: warden.v1.Ability
-	(*Node)(nil),              // 36: warden.v1.Node
-	(*IssuedCertificate)(nil), // 37: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 38: warden.v1.Tombstone
-	(*Zone)(nil),              // 39: warden.v1.Zone
-	(*TaskPolicy)(nil),        // 40: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 41: warden.v1.HostPort
-	(*Network)(nil),           // 42: warden.v1.Network
-	(*AddressBlock)(nil),      // 43: warden.v1.AddressBlock
-	(*Token)(nil),             // 44: warden.v1.Token
-	(*SecretReference)(nil),   // 45: warden.v1.SecretReference
-	(*Resources)(nil),         // 46: warden.v1.Resources
-	(*TaskSpec)(nil),          // 47: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 48: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 49: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 50: warden.v1.HealthCheck
-	(*Mount)(nil),             // 51: warden.v1.Mount
-	(*Container)(nil),         // 52: warden.v1.Container
-	(*Ulimit)(nil),            // 53: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 54: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 55: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 56: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 57: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 58: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 59: warden.v1.ServiceSpec
-	(*Run)(nil),               // 60: warden.v1.Run
-	(*Placement)(nil),         // 61: warden.v1.Placement
-	(*Service)(nil),           // 62: warden.v1.Service
-	(*VirtualIP)(nil),         // 63: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 64: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 65: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 66: warden.v1.TaskStatus
-	(*Task)(nil),              // 67: warden.v1.Task
-	(*TaskNode)(nil),          // 68: warden.v1.TaskNode
-	(*StateTime)(nil),         // 69: warden.v1.StateTime
-	(*Secret)(nil),            // 70: warden.v1.Secret
-	(*RegistryLogin)(nil),     // 71: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 72: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 73: warden.v1.Exposure
-	(*Volume)(nil),            // 74: warden.v1.Volume
-	(*Object)(nil),            // 75: warden.v1.Object
-	nil,                       // 76: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 77: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 78: warden.v1.Node.LabelsEntry
-	nil,                       // 79: warden.v1.Network.LabelsEntry
-	nil,                       // 80: warden.v1.Network.OptionsEntry
-	nil,                       // 81: warden.v1.Resources.GenericEntry
-	nil,                       // 82: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 83: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 84: warden.v1.Mount.LabelsEntry
-	nil,                       // 85: warden.v1.Container.SysctlsEntry
-	nil,                       // 86: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 87: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 88: warden.v1.Secret.LabelsEntry
-	nil,                       // 89: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 90: warden.v1.BackupRecipient
+	(*KeyShares)(nil),         // 24: warden.v1.KeyShares
+	(*AuditKey)(nil),          // 25: warden.v1.AuditKey
+	(*Operator)(nil),          // 26: warden.v1.Operator
+	(*Grant)(nil),             // 27: warden.v1.Grant
+	(*OperatorKey)(nil),       // 28: warden.v1.OperatorKey
+	(*RootChain)(nil),         // 29: warden.v1.RootChain
+	(*OldRoot)(nil),           // 30: warden.v1.OldRoot
+	(*RootRotation)(nil),      // 31: warden.v1.RootRotation
+	(*NodeDescription)(nil),   // 32: warden.v1.NodeDescription
+	(*NetworkReport)(nil),     // 33: warden.v1.NetworkReport
+	(*TunnelKey)(nil),         // 34: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 35: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 36: warden.v1.Ability
+	(*Node)(nil),              // 37: warden.v1.Node
+	(*IssuedCertificate)(nil), // 38: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 39: warden.v1.Tombstone
+	(*Zone)(nil),              // 40: warden.v1.Zone
+	(*TaskPolicy)(nil),        // 41: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 42: warden.v1.HostPort
+	(*Network)(nil),           // 43: warden.v1.Network
+	(*AddressBlock)(nil),      // 44: warden.v1.AddressBlock
+	(*Token)(nil),             // 45: warden.v1.Token
+	(*SecretReference)(nil),   // 46: warden.v1.SecretReference
+	(*Resources)(nil),         // 47: warden.v1.Resources
+	(*TaskSpec)(nil),          // 48: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 49: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 50: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 51: warden.v1.HealthCheck
+	(*Mount)(nil),             // 52: warden.v1.Mount
+	(*Container)(nil),         // 53: warden.v1.Container
+	(*Ulimit)(nil),            // 54: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 55: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 56: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 57: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 58: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 59: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 60: warden.v1.ServiceSpec
+	(*Run)(nil),               // 61: warden.v1.Run
+	(*Placement)(nil),         // 62: warden.v1.Placement
+	(*Service)(nil),           // 63: warden.v1.Service
+	(*VirtualIP)(nil),         // 64: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 65: warden.v1.UpdateStatus
+	(*PreviousSpec)(nil),      // 66: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 67: warden.v1.TaskStatus
+	(*Task)(nil),              // 68: warden.v1.Task
+	(*TaskNode)(nil),          // 69: warden.v1.TaskNode
+	(*StateTime)(nil),         // 70: warden.v1.StateTime
+	(*Secret)(nil),            // 71: warden.v1.Secret
+	(*RegistryLogin)(nil),     // 72: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 73: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 74: warden.v1.Exposure
+	(*Volume)(nil),            // 75: warden.v1.Volume
+	(*Object)(nil),            // 76: warden.v1.Object
+	nil,                       // 77: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 78: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 79: warden.v1.Node.LabelsEntry
+	nil,                       // 80: warden.v1.Network.LabelsEntry
+	nil,                       // 81: warden.v1.Network.OptionsEntry
+	nil,                       // 82: warden.v1.Resources.GenericEntry
+	nil,                       // 83: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 84: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 85: warden.v1.Mount.LabelsEntry
+	nil,                       // 86: warden.v1.Container.SysctlsEntry
+	nil,                       // 87: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 88: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 89: warden.v1.Secret.LabelsEntry
+	nil,                       // 90: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 91: warden.v1.BackupRecipient
 }
 var file_objects_proto_depIdxs = []int32{
 	22,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
-	17,  // 1: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	37,  // 2: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
-	3,   // 3: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
-	29,  // 4: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
-	30,  // 5: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
-	28,  // 6: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
-	24,  // 7: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	90,  // 8: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	22,  // 9: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	26,  // 10: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	27,  // 11: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	4,   // 12: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	76,  // 13: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	35,  // 14: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	32,  // 15: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	77,  // 16: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	33,  // 17: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	33,  // 18: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	22,  // 19: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 20: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 21: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 22: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	78,  // 23: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	31,  // 24: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 25: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	34,  // 26: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	37,  // 27: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 28: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 29: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	37,  // 30: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 31: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	41,  // 32: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	40,  // 33: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	9,   // 34: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	5,   // 35: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	22,  // 36: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	79,  // 37: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	80,  // 38: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	22,  // 39: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	22,  // 40: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 41: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 42: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	81,  // 43: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	82,  // 44: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	45,  // 45: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	46,  // 46: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 47: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	55,  // 48: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	52,  // 49: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	45,  // 50: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	51,  // 51: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	50,  // 52: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	49,  // 53: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	48,  // 54: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	83,  // 55: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	8,   // 56: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	84,  // 57: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 58: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	85,  // 59: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	53,  // 60: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	54,  // 61: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	11,  // 62: warden.v1.Container.init:type_name -> warden.v1.Init
-	10,  // 63: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	12,  // 64: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	56,  // 65: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 66: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	13,  // 67: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	15,  // 68: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	16,  // 69: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	86,  // 70: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	47,  // 71: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	58,  // 72: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	57,  // 73: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	14,  // 74: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	58,  // 75: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	18,  // 76: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	61,  // 77: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	87,  // 78: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	60,  // 79: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	17,  // 80: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	22,  // 81: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	59,  // 82: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	64,  // 83: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	65,  // 84: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	63,  // 85: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	57,  // 86: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	19,  // 87: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	59,  // 88: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	20,  // 89: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	21,  // 90: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	41,  // 91: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	41,  // 92: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	22,  // 93: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	20,  // 94: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	66,  // 95: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	47,  // 96: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	45,  // 97: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	69,  // 98: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	68,  // 99: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	20,  // 100: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	22,  // 101: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	88,  // 102: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	71,  // 103: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	22,  // 104: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	22,  // 105: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	22,  // 106: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	89,  // 107: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	23,  // 108: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	36,  // 109: warden.v1.Object.node:type_name -> warden.v1.Node
-	38,  // 110: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	39,  // 111: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	44,  // 112: warden.v1.Object.token:type_name -> warden.v1.Token
-	62,  // 113: warden.v1.Object.service:type_name -> warden.v1.Service
-	67,  // 114: warden.v1.Object.task:type_name -> warden.v1.Task
-	70,  // 115: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	72,  // 116: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	73,  // 117: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	42,  // 118: warden.v1.Object.network:type_name -> warden.v1.Network
-	43,  // 119: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	70,  // 120: warden.v1.Object.config:type_name -> warden.v1.Secret
-	72,  // 121: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	74,  // 122: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	25,  // 123: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	124, // [124:124] is the sub-list for method output_type
-	124, // [124:124] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	24,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
+	17,  // 2: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	38,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	3,   // 4: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
+	30,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
+	31,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
+	29,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
+	25,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
+	91,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	22,  // 10: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	27,  // 11: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	28,  // 12: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	4,   // 13: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
+	77,  // 14: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	36,  // 15: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	33,  // 16: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	78,  // 17: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	34,  // 18: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	34,  // 19: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	22,  // 20: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 21: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 22: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 23: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	79,  // 24: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	32,  // 25: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 26: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	35,  // 27: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	38,  // 28: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 29: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 30: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	38,  // 31: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 32: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	42,  // 33: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	41,  // 34: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	9,   // 35: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	5,   // 36: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	22,  // 37: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	80,  // 38: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	81,  // 39: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	22,  // 40: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	22,  // 41: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 42: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 43: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	82,  // 44: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	83,  // 45: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	46,  // 46: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	47,  // 47: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 48: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	56,  // 49: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	53,  // 50: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	46,  // 51: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	52,  // 52: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	51,  // 53: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	50,  // 54: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	49,  // 55: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	84,  // 56: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	8,   // 57: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	85,  // 58: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 59: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	86,  // 60: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	54,  // 61: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	55,  // 62: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	11,  // 63: warden.v1.Container.init:type_name -> warden.v1.Init
+	10,  // 64: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	12,  // 65: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	57,  // 66: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 67: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	13,  // 68: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	15,  // 69: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	16,  // 70: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	87,  // 71: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	48,  // 72: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	59,  // 73: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	58,  // 74: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	14,  // 75: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	59,  // 76: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	18,  // 77: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	62,  // 78: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	88,  // 79: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	61,  // 80: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	17,  // 81: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	22,  // 82: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	60,  // 83: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	65,  // 84: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	66,  // 85: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	64,  // 86: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	58,  // 87: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	19,  // 88: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	60,  // 89: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	20,  // 90: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	21,  // 91: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	42,  // 92: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	42,  // 93: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	22,  // 94: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	20,  // 95: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	67,  // 96: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	48,  // 97: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	46,  // 98: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	70,  // 99: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	69,  // 100: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	20,  // 101: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	22,  // 102: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	89,  // 103: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	72,  // 104: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	22,  // 105: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	22,  // 106: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	22,  // 107: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	90,  // 108: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	23,  // 109: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	37,  // 110: warden.v1.Object.node:type_name -> warden.v1.Node
+	39,  // 111: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	40,  // 112: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	45,  // 113: warden.v1.Object.token:type_name -> warden.v1.Token
+	63,  // 114: warden.v1.Object.service:type_name -> warden.v1.Service
+	68,  // 115: warden.v1.Object.task:type_name -> warden.v1.Task
+	71,  // 116: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	73,  // 117: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	74,  // 118: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	43,  // 119: warden.v1.Object.network:type_name -> warden.v1.Network
+	44,  // 120: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	71,  // 121: warden.v1.Object.config:type_name -> warden.v1.Secret
+	73,  // 122: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	75,  // 123: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	26,  // 124: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	125, // [125:125] is the sub-list for method output_type
+	125, // [125:125] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -8507,7 +8587,7 @@ func file_objects_proto_init() {
 		return
 	}
 	file_backup_proto_init()
-	file_objects_proto_msgTypes[53].OneofWrappers = []any{
+	file_objects_proto_msgTypes[54].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -8531,7 +8611,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      22,
-			NumMessages:   68,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
