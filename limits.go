@@ -38,6 +38,8 @@ const (
 	OperatorKeysMax   = 8         // keys of an operator, one for each login
 	TokenTextMax      = 256       // bytes of a join token's text
 	UnlockKeyTextMax  = 128       // bytes
+	SharesMax         = 10        // shares of one key
+	ShareTextMax      = 128       // bytes
 	CSRBytesMax       = 8 << 10   // bytes of a CSR in DER
 	CertBytesMax      = 8 << 10   // bytes of one certificate in DER
 	ChainMax          = 4         // certificates in a chain

@@ -45,6 +45,19 @@ func NewUnlockKey() (UnlockKey, error) {
 	return newUnlockKey(private)
 }
 
+// UnlockKeyText returns the ID and the text form of the unlock key that 32 secret bytes stand for.
+// It does not retain secret. Errors: CodeInternal.
+func UnlockKeyText(secret []byte) (id string, text sensitive.Bytes, err error) {
+	if len(secret) != keySize {
+		return "", text, warden.Errorf(warden.CodeInternal, "creating an unlock key", "%d bytes, want %d", len(secret), keySize)
+	}
+	private := bytes.Clone(secret)
+	clamp(private)
+	key, err := newUnlockKey(private)
+	defer key.Wipe()
+	return key.recipient.KeyID(), key.Text(), err
+}
+
 // clamp normalises the bits that X25519 ignores (RFC 7748 §5), so that each key has exactly one
 // text form.
 func clamp(private []byte) {
@@ -79,6 +92,10 @@ func ParseUnlockKey(text []byte) (UnlockKey, error) {
 		return refuse("it is the unlock key of a Docker swarm", "the key of this cluster begins with "+textPrefix)
 	case bytes.HasPrefix(text, []byte("WDNTKN-")):
 		return refuse("it is a join token", "the unlock key begins with "+textPrefix)
+	case bytes.HasPrefix(text, []byte("AGE-SECRET-KEY-")):
+		return refuse("it is an age key, such as a backup key", "the unlock key begins with "+textPrefix)
+	case bytes.HasPrefix(text, []byte("WDNSHR-")):
+		return refuse("it is a share, and not the whole key", "give the share to `wardenctl swarm unlock`, with a wardenctl that is as new as the daemon")
 	case !bytes.HasPrefix(text, []byte(textPrefix)):
 		return refuse("it does not begin with "+textPrefix, retype)
 	case len(text) != len(textPrefix)+keyWidth+1+checksumWidth:

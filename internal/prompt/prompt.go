@@ -3,12 +3,12 @@
 //
 // Enter ends an answer. Nearly all terminals mark the start and end of a paste (bracketed paste). A
 // marked paste is accepted whole, including its line breaks, and must also be followed by Enter. An
-// unmarked paste of several lines is recognised by the input that follows its first line. That
-// answer is refused, and the rest is discarded so that it reaches neither the next question nor the
+// unmarked paste of several lines is recognised by the input that follows its first line. Ask
+// refuses that answer, and discards the rest so that it reaches neither the next question nor the
 // shell.
 //
 // Invariants:
-//   - A partial answer is never returned.
+//   - Ask never returns a partial answer.
 //   - The terminal's mode is restored, even after an interrupt, a signal or a panic.
 //   - No error contains any part of an answer.
 //
@@ -66,6 +66,17 @@ func On(in io.Reader, out io.Writer) *Terminal {
 // characters. After these two, asking again may help. CodeUnavailable if there is no answer because
 // of Ctrl-D, a signal, a closed terminal or the end of ctx.
 func (t *Terminal) Ask(ctx context.Context, what string, limit int) (answer []byte, err error) {
+	return t.ask(ctx, what, limit, false)
+}
+
+// AskLines is like Ask, but also accepts an unmarked paste of several lines: the answer ends with
+// the first line ending that no input follows. A slow connection can cut such an answer short, so
+// use AskLines only for secrets that have a checksum.
+func (t *Terminal) AskLines(ctx context.Context, what string, limit int) (answer []byte, err error) {
+	return t.ask(ctx, what, limit, true)
+}
+
+func (t *Terminal) ask(ctx context.Context, what string, limit int, lines bool) (answer []byte, err error) {
 	op := "reading the " + what
 	if t.interrupted {
 		return nil, warden.Errorf(warden.CodeUnavailable, op, "interrupted")
@@ -92,6 +103,7 @@ func (t *Terminal) Ask(ctx context.Context, what string, limit int) (answer []by
 	t.asked = true
 	fmt.Fprintf(t.out, "%s: ", strings.ToUpper(what[:1])+what[1:])
 	l := newLine(keys, limit)
+	l.lines = lines
 	defer func() {
 		if err != nil {
 			clear(l.text[:cap(l.text)])
@@ -139,6 +151,8 @@ func (t *Terminal) read(ctx context.Context, l *line) error {
 			case l.pasted != "":
 				fmt.Fprint(t.out, l.pasted)
 				l.pasted = ""
+			case ended && l.lines && (c == '\r' || c == '\n') && (i+1 < n || t.waits(ctx, silence)):
+				l.text = append(l.text, '\n')
 			case ended:
 				return t.end(l, c, b[i+1:n])
 			}
@@ -216,6 +230,7 @@ const (
 type line struct {
 	text    []byte // never reallocated, so that one wipe is enough
 	limit   int
+	lines   bool   // an unmarked paste may have several lines
 	seen    int    // how many bytes of the next paste mark have arrived
 	pasting bool   // a paste has started and not ended
 	start   int    // offset of the paste in text
@@ -230,7 +245,7 @@ type line struct {
 type editKeys [4]byte
 
 func newLine(keys editKeys, limit int) *line {
-	return &line{text: make([]byte, 0, limit+len(pasteEnd)), limit: limit, keys: keys}
+	return &line{text: make([]byte, 0, limit+1+len(pasteEnd)), limit: limit, keys: keys}
 }
 
 // take processes the next byte, and reports whether it ends the answer. The caller must stop as

@@ -21,6 +21,8 @@ func Decode(data []byte) []byte {
 	plain := unicode.UTF8
 	if len(data) > 1 && data[1] == 0 {
 		plain = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
+	} else if len(data) > 1 && data[0] == 0 {
+		plain = unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
 	}
 	text, _, _ := transform.Bytes(unicode.BOMOverride(plain.NewDecoder()), data)
 	return text
