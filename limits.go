@@ -163,3 +163,7 @@ const (
 	DoorRaft    = "warden-raft/1"
 	DoorControl = "h2"
 )
+
+// SharesKeptFor is how long a locked manager waits for the next share of the unlock key before it
+// forgets the shares that it has.
+const SharesKeptFor = 15 * time.Minute

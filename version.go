@@ -112,6 +112,8 @@ const (
 	// standard input for programs, attaching to programs, signals, and removing an ended task.
 	RunVersion = 9
 
+	// SharesVersion lets the unlock key be split into shares, which older managers cannot take.
+	SharesVersion = 10
 	// AutoUnlockVersion lets a cluster allow its managers to unlock themselves with a program.
 	AutoUnlockVersion = 10
 	// BackupVersion adds the recipients of backups and the role that may take backups.

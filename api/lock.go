@@ -1,6 +1,11 @@
 package api
 
-import "warden"
+import (
+	"crypto/sha256"
+	"slices"
+
+	"warden"
+)
 
 // Resealed reports whether a manager has completed the rotation of its keys. It must be sealed
 // under the cluster's current keys, have nothing on disk under older keys, and have a node key of
@@ -19,4 +24,20 @@ func KeyRefused(err error) bool {
 		return true
 	}
 	return false
+}
+
+// Check checks that s is nil, or a possible record of the shares of the key with this ID. Errors:
+// CodeInvalid.
+func (s *KeyShares) Check(keyID string) error {
+	const op = "checking the record of the shares"
+	switch {
+	case s == nil:
+	case keyID == "" || s.KeyId != keyID:
+		return warden.Errorf(warden.CodeInvalid, op, "the record belongs to another key")
+	case s.Threshold < 2 || int64(s.Threshold) > int64(len(s.Digests)) || len(s.Digests) > warden.SharesMax:
+		return warden.Errorf(warden.CodeInvalid, op, "want up to %d shares, and a threshold from 2 to their number", warden.SharesMax)
+	case slices.ContainsFunc(s.Digests, func(digest []byte) bool { return len(digest) != sha256.Size }):
+		return warden.Errorf(warden.CodeInvalid, op, "a digest must have %d bytes", sha256.Size)
+	}
+	return nil
 }

@@ -7,6 +7,7 @@
 package clusterhealth
 
 import (
+	"fmt"
 	"time"
 
 	"warden"
@@ -95,7 +96,9 @@ func notRunning(info *api.InfoReply) (code warden.Code, text, hint string) {
 	switch info.GetState() {
 	case "locked":
 		hint = "unlock it with `wardenctl swarm unlock`"
-		if id := info.GetUnlockKeyId(); id != "" {
+		if id, threshold := info.GetUnlockKeyId(), info.GetUnlockProgress().GetThreshold(); threshold > 0 {
+			hint += fmt.Sprintf(" and %d shares of the key %s", threshold, id)
+		} else if id != "" {
 			hint += " and the key " + id
 		}
 		return warden.CodeLocked, "this manager is locked", hint

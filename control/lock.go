@@ -80,7 +80,7 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 				"to replace the key, run `wardenctl swarm unlock-key --rotate`")
 		}
 		relock(c, to)
-		return true, nil
+		return true, recordShares(op, c, r.UnlockShares)
 	})
 	return reply, err
 }
@@ -103,7 +103,7 @@ func (s *call) rotateUnlockKey(ctx context.Context, r *api.RotateUnlockKeyReques
 			return false, nil
 		}
 		relock(c, &to)
-		return true, nil
+		return true, recordShares(op, c, r.UnlockShares)
 	})
 	return reply, err
 }
@@ -112,11 +112,21 @@ func (s *call) rotateUnlockKey(ctx context.Context, r *api.RotateUnlockKeyReques
 // manager needs a DEK that the old key never sealed.
 func relock(c *api.Cluster, to *autolock.Recipient) {
 	c.LockGeneration++
+	c.UnlockShares = nil
 	c.Autolock, c.UnlockRecipient, c.UnlockKeyId = to != nil, nil, ""
 	if to != nil {
 		c.UnlockRecipient, c.UnlockKeyId = to[:], to.KeyID()
 		c.DekGeneration++
 	}
+}
+
+// recordShares records the shares of the cluster's new unlock key. record is nil for a whole key.
+func recordShares(op string, c *api.Cluster, record *api.KeyShares) error {
+	if record != nil && c.ApplyVersion < warden.SharesVersion {
+		return upgradeFirst(op, "older managers cannot be unlocked with shares")
+	}
+	c.UnlockShares = record
+	return warden.Wrap(op, record.Check(c.UnlockKeyId))
 }
 
 // rotateDEK makes every manager create a new DEK and node key, and reseal its state.

@@ -124,6 +124,7 @@ type Daemon struct {
 
 	dir       stateDir
 	addresses addresses
+	shares    sharePool
 
 	// op serialises init, join, leave, unlock and changes of role. It is held across their I/O.
 	op      sync.Mutex
@@ -242,6 +243,7 @@ func (d *Daemon) load() error {
 		if err != nil {
 			return err
 		}
+		d.shares.expect(kf.KeyID, d.dir.readShares())
 		d.set(func() { d.state, d.locked, d.inbox = StateLocked, kf, inbox })
 		d.startNetwork() // Tasks keep running while the manager is locked.
 		d.guardTasks(kf)
@@ -292,6 +294,7 @@ func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
 	}
 	d.startNetwork()
 	d.startAgent()
+	d.shares.forget()
 	d.set(func() { d.state, d.message, d.locked, d.inbox = StateRunning, "", nil, nil })
 	return nil
 }

@@ -78,7 +78,10 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 		return nil, err
 	}
 	cluster.AddressPools, cluster.AddressMaskLength = poolsFor(r.AddressPools), r.AddressMaskLength
-	cluster.DataPathPort = r.DataPathPort
+	cluster.DataPathPort, cluster.UnlockShares = r.DataPathPort, r.UnlockShares
+	if err := r.UnlockShares.Check(cluster.UnlockKeyId); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	node := &api.Node{
 		Id: reply.NodeId, Hostname: d.cfg.hostname(), Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER, Zone: warden.DefaultZone,
 		Availability: r.Availability, Address: address, LeafRole: api.Role_ROLE_MANAGER, LeafZone: warden.DefaultZone, LeafGeneration: 1,
@@ -123,6 +126,7 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	if err := d.addresses.keep(d.cfg.StateDir); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
+	d.dir.keepShares(cluster.UnlockShares)
 	if err := writeIdentity(d.cfg.StateDir, id, recipient); err != nil {
 		return nil, warden.Wrap(op, err)
 	}

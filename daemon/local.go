@@ -53,7 +53,8 @@ func (d *Daemon) awaitReady(ctx context.Context) error {
 	}
 }
 
-// Unlock starts a locked manager with the unlock key, and then wipes that key from memory.
+// Unlock starts a locked manager with the unlock key, and then wipes that key from memory. It also
+// collects shares until they make the key.
 func (l *local) Unlock(ctx context.Context, r *api.UnlockRequest) (*api.UnlockReply, error) {
 	actor, err := l.d.actorOf(ctx)
 	if err != nil {
@@ -63,12 +64,12 @@ func (l *local) Unlock(ctx context.Context, r *api.UnlockRequest) (*api.UnlockRe
 	return reply, api.Error(err)
 }
 
-func (d *Daemon) unlock(actor *api.Actor, r *api.UnlockRequest) (_ *api.UnlockReply, err error) {
+func (d *Daemon) unlock(actor *api.Actor, r *api.UnlockRequest) (*api.UnlockReply, error) {
 	const op = "unlocking"
 	d.op.Lock()
 	defer d.op.Unlock()
 	d.mu.Lock()
-	kf, state, inbox := d.locked, d.state, d.inbox
+	kf, state := d.locked, d.state
 	d.mu.Unlock()
 	if kf == nil {
 		if state == StateRunning {
@@ -76,23 +77,47 @@ func (d *Daemon) unlock(actor *api.Actor, r *api.UnlockRequest) (_ *api.UnlockRe
 		}
 		return nil, warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster")
 	}
-	defer func() { d.noteUnlock(actor, err) }()
-	if len(r.SealedKey) > warden.UnlockKeyTextMax+courier.Overhead {
-		return nil, warden.Errorf(warden.CodeTooLarge, op, "an unlock key has at most %d bytes", warden.UnlockKeyTextMax)
+	switch {
+	case r.ForgetShares:
+		return d.forgetShares(actor, kf), nil
+	case len(r.SealedShare) > 0:
+		return d.takeShare(actor, kf, r.SealedShare)
 	}
-	text, err := inbox.Open(r.SealedKey)
+	err := d.receive(r.SealedKey, "an unlock key", warden.UnlockKeyTextMax, func(text []byte) error { return d.unlockWith(kf, text) })
+	d.noteUnlock(actor, err)
 	if err != nil {
-		return nil, warden.Wrap(op, err)
+		return nil, err
+	}
+	return &api.UnlockReply{NodeId: kf.NodeID}, nil
+}
+
+// receive opens a text that was sealed to the inbox of this locked manager, passes the text to use,
+// and wipes it. d.op is held.
+func (d *Daemon) receive(sealed []byte, what string, limit int, use func(text []byte) error) error {
+	if len(sealed) > limit+courier.Overhead {
+		return warden.Errorf(warden.CodeTooLarge, "unlocking", "%s has at most %d bytes", what, limit)
+	}
+	d.mu.Lock()
+	inbox := d.inbox
+	d.mu.Unlock()
+	text, err := inbox.Open(sealed)
+	if err != nil {
+		return warden.Wrap("unlocking", err)
 	}
 	defer text.Wipe()
-	var key autolock.UnlockKey
-	if err := text.Use(func(b []byte) (err error) { key, err = autolock.ParseUnlockKey(b); return err }); err != nil {
-		return nil, err
+	return text.Use(use)
+}
+
+// unlockWith opens the key file with the text of an unlock key, and starts the node. d.op is held.
+func (d *Daemon) unlockWith(kf *autolock.KeyFile, text []byte) error {
+	key, err := autolock.ParseUnlockKey(text)
+	if err != nil {
+		return err
 	}
 	defer key.Wipe()
 	id, err := kf.Unlock(key)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	recipient := key.Recipient()
 	if err := d.start(id, &recipient); err != nil {
@@ -100,11 +125,12 @@ func (d *Daemon) unlock(actor *api.Actor, r *api.UnlockRequest) (_ *api.UnlockRe
 			// The failed start may have resealed the key file to a newer unlock key that another
 			// manager reported.
 			d.set(func() { d.locked = now })
+			d.shares.expect(now.KeyID, d.shares.record())
 		}
-		return nil, warden.Wrap(op, err)
+		return warden.Wrap("unlocking", err)
 	}
 	d.logger.Info("unlocked", "unlock_key_id", recipient.KeyID())
-	return &api.UnlockReply{NodeId: id.NodeID}, nil
+	return nil
 }
 
 // Leave tells the cluster that this node leaves, stops its tasks and wipes its state. Without
@@ -145,6 +171,7 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 	d.halt()
 	d.endNetwork(true)
 	d.set(func() { d.state, d.message, d.identity, d.locked = StateUninitialized, "", nil, nil })
+	d.shares.forget()
 	d.forgetListen()
 	if err := d.dir.wipe(d.cfg.Executor); err != nil {
 		return nil, err
@@ -224,7 +251,8 @@ func (d *Daemon) info() *api.InfoReply {
 	switch {
 	case d.locked != nil:
 		r.ClusterId, r.NodeId, r.UnlockKeyId, r.Role = d.locked.ClusterID, d.locked.NodeID, d.locked.KeyID, api.Role_ROLE_MANAGER
-		r.UnlockInbox = d.inbox.Public()
+		r.UnlockInbox, r.UnlockRecipient = d.inbox.Public(), d.locked.Recipient()[:]
+		r.UnlockShares, r.UnlockProgress = d.shares.record(), d.shares.progress()
 		r.Message = "its state stays encrypted until `wardenctl swarm unlock` gets unlock key " + d.locked.KeyID
 	case d.identity != nil:
 		id, leaf := d.identity.now()

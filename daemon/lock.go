@@ -351,6 +351,7 @@ func (k *lockKeeper) follow(ready bool) error {
 			if err != nil {
 				return err
 			}
+			k.d.dir.keepShares(c.UnlockShares)
 			if changed {
 				k.d.logger.Info("applied the cluster's lock settings", "autolock", c.Autolock, "unlock_key_id", c.UnlockKeyId,
 					"lock_generation", c.LockGeneration, "dek_generation", c.DekGeneration)

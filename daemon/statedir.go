@@ -38,6 +38,7 @@ func (s stateDir) removeState() error {
 // removeManagerFiles removes the files that a worker has left over from an interrupted demotion or
 // promotion.
 func (s stateDir) removeManagerFiles() error {
+	s.keepShares(nil)
 	return errors.Join(s.removeState(), durable.RemoveAll(s.file(newManagerFile)))
 }
 

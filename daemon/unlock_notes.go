@@ -1,27 +1,51 @@
 package daemon
 
 import (
+	"fmt"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
 )
 
-// noteUnlock notes an attempt to unlock this manager for the audit log. err is nil if the attempt
-// succeeded. A locked manager can neither seal a file nor reach the others, so it counts the failed
-// attempts in memory, by user and code. The attempt that succeeds hands all notes to the manager,
-// which commits them once there is a leader. The caller holds d.op.
-func (d *Daemon) noteUnlock(actor *api.Actor, err error) {
+// noteLocked keeps a note for the audit log about a call to this locked manager. A locked manager
+// can neither seal a file nor reach the others, so it counts equal calls in memory. The caller
+// holds d.op.
+func (d *Daemon) noteLocked(actor *api.Actor, action string, err error, fields ...*api.AuditField) {
 	code := string(warden.CodeOf(err))
 	if err != nil {
 		d.logger.Warn("refused to unlock", "subject", actor.Kind+":"+actor.Name, "code", code)
 	}
-	i := slices.IndexFunc(d.unlocks, func(n *api.AuditNote) bool { return n.Code == code && n.Actor.Name == actor.Name })
+	self := &api.AuditObject{Kind: api.Kind_KIND_NODE, Fields: fields}
+	i := slices.IndexFunc(d.unlocks, func(n *api.AuditNote) bool {
+		return n.Action == action && n.Code == code && n.Actor.Name == actor.Name && proto.Equal(n.Objects[0], self)
+	})
 	if i < 0 {
-		i, d.unlocks = len(d.unlocks), append(d.unlocks, &api.AuditNote{Action: "unlock manager", Code: code, Actor: actor, OccurredNs: time.Now().UnixNano()})
+		i, d.unlocks = len(d.unlocks), append(d.unlocks, &api.AuditNote{Action: action, Code: code, Actor: actor, Objects: []*api.AuditObject{self}, OccurredNs: time.Now().UnixNano()})
 	}
 	d.unlocks[i].Count++
+}
+
+// numbersField returns one field with the numbers of shares, or no field if there are no numbers.
+func numbersField(name string, numbers []uint32) []*api.AuditField {
+	if len(numbers) == 0 {
+		return nil
+	}
+	field := &api.AuditField{Name: name}
+	for _, n := range numbers {
+		field.Values = append(field.Values, fmt.Sprint(n))
+	}
+	return []*api.AuditField{field}
+}
+
+// noteUnlock notes an attempt to unlock this manager. err is nil if the attempt succeeded. The
+// attempt that succeeds hands all notes to the manager, which commits them once there is a leader.
+// The caller holds d.op.
+func (d *Daemon) noteUnlock(actor *api.Actor, err error, fields ...*api.AuditField) {
+	d.noteLocked(actor, "unlock manager", err, fields...)
 	d.mu.Lock()
 	m, identity := d.manager, d.identity
 	d.mu.Unlock()
@@ -29,9 +53,8 @@ func (d *Daemon) noteUnlock(actor *api.Actor, err error) {
 		return
 	}
 	id, _ := identity.now()
-	self := &api.AuditObject{Kind: api.Kind_KIND_NODE, Id: id.NodeID, Name: d.cfg.hostname()}
 	for _, n := range d.unlocks {
-		n.Objects = []*api.AuditObject{self}
+		n.Objects[0].Id, n.Objects[0].Name = id.NodeID, d.cfg.hostname()
 		m.Control().Note(n.Actor, n)
 	}
 	d.unlocks = nil

@@ -62,7 +62,7 @@ type Source struct {
 }
 
 // secret matches the beginning of a join token, an invitation or an unlock key.
-var secret = regexp.MustCompile(`(?i)(WDNTKN|WDNINV|WDNKEY|SWMTKN|SWMKEY)-\d`)
+var secret = regexp.MustCompile(`(?i)(WDNTKN|WDNINV|WDNKEY|WDNSHR|SWMTKN|SWMKEY)-\d`)
 
 const forms = "give HOST[:PORT], a list with commas, or a URL that begins with file://, dns://, consul://, etcd:// or zk://"
 

@@ -12,6 +12,8 @@ import (
 	"warden/api"
 	"warden/autolock"
 	"warden/internal/courier"
+	"warden/internal/pasted"
+	"warden/shares"
 )
 
 // withUnlockKey makes an unlock key, passes its public half to send, and keeps the key for the
@@ -117,14 +119,30 @@ func unlockSwarm(r *request) error {
 	if len(info.GetUnlockInbox()) == 0 {
 		return errNotLocked
 	}
-	key := []byte(strings.TrimSpace(strings.TrimPrefix(body.UnlockKey, "\ufeff")))
+	key := []byte(strings.TrimSpace(body.UnlockKey))
 	defer clear(key)
+	found := pasted.Keys(key[:min(len(key), pasted.Max)])
+	defer pasted.Wipe(found)
+	if len(found) > 1 {
+		return dockerError(http.StatusBadRequest, "invalid key string: give one key or one share at a time")
+	} else if len(found) == 1 {
+		key = found[0]
+	}
 	if len(key) > warden.UnlockKeyTextMax {
 		return dockerError(http.StatusBadRequest, "invalid key string: an unlock key has at most %d bytes", warden.UnlockKeyTextMax)
 	}
 	sealed, err := courier.Seal(info.GetUnlockInbox(), key)
-	if err == nil {
-		_, err = r.Local.Unlock(r.ctx, &api.UnlockRequest{SealedKey: sealed})
+	if err != nil {
+		return err
+	}
+	request := &api.UnlockRequest{SealedKey: sealed}
+	if shares.Is(key) && info.GetApplyVersion() >= warden.SharesVersion {
+		request = &api.UnlockRequest{SealedShare: sealed}
+	}
+	reply, err := r.Local.Unlock(r.ctx, request)
+	if p := reply.GetProgress(); p != nil {
+		// Docker's clients take success to mean that the manager is unlocked, and print only errors.
+		return dockerError(http.StatusServiceUnavailable, "the share was accepted, but the swarm is still locked: it has %s", shares.Describe(p.GetNumbers(), p.GetThreshold()))
 	}
 	if err == nil {
 		return r.reply(http.StatusOK, nil)

@@ -80,6 +80,9 @@ func Parse(text []byte) (Share, error) {
 	if newerShare.Match(text) {
 		return refuse("the share is mistyped, or a newer version of Warden made it")
 	}
+	if !Is(text) {
+		return refuse("the text does not begin with %s", prefix)
+	}
 	found := header.FindSubmatch(text)
 	if found == nil {
 		return refuse("the share is mistyped: its first parts are wrong or missing")
@@ -127,7 +130,7 @@ func (s Share) Check(purpose Purpose, keyID string, record *api.KeyShares) (prov
 	switch {
 	case s.Purpose != purpose:
 		return false, warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "", "this is %s, and no share of the %s key", s, purpose),
-			"the right share begins with "+prefix+string(purpose))
+			"the right share has the word \""+string(purpose)+"\" after "+prefix)
 	case s.KeyID != keyID:
 		return false, warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "", "share %d belongs to %s key %s, but key %s is needed", s.Number, purpose, s.KeyID, keyID),
 			"the share is of an older or newer key, or of another cluster; each share has the ID of its key after \""+string(purpose)+"-\"")

@@ -1,12 +1,10 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"strings"
 	"time"
 
@@ -15,7 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/daemon"
-	"warden/internal/prompt"
+	"warden/internal/keyio"
 	"warden/internal/sensitive"
 )
 
@@ -34,8 +32,8 @@ Changes that this manager had not received are lost. Workers reconnect by themse
 
 The other managers are removed. Keep them off until every node has reconnected: a node that has not reconnected can still follow them.
 
-A locked manager needs the unlock key. The command asks for it on a terminal and does not show it. Otherwise it reads the key from standard
-input or from --key-file.`,
+A locked manager needs the unlock key, or enough of its shares. On a terminal, the command asks for the key or for one share after the other, and
+does not show them. Otherwise it reads the key or all shares from standard input or from --key-file.`,
 		Example: "  systemctl stop warden\n  warden recover --dry-run\n  warden recover\n  systemctl start warden",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -47,7 +45,7 @@ input or from --key-file.`,
 				StateDir: dir, DryRun: dryRun, Logger: slog.New(slog.DiscardHandler),
 				UnlockKey: func(ctx context.Context, keyID string) (sensitive.Bytes, error) {
 					fmt.Fprintf(cmd.ErrOrStderr(), "This manager is locked and needs unlock key %s.\n", keyID)
-					return readUnlockKey(ctx, cmd, keyFile)
+					return keyio.Input{Files: []string{keyFile}, Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr()}.Key(ctx, keyio.Unlock, keyID)
 				},
 			})
 			if err != nil {
@@ -59,33 +57,8 @@ input or from --key-file.`,
 	stateDir = stateDirFlag(cmd, "state directory of the stopped manager")
 	f := cmd.Flags()
 	f.BoolVar(&dryRun, "dry-run", false, "show the state of this manager and what the command would do, but change nothing")
-	f.StringVar(&keyFile, "key-file", "-", "file with the unlock key; - is standard input")
+	f.StringVar(&keyFile, "key-file", "-", "file with the unlock key or its shares; - is standard input")
 	return cmd
-}
-
-// readUnlockKey reads the key from the file at path, or from standard input if path is "-". It
-// prompts for the key if standard input is a terminal.
-func readUnlockKey(ctx context.Context, cmd *cobra.Command, path string) (sensitive.Bytes, error) {
-	const op, limit = "reading the unlock key", warden.UnlockKeyTextMax + 16
-	in := cmd.InOrStdin()
-	if t := prompt.On(in, cmd.ErrOrStderr()); t != nil && path == "-" {
-		text, err := t.Ask(ctx, "unlock key", limit)
-		return sensitive.New(text), err
-	}
-	if path != "-" {
-		file, err := os.Open(path)
-		if err != nil {
-			return sensitive.Bytes{}, warden.Recode(warden.CodeInvalid, op, err)
-		}
-		defer file.Close()
-		in = file
-	}
-	text, err := io.ReadAll(io.LimitReader(in, limit+1))
-	if err != nil {
-		return sensitive.Bytes{}, warden.Recode(warden.CodeInvalid, op, err)
-	}
-	defer clear(text)
-	return sensitive.New(bytes.Clone(bytes.TrimSpace(text))), nil
 }
 
 // writeRecovered writes to w what the recovery found and did, and what the operator must do next.

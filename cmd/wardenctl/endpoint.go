@@ -33,6 +33,10 @@ func (c *cli) endpoint() (endpoint, error) {
 
 // hostEndpoint returns the endpoint for a value of --host. An empty host is the default socket.
 func hostEndpoint(host string) (endpoint, error) {
+	if len(splitHosts(host)) > 1 {
+		return endpoint{}, warden.Hint(warden.Errorf(warden.CodeUsage, "reading --host", "this command takes one address"),
+			"only `swarm unlock` and `swarm unlock-key --verify` take several")
+	}
 	if strings.HasPrefix(host, "ssh://") {
 		return sshEndpoint(host, os.Stderr)
 	}

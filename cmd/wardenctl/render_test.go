@@ -14,6 +14,8 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerview"
+	"warden/internal/keyio"
+	"warden/internal/sensitive"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
@@ -184,9 +186,17 @@ func TestScreens(t *testing.T) {
 		Done:      []string{"all join tokens were revoked", "the cluster keyset was rotated"}, Todo: []string{"give every secret a new value"}}, false, false))
 	show("node rm of a worker that held nothing", writeRemoval(&out, &api.RemoveNodeReply{Id: nodes[0].Id, Hostname: "w2", Role: api.Role_ROLE_WORKER}, true, false))
 	show("node rm", writeRemoval(&out, &api.RemoveNodeReply{Id: nodes[0].Id, Hostname: "w2", Role: api.Role_ROLE_WORKER}, false, false))
-	show("swarm init", writeInit(&out, &api.InitReply{NodeId: nodes[1].Id}, nil, false, nil))
-	show("swarm init, with a token", writeInit(&out, &api.InitReply{NodeId: nodes[1].Id}, &api.CreateTokenReply{Token: fakeToken, Addresses: []string{"192.0.2.1:2377"}}, true, nil))
-	show("swarm init --autolock", writeInit(&out, &api.InitReply{NodeId: nodes[1].Id, UnlockKeyId: "key0000001"}, nil, true, []byte(fakeUnlockKey)))
+	writeInit(&out, &api.InitReply{NodeId: nodes[1].Id}, nil, false)
+	show("swarm init", nil)
+	writeInit(&out, &api.InitReply{NodeId: nodes[1].Id}, &api.CreateTokenReply{Token: fakeToken, Addresses: []string{"192.0.2.1:2377"}}, true)
+	show("swarm init, with a token", nil)
+	writeInit(&out, &api.InitReply{NodeId: nodes[1].Id}, nil, true)
+	fixed := keyio.Unlock
+	fixed.Key = func([]byte) (string, sensitive.Bytes, error) {
+		return "key0000001", sensitive.New([]byte(fakeUnlockKey)), nil
+	}
+	key, _ := new(keyio.Flags).New(fixed)
+	show("swarm init --autolock", key.Write(&out, false))
 	show("swarm join-token", writeToken(&out, &api.CreateTokenRequest{Role: api.Role_ROLE_WORKER}, &api.CreateTokenReply{Id: "tok", Token: fakeToken, ExpiresNs: before(-time.Hour)}, testNow))
 	golden(t, "screens.txt", out.Bytes())
 

@@ -52,6 +52,9 @@ func sshArguments(address string) ([]string, error) {
 	if err != nil || strings.ContainsAny(address, "?#") {
 		return bad("the address is not a valid ssh:// address")
 	}
+	if authority, _, _ := strings.Cut(strings.TrimPrefix(address, "ssh://"), "/"); strings.Contains(authority, ",") {
+		return bad("in a list of hosts, ssh:// must follow each comma")
+	}
 	args := []string{"-T", "-o", "ConnectTimeout=30", "-o", "ServerAliveInterval=15", "-o", "ClearAllForwardings=yes", "-o", "RemoteCommand=none"}
 	if u.User != nil {
 		if _, has := u.User.Password(); has {

@@ -194,6 +194,9 @@ func (h *health) write(w io.Writer, now time.Time) error {
 	}
 	if info.GetState() == "locked" {
 		line("Lock", "locked with unlock key %s: run `wardenctl swarm unlock`", info.GetUnlockKeyId())
+		if p := info.GetUnlockProgress(); p.GetThreshold() > 0 {
+			line("Shares", "%s", describeProgress(p))
+		}
 	}
 	if st := h.cluster; st != nil {
 		h.writeCounts(line, st)
@@ -332,5 +335,7 @@ func (h *health) view(now time.Time) dockerview.Object {
 		{"Certificates", dockerview.List(st.GetCertificates())},
 		{"Notes", dockerview.List(st.GetNotes())},
 		{"Facts", factsView(cmp.Or(st.GetFacts(), info.GetFacts()))},
+		{"UnlockSharesGiven", len(info.GetUnlockProgress().GetNumbers())},
+		{"UnlockSharesNeeded", info.GetUnlockProgress().GetThreshold()},
 	}
 }

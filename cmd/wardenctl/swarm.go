@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/keyio"
 )
 
 func swarmCommand(c *cli) *cobra.Command {
@@ -19,6 +20,7 @@ func swarmCommand(c *cli) *cobra.Command {
 
 func swarmUpdateCommand(c *cli) *cobra.Command {
 	var (
+		split  keyio.Flags
 		expiry time.Duration
 		lock   bool
 		pools  []string
@@ -34,6 +36,8 @@ func swarmUpdateCommand(c *cli) *cobra.Command {
 --autolock=true creates an unlock key and prints it once. A manager that restarts then stays locked until it gets this key, and its disk cannot
 be read without it. ` + rotationReach + `
 
+` + keyio.Help + `
+
 --autolock=false turns the lock off: managers store their keys unencrypted.
 
 --addr-pool-add gives the cluster more addresses for tasks and virtual IPs. Existing addresses stay.
@@ -48,6 +52,7 @@ continue: each node creates a new tunnel key on a new port, and keeps its old po
 fewest tasks of the service, "binpack" the one with the most tasks, so that others stay empty, and "random" any. Tasks that run stay where they are.`,
 		Example: "  wardenctl swarm update --cert-expiry 30d\n  wardenctl swarm update --autolock=true",
 		Args:    takes(0, 0),
+		PreRunE: func(cmd *cobra.Command, _ []string) error { return checkSplit(cmd, &split, lock, "--autolock") },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
 				request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place, DataPathPort: port, AuditRetentionNs: int64(keep)}
@@ -72,7 +77,7 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 					}
 				}
 				if cmd.Flags().Changed("autolock") {
-					return updateAutolock(c, ctx, d, request, lock)
+					return updateAutolock(c, ctx, d, request, lock, &split)
 				}
 				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 {
 					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --addr-pool-add, --audit-retention, --data-path-port or --placement-strategy")
@@ -90,6 +95,7 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 	flagOf(cmd.Flags(), &expiry, "cert-expiry", "duration", "lifetime of node certificates, such as 12h or 90d", parseDuration)
 	cmd.Flags().BoolVar(&lock, "autolock", false, "lock each manager after a restart until it gets the unlock key")
 	flagOf(cmd.Flags(), &keep, "audit-retention", "duration", "how long the audit log keeps a record, such as 90d (a new cluster has 400d)", parseDuration)
+	split.Add(cmd.Flags())
 	dataPathFlag(cmd.Flags(), &port, "")
 	flagOf(cmd.Flags(), &place, "placement-strategy", "spread|binpack|random", "which of the nodes that fit gets a task", parseStrategy)
 	cmd.Flags().StringArrayVar(&pools, "addr-pool-add", nil, "`PREFIX` for more addresses of tasks and virtual IPs, such as 10.64.0.0/12 (repeatable)")

@@ -11,11 +11,13 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/keyio"
 )
 
 func swarmInitCommand(c *cli) *cobra.Command {
 	var (
 		request api.InitRequest
+		split   keyio.Flags
 		expiry  time.Duration
 		root    = keyFiles{c: c}
 	)
@@ -31,6 +33,8 @@ or one that is translated to it (NAT), or a host name, which other nodes resolve
 --autolock prints an unlock key once and stores it nowhere: a manager that restarts stays locked until it gets this key. Managers run tasks
 only with --availability active. The command that is printed for workers contains a join token: keep it secret.
 
+` + keyio.Help + `
+
 The key of the root CA is in the replicated state, unless --root-out writes it to a file or --root-kms keeps it in an HSM. "swarm ca" changes that later.
 
 Tasks and virtual IPs get their addresses from --default-addr-pool. The pool must not contain addresses that nodes or tasks have to reach outside the
@@ -42,6 +46,9 @@ The traffic between nodes uses two UDP ports: --data-path-port and the next one.
 		PreRunE: func(cmd *cobra.Command, _ []string) error {
 			if root.passphraseFile != "" && root.rootOut == "" {
 				return usage(cmd, "--passphrase-file needs --root-out")
+			}
+			if err := checkSplit(cmd, &split, request.Autolock, "--autolock"); err != nil {
+				return err
 			}
 			return root.prepare(cmd)
 		},
@@ -62,24 +69,28 @@ The traffic between nodes uses two UDP ports: --data-path-port and the next one.
 				if err != nil {
 					return err
 				}
-				return writeInit(c.stdout, reply, firstToken(ctx, d), takesTasks(), nil)
+				writeInit(c.stdout, reply, firstToken(ctx, d), takesTasks())
+				return nil
 			}
 			// Check that the daemon answers first, because showing a key for a cluster that was
 			// never created would confuse the user.
-			if _, err := d.local.Info(ctx, &api.InfoRequest{}); err != nil {
+			info, err := d.local.Info(ctx, &api.InfoRequest{})
+			if err == nil && split.Given() {
+				err = canInitWithShares(info)
+			}
+			if err != nil {
 				return err
 			}
 			var reply *api.InitReply
-			return withNewKey(c, ctx, d, func(recipient []byte) (err error) {
-				request.UnlockRecipient = recipient
-				reply, err = root.init(ctx, d, &request)
-				return err
-			}, nil, func(id string, key []byte) error {
-				if reply == nil {
-					return writeNewKey(c.stdout, id, key)
-				}
-				return writeInit(c.stdout, reply, firstToken(ctx, d), takesTasks(), key)
-			})
+			return keyChange{
+				split: &split,
+				send: func(recipient []byte, record *api.KeyShares) (err error) {
+					request.UnlockRecipient, request.UnlockShares = recipient, record
+					reply, err = root.init(ctx, d, &request)
+					return err
+				},
+				announce: func(string) { writeInit(c.stdout, reply, firstToken(ctx, d), takesTasks()) },
+			}.run(c, ctx)
 		}),
 	}
 	flags := cmd.Flags()
@@ -91,9 +102,19 @@ The traffic between nodes uses two UDP ports: --data-path-port and the next one.
 	flags.StringArrayVar(&request.AddressPools, "default-addr-pool", nil, "`PREFIX` for the addresses of tasks and virtual IPs, such as 10.192.0.0/12 (repeatable; default: detected)")
 	flags.Uint32Var(&request.AddressMaskLength, "default-addr-pool-mask-length", 0, "prefix `LENGTH` of the blocks that nodes and networks get from the pool (default 26)")
 	dataPathFlag(flags, &request.DataPathPort, " (default 51820)")
+	split.Add(flags)
 	root.add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("root-out", "root-kms")
 	return cmd
+}
+
+// canInitWithShares returns the refusals of an init that are known before the shares are printed.
+func canInitWithShares(info *api.InfoReply) error {
+	if state := info.GetState(); state == "running" || state == "locked" {
+		return warden.Hint(warden.Errorf(warden.CodeInitialized, "", "this node belongs to a cluster already"),
+			"`wardenctl swarm update --autolock` and `wardenctl swarm unlock-key --rotate` also take --shares")
+	}
+	return knowsShares(info)
 }
 
 // firstTokenWait is how long a new cluster may take for its first change.
@@ -111,9 +132,9 @@ func firstToken(ctx context.Context, d *daemon) *api.CreateTokenReply {
 	return reply
 }
 
-// writeInit prints the result of the init and the next steps. The unlock key is shown only here.
-// takesTasks says whether this node accepts tasks.
-func writeInit(w io.Writer, reply *api.InitReply, worker *api.CreateTokenReply, takesTasks bool, unlockKey []byte) error {
+// writeInit prints the result of the init and the next steps. takesTasks says whether this node
+// accepts tasks.
+func writeInit(w io.Writer, reply *api.InitReply, worker *api.CreateTokenReply, takesTasks bool) {
 	fmt.Fprintf(w, "Swarm initialized: current node (%s) is now a manager.\n\n", reply.GetNodeId())
 	if worker == nil {
 		fmt.Fprintln(w, `To add a worker to this swarm, run "wardenctl swarm join-token worker" and follow the instructions.`)
@@ -125,8 +146,4 @@ func writeInit(w io.Writer, reply *api.InitReply, worker *api.CreateTokenReply, 
 	if !takesTasks {
 		fmt.Fprintln(w, "\nThis manager runs no tasks: services start once a worker has joined. To run tasks on this node too:\n\n    wardenctl node update --availability active self")
 	}
-	if len(unlockKey) == 0 {
-		return nil
-	}
-	return writeNewKey(w, reply.GetUnlockKeyId(), unlockKey)
 }

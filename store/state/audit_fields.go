@@ -262,6 +262,10 @@ func (f *facts) cluster(c *api.Cluster) {
 	f.seconds("cert_expiry_seconds", c.GetLeafTtlNs())
 	f.flag("autolock", c.GetAutolock())
 	f.add("unlock_key_id", c.GetUnlockKeyId())
+	if split := c.GetUnlockShares(); split != nil && c.GetApplyVersion() >= warden.SharesVersion {
+		f.number("unlock_shares", uint64(len(split.GetDigests())))
+		f.number("unlock_threshold", uint64(split.GetThreshold()))
+	}
 	f.number("keyset_generation", c.GetKeysetGeneration())
 	f.number("dek_generation", c.GetDekGeneration())
 	f.add("address_pools", c.GetAddressPools()...)

@@ -121,6 +121,11 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 	if next.GetApplyVersion() >= warden.ContainersVersion && !next.GetPlacementStrategy().Known() {
 		return invalid("the placement strategy is unknown")
 	}
+	if next.GetApplyVersion() >= warden.SharesVersion {
+		if err := next.GetUnlockShares().Check(next.GetUnlockKeyId()); err != nil {
+			return err
+		}
+	}
 	if err := firstError(ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next), ruleAPICA(next)); err != nil {
 		return err
 	}

@@ -1,0 +1,106 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/autolock"
+	"warden/internal/pasted"
+	"warden/shares"
+)
+
+// verifyUnlockKey implements "swarm unlock-key --verify". It compares the keys and shares in a file
+// with public values, so nothing secret leaves this process.
+func verifyUnlockKey(c *cli, cmd *cobra.Command, path string) error {
+	hosts, err := c.severalHosts()
+	if err != nil {
+		return err
+	}
+	texts, err := c.readUnlockTexts(cmd.Context(), path)
+	if err != nil {
+		return err
+	}
+	defer pasted.Wipe(texts)
+	return c.onHosts(cmd, hosts, func(ctx context.Context, d *daemon) (lines string, failed error) {
+		lock, whose, err := currentLock(c, ctx, d)
+		if err != nil {
+			return "", err
+		}
+		for _, text := range texts {
+			verify := verifyKey
+			if shares.Is(text) {
+				verify = verifyShare
+			}
+			line, err := verify(text, lock, whose)
+			lines, failed = lines+line, join(failed, err)
+		}
+		return lines, failed
+	})
+}
+
+// publicLock is the public side of an unlock key, from the cluster's record or a locked manager.
+type publicLock interface {
+	GetUnlockKeyId() string
+	GetUnlockRecipient() []byte
+	GetUnlockShares() *api.KeyShares
+}
+
+// currentLock returns the lock of a locked manager, and otherwise that of the cluster. whose says
+// which of them, in words.
+func currentLock(c *cli, ctx context.Context, d *daemon) (lock publicLock, whose string, err error) {
+	info, err := d.local.Info(ctx, &api.InfoRequest{})
+	if err != nil || info.GetState() == "locked" {
+		return info, "the key that this locked manager needs", err
+	}
+	now, err := d.cluster(ctx)
+	if d.remote == nil && api.Transient(api.FromError(err)) {
+		// There is no leader while most managers are locked.
+		if own, _ := listed(ctx, d, api.Kind_KIND_CLUSTER, true, (*api.Object).GetCluster); len(own) == 1 {
+			c.warn("no leader answers, so the check uses this manager's own copy of the state")
+			now, err = own[0], nil
+		}
+	}
+	if err == nil && !now.GetAutolock() {
+		err = errNoUnlockKey
+	}
+	return now, "the cluster's current key", err
+}
+
+// verifyKey returns a line about a right key, or an error. Pure.
+func verifyKey(text []byte, lock publicLock, whose string) (string, error) {
+	key, err := autolock.ParseUnlockKey(text)
+	if err != nil {
+		return "", err
+	}
+	key.Wipe()
+	// An older daemon that is locked reports only the ID.
+	got, want := key.Recipient(), lock.GetUnlockRecipient()
+	if got.KeyID() != lock.GetUnlockKeyId() || len(want) > 0 && !bytes.Equal(got[:], want) {
+		return "", warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "", "this is %s, but %s is %s", key, whose, lock.GetUnlockKeyId()),
+			"the key is an older or newer one, or belongs to another cluster")
+	}
+	return fmt.Sprintf("Unlock key %s is valid: it is %s.\n", got.KeyID(), whose), nil
+}
+
+// verifyShare is like verifyKey, for a share. Pure.
+func verifyShare(text []byte, lock publicLock, whose string) (string, error) {
+	share, err := shares.Parse(text)
+	if err != nil {
+		return "", err
+	}
+	share.Wipe()
+	proven, err := share.Check(shares.Unlock, lock.GetUnlockKeyId(), lock.GetUnlockShares())
+	if err != nil {
+		return "", err
+	}
+	if !proven {
+		return fmt.Sprintf("Share %d has a valid checksum and names %s, %s. The share's value is not proven, because this manager has no record of the shares.\n",
+			share.Number, share.KeyID, whose), nil
+	}
+	return fmt.Sprintf("Share %d is valid: it was made with %s, %s. %s\n", share.Number, share.KeyID, whose, describeSplit(lock.GetUnlockShares())), nil
+}
