@@ -167,3 +167,11 @@ const (
 // SharesKeptFor is how long a locked manager waits for the next share of the unlock key before it
 // forgets the shares that it has.
 const SharesKeptFor = 15 * time.Minute
+
+// Limits on backups.
+const (
+	// BackupRecipientsMax is the number of keys to which a cluster can encrypt its backups.
+	BackupRecipientsMax = 16
+	// BackupRecipientBytes bounds the text of one such key. A post-quantum key takes 1,959 bytes.
+	BackupRecipientBytes = 4096
+)

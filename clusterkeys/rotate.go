@@ -225,11 +225,7 @@ func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int
 // resealCA opens the CA keys and the audit key with old, and seals them under the primary key of
 // next.
 func resealCA(c *api.Cluster, old, next *secrets.Keyset) error {
-	for _, k := range []struct {
-		sealed  *[]byte
-		purpose string
-	}{{&c.SealedRootKey, purposeRoot}, {&c.SealedIssuingKey, purposeIssuing}, {&c.SealedNextKey, purposeNext}, {&c.SealedRootKms, purposeKMS},
-		{&c.SealedAuditKey, purposeAudit}, {&c.SealedApiCaKey, purposeAPI}} {
+	for _, k := range sealedKeys(c) {
 		if len(*k.sealed) == 0 {
 			continue
 		}

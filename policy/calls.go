@@ -92,6 +92,11 @@ var table = map[string]need{
 	control + "ExportAudit": {inCluster, Audit, "export the audit log"},
 	control + "CheckAudit":  {inCluster, Audit, "verify the audit log"},
 
+	control + "CreateBackup": {inCluster, TakeBackups, "create backups"},
+	// A recipient can read every secret and key.
+	control + "AddBackupRecipient":    {inCluster, Administer, "add backup recipients"},
+	control + "RemoveBackupRecipient": {inCluster, Administer, "remove backup recipients"},
+
 	control + "UpdateCluster":    {inCluster, Administer, "change the cluster's settings"},
 	control + "CreateZone":       {inCluster, Administer, "create zones"},
 	control + "UpdateZone":       {inCluster, Administer, "change zones"},

@@ -11,6 +11,7 @@ const (
 	Viewer     = "viewer"
 	Deployer   = "deployer"
 	Maintainer = "maintainer"
+	Backup     = "backup"
 	Auditor    = "auditor"
 	Admin      = "admin"
 )
@@ -31,6 +32,8 @@ const (
 	Maintain Right = "maintain"
 	// Audit is the right to read the audit log.
 	Audit Right = "audit"
+	// TakeBackups is the right to get backups, which only the holders of the backup keys can read.
+	TakeBackups Right = "backup"
 	// Administer is the right to do everything else.
 	Administer Right = "administer"
 )
@@ -48,8 +51,9 @@ var roles = []Role{
 	{Viewer, true, []Right{View}},
 	{Deployer, true, []Right{View, Read, Deploy}},
 	{Maintainer, true, []Right{View, Read, Deploy, Maintain}},
+	{Backup, false, []Right{TakeBackups}}, // from warden.BackupVersion on
 	{Auditor, false, []Right{View, Audit}},
-	{Admin, false, []Right{View, Read, Deploy, Maintain, Audit, Administer}},
+	{Admin, false, []Right{View, Read, Deploy, Maintain, Audit, TakeBackups, Administer}},
 }
 
 // Roles returns the table of roles, from the least powerful to the most powerful.

@@ -20,6 +20,7 @@
 package durable
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -48,14 +49,26 @@ var writing sync.Mutex
 func WriteFile(path string, data []byte, mode os.FileMode) error {
 	writing.Lock()
 	defer writing.Unlock()
-	err := writeFile(path, data, mode)
+	return explainFull(path, writeFile(path, func(w io.Writer) error { _, err := w.Write(data); return err }, mode, crash))
+}
+
+// WriteStream is like WriteFile for a private file whose content fill writes. If fill fails, path
+// keeps its old content, and WriteStream returns the error of fill. WriteStream takes no
+// lock, so a slow file holds up no other file. Of two concurrent calls for one path, one may fail.
+func WriteStream(path string, fill func(io.Writer) error) error {
+	var failure error
+	err := writeFile(path, func(w io.Writer) error { failure = fill(w); return failure }, 0o600, func(string) error { return nil })
+	return explainFull(path, cmp.Or(failure, err))
+}
+
+func explainFull(path string, err error) error {
 	if isFull(err) {
 		err = warden.Hint(err, "free space on the file system of "+filepath.Dir(path)+", then try again")
 	}
 	return err
 }
 
-func writeFile(path string, data []byte, mode os.FileMode) (err error) {
+func writeFile(path string, fill func(io.Writer) error, mode os.FileMode, crash func(point string) error) (err error) {
 	op := "writing " + path
 	if mode&^fs.ModePerm != 0 {
 		return warden.Errorf(warden.CodeInternal, op, "mode %v has more than permission bits", mode)
@@ -87,7 +100,7 @@ func writeFile(path string, data []byte, mode os.FileMode) (err error) {
 			return err
 		}},
 		{"chmod", func() error { return f.Chmod(mode) }}, // the umask may have cleared bits
-		{"write", func() error { _, err := f.Write(data); return err }},
+		{"write", func() error { return fill(f) }},
 		{"sync", func() error { return f.Sync() }},
 		{"rename", func() error { return rename(temp, path) }},
 		{"sync directory", func() error { return SyncDir(dir) }},

@@ -281,6 +281,9 @@ func (f *facts) cluster(c *api.Cluster) {
 	if c.GetApplyVersion() >= warden.DockerTLSVersion {
 		f.digest("api_ca", c.GetApiCaCert())
 	}
+	if c.GetApplyVersion() >= warden.BackupVersion {
+		f.add("backup_recipients", c.BackupKeyIDs()...)
+	}
 }
 
 func (f *facts) zone(z *api.Zone, version uint32) {

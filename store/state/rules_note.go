@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"regexp"
 
 	"warden"
@@ -53,6 +54,9 @@ func addNote(x *tx, n *api.AuditNote) error {
 	r.Code, r.OccurredNs, r.Objects = n.GetCode(), n.GetOccurredNs(), n.GetObjects()
 	if n.GetCount() > 1 {
 		r.Count = n.GetCount()
+	}
+	if n.GetBackupStored() && x.version() >= warden.BackupVersion {
+		x.lastBackup = max(x.lastBackup, min(x.now, cmp.Or(n.GetOccurredNs(), x.now)))
 	}
 	x.noted = append(x.noted, r)
 	return nil

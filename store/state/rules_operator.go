@@ -60,7 +60,7 @@ func checkGrants(x *tx, grants []*api.Grant) error {
 	for i, g := range grants {
 		role, known := policy.RoleNamed(g.GetRole())
 		switch {
-		case !known:
+		case !known, role.Name == policy.Backup && x.version() < warden.BackupVersion:
 			return invalid("there is no role %+q", warden.Clip(g.GetRole()))
 		case i > 0 && grants[i-1].GetRole() >= g.GetRole():
 			return invalid("the grants are not sorted by role")

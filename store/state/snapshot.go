@@ -2,6 +2,7 @@ package state
 
 import (
 	"bufio"
+	"encoding/binary"
 	"errors"
 	"io"
 	"iter"
@@ -44,45 +45,63 @@ func WriteSnapshot(w io.Writer, objects ...*api.Object) error {
 
 // Write writes a snapshot of the whole state as length-delimited messages: a header, the records
 // ordered by kind and ID, and the stored results from oldest to newest. Equal states produce equal
-// bytes.
+// bytes. Write walks the tables twice, first to count, and holds only one message in memory.
 func (v *View) Write(w io.Writer) error {
-	txn := v.txn()
-	var objects []Record
-	for _, k := range kinds {
-		objects = append(objects, list[Record](txn, k, byID+"_prefix", "")...)
-	}
-	it, err := txn.Get(requests, bySeq+"_prefix", "")
-	if err != nil {
-		return err
-	}
-	var results []*api.StoredResult
-	for raw := it.Next(); raw != nil; raw = it.Next() {
-		results = append(results, raw.(*api.StoredResult))
-	}
-
 	tree := v.AuditTree()
-	buf := bufio.NewWriterSize(w, 64<<10)
-	put := func(m proto.Message) error {
-		_, err := protodelim.MarshalOptions{MarshalOptions: proto.MarshalOptions{Deterministic: true}}.MarshalTo(buf, m)
-		return err
-	}
-	if err := put(&api.SnapshotHeader{Format: max(snapshotFormat, v.ApplyVersion()), Index: v.index, TimeNs: v.time,
-		Objects: uint64(len(objects)), Results: uint64(len(results)),
+	header := &api.SnapshotHeader{Format: max(snapshotFormat, v.ApplyVersion()), Index: v.index, TimeNs: v.time,
 		NextBlock: v.nextBlock, NextNodeNumber: v.nextNode, NextPort: v.nextPort,
-		Audit: tree.Message(), AuditAge: v.log.age}); err != nil {
+		Audit: tree.Message(), AuditAge: v.log.age, LastBackupNs: v.lastBackup}
+	for range v.everyRecord {
+		header.Objects++
+	}
+	for range v.everyResult {
+		header.Results++
+	}
+	buf := bufio.NewWriterSize(w, 64<<10)
+	var body []byte
+	put := func(m proto.Message) (err error) {
+		if body, err = (proto.MarshalOptions{Deterministic: true}).MarshalAppend(body[:0], m); err == nil {
+			buf.Write(binary.AppendUvarint(buf.AvailableBuffer(), uint64(len(body)))) // An error comes again.
+			_, err = buf.Write(body)
+		}
 		return err
 	}
-	for _, r := range objects {
+	if err := put(header); err != nil {
+		return err
+	}
+	for r := range v.everyRecord {
 		if err := put(Wrap(r)); err != nil {
 			return err
 		}
 	}
-	for _, r := range results {
+	for r := range v.everyResult {
 		if err := put(r); err != nil {
 			return err
 		}
 	}
 	return buf.Flush()
+}
+
+// everyRecord yields the records, ordered by kind and ID.
+func (v *View) everyRecord(yield func(Record) bool) {
+	for _, k := range kinds {
+		for r := range each[Record](v.txn(), k, byID+"_prefix", "") {
+			if !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+// everyResult yields the stored results from oldest to newest.
+func (v *View) everyResult(yield func(*api.StoredResult) bool) {
+	it, err := v.txn().Get(requests, bySeq+"_prefix", "")
+	must(err)
+	for raw := it.Next(); raw != nil; raw = it.Next() {
+		if !yield(raw.(*api.StoredResult)) {
+			return
+		}
+	}
 }
 
 // Read reads a snapshot that View.Write wrote, and consumes r to its end. It returns CodeCorrupt
@@ -110,7 +129,7 @@ func Read(r io.Reader) (*State, error) {
 	}
 	s := New()
 	s.index, s.time, s.stored = h.GetIndex(), h.GetTimeNs(), int(h.GetResults())
-	s.cursors = cursors{h.GetNextBlock(), h.GetNextNodeNumber(), h.GetNextPort()}
+	s.cursors = cursors{h.GetNextBlock(), h.GetNextNodeNumber(), h.GetNextPort(), h.GetLastBackupNs()}
 	var err error
 	if s.log, err = readAuditLog(h); err != nil {
 		return nil, warden.Wrap(op, err)

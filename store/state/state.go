@@ -26,12 +26,14 @@ type State struct {
 	scratch auditScratch
 }
 
-// cursors say where the search for the next free address block, node number and port starts, so
-// that a freed value is not reused soon.
+// cursors are the values of the state that belong to no record. The first three say where the
+// search for a free address block, node number and port starts, so that none is reused soon.
 type cursors struct {
 	nextBlock uint32 // an IPv4 address
 	nextNode  uint32 // the last node number that was assigned
 	nextPort  uint32
+	// lastBackup is not in the cluster's record, where each backup would conflict with updates.
+	lastBackup int64
 }
 
 // versionsKept limits the number of record versions in a stored result. The result of a command

@@ -73,6 +73,7 @@ func resetTime(x *tx) error {
 		x.amend(kind, next)
 	}
 	x.now = to + int64(len(future))
+	x.lastBackup = min(x.lastBackup, to)
 	return nil
 }
 

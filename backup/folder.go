@@ -1,0 +1,87 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"time"
+)
+
+const (
+	nameTime = "20060102T150405Z"
+	// nameID is how many characters of the IDs of the cluster and the node a file's name has.
+	nameID = 12
+)
+
+// entry is a scheduled backup, as its name describes it. The schedule stores nothing else.
+type entry struct {
+	time   time.Time
+	keyID  string // of the first recipient
+	mark   string // see markOf
+	change bool   // written because of a change, before the interval had passed
+}
+
+// folder is the part of a directory that belongs to one manager of one cluster.
+type folder struct {
+	dir, clusterID, nodeID string
+}
+
+// namePattern finds the fields of an entry, also in the name of a temporary file.
+var namePattern = regexp.MustCompile(`^\.?(warden-[0-9a-z]+-([0-9T]{15}Z)-[0-9a-z]+-([0-9a-f]{16})-([0-9a-f]{8})(-change)?\.age)(\.tmp-[0-9a-f]{16})?$`)
+
+func (f folder) name(e entry) string {
+	suffix := ""
+	if e.change {
+		suffix = "-change"
+	}
+	return fmt.Sprintf("warden-%.*s-%s-%.*s-%s-%s%s.age", nameID, f.clusterID, e.time.UTC().Format(nameTime), nameID, f.nodeID, e.keyID, e.mark, suffix)
+}
+
+// list returns this manager's backups, oldest first, and the names of its unfinished files. It
+// leaves out backups from the future: after a wrong clock they would displace all real ones.
+func (f folder) list(now time.Time) (entries []entry, unfinished []string, _ error) {
+	files, err := os.ReadDir(f.dir)
+	for _, file := range files {
+		m := namePattern.FindStringSubmatch(file.Name())
+		if m == nil || !file.Type().IsRegular() {
+			continue
+		}
+		at, err := time.Parse(nameTime, m[2])
+		switch e := (entry{at, m[3], m[4], m[5] != ""}); {
+		case err != nil || m[1] != f.name(e):
+		case m[6] != "":
+			unfinished = append(unfinished, file.Name())
+		case m[1] == file.Name() && !at.After(now):
+			entries = append(entries, e)
+		}
+	}
+	return entries, unfinished, err
+}
+
+// prune removes the unfinished files, and the backups beyond keep. The two kinds of backups are
+// counted apart, so that a burst of changes displaces no periodic backup. A backup after a change
+// also goes when it is older than a full set of periodic backups.
+func (f folder) prune(now time.Time, keep int) error {
+	entries, surplus, err := f.list(now)
+	var periodic, changes int
+	for _, e := range slices.Backward(entries) {
+		switch {
+		case periodic == keep, e.change && changes == keep:
+			surplus = append(surplus, f.name(e))
+		case e.change:
+			changes++
+		default:
+			periodic++
+		}
+	}
+	for _, name := range surplus {
+		if failure := os.Remove(filepath.Join(f.dir, name)); err == nil && !errors.Is(failure, fs.ErrNotExist) {
+			err = failure
+		}
+	}
+	return err
+}

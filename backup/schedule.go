@@ -1,0 +1,191 @@
+package backup
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/internal/durable"
+	"warden/store"
+)
+
+const (
+	// scheduledAuditAge is how far back the audit records of a scheduled backup reach.
+	scheduledAuditAge = 30 * 24 * time.Hour
+	// settle is the pause before each round, so that one backup covers a burst of changes.
+	settle = 2 * time.Second
+	// recheck is the longest time between two rounds, and so the pause after a failure.
+	recheck = 30 * time.Second
+	// stuckAfter is the time after which a round that has not ended counts as a failure.
+	stuckAfter = 15 * time.Minute
+)
+
+// Plan says where and how often a manager writes backups. The zero value means never.
+type Plan struct {
+	Dir   string
+	Every time.Duration
+	Keep  int // at least 1
+}
+
+// Schedule writes the backups of one manager. All exported fields are required.
+type Schedule struct {
+	Plan
+	ClusterID, NodeID string
+	Store             *store.Store
+	// CatchUp waits briefly until this replica has applied what the leader has committed.
+	CatchUp func(context.Context) error
+	// Note queues a note for the audit log.
+	Note   func(*api.Actor, *api.AuditNote)
+	Logger *slog.Logger
+
+	trouble atomic.Value // a string
+
+	// The folder is read only until these fields are set, because a tool may move the files away.
+	periodic time.Time // of the last periodic backup
+	mark     string    // of the last backup
+}
+
+// Trouble says why the last round has failed, or returns "". It is safe for concurrent use.
+func (s *Schedule) Trouble() string {
+	text, _ := s.trouble.Load().(string)
+	return text
+}
+
+// Run writes backups until ctx ends.
+func (s *Schedule) Run(ctx context.Context) {
+	if s.Dir == "" {
+		return
+	}
+	ended := make(chan struct{})
+	go func() { // ends after ctx, as soon as the file system answers
+		defer close(ended)
+		s.loop(ctx)
+	}()
+	<-ctx.Done()
+	select {
+	case <-ended:
+	case <-time.After(settle): // A hung network share must not keep the manager from stopping.
+	}
+}
+
+func (s *Schedule) loop(ctx context.Context) {
+	watch := s.Store.Watch(api.Kind_KIND_CLUSTER, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_OPERATOR)
+	defer watch.Close()
+	for warden.Sleep(ctx, settle) {
+		// Without a leader, copies of a stale state would displace the older backups.
+		if s.CatchUp(ctx) != nil {
+			continue
+		}
+		watch.Take()
+		stuck := time.AfterFunc(stuckAfter, func() {
+			s.report(warden.Errorf(warden.CodeTimeout, "", "a backup to %s has not ended after %s", s.Dir, stuckAfter))
+		})
+		err := s.round(ctx, time.Now())
+		if stuck.Stop(); ctx.Err() != nil {
+			return
+		}
+		s.report(err)
+		pause := recheck
+		if err == nil {
+			pause = min(pause, time.Until(s.periodic.Add(s.Every)))
+		}
+		wait, cancel := context.WithTimeout(ctx, pause-settle)
+		_, _ = watch.Next(wait) // A change and the end of the pause both lead to the next round.
+		cancel()
+	}
+}
+
+// report keeps the outcome of a round for Trouble, and logs a new failure.
+func (s *Schedule) report(err error) {
+	var text string
+	if err != nil {
+		text = "its scheduled backups fail: " + strings.ToValidUTF8(err.Error(), "")
+		if hint := warden.HintOf(err); hint != "" {
+			text += " (" + strings.ToValidUTF8(hint, "") + ")"
+		}
+	}
+	if s.trouble.Swap(text) != text && err != nil {
+		s.Logger.Error("failed to keep the schedule of backups", "error", err)
+	}
+}
+
+// round writes a backup if one is due, and applies the retention.
+func (s *Schedule) round(ctx context.Context, now time.Time) error {
+	v, f := s.Store.View(), folder{s.Dir, s.ClusterID, s.NodeID}
+	if err := v.Cluster().CheckBackupReady(); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
+		return err
+	}
+	if s.mark == "" {
+		entries, _, err := f.list(now)
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			s.remember(e)
+		}
+	}
+	age := now.Sub(s.periodic)
+	e := entry{time: now.Truncate(time.Second), keyID: v.Cluster().BackupKeyIDs()[0], mark: markOf(v), change: age >= 0 && age < s.Every}
+	var err error
+	if !e.change || e.mark != s.mark {
+		if err = s.write(ctx, v, filepath.Join(s.Dir, f.name(e))); err == nil {
+			s.remember(e)
+		}
+	}
+	// After a failure too, because an unfinished file may be what fills the disk.
+	if failure := f.prune(now, s.Keep); err == nil {
+		err = warden.Wrap("removing old backups", failure)
+	}
+	return err
+}
+
+func (s *Schedule) remember(e entry) {
+	if s.mark = e.mark; !e.change {
+		s.periodic = e.time
+	}
+}
+
+func (s *Schedule) write(ctx context.Context, v *store.View, path string) error {
+	var summary *api.BackupSummary
+	err := durable.WriteStream(path, func(w io.Writer) (err error) {
+		summary, err = Write(ctx, w, Source{NodeID: s.NodeID, View: v, Log: s.Store.Audit(), AuditAge: scheduledAuditAge})
+		return err
+	})
+	if cause, ok := errors.AsType[syscall.Errno](err); ok { // The names change with each attempt.
+		return warden.Wrap("writing to "+s.Dir, cause)
+	} else if err != nil {
+		return err
+	}
+	s.Logger.Info("wrote a backup", "file", path, "bytes", summary.Bytes, "audit_complete", !summary.AuditIncomplete)
+	s.Note(store.System("backup", s.NodeID), summary.Note(s.ClusterID, false))
+	return nil
+}
+
+// markOf returns a checksum of the things whose change makes an older backup restore badly: the
+// CAs, the removed nodes, the operators and their grants, the backup keys, and the number of
+// recoveries. A file's name has the mark, so a manager also notices what changed while it was down.
+func markOf(v *store.View) string {
+	c, sum := v.Cluster(), sha256.New()
+	fmt.Fprintln(sum, c.RootCert, c.IssuingCert, c.GetRootRotation().UnderWay(), c.AuditEpoch, c.BackupKeyIDs(), len(v.Tombstones()))
+	for _, o := range v.Operators() {
+		fmt.Fprintln(sum, o.Id)
+		for _, g := range o.Grants {
+			fmt.Fprintln(sum, g.Text())
+		}
+	}
+	return fmt.Sprintf("%.4x", sum.Sum(nil))
+}
