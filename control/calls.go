@@ -268,15 +268,20 @@ func (c caller) ExportAudit(r *api.ExportAuditRequest, to grpc.ServerStreamingSe
 }
 
 func (c caller) AddBackupRecipient(ctx context.Context, r *api.AddBackupRecipientRequest) (*api.ChangeReply, error) {
-	return c.server.AddBackupRecipient(ctx, r)
+	return answer(ctx, c, api.Control_AddBackupRecipient_FullMethodName, r, (*call).addBackupRecipient)
 }
 
 func (c caller) RemoveBackupRecipient(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	return c.server.RemoveBackupRecipient(ctx, r)
+	return answer(ctx, c, api.Control_RemoveBackupRecipient_FullMethodName, r, (*call).removeBackupRecipient)
 }
 
 func (c caller) CreateBackup(client api.Control_CreateBackupServer) error {
-	return c.server.CreateBackup(client)
+	const method = api.Control_CreateBackup_FullMethodName
+	s, err := c.server.decide(c.actor, method, nil)
+	if err == nil {
+		err = s.recordDenial(method, nil, s.createBackup(client))
+	}
+	return api.Error(err)
 }
 
 // answer is a typed wrapper around caller.answer.

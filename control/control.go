@@ -111,6 +111,8 @@ type Server struct {
 	execs     atomic.Int64 // number of calls of Exec in progress
 	attaches  atomic.Int64 // number of calls of Attach in progress
 
+	socketBackups, operatorBackups atomic.Int64 // numbers of calls of CreateBackup in progress
+
 	statePolls statePolls
 }
 

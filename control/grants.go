@@ -38,6 +38,9 @@ func (set grantSet) add(v *store.View, grants []*api.Grant) error {
 		if err != nil {
 			return err
 		}
+		if role.Name == policy.Backup && v.ApplyVersion() < warden.BackupVersion {
+			return upgradeFirst("", "older managers do not know the role backup")
+		}
 		if role.Zoned && len(g.GetZones()) == 0 {
 			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the role %s needs a zone", role.Name),
 				fmt.Sprintf("add --zone ZONE, or write the grant as %s:ZONE; `wardenctl zone ls` lists the zones", role.Name))

@@ -17,10 +17,14 @@ const localNoteFor = 2 * time.Second
 // error. A read at the local socket goes on, and SendNotes commits its note later. Below
 // warden.AuditVersion, note does nothing.
 func (s *call) note(ctx context.Context, action string, objects ...*api.AuditObject) error {
+	return s.commitNote(ctx, &api.AuditNote{Action: action, Objects: objects})
+}
+
+// commitNote is like note, for a note that the caller has built.
+func (s *call) commitNote(ctx context.Context, n *api.AuditNote) error {
 	if s.cfg.Store.View().ApplyVersion() < warden.AuditVersion {
 		return nil
 	}
-	n := &api.AuditNote{Action: action, Objects: objects}
 	local, patience := s.actor.GetKind() == "uid", forwardFor
 	if local {
 		if patience = localNoteFor; s.cfg.Store.Leader() == "" {

@@ -82,7 +82,7 @@ func (b *notes) queueOf(a *api.Actor) (*noteQueue, *api.Actor) {
 // add queues a copy of the note, or counts it with an equal one.
 func (b *notes) add(now time.Time, actor *api.Actor, note *api.AuditNote) {
 	n := &api.AuditNote{Action: noteText(note.GetAction()), Code: note.GetCode(), Objects: noteObjects(note.GetObjects()),
-		Count: max(1, note.GetCount()), OccurredNs: cmp.Or(note.GetOccurredNs(), now.UnixNano())}
+		Count: max(1, note.GetCount()), OccurredNs: cmp.Or(note.GetOccurredNs(), now.UnixNano()), BackupStored: note.GetBackupStored()}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	q, a := b.queueOf(actor)

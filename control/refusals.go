@@ -81,6 +81,10 @@ var attempts = map[string]attempted{
 	"SearchAudit":      {action: "read audit log"},
 	"ExportAudit":      {action: "export audit log"},
 	"CheckAudit":       {action: "verify audit log"},
+
+	"CreateBackup":          {action: "create backup"},
+	"AddBackupRecipient":    {action: "add backup recipient"},
+	"RemoveBackupRecipient": {action: "remove backup recipient"},
 }
 
 // recordDenial queues a note for the audit log if err is a denial or hides an object, and returns

@@ -30,6 +30,7 @@ import (
 	"warden/agent"
 	"warden/api"
 	"warden/autolock"
+	"warden/backup"
 	"warden/ca"
 	"warden/discovery"
 	"warden/dockertls"
@@ -83,6 +84,8 @@ type Config struct {
 
 	// RegistryMirrors are the mirrors that a manager asks for digests; see image.Mirrors.
 	RegistryMirrors []string
+	// Backups is the schedule of backups that the node keeps while it is a manager.
+	Backups backup.Plan
 
 	// Network starts the network process, or attaches to a running one, and keeps the process alive
 	// until ctx ends. The process is not stopped when ctx ends. The daemon calls Network if the
@@ -311,6 +314,7 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 		Obstacle: d.obstacle,
 		Logger:   d.logger,
 		Mirrors:  d.cfg.RegistryMirrors,
+		Backups:  d.cfg.Backups,
 		Docker:   manager.DockerConfig{Listen: d.cfg.DockerListen, Files: d.cfg.DockerFiles, Version: d.cfg.Version},
 	}
 }

@@ -212,10 +212,12 @@ func (l *Leader) Describe(s *api.NodeState) {
 			if r.writeFailure != "" && s.Message == "" {
 				s.Message = "it cannot write its log, so it does not count towards a majority: " + r.writeFailure
 			}
-			if r.auditTrouble != "" && s.Message != "" {
-				s.Message += "; "
+			for _, trouble := range []string{r.auditTrouble, r.backupTrouble} {
+				if trouble != "" && s.Message != "" {
+					s.Message += "; "
+				}
+				s.Message += trouble
 			}
-			s.Message += r.auditTrouble
 		}
 	}
 }

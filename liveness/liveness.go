@@ -77,8 +77,9 @@ type Report struct {
 	alarms []*api.Alarm
 	next   chan struct{}
 
-	writeFailure string // why the manager cannot write its log; empty while it can
-	auditTrouble string // what is wrong with the manager's copy of the audit log, or empty
+	writeFailure  string // why the manager cannot write its log; empty while it can
+	auditTrouble  string // what is wrong with the manager's copy of the audit log, or empty
+	backupTrouble string // why the manager's scheduled backups fail, or empty
 }
 
 // newTable returns a table for a manager that does not lead yet.
@@ -117,9 +118,11 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		// Keep the values of the previous report. They are nil if there was none.
 		r.lock, r.alarms = t.managers[from].lock, t.managers[from].alarms
 		r.writeFailure = t.managers[from].writeFailure
+		r.backupTrouble = t.managers[from].backupTrouble
 		r.auditTrouble, r.AuditHeld = t.managers[from].auditTrouble, t.managers[from].AuditHeld
 	} else {
 		r.writeFailure = warden.Cut(req.WriteFailure, 512)
+		r.backupTrouble = warden.Cut(req.BackupTrouble, 1024)
 		r.auditTrouble, r.AuditHeld = warden.Cut(req.AuditTrouble, 1024), req.AuditHeld
 		t.hear(from, now)
 	}

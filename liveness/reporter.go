@@ -18,7 +18,7 @@ type Sessions interface {
 	Close(sessionID, reason string)
 }
 
-// ReporterConfig holds the dependencies of a Reporter. All fields but Outlived are required.
+// ReporterConfig holds the dependencies of a Reporter. Only Outlived and BackupTrouble may be nil.
 type ReporterConfig struct {
 	Store    *store.Store
 	Sessions Sessions
@@ -35,7 +35,9 @@ type ReporterConfig struct {
 	// Outlived returns the IDs of sessions that still answered after Sessions.Close, each only
 	// once.
 	Outlived func() []string
-	Logger   *slog.Logger
+	// BackupTrouble says why scheduled backups fail, or returns "".
+	BackupTrouble func() string
+	Logger        *slog.Logger
 }
 
 // Reporter sends this manager's reports to the leader, and renews the lease with each answer. Safe
@@ -104,6 +106,9 @@ func (r *Reporter) sync(ctx context.Context) error {
 	}
 	if err := r.cfg.Store.WriteFailure(); err != nil {
 		req.WriteFailure = strings.ToValidUTF8(err.Error(), "")
+	}
+	if r.cfg.BackupTrouble != nil {
+		req.BackupTrouble = r.cfg.BackupTrouble()
 	}
 	audit := r.cfg.Store.Audit().Health()
 	req.AuditTrouble, req.AuditHeld = audit.Trouble(), audit.Held()

@@ -47,6 +47,7 @@ func (m *Manager) Facts(f *api.Facts) {
 	}
 	m.dispatcher.Facts(mf)
 	m.counts.rounds.Facts(mf)
+	mf.BackupFailing = m.backups.Trouble() != ""
 	f.Manager = mf
 	f.Cluster = control.ClusterFacts(v, now)
 	if m.store.IsLeader() {

@@ -29,6 +29,7 @@ import (
 	"warden"
 	"warden/admission"
 	"warden/api"
+	"warden/backup"
 	"warden/ca"
 	"warden/clusterkeys"
 	"warden/control"
@@ -67,6 +68,7 @@ type Config struct {
 	Obstacle func() error
 	Mirrors  image.Mirrors // asked for the digest of an image before its registry
 	Docker   DockerConfig
+	Backups  backup.Plan
 
 	clock func() liveness.Reading // set by tests; nil means the host's clock
 }
@@ -105,6 +107,7 @@ type Manager struct {
 	images     *peers.Images
 	logs       *peers.Logs
 	docker     dockerPort
+	backups    *backup.Schedule
 
 	cancel context.CancelCauseFunc
 	lost   chan struct{} // closed by Demoted
@@ -198,7 +201,7 @@ func Start(cfg Config) (*Manager, error) {
 		Store: m.store, Sessions: m.dispatcher, Lease: &m.lease, Alarms: &m.alarms, Lock: cfg.Lock, Origins: m.origins.Now, Send: m.sendReport,
 		// Before it caught up, the raft door accepted nodes that the view did not know.
 		CaughtUp: func() { m.doors.Rejudge("") },
-		Outlived: m.dispatcher.Outlived, Logger: cfg.Logger,
+		Outlived: m.dispatcher.Outlived, BackupTrouble: func() string { return m.backups.Trouble() }, Logger: cfg.Logger,
 	})
 	m.leader = liveness.NewLeader(liveness.LeaderConfig{
 		NodeID: cfg.NodeID, Store: m.store, Clocks: m.clocks, Origins: m.origins.Told, Reported: func() { m.members.Ask() },
@@ -219,6 +222,9 @@ func Start(cfg Config) (*Manager, error) {
 		Signal: (&peers.Signals{Peers: m.peers, Own: m.dispatcher.Signal}).Send,
 		Audit:  control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies}, DockerPort: m.describeDocker,
 	})
+	m.backups = &backup.Schedule{
+		Plan: cfg.Backups, ClusterID: cfg.ClusterID, NodeID: cfg.NodeID, Store: m.store, CatchUp: m.reporter.CatchUp, Note: m.control.Note, Logger: cfg.Logger.With("part", "backup"),
+	}
 	ctx, cancel := context.WithCancelCause(context.Background())
 	m.cancel = cancel
 	go m.run(ctx, listener)
@@ -285,6 +291,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	g.Go(func() error { m.lease.Watch(ctx, m.closeSessions); return nil })
 	g.Go(func() error { return m.keepAddress(ctx) })
 	g.Go(func() error { m.keepAuditCopy(ctx); return nil })
+	g.Go(func() error { m.backups.Run(ctx); return nil })
 	g.Go(func() error { return m.control.SendNotes(ctx) })
 	changes := m.store.LeaderChanges()
 	g.Go(func() error { m.peers.Follow(ctx, changes); return nil })

@@ -62,6 +62,7 @@ var families = []family{
 	{name: "warden_manager_lease", help: "Whether this manager has heard from the leader recently enough to send orders to nodes.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return truth(m.Lease) })},
 	{name: "warden_manager_sessions", help: "Sessions of nodes with this manager.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return float64(m.Sessions) })},
 	{name: "warden_manager_alarms", help: "Nodes and operators that presented a key other than the recorded one to this manager in the last 15 minutes.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return float64(m.Alarms) })},
+	{name: "warden_manager_backup_failing", help: "Whether this manager fails to write its scheduled backups.", kind: gauge, read: manager(func(m *api.ManagerFacts) float64 { return truth(m.BackupFailing) })},
 	{name: "warden_door_refusals_total", help: "Refused connections and refused messages on connections, by door and error code. Door none: the client had not chosen a door yet.", kind: counter, labels: []string{"door", "code"},
 		read: func(f *api.Facts, set func(float64, ...string)) {
 			for _, r := range f.GetManager().GetRefusals() {
@@ -113,6 +114,7 @@ var families = []family{
 	// Metrics of the cluster, according to this manager's replica.
 	{name: "warden_cluster_root_not_after_timestamp_seconds", help: "End of the validity of the root certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetCluster().GetRootNotAfterNs() })},
 	{name: "warden_cluster_issuing_not_after_timestamp_seconds", help: "End of the validity of the issuing CA's certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetCluster().GetIssuingNotAfterNs() })},
+	{name: "warden_cluster_last_backup_timestamp_seconds", help: "When the last backup was stored, by any manager or client; 0 if there is none.", kind: gauge, read: cluster(func(c *api.ClusterFacts) float64 { return float64(c.LastBackupNs / 1e9) })},
 	{name: "warden_cluster_generation", help: "Generation of each thing that is rotated: issuing CA, keyset, lock (autolock and unlock key) and DEKs.", kind: gauge, labels: []string{"of"},
 		read: func(f *api.Facts, set func(float64, ...string)) {
 			if c := f.GetCluster(); c != nil {

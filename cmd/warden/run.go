@@ -27,6 +27,7 @@ type options struct {
 	engineLabels, generic, mirrors                                                             []string
 	docker                                                                                     dockerOptions
 	discovery                                                                                  discoveryOptions
+	backups                                                                                    scheduleOptions
 }
 
 func runCommand() *cobra.Command {
@@ -65,6 +66,7 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 	f.StringVar(&o.socket, "socket", warden.DefaultSocket, "path of the local socket")
 	o.docker.add(f)
 	o.discovery.add(f)
+	o.backups.add(f)
 	f.StringVar(&o.executor, "executor", "auto", "how to run tasks: process runs programs of this host (image \"host\") and images without a Docker Engine, docker runs images on a Docker Engine, auto uses the engine for images if the node has one, and process otherwise")
 	f.StringVar(&o.hostname, "hostname", "", "name that this node reports (default: the host name, also after it changes)")
 	f.StringArrayVar(&o.generic, "generic-resource", nil, "number of things that tasks of this node can reserve, such as gpu=2")
@@ -139,6 +141,9 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 		return cfg, usage("reading --state-dir", "%v", err)
 	}
 	cfg.StateDir = dir
+	if cfg.Backups, err = o.backups.plan(cmd.Flags(), dir); err != nil {
+		return cfg, err
+	}
 	if err := o.discovery.configure(&cfg); err != nil {
 		return cfg, err
 	}

@@ -59,7 +59,7 @@ With --follow, the command goes on with new records. If the manager is lost, it 
 func (d *daemon) exportAudit(ctx context.Context, r *api.ExportAuditRequest, patience time.Duration, take func([]byte) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silent := warden.Hint(warden.Errorf(warden.CodeTimeout, "waiting for "+d.to.name, "no answer for %s", patience), "to wait longer, use --timeout")
+	silent := d.silence(patience)
 	var stream grpc.ServerStreamingClient[api.AuditLines]
 	receive := func() (_ *api.AuditLines, err error) {
 		if patience > 0 {

@@ -112,6 +112,11 @@ func (d *daemon) unary(ctx context.Context, method string, req, reply any, conn 
 	return d.unknownOutcome(d.once(ctx, method, req, reply, conn, call, opts...))
 }
 
+// silence returns the error for a stream on which no message has arrived in time.
+func (d *daemon) silence(patience time.Duration) error {
+	return warden.Hint(warden.Errorf(warden.CodeTimeout, "waiting for "+d.to.name, "no answer for %s", patience), "to wait longer, use --timeout")
+}
+
 // close ends the connection.
 func (d *daemon) close() {
 	d.conn.Close()

@@ -71,6 +71,8 @@ func target(request any) string {
 		return string(r.GetUnlockRecipient())
 	case interface{ GetRootCert() []byte }: // so is a new root, whose key the run has saved
 		return string(r.GetRootCert())
+	case *api.AddBackupRecipientRequest: // and a new backup key
+		return r.GetKey()
 	case interface{ GetReference() string }:
 		return r.GetReference()
 	case interface{ GetName() string }:

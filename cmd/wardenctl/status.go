@@ -200,6 +200,7 @@ func (h *health) write(w io.Writer, now time.Time) error {
 	}
 	if st := h.cluster; st != nil {
 		h.writeCounts(line, st)
+		line("Last backup", "%s", lastBackupText(st.GetFacts().GetCluster(), now))
 	}
 	if err := tw.Flush(); err != nil {
 		return writeFailed(err)
@@ -329,6 +330,7 @@ func (h *health) view(now time.Time) dockerview.Object {
 		{"AddressPools", dockerview.List(st.GetAddressPools())},
 		{"DataPathPort", api.DataPathOf(st.GetDataPathPort()).Ports()[0]},
 		{"AuditRetention", st.GetAuditRetentionNs()},
+		{"LastBackup", dockerview.Stamp(st.GetFacts().GetCluster().GetLastBackupNs())},
 		{"ServicesOnHostNetwork", st.GetServicesHostNetwork()},
 		{"ServicesWithoutNetworkField", st.GetServicesNetworkUnset()},
 		{"Problems", dockerview.List(problemLines(st.GetProblems()))},

@@ -1,0 +1,153 @@
+package main
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+
+	"filippo.io/age"
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/backup"
+	"warden/backup/backupkey"
+	"warden/ca/pemfile"
+	"warden/internal/keyio"
+	"warden/internal/prompt"
+)
+
+// backupKeyHelp is the paragraph about backupFlags in the help of a command.
+const backupKeyHelp = `The command needs the backup key, or enough of its shares. It asks for them on a terminal and does not show them. Otherwise it reads
+them from standard input or from --identity, which also takes an age or SSH private key.`
+
+const (
+	rootFileMax      = 1 << 20 // bytes
+	sshPassphraseMax = 1024    // bytes
+)
+
+// backupFlags holds the flags of the commands that open a backup.
+type backupFlags struct {
+	identities    []string
+	root, cluster string
+}
+
+func (b *backupFlags) add(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringArrayVarP(&b.identities, "identity", "i", nil, "`FILE` with the backup key, with shares of it, or with an SSH private key; may be repeated (default: standard input)")
+	f.StringVar(&b.root, "root", "", "refuse the backup unless its root certificate is the one in this `FILE`")
+	f.StringVar(&b.cluster, "cluster", "", "refuse the backup unless its cluster has this `ID`")
+}
+
+// open gets the key, and reads and checks the whole backup at path. The caller calls done after its
+// last use of the backup's audit records.
+func (b *backupFlags) open(cmd *cobra.Command, path string) (_ *backup.File, done func(), _ error) {
+	roots, err := b.readRoots(cmd)
+	if err != nil {
+		return nil, nil, warden.Wrap("reading --root", err)
+	}
+	file, err := openInput(path)
+	if err != nil {
+		return nil, nil, warden.Wrap("reading the backup", err)
+	}
+	stop := context.AfterFunc(cmd.Context(), func() { file.Close() }) // An interrupt ends the reading.
+	done = func() { stop(); file.Close() }
+	f, err := b.read(cmd, file)
+	if err == nil && roots != nil {
+		err = f.CheckRoot(roots...)
+	}
+	if cmd.Context().Err() != nil {
+		err = warden.Errorf(warden.CodeUnavailable, "", "interrupted")
+	}
+	if err != nil {
+		done()
+		return nil, nil, warden.Wrap("opening "+path, err)
+	}
+	return f, done, nil
+}
+
+func (b *backupFlags) read(cmd *cobra.Command, file *os.File) (*backup.File, error) {
+	label, err := backup.ReadLabel(file)
+	if err == nil && label.ClusterID != "" { // Nobody should fetch shares for the wrong file.
+		err = b.checkCluster(cmd, label.ClusterID)
+	}
+	if err != nil {
+		return nil, err
+	}
+	keys, err := b.readKeys(cmd, label)
+	if err != nil {
+		return nil, err
+	}
+	f, err := backup.Open(file, keys...)
+	if err != nil {
+		return nil, err
+	}
+	return f, b.checkCluster(cmd, f.Manifest.ClusterId)
+}
+
+func (b *backupFlags) checkCluster(cmd *cobra.Command, id string) error {
+	if !cmd.Flags().Changed("cluster") || strings.EqualFold(strings.TrimSpace(b.cluster), id) {
+		return nil
+	}
+	return warden.Errorf(warden.CodeWrongCluster, "", "the backup is of another cluster: it names cluster %s, and --cluster is %q", id, warden.Clip(b.cluster))
+}
+
+func (b *backupFlags) readKeys(cmd *cobra.Command, label backup.Label) (keys []age.Identity, _ error) {
+	terminal := prompt.On(cmd.InOrStdin(), cmd.ErrOrStderr())
+	if terminal != nil && len(b.identities) == 0 && label.ClusterID != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "This backup needs backup key %s, or its shares.\n", strings.Join(label.KeyIDs, " or "))
+	}
+	var only string
+	if len(label.KeyIDs) == 1 {
+		only = label.KeyIDs[0]
+	}
+	text, err := keyio.Input{Files: b.identities, Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr()}.Key(cmd.Context(), keyio.Backup, only)
+	if err != nil {
+		return nil, err
+	}
+	defer text.Wipe()
+	err = text.Use(func(text []byte) (err error) {
+		keys, err = backupkey.Parse(text, func() ([]byte, error) {
+			if terminal == nil {
+				return nil, errors.New("standard input is not a terminal")
+			}
+			return terminal.Ask(cmd.Context(), "passphrase of the SSH key", sshPassphraseMax)
+		})
+		return err
+	})
+	return keys, err
+}
+
+// readRoots returns the certificates of --root, or nil without that flag. An empty value is an
+// error, so that an unset variable in a script does not turn the check off.
+func (b *backupFlags) readRoots(cmd *cobra.Command) ([]*x509.Certificate, error) {
+	if !cmd.Flags().Changed("root") {
+		return nil, nil
+	}
+	file, err := openInput(b.root)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	data, err := io.ReadAll(io.LimitReader(file, rootFileMax))
+	if err != nil {
+		return nil, warden.Recode(warden.CodeInvalid, "", err)
+	}
+	return pemfile.Certificates(data)
+}
+
+// openInput opens a file that the user has named. Errors: CodeNotFound, CodeInvalid.
+func openInput(path string) (*os.File, error) {
+	switch info, err := os.Stat(path); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, warden.Errorf(warden.CodeNotFound, "", "there is no file %q", path)
+	case err == nil && info.IsDir():
+		return nil, warden.Errorf(warden.CodeInvalid, "", "%s is a directory", path)
+	}
+	file, err := os.Open(path)
+	return file, warden.Recode(warden.CodeInvalid, "", err)
+}

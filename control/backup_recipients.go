@@ -1,0 +1,67 @@
+package control
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/backup/backupkey"
+)
+
+// addBackupRecipient adds a key to the cluster's record. The holder of that key can read every
+// secret and key in each later backup. Adding a recipient again changes at most its name.
+func (s *call) addBackupRecipient(ctx context.Context, r *api.AddBackupRecipientRequest) (*api.ChangeReply, error) {
+	const op = "adding the backup recipient"
+	parsed, err := backupkey.ParseRecipient(r.Key)
+	if err == nil && r.Name != "" {
+		err = warden.CheckName("recipient", r.Name)
+	}
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	added := &api.BackupRecipient{Id: api.BackupKeyID(parsed.Key), Key: parsed.Key, Name: r.Name}
+	return s.changeCluster(ctx, "add backup recipient", func(c *api.Cluster) (bool, error) {
+		if c.ApplyVersion < warden.BackupVersion {
+			return false, upgradeFirst(op, "older managers cannot write backups")
+		}
+		if r.Replace {
+			c.BackupRecipients = nil
+		}
+		if i := slices.Index(c.BackupKeyIDs(), added.Id); i >= 0 {
+			renamed := r.Name != "" && r.Name != c.BackupRecipients[i].Name
+			if renamed {
+				c.BackupRecipients[i] = added
+			}
+			return renamed, nil
+		}
+		if err := c.CheckBackupMix(added); err != nil {
+			return false, warden.Wrap(op, err)
+		}
+		c.BackupRecipients = append(c.BackupRecipients, added)
+		return true, nil
+	})
+}
+
+// removeBackupRecipient removes the recipient with the given ID or name.
+func (s *call) removeBackupRecipient(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	var last bool
+	reply, err := s.changeCluster(ctx, "remove backup recipient", func(c *api.Cluster) (bool, error) {
+		i := slices.Index(c.BackupKeyIDs(), strings.ToLower(r.Reference))
+		if i < 0 && r.Reference != "" {
+			i = slices.IndexFunc(c.BackupRecipients, func(b *api.BackupRecipient) bool { return b.Name == r.Reference })
+		}
+		if i < 0 {
+			return false, warden.Hint(warden.Errorf(warden.CodeNotFound, "removing the backup recipient", "no recipient has the ID or name %q", warden.Clip(r.Reference)),
+				"`wardenctl backup recipient ls` lists them")
+		}
+		c.BackupRecipients = slices.Delete(c.BackupRecipients, i, i+1)
+		last = len(c.BackupRecipients) == 0
+		return true, nil
+	})
+	if err == nil && last {
+		reply.Warnings = append(reply.Warnings, "no recipient is left, so no backup can be made until you run `wardenctl backup key`")
+	}
+	return reply, err
+}
