@@ -33,6 +33,7 @@ install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,
 	@set -e; umask 022; mkdir -p $(TO)/bin $(TO)/lib/systemd/system $(TO)/share/man/man1 $(TO)/share/bash-completion/completions $(TO)/share/fish/vendor_completions.d $(DESTDIR)$(ZSHDIR); \
 		install -m 755 $(BIN)/warden $(BIN)/wardenctl $(TO)/bin/; \
 		if [ -e $(BIN)/warden-kms ]; then install -m 755 $(BIN)/warden-kms $(TO)/bin/; fi; \
+		install -D -m 755 dist/unlock-tpm2 $(TO)/lib/warden/unlock-tpm2; \
 		sed 's|/usr/bin/|$(PREFIX)/bin/|' dist/warden.service >$(TO)/lib/systemd/system/warden.service; \
 		for p in warden wardenctl; do \
 			$(BIN)/$$p man --dir $(TO)/share/man/man1; \
@@ -114,6 +115,10 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,curl,curl)
 	@$(call INSTALL,/usr/bin/python3,python3)
 	@$(call INSTALL,softhsm2-util,softhsm2)
+	@$(call INSTALL,systemd-creds,systemd)
+	@$(call INSTALL,swtpm,swtpm)
+	@$(call INSTALL,tpm2_pcrextend,tpm2-tools)
+	@$(call INSTALL,age,age)
 	@$(call INSTALL,gcc,gcc libc6-dev)
 	@$(call INSTALL,haproxy,haproxy)
 	@$(call INSTALL,ping,iputils-ping)

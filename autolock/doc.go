@@ -9,6 +9,9 @@
 // role, key ID, recipient and the hashes of the certificates, and Unlock compares all of them with
 // the unencrypted part of the file.
 //
+// For automatic unlock, the file has a second box, which is sealed to a [HostKey]. The private half
+// of that key is in the file too, wrapped by a program (package autolock/program).
+//
 // The package does not verify certificate chains (package ca does) and does not open logs. It does
 // not choose the recipient, which must come from sealed state and never from an unencrypted file.
 // It cannot detect that a whole disk was rolled back. An attacker who can write to the state

@@ -20,16 +20,22 @@ import (
 //	PRIVATE KEY              if not sealed: the node key as PKCS #8
 //	WARDEN DEK               if not sealed, on managers: a Tink keyset; headers Cluster and Node
 //	WARDEN SEALED IDENTITY   if sealed: an anonymous box with the node key and the DEK
+//	WARDEN HOST KEY          in version 2: 32 bytes of public key, then the wrapped private key
+//	WARDEN SEALED IDENTITY   in version 2: a second box with the same content, for the host key
 //	WARDEN DIGEST            SHA-256 of all preceding bytes; detects damage, but not tampering
+//
+// Only a file with a host key has version 2, so that older daemons can read all other files.
 const (
 	blockHeader = "WARDEN KEY FILE"
 	blockCert   = "CERTIFICATE"
 	blockKey    = "PRIVATE KEY"
 	blockDEK    = "WARDEN DEK"
 	blockSealed = "WARDEN SEALED IDENTITY"
+	blockHost   = "WARDEN HOST KEY"
 	blockDigest = "WARDEN DIGEST"
 
-	version = "1"
+	version     = "1"
+	versionHost = "2"
 
 	headerLock = "Lock-Generation"
 	headerDEK  = "Dek-Generation"
@@ -42,6 +48,9 @@ const opParse = "parsing"
 func formatKeyFile(id Identity, to *Recipient) ([]byte, error) {
 	if to != nil && id.Role != roleManager {
 		return nil, warden.Errorf(warden.CodeInvalid, "formatting", "the file of a %s is never sealed", id.Role)
+	}
+	if to == nil && id.HostKey != nil {
+		return nil, warden.Errorf(warden.CodeInvalid, "formatting", "only a sealed file can have a host key")
 	}
 	blocks := []*pem.Block{{Type: blockHeader, Headers: headers(id, to)}}
 	for _, cert := range id.Chain {
@@ -57,11 +66,17 @@ func formatKeyFile(id Identity, to *Recipient) ([]byte, error) {
 		}
 		switch {
 		case to != nil:
-			sealed, err := seal(id, nodeKey, dek, *to)
+			sealed, err := seal(binding(id, *to), nodeKey, dek, *to)
 			if err != nil {
 				return err
 			}
 			blocks = append(blocks, &pem.Block{Type: blockSealed, Bytes: sealed})
+			if h := id.HostKey; h != nil {
+				if sealed, err = seal(binding(id, *to), nodeKey, dek, h.recipient); err != nil {
+					return err
+				}
+				blocks = append(blocks, &pem.Block{Type: blockHost, Bytes: slices.Concat(h.recipient[:], h.wrapped)}, &pem.Block{Type: blockSealed, Bytes: sealed})
+			}
 		case id.Role == roleManager:
 			blocks = append(blocks, &pem.Block{Type: blockKey, Bytes: nodeKey}, &pem.Block{Type: blockDEK, Headers: dekHeaders(id), Bytes: dek})
 		default:
@@ -113,6 +128,11 @@ func ParseKeyFile(data []byte) (*KeyFile, error) {
 		}
 		to = (*Recipient)(public)
 	}
+	var hostBox []byte
+	if n := len(blocks) - 2; to != nil && n > 0 && are(blocks[n:], blockHost, blockSealed) && len(blocks[n].Bytes) > keySize {
+		id.HostKey = &HostKey{Recipient(blocks[n].Bytes), blocks[n].Bytes[keySize:]}
+		hostBox, blocks = blocks[n+1].Bytes, blocks[:n]
+	}
 	if !maps.Equal(head.Headers, headers(id, to)) || len(head.Bytes) != 0 {
 		return nil, warden.Errorf(warden.CodeCorrupt, opParse, "the header does not parse")
 	}
@@ -123,7 +143,7 @@ func ParseKeyFile(data []byte) (*KeyFile, error) {
 	if _, err := checkClear(id); err != nil {
 		return nil, err
 	}
-	file := &KeyFile{ClusterID: id.ClusterID, NodeID: id.NodeID, Role: id.Role, Chain: id.Chain, identity: id}
+	file := &KeyFile{ClusterID: id.ClusterID, NodeID: id.NodeID, Role: id.Role, Chain: id.Chain, identity: id, hostBox: hostBox}
 	switch {
 	case to != nil && id.Role == roleManager && are(blocks, blockSealed):
 		file.Locked, file.KeyID, file.recipient, file.box = true, to.KeyID(), *to, blocks[0].Bytes
@@ -149,6 +169,9 @@ func headers(id Identity, to *Recipient) map[string]string {
 	h := map[string]string{"Version": version, "Cluster": id.ClusterID, "Node": id.NodeID, "Role": id.Role}
 	if to != nil {
 		h["Recipient"], h["Key-Id"] = warden.Base36(to[:], keyWidth), to.KeyID()
+	}
+	if id.HostKey != nil {
+		h["Version"] = versionHost
 	}
 	for name, generation := range map[string]uint64{headerLock: id.LockGeneration, headerDEK: id.DEKGeneration} {
 		if generation != 0 {
@@ -186,8 +209,8 @@ func decode(data []byte) ([]*pem.Block, error) {
 	if len(blocks) < 2 || blocks[0].Type != blockHeader {
 		return nil, warden.Errorf(warden.CodeCorrupt, opParse, "it does not start like a key file")
 	}
-	if v := blocks[0].Headers["Version"]; v != version {
-		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, opParse, "its version is %.20q; this version of Warden reads %q", v, version),
+	if v := blocks[0].Headers["Version"]; v != version && v != versionHost {
+		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, opParse, "its version is %.20q; this version of Warden reads %q and %q", v, version, versionHost),
 			"use the version of Warden that wrote the file, or a newer one")
 	}
 	encoded := encode(blocks)

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/binary"
+	"slices"
 
 	"golang.org/x/crypto/cryptobyte"
 	"golang.org/x/crypto/nacl/box"
@@ -36,6 +37,9 @@ type Identity struct {
 	// LockGeneration and DEKGeneration are the generations of the cluster's lock and DEKs that this
 	// file is up to date with. They are 0 for workers. In a sealed file they are authenticated.
 	LockGeneration, DEKGeneration uint64
+
+	// HostKey also opens a sealed file, unless it is nil. A file that is not sealed has none.
+	HostKey *HostKey
 }
 
 // KeyFile is a parsed key file. If the file is locked, its fields are not authenticated until
@@ -50,6 +54,7 @@ type KeyFile struct {
 	identity  Identity  // lacks its keys if Locked
 	recipient Recipient // set only if Locked
 	box       []byte    // the sealed keys; set only if Locked
+	hostBox   []byte    // the same keys, sealed to identity.HostKey
 }
 
 // WriteKeyFile atomically writes id to path with mode 0600. After a crash, either the old file or
@@ -139,7 +144,7 @@ func (f *KeyFile) Unlock(key UnlockKey) (Identity, error) {
 		return Identity{}, warden.Hint(warden.Errorf(warden.CodeWrongUnlock, op, "unlock key %s does not match", key.recipient.KeyID()),
 			"this manager needs unlock key "+f.KeyID+", which was current when it last wrote its key file")
 	}
-	id, err := f.open(key)
+	id, err := f.open(f.box, key)
 	switch warden.CodeOf(err) {
 	case warden.CodeCorrupt, warden.CodeForeign:
 		err = warden.Hint(err, restoreHint(f.path))
@@ -147,14 +152,14 @@ func (f *KeyFile) Unlock(key UnlockKey) (Identity, error) {
 	return id, warden.Wrap(op, err)
 }
 
-// open opens the box and checks that its content matches the unencrypted part of the file. The
+// open opens a box and checks that its content matches the unencrypted part of the file. The
 // check is needed because an anonymous box proves neither who made it nor for which file.
-func (f *KeyFile) open(key UnlockKey) (Identity, error) {
+func (f *KeyFile) open(sealed []byte, key UnlockKey) (Identity, error) {
 	const op = "opening the sealed identity"
 	var plaintext []byte
 	err := key.private.Use(func(private []byte) error {
 		var ok bool
-		if plaintext, ok = box.OpenAnonymous(nil, f.box, (*[keySize]byte)(&key.recipient), (*[keySize]byte)(private)); !ok {
+		if plaintext, ok = box.OpenAnonymous(nil, sealed, (*[keySize]byte)(&key.recipient), (*[keySize]byte)(private)); !ok {
 			return warden.Errorf(warden.CodeCorrupt, op, "authentication failed")
 		}
 		return nil
@@ -176,13 +181,13 @@ func (f *KeyFile) open(key UnlockKey) (Identity, error) {
 	return withKeys(id, nodeKey, dek)
 }
 
-// seal is the inverse of open.
-func seal(id Identity, nodeKey, dek []byte, to Recipient) ([]byte, error) {
+// seal is the inverse of open. bound is the binding of the file.
+func seal(bound, nodeKey, dek []byte, to Recipient) ([]byte, error) {
 	const op = "sealing the identity"
 	if err := to.check(); err != nil {
 		return nil, err
 	}
-	b := cryptobyte.NewBuilder(binding(id, to))
+	b := cryptobyte.NewBuilder(bound)
 	for _, field := range [][]byte{nodeKey, dek} {
 		b.AddUint24LengthPrefixed(func(b *cryptobyte.Builder) { b.AddBytes(field) })
 	}
@@ -198,6 +203,10 @@ func seal(id Identity, nodeKey, dek []byte, to Recipient) ([]byte, error) {
 // binding returns the prefix of the plaintext that ties the box to its file. The prefix consists of
 // length-prefixed fields: purpose and format, cluster, node, role, key ID, recipient, the two
 // generations unless both are 0, and the SHA-256 of each certificate.
+//
+// A host key adds a last field with its public half and the SHA-256 of its wrapped half. Without
+// that field, whoever can write to the disk could plant a host key, and the next renewal would seal
+// the DEK to it.
 func binding(id Identity, to Recipient) []byte {
 	fields := [][]byte{[]byte("warden key file 1: node key and DEK"), []byte(id.ClusterID), []byte(id.NodeID), []byte(id.Role), []byte(to.KeyID()), to[:]}
 	if id.LockGeneration != 0 || id.DEKGeneration != 0 {
@@ -206,6 +215,10 @@ func binding(id Identity, to Recipient) []byte {
 	for _, cert := range id.Chain {
 		sum := sha256.Sum256(cert)
 		fields = append(fields, sum[:])
+	}
+	if h := id.HostKey; h != nil {
+		sum := sha256.Sum256(h.wrapped)
+		fields = append(fields, slices.Concat(h.recipient[:], sum[:]))
 	}
 	var b cryptobyte.Builder
 	b.AddUint8(uint8(len(fields)))

@@ -32,7 +32,8 @@ const (
 	frameMax = 1 << 20
 
 	// chunk is the size of age's chunks. Zeros pad the plaintext to whole chunks. age reports a cut
-	// inside a chunk and a changed chunk alike, and with the padding only a cut gives a short chunk.
+	// inside a chunk and a changed chunk alike, and with the padding only a cut gives a short
+	// chunk.
 	chunk = 64 << 10
 )
 

@@ -36,7 +36,7 @@ const (
 // writing a key file, and a starting manager gets it from its peers.
 func LockStateOf(c *api.Cluster) *api.LockState {
 	return &api.LockState{Autolock: c.GetAutolock(), Recipient: c.GetUnlockRecipient(), KeyId: c.GetUnlockKeyId(),
-		Generation: c.GetLockGeneration(), DekGeneration: c.GetDekGeneration()}
+		Generation: c.GetLockGeneration(), DekGeneration: c.GetDekGeneration(), AutoUnlock: c.GetAutoUnlock()}
 }
 
 // Maker holds the parameters for creating the keys of a new cluster.

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -72,6 +73,12 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 				c.AddressPools, changed = append(c.AddressPools, pool), true
 			}
 		}
+		if r.AutoUnlock != nil {
+			if err := checkAutoUnlock(op, c, r); err != nil {
+				return false, err
+			}
+			changed = setAutoUnlock(c, *r.AutoUnlock) || changed
+		}
 		if r.Autolock == nil || c.Autolock == *r.Autolock && (to == nil || string(c.UnlockRecipient) == string(to[:])) {
 			return changed, nil
 		}
@@ -83,6 +90,33 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 		return true, recordShares(op, c, r.UnlockShares)
 	})
 	return reply, err
+}
+
+// checkAutoUnlock refuses a request that allows automatic unlock where it could have no effect.
+func checkAutoUnlock(op string, c *api.Cluster, r *api.UpdateClusterRequest) error {
+	switch locked := *cmp.Or(r.Autolock, &c.Autolock); {
+	case !r.GetAutoUnlock():
+	case c.ApplyVersion < warden.AutoUnlockVersion:
+		return upgradeFirst(op, "older managers cannot unlock themselves")
+	case !locked:
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "automatic unlock needs autolock"),
+			"turn both on with `wardenctl swarm update --autolock=true --auto-unlock allow`")
+	}
+	return nil
+}
+
+// setAutoUnlock allows or forbids automatic unlock, and reports whether that is a change. After a
+// ban, every manager needs a DEK and a node key that its unlock program could never reach.
+func setAutoUnlock(c *api.Cluster, allow bool) bool {
+	if c.AutoUnlock == allow {
+		return false
+	}
+	c.AutoUnlock = allow
+	c.LockGeneration++
+	if !allow {
+		c.DekGeneration++
+	}
+	return true
 }
 
 // rotateUnlockKey replaces the cluster's unlock recipient. Each manager then creates a new DEK and
@@ -114,6 +148,7 @@ func relock(c *api.Cluster, to *autolock.Recipient) {
 	c.LockGeneration++
 	c.UnlockShares = nil
 	c.Autolock, c.UnlockRecipient, c.UnlockKeyId = to != nil, nil, ""
+	c.AutoUnlock = c.AutoUnlock && c.Autolock
 	if to != nil {
 		c.UnlockRecipient, c.UnlockKeyId = to[:], to.KeyID()
 		c.DekGeneration++

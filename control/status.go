@@ -26,7 +26,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	r := &api.StatusReply{
 		ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID, LeaderId: st.Leader(), AppliedIndex: st.AppliedIndex(), CommitIndex: st.CommitIndex(),
 		Autolock: c.GetAutolock(), Services: uint32(len(v.Services())), Secrets: uint32(len(v.Secrets())), Networks: uint32(len(v.Networks())), AddressPools: c.GetAddressPools(),
-		DataPathPort: c.GetDataPathPort(), AuditRetentionNs: int64(c.AuditRetention()),
+		DataPathPort: c.GetDataPathPort(), AuditRetentionNs: int64(c.AuditRetention()), AutoUnlock: c.GetAutoUnlock(),
 	}
 	if v.ApplyVersion() >= warden.NetworksVersion {
 		for _, sv := range v.Services() {
@@ -288,6 +288,12 @@ func (r report) node(n *api.Node, state *api.NodeState, now time.Time) {
 			under = "under the old unlock key " + id + ", which it needs after a restart"
 		}
 		r.Notes = append(r.Notes, name+": still sealed "+under)
+	}
+	if failure := state.GetProtection().GetProgramFailure(); failure != "" {
+		r.Unwell = append(r.Unwell, name+": may stay locked after a restart: "+failure)
+	}
+	for _, note := range state.GetProtection().GetNotes() {
+		r.Notes = append(r.Notes, name+": "+note)
 	}
 	if n.GetDescription().GetSecretMounts() == "bind" {
 		r.Notes = append(r.Notes, name+": its kernel does not support detached mounts; secrets are bind-mounted from a tmpfs that only root can read")

@@ -82,6 +82,10 @@ type Config struct {
 	// needs Discovery.
 	JoinTokenFile string
 
+	// UnlockProgram is the absolute path of the program with which a manager unlocks itself if the
+	// cluster allows that, or empty.
+	UnlockProgram string
+
 	// RegistryMirrors are the mirrors that a manager asks for digests; see image.Mirrors.
 	RegistryMirrors []string
 	// Backups is the schedule of backups that the node keeps while it is a manager.
@@ -125,6 +129,8 @@ type Daemon struct {
 	// how the last search for managers, registration and attempt to join by itself have ended
 	searched, registered, autoJoined outcome
 
+	program programHealth
+
 	dir       stateDir
 	addresses addresses
 	shares    sharePool
@@ -145,12 +151,14 @@ type Daemon struct {
 	agent    *agent.Agent
 	stop     func() // stops the agent and waits for it
 
+	endAutoUnlock func() // stops the attempts to unlock automatically, and does not wait
+
 	network      Network // nil if the node has no network
 	leaveNetwork func()  // stops the client of the network process
 }
 
 func newDaemon(ctx context.Context, cfg Config) *Daemon {
-	return &Daemon{cfg: cfg, logger: cfg.Logger, ctx: ctx, failed: make(chan error, 1), state: StateUninitialized,
+	return &Daemon{cfg: cfg, logger: cfg.Logger, ctx: ctx, failed: make(chan error, 1), state: StateUninitialized, endAutoUnlock: func() {},
 		dir: stateDir{cfg.StateDir, cfg.Logger}, addresses: addresses{cfg.Listen, cfg.Advertise, new(atomic.Pointer[string]), cfg.Logger}}
 }
 
@@ -192,6 +200,7 @@ func Run(ctx context.Context, cfg Config) error {
 	stopDocker := d.serveDocker(ctx, docker)
 	d.logger.Info("started", "state", d.state, "state_dir", cfg.StateDir, "socket", cfg.Socket, "version", cfg.Version)
 	stopDiscovery := d.startDiscovery(ctx)
+	stopAutoUnlock := d.startAutoUnlock(ctx)
 	server := d.socketServer()
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(socket) }()
@@ -204,6 +213,7 @@ func Run(ctx context.Context, cfg Config) error {
 	server.Stop()
 	stopDocker()
 	stopDiscovery()
+	stopAutoUnlock()
 	d.op.Lock()
 	defer d.op.Unlock()
 	d.halt()
@@ -250,7 +260,9 @@ func (d *Daemon) load() error {
 		d.set(func() { d.state, d.locked, d.inbox = StateLocked, kf, inbox })
 		d.startNetwork() // Tasks keep running while the manager is locked.
 		d.guardTasks(kf)
-		d.logger.Warn("locked: needs the unlock key", "unlock_key_id", kf.KeyID)
+		if d.cfg.UnlockProgram == "" || !kf.HasHostKey() {
+			d.logger.Warn("locked: needs the unlock key", "unlock_key_id", kf.KeyID)
+		}
 		return nil
 	}
 	id, err := kf.Identity()
@@ -269,6 +281,12 @@ func (d *Daemon) set(f func()) {
 // start runs the node with the identity id. The key file is sealed to the recipient to, which is
 // nil without autolock. The caller holds d.op, unless the socket is not served yet.
 func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
+	return d.startNode(id, to, false)
+}
+
+// startNode implements start. automatic is set if the unlock program has opened the key file. The
+// node then stays locked if another manager reports that the cluster forbids automatic unlock.
+func (d *Daemon) startNode(id autolock.Identity, to *autolock.Recipient, automatic bool) error {
 	i, err := openIdentity(d.cfg.StateDir, id, to)
 	if err != nil {
 		return err
@@ -278,7 +296,10 @@ func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
 	}
 	d.set(func() { d.identity = i })
 	if id.Role == ca.RoleManager {
-		d.askLock(i)
+		if forbidden := d.askLock(i); forbidden && automatic {
+			d.set(func() { d.identity = nil })
+			return errForbidden
+		}
 		if err := d.startManager(); err != nil {
 			d.set(func() { d.identity = nil })
 			return err
@@ -298,7 +319,10 @@ func (d *Daemon) start(id autolock.Identity, to *autolock.Recipient) error {
 	d.startNetwork()
 	d.startAgent()
 	d.shares.forget()
-	d.set(func() { d.state, d.message, d.locked, d.inbox = StateRunning, "", nil, nil })
+	d.set(func() {
+		d.state, d.message, d.locked, d.inbox = StateRunning, "", nil, nil
+		d.endAutoUnlock()
+	})
 	return nil
 }
 
@@ -308,7 +332,7 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: d.dir.file(raftDir), Listen: d.addresses.listen(),
 		Root: i.ownRoot, Handovers: i.keyHandovers, Sealer: sealer, Certificate: i.certificate,
 		Known:    func() *api.ManagerList { l, _ := i.known(); return d.leads.extend(l) },
-		Lock:     func() *api.ManagerLock { return d.lockStatus(i) },
+		Lock:     func() *api.ManagerLock { l := d.lockStatus(i); l.Protection = d.protection(i); return l },
 		Address:  func(inForce string) string { return d.addresses.now(i, inForce) },
 		Facts:    d.facts,
 		Obstacle: d.obstacle,

@@ -28,10 +28,14 @@ func (d *Daemon) facts() *api.Facts {
 	switch {
 	case locked != nil:
 		n.Role, n.LockState, n.UnlockKeyId = ca.RoleManager, "locked", locked.KeyID
+		n.AutoUnlock = locked.HasHostKey()
 	case i != nil:
 		id, leaf := i.now()
 		n.Role, n.LeafNotBeforeNs, n.LeafNotAfterNs = id.Role, leaf.NotBefore.UnixNano(), leaf.NotAfter.UnixNano()
+		n.AutoUnlock = id.HostKey != nil
 	}
+	_, failure := d.program.get()
+	n.UnlockProgramFailing = failure != nil && n.Role == ca.RoleManager
 	for _, p := range d.counts.installs.Read() {
 		n.Installs = append(n.Installs, &api.RenewalCount{Result: p.B, Count: p.Count})
 	}

@@ -64,6 +64,9 @@ type identity struct {
 	// recipient is the public key that the key file is sealed to, or nil if the file is not
 	// encrypted.
 	recipient *autolock.Recipient
+	// spare is the host key for the next DEK, and bridge is the last spare that was used. Both are
+	// nil while the key file has no host key. See hostKeeper.
+	spare, bridge *autolock.HostKey
 	// sealer encrypts the replicated state with id's keyring. Each promotion creates a new sealer.
 	// It is nil on workers.
 	sealer *autolock.Sealer
@@ -145,6 +148,9 @@ func (i *identity) take(id autolock.Identity, to *autolock.Recipient, key crypto
 // unless i is not shared yet.
 func (i *identity) hold(id autolock.Identity, to *autolock.Recipient) {
 	i.id, i.recipient, i.held = id, to, time.Now()
+	if id.HostKey == nil || id.HostKey == i.spare {
+		i.spare, i.bridge = nil, id.HostKey
+	}
 	switch {
 	case id.Keyring == nil:
 		i.sealer = nil
@@ -290,13 +296,13 @@ func (i *identity) install(r *api.InstallRequest) (promoted, demoted bool, err e
 			}
 			next.LockGeneration, next.DEKGeneration, to = want.generation, want.dek, want.to
 		case want.ahead(i.id, i.recipient):
-			if next, err = relocked(next, i.recipient, want); err != nil {
+			if next, err = i.relocked(next, want); err != nil {
 				return false, false, warden.Wrap(op, err)
 			}
 			to = want.to
 		}
 	} else {
-		next.Keyring, next.LockGeneration, next.DEKGeneration, to = nil, 0, 0, nil
+		next.Keyring, next.HostKey, next.LockGeneration, next.DEKGeneration, to = nil, nil, 0, 0, nil
 	}
 	promoted = leaf.Role == ca.RoleManager && i.id.Role != ca.RoleManager
 	demoted = leaf.Role != ca.RoleManager && i.id.Role == ca.RoleManager

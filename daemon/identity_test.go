@@ -190,14 +190,14 @@ func TestLockMisses(t *testing.T) {
 		lock, dek uint64
 		file, new bool
 	}{
-		{"as it is", lock{&a, 3, 3}, &a, 3, 3, false, false},
-		{"in clear as it is", lock{nil, 3, 3}, nil, 3, 3, false, false},
-		{"turned on", lock{&a, 4, 4}, nil, 3, 3, true, true},
-		{"turned off", lock{nil, 4, 3}, &a, 3, 3, true, false},
-		{"another key", lock{&b, 4, 4}, &a, 3, 3, true, true},
-		{"another DEK", lock{&a, 3, 4}, &a, 3, 3, true, true},
-		{"a foreign key of a later generation", lock{&a, 3, 3}, &b, 1 << 60, 1 << 60, true, true},
-		{"a foreign key of the same generation", lock{&a, 3, 3}, &b, 3, 3, true, true},
+		{"as it is", lock{&a, 3, 3, false}, &a, 3, 3, false, false},
+		{"in clear as it is", lock{nil, 3, 3, false}, nil, 3, 3, false, false},
+		{"turned on", lock{&a, 4, 4, false}, nil, 3, 3, true, true},
+		{"turned off", lock{nil, 4, 3, false}, &a, 3, 3, true, false},
+		{"another key", lock{&b, 4, 4, false}, &a, 3, 3, true, true},
+		{"another DEK", lock{&a, 3, 4, false}, &a, 3, 3, true, true},
+		{"a foreign key of a later generation", lock{&a, 3, 3, false}, &b, 1 << 60, 1 << 60, true, true},
+		{"a foreign key of the same generation", lock{&a, 3, 3, false}, &b, 3, 3, true, true},
 	} {
 		file, dek := c.want.misses(autolock.Identity{LockGeneration: c.lock, DEKGeneration: c.dek}, c.to)
 		if file != c.file || dek != c.new {

@@ -121,12 +121,7 @@ func (d *Daemon) unlockWith(kf *autolock.KeyFile, text []byte) error {
 	}
 	recipient := key.Recipient()
 	if err := d.start(id, &recipient); err != nil {
-		if now, rerr := autolock.ReadKeyFile(d.dir.file(keyFile)); rerr == nil && now.Locked {
-			// The failed start may have resealed the key file to a newer unlock key that another
-			// manager reported.
-			d.set(func() { d.locked = now })
-			d.shares.expect(now.KeyID, d.shares.record())
-		}
+		d.rereadLockedFile()
 		return warden.Wrap("unlocking", err)
 	}
 	d.logger.Info("unlocked", "unlock_key_id", recipient.KeyID())
@@ -211,6 +206,7 @@ func afterLeaving(i *identity, kf *autolock.KeyFile, m *manager.Manager, told bo
 // Info returns the daemon's state and identity. It never fails.
 func (l *local) Info(_ context.Context, r *api.InfoRequest) (*api.InfoReply, error) {
 	info := l.d.info()
+	info.Notes = l.d.hostNotes()
 	if info.State == StateUninitialized {
 		info.Message = cmp.Or(info.Message, l.d.autoJoinNote())
 	}

@@ -33,12 +33,13 @@ import (
 type lock struct {
 	to              *autolock.Recipient // nil if the file is not to be encrypted
 	generation, dek uint64
+	auto            bool // whether the file may have a host key
 }
 
 // lockOf converts a lock state to a lock. It returns CodeInvalid in the same cases as recipientOf.
 func lockOf(l *api.LockState) (lock, error) {
 	to, err := recipientOf(l)
-	return lock{to, l.GetGeneration(), l.GetDekGeneration()}, err
+	return lock{to, l.GetGeneration(), l.GetDekGeneration(), to != nil && l.GetAutoUnlock()}, err
 }
 
 // ahead reports whether l is newer than the lock of the key file that holds id and is sealed to the
@@ -50,10 +51,11 @@ func (l lock) ahead(id autolock.Identity, to *autolock.Recipient) bool {
 
 // misses compares a key file with l. file reports whether the file must be rewritten, and dek
 // whether the file also needs a new DEK. A new recipient always requires a new DEK, because the old
-// DEK was unencrypted or readable with another unlock key. Pure.
+// DEK was unencrypted or readable with another unlock key. So does a host key that is not allowed.
+// A missing host key is left to hostKeeper. Pure.
 func (l lock) misses(id autolock.Identity, to *autolock.Recipient) (file, dek bool) {
 	same := (l.to == nil) == (to == nil) && (to == nil || *l.to == *to)
-	dek = id.DEKGeneration != l.dek || !same && l.to != nil
+	dek = id.DEKGeneration != l.dek || l.to != nil && (!same || id.HostKey != nil && !l.auto)
 	return dek || !same || id.LockGeneration != l.generation, dek
 }
 
@@ -61,17 +63,29 @@ func (l lock) misses(id autolock.Identity, to *autolock.Recipient) (file, dek bo
 // a full disk.
 const keysMax = 16
 
+// withNewDEK returns id with one more DEK and without its host key. It returns CodeTooLarge if the
+// keyring has keysMax DEKs already.
+func withNewDEK(id autolock.Identity) (_ autolock.Identity, err error) {
+	if n := id.Keyring.Keys(); n >= keysMax {
+		return id, warden.Errorf(warden.CodeTooLarge, "rotating the DEK", "%d earlier rotations have not finished", n-1)
+	}
+	id.HostKey = nil
+	id.Keyring, err = id.Keyring.Rotate()
+	return id, err
+}
+
 // relocked returns id as the key file will hold it under the lock want, with a new DEK if one is
-// needed. It returns CodeTooLarge if the keyring has keysMax DEKs already.
-func relocked(id autolock.Identity, to *autolock.Recipient, want lock) (autolock.Identity, error) {
-	if _, dek := want.misses(id, to); dek {
-		if n := id.Keyring.Keys(); n >= keysMax {
-			return id, warden.Errorf(warden.CodeTooLarge, "rotating the DEK", "%d earlier rotations have not finished", n-1)
-		}
+// needed. It fails like withNewDEK. i.mu is held.
+func (i *identity) relocked(id autolock.Identity, want lock) (autolock.Identity, error) {
+	if _, dek := want.misses(id, i.recipient); dek {
 		var err error
-		if id.Keyring, err = id.Keyring.Rotate(); err != nil {
+		if id, err = withNewDEK(id); err != nil {
 			return id, err
 		}
+		id.HostKey = i.spare
+	}
+	if !want.auto {
+		id.HostKey = nil
 	}
 	id.LockGeneration, id.DEKGeneration = want.generation, want.dek
 	return id, nil
@@ -112,7 +126,7 @@ func (i *identity) relock(s *autolock.Sealer, want lock, asOf time.Time) (bool, 
 	if file, _ := want.misses(i.id, i.recipient); !file {
 		return false, nil
 	}
-	next, err := relocked(i.id, i.recipient, want)
+	next, err := i.relocked(i.id, want)
 	if err != nil {
 		return false, err
 	}
@@ -160,30 +174,33 @@ func at(name string) {
 
 // askLock asks the other managers for the current lock state before this manager starts, and
 // reseals the key file if that state is newer (I9). If nobody answers, the file stays as it is
-// until the replica has caught up.
-func (d *Daemon) askLock(i *identity) {
+// until the replica has caught up. forbidden reports whether the newer state forbids automatic
+// unlock.
+func (d *Daemon) askLock(i *identity) (forbidden bool) {
 	known, stale := i.known()
 	if id, _ := i.now(); !slices.ContainsFunc(known.GetManagers(), func(m *api.ManagerInfo) bool { return m.NodeId == id.NodeID }) {
 		// The node has just joined and got the lock state with its grant. The other managers would
 		// refuse the request, because the node has not had a session yet.
-		return
+		return false
 	}
 	state := manager.AskLock(d.ctx, d.managerConfig(i), stale)
 	if state == nil {
-		return
+		return false
 	}
 	want, err := lockOf(state)
 	id, sealer := i.sealed()
 	if err == nil && want.ahead(id, i.recipient) {
+		forbidden = !want.auto
 		_, err = i.relock(sealer, want, time.Now())
 	}
 	if err != nil {
 		d.logger.Warn("failed to apply the lock settings that another manager reported", "error", err)
-		return
+		return forbidden
 	}
 	if id.LockGeneration < want.generation || id.DEKGeneration < want.dek {
 		d.logger.Info("applied the lock settings that another manager reported", "unlock_key_id", state.KeyId, "dek_generation", state.DekGeneration)
 	}
+	return forbidden
 }
 
 // lockStatus reports how this manager's keys are sealed, compared with the cluster's lock settings
@@ -292,6 +309,8 @@ func (k *lockKeeper) run() {
 			k.kick()
 		}
 	})
+	followed := make(chan struct{}, 1)
+	watching.Go(func() { k.keepHostKey(followed) })
 	backoff := keeperBackoffMin
 	for {
 		before := k.d.lockStatus(k.i)
@@ -305,6 +324,10 @@ func (k *lockKeeper) run() {
 		k.mu.Unlock()
 		if !proto.Equal(k.d.lockStatus(k.i), before) {
 			k.m.LockChanged()
+		}
+		select {
+		case followed <- struct{}{}:
+		default:
 		}
 		var again <-chan time.Time
 		switch {

@@ -419,7 +419,8 @@ func TestRenewalAheadOfTheReplica(t *testing.T) {
 	i, sealer := d.identity, d.sealer
 	key, _ := p.newKey()
 	to := key.Recipient()
-	if _, err := i.relock(sealer, lock{&to, 2, 2}, time.Now()); err != nil { // as install does
+	// as install does
+	if _, err := i.relock(sealer, lock{&to, 2, 2, false}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	k := newLockKeeper(d, d.manager, i, sealer)

@@ -18,6 +18,11 @@ import (
 // troubles returns the problems that keep this node from working, as far as the node can detect
 // them. Each error has a hint. Causes are listed before their effects.
 func (d *Daemon) troubles() []error {
+	if kf := d.lockedFile(); kf != nil {
+		if err := d.whyStillLocked(kf); err != nil {
+			return []error{err}
+		}
+	}
 	d.mu.Lock()
 	i, m, a, k := d.identity, d.manager, d.agent, d.keeper
 	d.mu.Unlock()

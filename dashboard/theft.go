@@ -24,6 +24,9 @@ func (s *scene) theftOf(n *api.Node) theft {
 		if s.status.GetAutolock() {
 			t.Summary += " Autolock protects the state only while the daemon is stopped or locked."
 		}
+		if s.status.GetAutoUnlock() {
+			t.Summary += " Automatic unlock is allowed, so a thief who can use this manager's TPM, token or key service needs no unlock key."
+		}
 	case t.Everything:
 		t.Summary = "This node was a manager, so it has known the whole state and the cluster's keys. Treat every secret as exposed."
 	case isManager(n):

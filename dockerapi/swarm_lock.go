@@ -141,7 +141,8 @@ func unlockSwarm(r *request) error {
 	}
 	reply, err := r.Local.Unlock(r.ctx, request)
 	if p := reply.GetProgress(); p != nil {
-		// Docker's clients take success to mean that the manager is unlocked, and print only errors.
+		// Docker's clients take success to mean that the manager is unlocked, and print only
+		// errors.
 		return dockerError(http.StatusServiceUnavailable, "the share was accepted, but the swarm is still locked: it has %s", shares.Describe(p.GetNumbers(), p.GetThreshold()))
 	}
 	if err == nil {

@@ -35,9 +35,9 @@ func FuzzKeyFile(f *testing.F) {
 		}
 		return file.Identity()
 	}
-	seeds, err := filepath.Glob(filepath.Join(testdata, "v1-*.key"))
-	if err != nil || len(seeds) != 3 {
-		f.Fatalf("%d seeds, %v, want 3", len(seeds), err)
+	seeds, err := filepath.Glob(filepath.Join(testdata, "v?-*.key"))
+	if err != nil || len(seeds) != 4 {
+		f.Fatalf("%d seeds, %v, want 4", len(seeds), err)
 	}
 	for _, seed := range seeds {
 		data, err := os.ReadFile(seed)

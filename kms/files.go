@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"debug/elf"
 	"errors"
 	"io"
@@ -14,12 +13,12 @@ import (
 
 	"warden"
 	"warden/ca/hsm/protocol"
+	"warden/internal/rootpath"
 )
 
 const (
 	pinFolder   = "/etc/warden/pins" // hidden from tasks that run on the host's file system
 	pinBytesMax = 1024
-	linksMax    = 40 // symbolic links in a path; the same limit as in Linux
 
 	hintModule = "as root, install the module below /usr/lib or /usr/local/lib, or put a symbolic link to the file there; only root may write to it and its folders"
 )
@@ -58,35 +57,16 @@ func trustedModule(host fs.FS, name string) (string, error) {
 	return resolve(host, name)
 }
 
-// resolve follows the links of an absolute path. It fails if anyone but root can change any
-// element, so the result is still valid when the module is loaded. An ACL that grants write access
-// is caught too, because it shows in the group's permission bits.
+// resolve is rootpath.Resolve with errors about a module.
 func resolve(host fs.FS, name string) (string, error) {
-	// The first element of rest is empty, so the loop checks "/" first.
-	at, rest, links := "/", strings.Split(name, "/"), 0
-	for len(rest) > 0 {
-		at, rest = path.Join(at, rest[0]), rest[1:]
-		info, err := fs.Lstat(host, cmp.Or(at[1:], "."))
-		if err != nil {
-			return "", protocol.Errorf(warden.CodeUnavailable, "check module-path, and install the HSM's software on this host", "the module is missing: %s was not found", at)
-		}
-		isLink := info.Mode()&fs.ModeSymlink != 0
-		if owner(info) != 0 || !isLink && info.Mode()&0o022 != 0 {
-			return "", protocol.Errorf(warden.CodeDenied, hintModule, "the module is not safe to load: users other than root can change %s", at)
-		}
-		if !isLink {
-			continue
-		}
-		target, err := fs.ReadLink(host, at[1:])
-		if links++; err != nil || links > linksMax {
-			return "", protocol.Errorf(warden.CodeInvalid, hintModule, "the symbolic link %s leads to no file", at)
-		}
-		if at = path.Dir(at); path.IsAbs(target) {
-			at = "/"
-		}
-		rest = append(strings.Split(target, "/"), rest...)
+	resolved, err := rootpath.Resolve(host, name)
+	switch warden.CodeOf(err) {
+	case warden.CodeNotFound:
+		return "", protocol.Errorf(warden.CodeUnavailable, "check module-path, and install the HSM's software on this host", "the module is missing: %v", err)
+	case warden.CodeDenied:
+		err = warden.Wrap("the module is not safe to load", err)
 	}
-	return at, nil
+	return resolved, warden.Hint(err, hintModule)
 }
 
 func owner(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }

@@ -87,8 +87,8 @@ func (s *session) key() (crypto.Signer, error) {
 	return key, explain("look for the key", err)
 }
 
-// create generates a P-256 key that cannot leave the token.
-func (s *session) create() (crypto.Signer, error) {
+// create generates a key that cannot leave the token. An RSA key gets 3072 bits.
+func (s *session) create(algorithm apiv1.SignatureAlgorithm) (crypto.Signer, error) {
 	if s.object == "" {
 		return nil, protocol.InvalidURI("the token has no key with this id, and a new key needs an object name")
 	}
@@ -96,7 +96,7 @@ func (s *session) create() (crypto.Signer, error) {
 	rand.Read(id)
 	_, err := s.kms.CreateKey(&apiv1.CreateKeyRequest{
 		Name:               keyName(s.object, cmp.Or(s.id, hex.EncodeToString(id))),
-		SignatureAlgorithm: apiv1.ECDSAWithSHA256,
+		SignatureAlgorithm: algorithm,
 		Extractable:        false,
 	})
 	if err != nil {
@@ -104,6 +104,8 @@ func (s *session) create() (crypto.Signer, error) {
 	}
 	return s.key()
 }
+
+var errWrongPIN = protocol.Errorf(warden.CodeDenied, "correct the PIN before you try again: a token locks after a few wrong ones", "the PIN is wrong")
 
 var errKeyType = protocol.Errorf(warden.CodeUnsupported, "name an RSA, P-256, P-384 or P-521 key", "the algorithm or curve of the key is not supported")
 
@@ -118,11 +120,11 @@ func explain(attempt string, err error) error {
 	if value, ok := errors.AsType[p11.Error](err); ok {
 		switch value {
 		case p11.CKR_PIN_INCORRECT, p11.CKR_PIN_INVALID, p11.CKR_PIN_LEN_RANGE:
-			return protocol.Errorf(warden.CodeDenied, "correct the PIN before you try again: a token locks after a few wrong ones", "the PIN is wrong")
+			return errWrongPIN
 		case p11.CKR_PIN_LOCKED, p11.CKR_PIN_EXPIRED, p11.CKR_USER_PIN_NOT_INITIALIZED:
 			return protocol.Errorf(warden.CodeDenied, "have the HSM's security officer set a new PIN", "the PIN is locked, expired or not set (%v)", value)
 		case p11.CKR_KEY_FUNCTION_NOT_PERMITTED, p11.CKR_TOKEN_WRITE_PROTECTED, p11.CKR_MECHANISM_INVALID, p11.CKR_TEMPLATE_INCONSISTENT:
-			return protocol.Errorf(warden.CodeUnsupported, "create a signing key with the HSM's own tools, and name that one", "the HSM refuses to %s (%v)", attempt, value)
+			return protocol.Errorf(warden.CodeUnsupported, "create a key with the HSM's own tools, and name that one", "the HSM refuses to %s (%v)", attempt, value)
 		}
 		return protocol.Errorf(warden.CodeUnavailable, hint, "the HSM failed to %s (%v)", attempt, value)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	p11 "github.com/miekg/pkcs11"
+	"go.step.sm/crypto/kms/apiv1"
 
 	"warden"
 	"warden/ca/hsm/protocol"
@@ -26,7 +27,7 @@ func newKey(t *testing.T) (key crypto.Signer, remove func()) {
 	s, err := login(uri("root"))
 	must(t, err)
 	t.Cleanup(func() { s.kms.Close() })
-	key, err = s.create()
+	key, err = s.create(apiv1.ECDSAWithSHA256)
 	must(t, err)
 	return key, remove
 }

@@ -102,6 +102,19 @@ func (t *Table) Begin(now time.Time, managers ...string) {
 	t.managers, t.waiting, t.takeovers = map[string]Report{}, map[string]waiting{}, map[string]*takeover{}
 }
 
+// bounded returns a copy of a manager's report with few and short texts, or nil if p is nil.
+func bounded(p *api.KeyProtection) *api.KeyProtection {
+	const notesMax, textMax = 4, 1024
+	if p == nil {
+		return nil
+	}
+	short := &api.KeyProtection{AutoUnlock: p.AutoUnlock, ProgramFailure: warden.Cut(p.ProgramFailure, textMax)}
+	for _, note := range p.Notes[:min(len(p.Notes), notesMax)] {
+		short.Notes = append(short.Notes, warden.Cut(note, textMax))
+	}
+	return short
+}
+
 // Take records a manager's report. It returns the IDs of that manager's sessions that newer
 // sessions have replaced, which the manager must close.
 func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes []string) {
@@ -113,7 +126,7 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 	_, wasSilent := t.missed(from, now)
 	next := make(chan struct{})
 	r := Report{At: now, Applied: req.AppliedIndex, ApplyVersion: max(1, req.ApplyVersion), Next: next, next: next, alarms: req.Alarms[:min(len(req.Alarms), alarmsMax)],
-		lock: &api.ManagerLock{NodeId: from, LockState: req.LockState, UnlockKeyId: req.UnlockKeyId, DekGeneration: req.DekGeneration}}
+		lock: &api.ManagerLock{NodeId: from, LockState: req.LockState, UnlockKeyId: req.UnlockKeyId, DekGeneration: req.DekGeneration, Protection: bounded(req.Protection)}}
 	if len(req.Tasks) > 0 && req.LockState == "" { // a report of tasks only
 		// Keep the values of the previous report. They are nil if there was none.
 		r.lock, r.alarms = t.managers[from].lock, t.managers[from].alarms

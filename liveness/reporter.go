@@ -98,7 +98,7 @@ func (r *Reporter) sync(ctx context.Context) error {
 	start, lock := time.Now(), r.cfg.Lock()
 	req := &api.ReportRequest{
 		AppliedIndex: r.cfg.Store.AppliedIndex(), Claims: r.cfg.Sessions.Claims(), TimeNs: start.UnixNano(), Alarms: r.cfg.Alarms.Recent(start),
-		LockState: lock.LockState, UnlockKeyId: lock.UnlockKeyId, DekGeneration: lock.DekGeneration,
+		LockState: lock.LockState, UnlockKeyId: lock.UnlockKeyId, DekGeneration: lock.DekGeneration, Protection: lock.Protection,
 		ApplyVersion: warden.ApplyVersion, Origins: r.cfg.Origins(), Waiting: r.cfg.Sessions.Waiting(),
 	}
 	if r.cfg.Outlived != nil {

@@ -38,6 +38,8 @@ var families = []family{
 				set(float64(f.GetNode().GetDekGeneration()))
 			}
 		}},
+	{name: "warden_lock_auto_unlock", help: "Whether this node's key file has a host key, with which a manager unlocks itself.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return truth(n.AutoUnlock) })},
+	{name: "warden_lock_program_failing", help: "Whether the last use of this manager's unlock program failed.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return truth(n.UnlockProgramFailing) })},
 	{name: "warden_leaf_not_before_timestamp_seconds", help: "Start of the validity of this node's certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetNode().GetLeafNotBeforeNs() })},
 	{name: "warden_leaf_not_after_timestamp_seconds", help: "End of the validity of this node's certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetNode().GetLeafNotAfterNs() })},
 	{name: "warden_leaf_installs_total", help: "Certificates that this node received, by result: ok, or the error code.", kind: counter, labels: []string{"result"},

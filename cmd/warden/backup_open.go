@@ -54,7 +54,8 @@ func (b *backupFlags) open(cmd *cobra.Command, path string) (_ *backup.File, don
 	if err != nil {
 		return nil, nil, warden.Wrap("reading the backup", err)
 	}
-	stop := context.AfterFunc(cmd.Context(), func() { file.Close() }) // An interrupt ends the reading.
+	// An interrupt ends the reading.
+	stop := context.AfterFunc(cmd.Context(), func() { file.Close() })
 	done = func() { stop(); file.Close() }
 	f, err := b.read(cmd, file)
 	if err == nil && roots != nil {

@@ -24,6 +24,7 @@ import (
 // WARDEN_STATE_DIR for --state-dir.
 type options struct {
 	stateDir, listen, advertise, socket, executor, hostname, metrics, crl, logLevel, logFormat string
+	unlockProgram                                                                              string
 	engineLabels, generic, mirrors                                                             []string
 	docker                                                                                     dockerOptions
 	discovery                                                                                  discoveryOptions
@@ -72,6 +73,7 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 	f.StringArrayVar(&o.generic, "generic-resource", nil, "number of things that tasks of this node can reserve, such as gpu=2")
 	f.StringArrayVar(&o.engineLabels, "engine-label", nil, "label k=v that this node reports about itself; do not rely on it for security")
 	f.StringSliceVar(&o.mirrors, "registry-mirror", nil, "URL of a mirror to ask before Docker Hub, or REGISTRY=URL for another registry; may be repeated. A Docker Engine uses its own mirrors")
+	f.StringVar(&o.unlockProgram, "unlock-program", "", "absolute path of a program with which this manager unlocks itself if the cluster allows that, such as /usr/lib/warden/unlock-tpm2 (default: none)")
 	f.StringVar(&o.metrics, "metrics", "", "address[:port] that serves metrics for Prometheus; a port alone means loopback (default: off)")
 	f.StringVar(&o.crl, "crl", "", "address[:port] where a manager serves revocation lists for programs outside the cluster, as /issuing.crl and /root.crl; a port alone means loopback (default: off)")
 	f.StringVar(&o.logLevel, "log-level", "info", "lowest level to log: debug, info, warn or error")
@@ -117,6 +119,9 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 	}
 	if len(cfg.Hostname) > warden.HostnameMax || !utf8.ValidString(cfg.Hostname) {
 		return cfg, usage("reading --hostname", "a host name has at most %d bytes of UTF-8", warden.HostnameMax)
+	}
+	if cfg.UnlockProgram = o.unlockProgram; o.unlockProgram != "" && (!filepath.IsAbs(o.unlockProgram) || !utf8.ValidString(o.unlockProgram)) {
+		return cfg, usage("reading --unlock-program", "%q is not an absolute path", o.unlockProgram)
 	}
 	if len(o.engineLabels) > warden.LabelsMax {
 		return cfg, usage("reading --engine-label", "at most %d labels are allowed", warden.LabelsMax)

@@ -62,7 +62,8 @@ If the cluster has a backup key already, choose --add or --rotate. Earlier backu
 			if err := now.CheckBackupMix(&api.BackupRecipient{Key: request.Key}); add && err != nil {
 				return warden.Hint(err, "--rotate replaces all keys with the new one")
 			}
-			// The key is printed first, so that no backup is ever encrypted to a key that nobody has.
+			// The key is printed first, so that no backup is ever encrypted to a key that nobody
+			// has.
 			if err := key.Write(c.stdout, quiet); err != nil {
 				return err
 			}

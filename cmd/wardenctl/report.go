@@ -90,8 +90,8 @@ func report(stderr io.Writer, cmd *cobra.Command, err error) int {
 
 var secretText = regexp.MustCompile(`(WDNTKN|WDNINV|WDNKEY|WDNSHR)-[0-9A-Za-z-]+`)
 
-// redact removes join tokens, invitations, unlock keys and shares from a message, because a user may have
-// typed one in place of a name. It keeps their fixed prefix.
+// redact removes join tokens, invitations, unlock keys and shares from a message, because a user
+// may have typed one in place of a name. It keeps their fixed prefix.
 func redact(s string) string {
 	return secretText.ReplaceAllStringFunc(s, func(found string) string {
 		kind, rest, _ := strings.Cut(found, "-")

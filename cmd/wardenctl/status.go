@@ -127,6 +127,20 @@ func (h *health) unwell(now time.Time) (reasons []string) {
 	return reasons
 }
 
+// notes returns the notes about the cluster, and those about this daemon that the leader lacks.
+func (h *health) notes() []string {
+	notes := slices.Clone(h.cluster.GetNotes())
+	for _, note := range h.info.GetNotes() {
+		if id := h.info.GetNodeId(); id != "" {
+			note = clusterhealth.AboutNode(&api.Node{Id: id, Hostname: h.info.GetHostname()}) + ": " + note
+		}
+		if !slices.Contains(notes, note) {
+			notes = append(notes, note)
+		}
+	}
+	return notes
+}
+
 // verdict returns nil if all is well. Otherwise it returns an error with exit code 1, whatever the
 // reason is.
 func (h *health) verdict(now time.Time) error {
@@ -211,8 +225,8 @@ func (h *health) write(w io.Writer, now time.Time) error {
 		}
 		writeLines(w, "\nTasks that do not run:", problemLines(st.GetProblems()))
 		writeLines(w, "\nCertificates near expiry:", st.GetCertificates())
-		writeLines(w, "\nNotes:", st.GetNotes())
 	}
+	writeLines(w, "\nNotes:", h.notes())
 	writeLines(w, "\nUnwell:", h.unwell(now))
 	return nil
 }
@@ -235,6 +249,7 @@ func (h *health) writeCounts(line func(string, string, ...any), st *api.StatusRe
 	line("Managers", "%d of %d reachable, %d needed for a majority", st.GetManagersReachable(), st.GetManagers(), st.GetManagers()/2+1)
 	line("Workers", "%d of %d ready", st.GetWorkersReady(), st.GetWorkers())
 	line("Autolock", "%s", map[bool]string{true: "on", false: "off"}[st.GetAutolock()])
+	line("Auto-unlock", "%s", autoUnlockText(st))
 	line("Raft", "applied %d of %d committed (this replica)", st.GetAppliedIndex(), st.GetCommitIndex())
 	line("Services", "%d%s", st.GetServices(), networkCounts(st))
 	line("Secrets", "%d", st.GetSecrets())
@@ -316,6 +331,7 @@ func (h *health) view(now time.Time) dockerview.Object {
 		{"Leader", st.GetLeaderHostname()},
 		{"LeaderID", st.GetLeaderId()},
 		{"Autolock", st.GetAutolock()},
+		{"AutoUnlock", st.GetAutoUnlock()},
 		{"AppliedIndex", st.GetAppliedIndex()},
 		{"CommitIndex", st.GetCommitIndex()},
 		{"Managers", st.GetManagers()},
@@ -335,7 +351,7 @@ func (h *health) view(now time.Time) dockerview.Object {
 		{"ServicesWithoutNetworkField", st.GetServicesNetworkUnset()},
 		{"Problems", dockerview.List(problemLines(st.GetProblems()))},
 		{"Certificates", dockerview.List(st.GetCertificates())},
-		{"Notes", dockerview.List(st.GetNotes())},
+		{"Notes", dockerview.List(h.notes())},
 		{"Facts", factsView(cmp.Or(st.GetFacts(), info.GetFacts()))},
 		{"UnlockSharesGiven", len(info.GetUnlockProgress().GetNumbers())},
 		{"UnlockSharesNeeded", info.GetUnlockProgress().GetThreshold()},

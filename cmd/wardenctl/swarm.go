@@ -23,6 +23,7 @@ func swarmUpdateCommand(c *cli) *cobra.Command {
 		split  keyio.Flags
 		expiry time.Duration
 		lock   bool
+		auto   *bool
 		pools  []string
 		place  api.PlacementStrategy
 		port   uint32
@@ -40,6 +41,9 @@ be read without it. ` + rotationReach + `
 
 --autolock=false turns the lock off: managers store their keys unencrypted.
 
+--auto-unlock allow lets each manager that runs with "warden run --unlock-program" unlock itself, for example with its TPM. The unlock key still opens
+every manager. --auto-unlock forbid ends that, and gives every manager a new DEK and node key. Turning autolock off forbids it, too.
+
 --addr-pool-add gives the cluster more addresses for tasks and virtual IPs. Existing addresses stay.
 
 --audit-retention says how long the audit log keeps a record, from 7d to 3660d. Only time during which the cluster has a leader counts, so a jump of
@@ -56,6 +60,11 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
 				request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place, DataPathPort: port, AuditRetentionNs: int64(keep)}
+				if request.AutoUnlock = auto; auto != nil {
+					if err := d.needs(ctx, warden.AutoUnlockVersion, "--auto-unlock"); err != nil {
+						return err
+					}
+				}
 				if len(pools) > 0 {
 					if err := d.needs(ctx, warden.NetworksVersion, "--addr-pool-add"); err != nil {
 						return err
@@ -79,8 +88,8 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 				if cmd.Flags().Changed("autolock") {
 					return updateAutolock(c, ctx, d, request, lock, &split)
 				}
-				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 {
-					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --addr-pool-add, --audit-retention, --data-path-port or --placement-strategy")
+				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 && auto == nil {
+					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port or --placement-strategy")
 				}
 				reply, err := d.control.UpdateCluster(ctx, request)
 				if err != nil {
@@ -88,6 +97,9 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 				}
 				c.changed(reply)
 				fmt.Fprintln(c.stdout, "Swarm updated.")
+				if auto != nil {
+					return afterAutoUnlock(c, ctx, d, *auto)
+				}
 				return nil
 			})(cmd, args)
 		},
@@ -97,6 +109,7 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 	flagOf(cmd.Flags(), &keep, "audit-retention", "duration", "how long the audit log keeps a record, such as 90d (a new cluster has 400d)", parseDuration)
 	split.Add(cmd.Flags())
 	dataPathFlag(cmd.Flags(), &port, "")
+	flagOf(cmd.Flags(), &auto, "auto-unlock", "allow|forbid", "whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)", parseAutoUnlock)
 	flagOf(cmd.Flags(), &place, "placement-strategy", "spread|binpack|random", "which of the nodes that fit gets a task", parseStrategy)
 	cmd.Flags().StringArrayVar(&pools, "addr-pool-add", nil, "`PREFIX` for more addresses of tasks and virtual IPs, such as 10.64.0.0/12 (repeatable)")
 	return cmd

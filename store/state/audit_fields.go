@@ -266,6 +266,9 @@ func (f *facts) cluster(c *api.Cluster) {
 		f.number("unlock_shares", uint64(len(split.GetDigests())))
 		f.number("unlock_threshold", uint64(split.GetThreshold()))
 	}
+	if c.GetApplyVersion() >= warden.AutoUnlockVersion {
+		f.flag("auto_unlock", c.GetAutoUnlock())
+	}
 	f.number("keyset_generation", c.GetKeysetGeneration())
 	f.number("dek_generation", c.GetDekGeneration())
 	f.add("address_pools", c.GetAddressPools()...)

@@ -16,7 +16,7 @@ import (
 // written out, so that a build that knows more fields writes the same record. The facts of the
 // other kinds cover all that can change in them.
 var (
-	clusterParts = partsOf(&api.Cluster{}, `root_cert issuing_cert sealed_root_key sealed_issuing_key issuing_generation leaf_ttl_ns autolock
+	clusterParts = partsOf(&api.Cluster{}, `root_cert issuing_cert sealed_root_key sealed_issuing_key issuing_generation leaf_ttl_ns autolock auto_unlock
 		unlock_recipient keyset apply_version rotated_index distrusted_issuers lock_generation dek_generation recovered_generation address_pools
 		address_mask_length tunnel_epoch data_path_port placement_strategy old_issuers root_place root_kms sealed_root_kms sealed_next_key
 		issuing_csr issuing_exposed cross_cert distrusted_keys old_roots old_root_keys root_rotation root_chain root_crl cross_crl
@@ -62,6 +62,7 @@ func (list parts) changed(names []string, old, next proto.Message) []string {
 // partVersions holds the first apply version in which audit records name a part, for the parts that
 // the first version of the audit log lacks.
 var partVersions = map[string]uint32{
+	"auto_unlock":   warden.AutoUnlockVersion,
 	"docker_fields": warden.DockerFieldsVersion, "no_new_privileges": warden.NoNewPrivilegesVersion,
 	"api_ca_cert": warden.DockerTLSVersion, "sealed_api_ca_key": warden.DockerTLSVersion,
 	"run": warden.RunVersion, "stdin": warden.RunVersion, "report_exposed": warden.RunVersion,

@@ -61,7 +61,8 @@ func (v *View) Write(w io.Writer) error {
 	var body []byte
 	put := func(m proto.Message) (err error) {
 		if body, err = (proto.MarshalOptions{Deterministic: true}).MarshalAppend(body[:0], m); err == nil {
-			buf.Write(binary.AppendUvarint(buf.AvailableBuffer(), uint64(len(body)))) // An error comes again.
+			// An error comes again.
+			buf.Write(binary.AppendUvarint(buf.AvailableBuffer(), uint64(len(body))))
 			_, err = buf.Write(body)
 		}
 		return err

@@ -70,7 +70,7 @@ func start(base, folder, address string) (*manage, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() {
-		ended <- daemon.Run(ctx, daemon.Config{StateDir: filepath.Join(base, folder), Listen: address, Socket: socket, Hostname: folder, Version: "test", Executor: idle{},
+		ended <- daemon.Run(ctx, daemon.Config{StateDir: filepath.Join(base, folder), Listen: address, Socket: socket, Hostname: folder, Version: "test", Executor: idle{}, UnlockProgram: unlockProgram(base),
 			Logger: slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	}()
 	cc, err := grpc.NewClient("unix:"+socket, grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -43,7 +43,7 @@ func Token(t testing.TB) (uri func(object string) string, env []string, remove f
 		t.Fatal(err)
 	}
 	// Overlapping logins fail on SoftHSM, so the daemons that share this token take turns.
-	script := fmt.Sprintf("#!/bin/sh\nexec flock --no-fork '%s' '%s/warden-kms'\n", conf, bin)
+	script := fmt.Sprintf("#!/bin/sh\nexec flock --no-fork '%s' '%s/warden-kms' \"$@\"\n", conf, bin)
 	if err := os.WriteFile(filepath.Join(dir, "warden-kms"), []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}

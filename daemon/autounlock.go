@@ -1,0 +1,141 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+
+	"warden"
+	"warden/api"
+	"warden/autolock"
+	"warden/autolock/program"
+	"warden/policy"
+)
+
+const hintUnlockByHand = "run `wardenctl swarm unlock`"
+
+// The reasons why a manager with a working unlock program stays locked.
+var (
+	errForbidden = warden.Hint(warden.Errorf(warden.CodeDenied, "", "the cluster has forbidden automatic unlock while this manager was down"), hintUnlockByHand)
+	errNoHostKey = warden.Hint(warden.Errorf(warden.CodeLocked, "", "its key file has no host key, because the cluster forbids automatic unlock or the unlock program has not wrapped one yet"), hintUnlockByHand)
+)
+
+// programHealth holds the result of the last use of the unlock program. Safe for concurrent use.
+type programHealth struct {
+	mu      sync.Mutex // guards all below
+	err     error
+	warning string
+}
+
+func (h *programHealth) set(warning string, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.warning, h.err = warning, err
+}
+
+func (h *programHealth) get() (warning string, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.warning, h.err
+}
+
+// withRemedy gives a failure of the unlock program a hint that says what happens next.
+func withRemedy(err error) error {
+	if program.Final(err) {
+		return warden.Hint(err, "remove the cause and restart the daemon, because the program has asked not to be run again")
+	}
+	return warden.Hint(err, cmp.Or(warden.HintOf(err), "remove the cause")+". The manager tries again within a minute")
+}
+
+// startAutoUnlock lets a locked manager try its unlock program in the background, until the manager
+// is not locked or stop is called. It is called before the socket is served.
+func (d *Daemon) startAutoUnlock(ctx context.Context) (stop func()) {
+	if d.cfg.UnlockProgram == "" {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	d.set(func() { d.endAutoUnlock = cancel })
+	var running sync.WaitGroup
+	running.Go(func() {
+		p := program.New(ctx, d.cfg.UnlockProgram)
+		for pause := keeperBackoffMin; d.tryAutoUnlock(ctx, p) && warden.Sleep(ctx, pause); {
+			pause = min(2*pause, keeperBackoffMax)
+		}
+	})
+	return func() { cancel(); running.Wait() }
+}
+
+// tryAutoUnlock makes one attempt, and reports whether another one should follow. It holds no lock
+// while the program runs, so an operator can unlock the manager meanwhile.
+func (d *Daemon) tryAutoUnlock(ctx context.Context, w autolock.Wrapper) (again bool) {
+	kf := d.lockedFile()
+	if kf == nil {
+		return false
+	}
+	if !kf.HasHostKey() {
+		d.logger.Warn("cannot unlock automatically", "error", errNoHostKey)
+		return false
+	}
+	id, err := kf.UnlockWith(w)
+	d.op.Lock()
+	defer d.op.Unlock()
+	if ctx.Err() != nil || d.lockedFile() != kf {
+		id.Key.Wipe()
+		return true
+	}
+	if err == nil {
+		d.program.set("", nil)
+		if err = d.startNode(id, kf.Recipient(), true); err != nil {
+			id.Key.Wipe()
+			d.rereadLockedFile()
+		}
+	}
+	d.noteUnlock(&api.Actor{Kind: policy.KindSystem, Name: "auto-unlock", Via: kf.NodeID}, err)
+	if err == nil {
+		d.logger.Info("unlocked automatically", "program", d.cfg.UnlockProgram)
+		return false
+	}
+	if !errors.Is(err, errForbidden) {
+		err, again = withRemedy(err), !program.Final(err)
+	}
+	d.program.set("", err)
+	d.logger.Warn("failed to unlock automatically", "error", err, "hint", warden.HintOf(err))
+	return again
+}
+
+// lockedFile returns the key file, or nil if the node is not locked.
+func (d *Daemon) lockedFile() *autolock.KeyFile {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.locked
+}
+
+// rereadLockedFile is called after a failed start, which may have resealed the key file according
+// to the lock settings that another manager reported. The caller holds d.op.
+func (d *Daemon) rereadLockedFile() {
+	if now, err := autolock.ReadKeyFile(d.dir.file(keyFile)); err == nil && now.Locked {
+		d.set(func() { d.locked = now })
+		d.shares.expect(now.KeyID, d.shares.record())
+	}
+}
+
+// whyStillLocked returns why the unlock program has not opened kf, or nil if nobody expects that.
+func (d *Daemon) whyStillLocked(kf *autolock.KeyFile) error {
+	const op = "this manager cannot unlock itself"
+	switch _, err := d.program.get(); {
+	case program.Final(err):
+		return warden.Wrap(op+", and does not try again until the daemon restarts", err)
+	case err != nil && kf.HasHostKey() && !errors.Is(err, errForbidden):
+		return warden.Wrap(op+", and keeps trying", err)
+	case err != nil:
+		return warden.Wrap(op, err)
+	case d.cfg.UnlockProgram != "" && !kf.HasHostKey():
+		return warden.Wrap(op, errNoHostKey)
+	case d.cfg.UnlockProgram != "":
+		return warden.Hint(warden.Errorf(warden.CodeLocked, "", "this manager is trying to unlock itself with %s", d.cfg.UnlockProgram), "wait, or "+hintUnlockByHand)
+	case kf.HasHostKey():
+		return warden.Hint(warden.Errorf(warden.CodeLocked, op, "the daemon runs without --unlock-program"), hintUnlockByHand)
+	}
+	return nil
+}

@@ -1,0 +1,146 @@
+package daemon
+
+import (
+	"time"
+
+	"warden"
+	"warden/autolock"
+	"warden/autolock/program"
+	"warden/clusterkeys"
+)
+
+// A running manager keeps a host key in its key file while the cluster allows automatic unlock and
+// the daemon has an unlock program. Three rules hold:
+//
+//   - Only the cluster's record in this manager's own replica can add a host key. The word of
+//     another manager can only remove one.
+//   - Each new DEK gets a new host key, and a host key that was in use leaves only with its DEK. An
+//     old disk image and the program therefore open nothing that is written later.
+//   - Only hostKeeper runs the program, and it holds no lock meanwhile. Renewals and rotations
+//     never wait for the program.
+//
+// A rotation would therefore write a key file without a host key, and a loss of power would then
+// leave the manager locked. To bridge that moment, a spare host key waits in memory. The spare may
+// be months old, and the program may use another key by now, so a fresh host key follows at once.
+
+// hostKeeper maintains the host key of one running manager.
+type hostKeeper struct {
+	*lockKeeper
+	program *program.Program
+	proven  *autolock.HostKey // the last host key of the key file that the program has unwrapped
+}
+
+// keepHostKey runs a hostKeeper until the lockKeeper ends. Each value from wake starts a check.
+func (k *lockKeeper) keepHostKey(wake <-chan struct{}) {
+	h := &hostKeeper{lockKeeper: k, program: program.New(k.ctx, k.d.cfg.UnlockProgram)}
+	pause := keeperBackoffMin
+	var retry <-chan time.Time
+	for {
+		select {
+		case <-k.ctx.Done():
+			return
+		case <-retry:
+			retry = nil
+		case <-wake:
+		}
+		want, known := h.settled()
+		if _, err := k.d.program.get(); program.Final(err) && want.auto || !known || retry != nil && want.auto {
+			continue
+		}
+		if !want.auto {
+			k.d.program.set("", nil)
+			retry, pause = nil, keeperBackoffMin
+			continue
+		}
+		err := h.mend(want)
+		if k.ctx.Err() != nil {
+			return
+		}
+		if err == nil {
+			pause = keeperBackoffMin
+		} else {
+			err = withRemedy(err)
+			k.d.logger.Warn("failed to prepare automatic unlock", "error", err, "hint", warden.HintOf(err))
+			retry, pause = time.After(pause), min(2*pause, keeperBackoffMax)
+		}
+		k.d.program.set(h.program.Warning(), err)
+		k.m.LockChanged()
+	}
+}
+
+// settled returns the lock settings of the cluster's record. known is false until the replica has
+// caught up and the key file agrees with it.
+func (h *hostKeeper) settled() (want lock, known bool) {
+	ready, c := h.m.Ready(), h.m.Store().View().Cluster()
+	want, err := lockOf(clusterkeys.LockStateOf(c))
+	h.i.mu.Lock()
+	defer h.i.mu.Unlock()
+	return want, ready && c != nil && err == nil && h.agrees(want)
+}
+
+// agrees reports whether the key file still belongs to this manager and follows want. h.i.mu is
+// held.
+func (h *hostKeeper) agrees(want lock) bool {
+	file, _ := want.misses(h.i.id, h.i.recipient)
+	return !file && h.i.sealer == h.sealer
+}
+
+// mend gives the key file a host key that the program can unwrap, and the identity a spare. If the
+// program fails, the present host key stays, because the program may work again by the next start.
+func (h *hostKeeper) mend(want lock) error {
+	h.i.mu.Lock()
+	present, spare := h.i.id.HostKey, h.i.spare
+	inUse := present != nil && present != h.i.bridge
+	h.i.mu.Unlock()
+	if h.d.cfg.UnlockProgram == "" {
+		return h.store(want, present, nil, nil)
+	}
+	if inUse && present != h.proven {
+		if err := present.Check(h.program); err == nil {
+			h.proven = present
+		} else if program.Final(err) {
+			return err
+		}
+	}
+	next := present
+	var err error
+	if !inUse || present != h.proven {
+		if next, err = autolock.NewHostKey(h.program); err != nil {
+			return err
+		}
+	}
+	if spare == nil || next != present {
+		if spare, err = autolock.NewHostKey(h.program); err != nil {
+			return err
+		}
+	}
+	return h.store(want, present, next, spare)
+}
+
+// store replaces the host key old by next; either may be nil. It does nothing if the key file has
+// changed its lock or its host key meanwhile, because such a change leads to another check.
+func (h *hostKeeper) store(want lock, old, next, spare *autolock.HostKey) error {
+	i := h.i
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if !h.agrees(want) || i.id.HostKey != old {
+		return nil
+	}
+	if next != old {
+		id := i.id
+		if old != nil && old != i.bridge {
+			var err error
+			if id, err = withNewDEK(id); err != nil {
+				return err
+			}
+		}
+		id.HostKey = next
+		if err := i.rewrite("sealed for the host", id, i.recipient); err != nil {
+			return err
+		}
+		h.d.logger.Info("changed the host key", "auto_unlock", next != nil)
+		h.kick() // The lockKeeper reseals the state if the DEK is new.
+	}
+	h.proven, i.spare = next, spare
+	return nil
+}

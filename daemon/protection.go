@@ -1,0 +1,47 @@
+package daemon
+
+import (
+	"os"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/internal/cgroups"
+)
+
+// protection returns this manager's report on how its host guards its keys.
+func (d *Daemon) protection(i *identity) *api.KeyProtection {
+	id, _ := i.now()
+	p := &api.KeyProtection{AutoUnlock: id.HostKey != nil, Notes: d.hostNotes()}
+	if _, err := d.program.get(); err != nil {
+		p.ProgramFailure = strings.ToValidUTF8(err.Error()+"; "+warden.HintOf(err), "")
+	}
+	return p
+}
+
+// hostNotes returns the weaknesses of this host that do not keep the node from working.
+func (d *Daemon) hostNotes() (notes []string) {
+	if can, v2 := cgroups.CanSwap(os.DirFS("/")); can {
+		remedy := "turn swap off, unless it is encrypted"
+		if v2 {
+			remedy = "set MemorySwapMax=0 in the daemon's systemd unit, or " + remedy
+		}
+		notes = append(notes, "the daemon's memory can be swapped, so keys and secrets can reach the disk: "+remedy)
+	}
+	d.mu.Lock()
+	m := d.manager
+	d.mu.Unlock()
+	if m == nil || !m.Ready() {
+		return notes
+	}
+	c, hasProgram := m.Store().View().Cluster(), d.cfg.UnlockProgram != ""
+	switch warning, _ := d.program.get(); {
+	case c.GetAutoUnlock() && !hasProgram:
+		notes = append(notes, "stays locked after a restart, because its daemon runs without --unlock-program")
+	case c.GetAutolock() && !c.GetAutoUnlock() && hasProgram:
+		notes = append(notes, "its unlock program is not used until you run `wardenctl swarm update --auto-unlock allow`")
+	case warning != "":
+		notes = append(notes, "its unlock program warns: "+warning)
+	}
+	return notes
+}
