@@ -352,8 +352,8 @@ func (h *health) view(now time.Time) dockerview.Object {
 		{"Problems", dockerview.List(problemLines(st.GetProblems()))},
 		{"Certificates", dockerview.List(st.GetCertificates())},
 		{"Notes", dockerview.List(h.notes())},
-		{"Facts", factsView(cmp.Or(st.GetFacts(), info.GetFacts()))},
 		{"UnlockSharesGiven", len(info.GetUnlockProgress().GetNumbers())},
 		{"UnlockSharesNeeded", info.GetUnlockProgress().GetThreshold()},
+		{"Facts", factsView(cmp.Or(st.GetFacts(), info.GetFacts()))},
 	}
 }
