@@ -857,7 +857,8 @@ type InfoReply struct {
 	// If the daemon is locked, a one-time X25519 public key to which the client seals the unlock key.
 	UnlockInbox []byte `protobuf:"bytes,19,opt,name=unlock_inbox,json=unlockInbox,proto3" json:"unlock_inbox,omitempty"`
 	// If the daemon is locked: the public half of the unlock key that the daemon needs, the record of
-	// that key's shares if the daemon has one, and the shares that have arrived.
+	// that key's shares if the daemon has one, and the shares that have arrived. With
+	// InfoRequest.host, a running manager sets the first two for the key that a restart would need.
 	UnlockRecipient []byte          `protobuf:"bytes,100,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
 	UnlockShares    *KeyShares      `protobuf:"bytes,101,opt,name=unlock_shares,json=unlockShares,proto3" json:"unlock_shares,omitempty"`
 	UnlockProgress  *UnlockProgress `protobuf:"bytes,102,opt,name=unlock_progress,json=unlockProgress,proto3" json:"unlock_progress,omitempty"`

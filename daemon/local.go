@@ -218,8 +218,24 @@ func (l *local) Info(_ context.Context, r *api.InfoRequest) (*api.InfoReply, err
 	}
 	if r.GetHost() {
 		info.Description, info.Managers = l.d.describe(), l.d.knownManagers()
+		if to := l.d.sealedTo(); to != nil {
+			info.UnlockRecipient, info.UnlockShares = to[:], l.d.dir.readShares()
+		}
 	}
 	return info, nil
+}
+
+// sealedTo returns the recipient of a running manager's key file, or nil if there is none.
+func (d *Daemon) sealedTo() *autolock.Recipient {
+	d.mu.Lock()
+	i := d.identity
+	d.mu.Unlock()
+	if i == nil {
+		return nil
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.recipient
 }
 
 // knownManagers returns the managers that this node would dial.

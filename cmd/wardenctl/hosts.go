@@ -70,13 +70,16 @@ func (c *cli) onHosts(cmd *cobra.Command, hosts []string, f func(context.Context
 	return nil
 }
 
-// atHost puts the host before the text of each error.
+// atHost puts the host before the text of each error that does not name the host yet.
 func atHost(host string, err error) error {
 	if many, ok := err.(several); ok {
 		for i := range many {
 			many[i] = atHost(host, many[i])
 		}
 		return many
+	}
+	if err != nil && strings.Contains(err.Error(), host) {
+		return err
 	}
 	return warden.Wrap(host, err)
 }

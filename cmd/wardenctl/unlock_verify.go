@@ -27,7 +27,7 @@ func verifyUnlockKey(c *cli, cmd *cobra.Command, path string) error {
 	}
 	defer pasted.Wipe(texts)
 	return c.onHosts(cmd, hosts, func(ctx context.Context, d *daemon) (lines string, failed error) {
-		lock, whose, err := currentLock(c, ctx, d)
+		lock, whose, err := currentLock(ctx, d)
 		if err != nil {
 			return "", err
 		}
@@ -43,28 +43,27 @@ func verifyUnlockKey(c *cli, cmd *cobra.Command, path string) error {
 	})
 }
 
-// publicLock is the public side of an unlock key, from the cluster's record or a locked manager.
+// publicLock is the public side of an unlock key, from the cluster's record or from one manager.
 type publicLock interface {
 	GetUnlockKeyId() string
 	GetUnlockRecipient() []byte
 	GetUnlockShares() *api.KeyShares
 }
 
-// currentLock returns the lock of a locked manager, and otherwise that of the cluster. whose says
-// which of them, in words.
-func currentLock(c *cli, ctx context.Context, d *daemon) (lock publicLock, whose string, err error) {
-	info, err := d.local.Info(ctx, &api.InfoRequest{})
-	if err != nil || info.GetState() == "locked" {
-		return info, "the key that this locked manager needs", err
+// currentLock returns the lock of the manager's own key file, which needs no leader. In a context
+// or at an older daemon, it returns the cluster's lock. whose says which of them, in words.
+func currentLock(ctx context.Context, d *daemon) (lock publicLock, whose string, err error) {
+	info, err := d.local.Info(ctx, &api.InfoRequest{Host: true})
+	if err != nil {
+		return nil, "", err
+	}
+	if to, err := autolock.ParseRecipient(info.GetUnlockRecipient()); err == nil {
+		info.UnlockKeyId = to.KeyID()
+	}
+	if info.GetUnlockKeyId() != "" {
+		return info, "the key that opens this manager", nil
 	}
 	now, err := d.cluster(ctx)
-	if d.remote == nil && api.Transient(api.FromError(err)) {
-		// There is no leader while most managers are locked.
-		if own, _ := listed(ctx, d, api.Kind_KIND_CLUSTER, true, (*api.Object).GetCluster); len(own) == 1 {
-			c.warn("no leader answers, so the check uses this manager's own copy of the state")
-			now, err = own[0], nil
-		}
-	}
 	if err == nil && !now.GetAutolock() {
 		err = errNoUnlockKey
 	}

@@ -40,8 +40,9 @@ func (in Input) Key(ctx context.Context, kind Kind, keyID string) (sensitive.Byt
 	collector := shares.Collector{Kind: kind.Kind, KeyID: keyID}
 	defer collector.Wipe()
 	asks := prompt.On(in.Stdin, in.Stderr) != nil && slices.Contains(in.files(), "-")
-	for first := true; ; first, in.Files = false, nil {
-		texts, err := in.Read(ctx, kind)
+	what := kind.name()
+	for first := true; ; first, what, in.Files = false, "next share", nil {
+		texts, err := in.read(ctx, what)
 		defer pasted.Wipe(texts)
 		if code := warden.CodeOf(err); err != nil && (first || code == warden.CodeUnavailable || code == warden.CodeInternal) {
 			return sensitive.Bytes{}, err
@@ -70,7 +71,7 @@ func (in Input) Key(ctx context.Context, kind Kind, keyID string) (sensitive.Byt
 		}
 		in.refused(err)
 		if len(held) > 0 {
-			fmt.Fprintf(in.Stderr, "Got %s. Give the next share.\n", shares.Describe(held, threshold))
+			fmt.Fprintf(in.Stderr, "Got %s.\n", shares.Describe(held, threshold))
 		}
 	}
 }
@@ -100,11 +101,15 @@ const textsMax = 4 * warden.SharesMax
 //
 // Errors: CodeUsage if a file is empty; CodeNotFound, CodeInvalid, CodeTooLarge; CodeUnavailable if
 // the terminal gives no answer.
-func (in Input) Read(ctx context.Context, kind Kind) (texts [][]byte, err error) {
+func (in Input) Read(ctx context.Context, kind Kind) ([][]byte, error) {
+	return in.read(ctx, kind.name())
+}
+
+func (in Input) read(ctx context.Context, what string) (texts [][]byte, err error) {
 	for _, path := range in.files() {
-		found, err := in.readOne(ctx, kind, path)
+		found, err := in.readOne(ctx, what, path)
 		if texts = append(texts, found...); len(texts) > textsMax {
-			err = warden.Errorf(warden.CodeTooLarge, "reading the "+kind.name(), "the input has more than %d keys and shares", textsMax)
+			err = warden.Errorf(warden.CodeTooLarge, "reading the "+what, "the input has more than %d keys and shares", textsMax)
 		}
 		if err != nil {
 			pasted.Wipe(texts)
@@ -114,15 +119,15 @@ func (in Input) Read(ctx context.Context, kind Kind) (texts [][]byte, err error)
 	return texts, nil
 }
 
-func (in Input) readOne(ctx context.Context, kind Kind, path string) (_ [][]byte, err error) {
-	op := "reading the " + kind.name()
+func (in Input) readOne(ctx context.Context, what, path string) (_ [][]byte, err error) {
+	op := "reading the " + what
 	var raw []byte
 	switch terminal := prompt.On(in.Stdin, in.Stderr); {
 	case path != "-":
 		raw, err = readFile(path)
 		err = warden.Wrap(op, err)
 	case terminal != nil:
-		raw, err = terminal.AskLines(ctx, kind.name(), pasted.Max)
+		raw, err = terminal.AskLines(ctx, what, pasted.Max)
 	default:
 		raw, err = readAll(in.Stdin)
 		err = warden.Wrap(op+" from standard input", err)
@@ -137,7 +142,7 @@ func (in Input) readOne(ctx context.Context, kind Kind, path string) (_ [][]byte
 	text := bytes.TrimSpace(textfile.Decode(raw))
 	switch {
 	case len(text) == 0:
-		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the %s is empty", kind.name()), "pass it on standard input, or name the file that contains it")
+		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the %s is empty", what), "pass it on standard input, or name the file that contains it")
 	case bytes.Contains(text, []byte("BEGIN AGE ENCRYPTED FILE")), bytes.HasPrefix(text, []byte("age-encryption.org/")):
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the input is still encrypted with age"), "pipe the output of `age -d -i PRIVATE-KEY FILE` into this command")
 	}
@@ -147,7 +152,9 @@ func (in Input) readOne(ctx context.Context, kind Kind, path string) (_ [][]byte
 // readFile reads a small file, which may be a pipe.
 func readFile(path string) ([]byte, error) {
 	file, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if err != nil && len(pasted.Keys([]byte(path))) > 0 { // The error would repeat the key.
+		return nil, warden.Errorf(warden.CodeNotFound, "", "a key or share was given in place of a file's name")
+	} else if errors.Is(err, fs.ErrNotExist) {
 		return nil, warden.Recode(warden.CodeNotFound, "", err)
 	} else if err != nil {
 		return nil, warden.Recode(warden.CodeInvalid, "", err)

@@ -109,7 +109,7 @@ func TestDockerCommandManagesTheSwarm(t *testing.T) {
 	b.refuses("", "swarm leave", "Unlock it first")
 	b.refuses("nonsense\n", "swarm unlock", "invalid key string")
 	b.refuses(first+"\n", "swarm unlock", "invalid key provided")
-	if out, err := b.try(key+"\n", "swarm unlock"); err != nil {
+	if out, err := b.try("> '"+key[:30]+" "+key[30:]+"'\n", "swarm unlock"); err != nil {
 		t.Fatalf("unlock = %v: %s", err, out)
 	}
 	a.await("node ls --format {{.Status}}", "Ready\nReady")
