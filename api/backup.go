@@ -27,7 +27,7 @@ func (c *Cluster) BackupKeyIDs() (ids []string) {
 func (c *Cluster) CheckBackupReady() error {
 	switch {
 	case c == nil:
-		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "this manager has not loaded the cluster's state yet"), "try again when `wardenctl status` shows a leader")
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "this manager has not loaded the cluster's state yet"), "try again when `wardenctl status` shows a leader; if the other managers are lost, use `warden recover`")
 	case c.ApplyVersion < warden.BackupVersion:
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "backups become available when all managers are upgraded"), "`wardenctl status` names the managers that are left")
 	case len(c.BackupRecipients) == 0:

@@ -44,7 +44,8 @@ func (s *call) addBackupRecipient(ctx context.Context, r *api.AddBackupRecipient
 	})
 }
 
-// removeBackupRecipient removes the recipient with the given ID or name.
+// removeBackupRecipient removes the recipient with the given ID or name. The refusal is logged, so
+// it does not quote the reference, which may be a key.
 func (s *call) removeBackupRecipient(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	var last bool
 	reply, err := s.changeCluster(ctx, "remove backup recipient", func(c *api.Cluster) (bool, error) {
@@ -53,7 +54,7 @@ func (s *call) removeBackupRecipient(ctx context.Context, r *api.ReferenceReques
 			i = slices.IndexFunc(c.BackupRecipients, func(b *api.BackupRecipient) bool { return b.Name == r.Reference })
 		}
 		if i < 0 {
-			return false, warden.Hint(warden.Errorf(warden.CodeNotFound, "removing the backup recipient", "no recipient has the ID or name %q", warden.Clip(r.Reference)),
+			return false, warden.Hint(warden.Errorf(warden.CodeNotFound, "removing the backup recipient", "no recipient has this ID or name"),
 				"`wardenctl backup recipient ls` lists them")
 		}
 		c.BackupRecipients = slices.Delete(c.BackupRecipients, i, i+1)

@@ -302,6 +302,8 @@ func TestRefusals(t *testing.T) {
 		{method: "SignalTask", req: &api.SignalRequest{Reference: "task", Signal: "65"}, code: warden.CodeInvalid, text: `no signal "65"`},
 		{method: "SignalTask", req: &api.SignalRequest{Reference: "task", Stop: true, GraceNs: int64(warden.StopGraceMax) + 1}, code: warden.CodeInvalid, text: "the limit is 10m"},
 		{method: "Images", req: &api.NodeImagesRequest{Reference: "nobody"}, code: warden.CodeNotFound, text: "nobody"},
+		{method: "AddBackupRecipient", req: &api.AddBackupRecipientRequest{Key: "age1typo"}, code: warden.CodeInvalid, text: "mistyped"},
+		{method: "RemoveBackupRecipient", req: ref("safe"), code: warden.CodeNotFound, text: "no recipient"},
 		{method: "LogIn", req: &api.LogInRequest{Registry: "registry.example", Data: []byte("x")}, code: warden.CodeInvalid, text: "a user has a name"},
 		{method: "LogIn", req: &api.LogInRequest{Registry: "registry.example", User: "ci"}, code: warden.CodeInvalid, text: "the password is empty"},
 		{method: "RemoveConfig", req: ref("db"), code: warden.CodeNotFound, text: "no config"},

@@ -70,6 +70,10 @@ func init() {
 			return &api.RotateCARequest{OnDeadline: api.OnDeadline(c.in.pick(4))}
 		}, checkRotateIssuing, never},
 		{1, "RotateTunnelKeys", rotateTunnelKeys, checkRotateTunnelKeys, always},
+		{1, "AddBackupRecipient", func(c *controlled) proto.Message {
+			return &api.AddBackupRecipientRequest{Key: []string{sshRecipient, "age1typo"}[c.in.pick(2)], Name: "safe", Replace: c.in.pick(2) == 1}
+		}, nil, never},
+		{1, "RemoveBackupRecipient", func(*controlled) proto.Message { return &api.ReferenceRequest{Reference: "safe"} }, nil, never},
 		{2, "UpdateZone", updateZone, nil, never},
 		{3, "CreateNetwork", createNetwork, checkCreateNetwork, never},
 		{2, "RemoveNetwork", reference(api.Kind_KIND_NETWORK), checkRemoved(api.Kind_KIND_NETWORK), mayRemoveNetwork},

@@ -11,7 +11,7 @@ import (
 	"warden/policy"
 )
 
-var rights = []policy.Right{policy.View, policy.Read, policy.Deploy, policy.Maintain, policy.Audit, policy.Administer}
+var rights = []policy.Right{policy.View, policy.Read, policy.Deploy, policy.Maintain, policy.Audit, policy.Administer, policy.TakeBackups}
 
 func TestTheManualHasTheTableOfRoles(t *testing.T) {
 	want := "\n| role | applies to |"
@@ -43,17 +43,18 @@ func grant(text string) *api.Grant {
 // Each call is listed with the roles that may make it, apart from those that only admins may make.
 func TestWhoMayCallWhat(t *testing.T) {
 	want := map[string]string{
-		"none viewer deployer maintainer auditor admin": "ExportKey RenewKey WhoAmI",
-		"viewer deployer maintainer auditor admin":      "Browse Events ExplainPlacement Images List Status",
+		"none viewer deployer maintainer backup auditor admin": "ExportKey RenewKey WhoAmI",
+		"viewer deployer maintainer auditor admin":             "Browse Events ExplainPlacement Images List Status",
 		"deployer maintainer admin": "Attach CheckPlan CreateConfig CreateNetwork CreateSecret CreateService CreateVolume DiagnoseNetwork Exec LogIn Logs RebalanceService " +
 			"RemoveConfig RemoveNetwork RemoveSecret RemoveService RemoveTask RemoveVolume ResolveImage RollBackService RotateConfig RotateSecret ScaleService SignalTask UpdateConfig UpdateSecret UpdateService",
 		"maintainer admin": "ApproveNode CreateToken RemoveNode RevokeToken UpdateNode",
 		"auditor admin":    "CheckAudit ExportAudit RevocationList SearchAudit",
+		"backup admin":     "CreateBackup",
 		"":                 "ResetTime Info Init Join Leave Reconnect Unlock",
 	}
 	for _, action := range policy.Actions() {
 		var allowed []string
-		for _, text := range []string{"none", "viewer:prod", "deployer:prod", "maintainer:prod", "auditor", "admin"} {
+		for _, text := range []string{"none", "viewer:prod", "deployer:prod", "maintainer:prod", "backup", "auditor", "admin"} {
 			if g := grant(text); policy.Permit("alice", []*api.Grant{g}, action, "") == nil {
 				allowed = append(allowed, g.Role)
 			}

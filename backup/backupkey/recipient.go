@@ -14,9 +14,9 @@ import (
 
 // Recipient is a public key to which age can encrypt.
 type Recipient struct {
-	Key     string // the one spelling of the key
-	Comment string // the comment of an SSH key, if it is printable
-	Age     age.Recipient
+	Key  string // the one spelling of the key
+	Name string // for people: an SSH key's comment or fingerprint, or the start of an age key
+	Age  age.Recipient
 }
 
 var (
@@ -70,7 +70,7 @@ func ageRecipient(text string) (Recipient, error) {
 	if err != nil {
 		return Recipient{}, invalid("the age key is mistyped, or needs a plugin, which Warden does not run")
 	}
-	return Recipient{Key: key, Age: found[0]}, nil
+	return Recipient{Key: key, Name: warden.Cut(key, 62), Age: found[0]}, nil
 }
 
 func sshRecipient(line string) (r Recipient, _ error) {
@@ -81,8 +81,8 @@ func sshRecipient(line string) (r Recipient, _ error) {
 	if r.Age, err = agessh.ParseRecipient(line); err != nil {
 		return r, invalid("age cannot encrypt to this %s key; age needs Ed25519, or RSA with at least 2048 bits", public.Type())
 	}
-	if warden.Printable(comment) {
-		r.Comment = comment
+	if r.Name = ssh.FingerprintSHA256(public); comment != "" && warden.Printable(comment) {
+		r.Name = comment
 	}
 	r.Key = strings.TrimSpace(string(ssh.MarshalAuthorizedKey(public)))
 	return r, nil

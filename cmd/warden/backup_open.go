@@ -8,6 +8,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 
 	"filippo.io/age"
@@ -30,6 +32,9 @@ const (
 	sshPassphraseMax = 1024    // bytes
 )
 
+// keyArgument finds a key or share that was given as a path, and that no error may quote.
+var keyArgument = regexp.MustCompile(`(AGE-SECRET-KEY|WDNSHR|WDNKEY)-[-\w]{40}`)
+
 // backupFlags holds the flags of the commands that open a backup.
 type backupFlags struct {
 	identities    []string
@@ -46,6 +51,10 @@ func (b *backupFlags) add(cmd *cobra.Command) {
 // open gets the key, and reads and checks the whole backup at path. The caller calls done after its
 // last use of the backup's audit records.
 func (b *backupFlags) open(cmd *cobra.Command, path string) (_ *backup.File, done func(), _ error) {
+	if slices.ContainsFunc(append([]string{path, b.root}, b.identities...), keyArgument.MatchString) {
+		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the command line has a key or share where the name of a file belongs"),
+			"other users can read command lines: give the key at the prompt, on standard input or in a file")
+	}
 	roots, err := b.readRoots(cmd)
 	if err != nil {
 		return nil, nil, warden.Wrap("reading --root", err)

@@ -74,6 +74,9 @@ func (c *cli) createBackup(ctx context.Context, d *daemon, request *api.BackupIn
 	if _, err := call.exchange(&api.BackupInput{StoredSha256: summary.Sha256}); err != io.EOF {
 		c.warn("the backup is complete, but the cluster may not have recorded it: %v", api.FromError(err))
 	}
+	if request.Local {
+		c.warn("this manager's copy may be behind, above all after a restart without a leader; `warden backup verify` shows the time of its last change")
+	}
 	if summary.AuditIncomplete {
 		c.warn("this manager's copy of the audit log has a gap, so the backup has only the records after the gap; `wardenctl status` says more")
 	}

@@ -27,7 +27,7 @@ func (d *daemon) backupSettings(ctx context.Context, local bool) (*api.Cluster, 
 		return nil, (*api.Cluster)(nil).CheckBackupReady()
 	case found[0].GetApplyVersion() < warden.BackupVersion:
 		return nil, notUpgraded("backup")
-	case found[0].GetKeysetGeneration() == 0:
+	case found[0].GetIssuingGeneration() == 0:
 		// An operator who is limited to zones gets a short record.
 		return nil, warden.Errorf(warden.CodeDenied, "reading the backup recipients", "only auditors and admins may see them")
 	}

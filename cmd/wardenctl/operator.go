@@ -26,7 +26,7 @@ func operatorCommand(c *cli) *cobra.Command {
 const rolesHelp = `Three roles apply to zones. A viewer lists and inspects. A deployer also reads logs, runs commands in tasks, and changes services, secrets, configs,
 networks and volumes. A deployer can therefore read every secret of the zone. A maintainer also adds, drains and removes workers.
 
-Two roles apply to the whole cluster. An auditor views all zones and reads the audit log. An admin may do everything.`
+Three roles apply to the whole cluster. The role backup takes encrypted backups and sees nothing. An auditor views all zones and reads the audit log. An admin may do everything.`
 
 // roleFlags are --role and --zone, which together make one grant.
 type roleFlags struct {

@@ -5,16 +5,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"filippo.io/age"
-	"filippo.io/age/agessh"
 	"filippo.io/age/armor"
-	"golang.org/x/crypto/ssh"
 
-	"warden"
+	"warden/backup/backupkey"
 	"warden/internal/textfile"
 )
 
@@ -25,23 +22,17 @@ type holder struct {
 	recipients []age.Recipient
 }
 
-var (
-	// publicKey tells a key from the path of a file.
-	publicKey  = regexp.MustCompile(`^(?i:age1[0-9a-z]{20,}$|(ssh|ecdsa|sk)-\S+\s+AAAA)`)
-	privateKey = regexp.MustCompile(`(?i)AGE-SECRET-KEY-|PRIVATE KEY-----`)
-)
-
 // readHolder reads a value of --share-to. No error quotes a private key.
 func readHolder(value string) (h holder, err error) {
 	text := strings.TrimSpace(value)
-	if !publicKey.MatchString(text) && !privateKey.MatchString(text) {
+	if !backupkey.IsRecipient(text) && !backupkey.IsPrivate(text) {
 		raw, err := readFile(value)
 		if err != nil {
 			return h, fmt.Errorf("the value is neither a public key nor a readable file: %w", err)
 		}
 		h.name, text = value, string(textfile.Decode(raw))
 	}
-	if privateKey.MatchString(text) {
+	if backupkey.IsPrivate(text) {
 		return h, errors.New("this is a private key, which only its holder should have")
 	}
 	for line := range strings.Lines(text) {
@@ -55,34 +46,18 @@ func readHolder(value string) (h holder, err error) {
 	if len(h.keys) == 0 {
 		return h, fmt.Errorf("%s has no public key", value)
 	}
-	// age refuses points of low order, and a mix of post-quantum and other keys, only here.
+	// age refuses a mix of post-quantum and other keys only here.
 	_, err = h.encrypt(nil)
 	return h, err
 }
 
 // add adds one public key.
 func (h *holder) add(line string) error {
-	if key := strings.ToLower(line); strings.HasPrefix(key, "age1") {
-		found, err := age.ParseRecipients(strings.NewReader(key))
-		if err != nil {
-			return errors.New("the age key is mistyped, or needs a plugin, which Warden does not run")
-		}
-		h.name, h.keys, h.recipients = cmp.Or(h.name, warden.Cut(key, 62)), append(h.keys, key), append(h.recipients, found...)
-		return nil
-	}
-	public, comment, _, _, err := ssh.ParseAuthorizedKey([]byte(line))
+	r, err := backupkey.ParseRecipient(line)
 	if err != nil {
-		return errors.New("the key is mistyped, or is neither an age key nor an SSH public key")
+		return err
 	}
-	recipient, err := agessh.ParseRecipient(line)
-	if err != nil {
-		return fmt.Errorf("age cannot encrypt to this %s key; age needs Ed25519, or RSA with at least 2048 bits", public.Type())
-	}
-	if !warden.Printable(comment) {
-		comment = ""
-	}
-	key := ssh.FingerprintSHA256(public)
-	h.name, h.keys, h.recipients = cmp.Or(h.name, comment, key), append(h.keys, key), append(h.recipients, recipient)
+	h.name, h.keys, h.recipients = cmp.Or(h.name, r.Name), append(h.keys, r.Key), append(h.recipients, r.Age)
 	return nil
 }
 

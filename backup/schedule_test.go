@@ -1,0 +1,111 @@
+package backup_test
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/backup"
+	"warden/store"
+	"warden/store/storetest"
+	"warden/test/backuptest"
+)
+
+// scheduled is an hourly schedule that keeps two backups.
+type scheduled struct {
+	*backuptest.Cluster
+	t        *testing.T
+	dir      string
+	schedule *backup.Schedule
+}
+
+func newScheduled(t *testing.T) *scheduled {
+	s := &scheduled{Cluster: backuptest.New(t), t: t, dir: filepath.Join(t.TempDir(), "backups")}
+	s.restart()
+	return s
+}
+
+func (s *scheduled) restart() {
+	s.schedule = &backup.Schedule{Plan: backup.Plan{Dir: s.dir, Every: time.Hour, Keep: 2}, ClusterID: s.ID, NodeID: s.NodeID, Store: s.Store,
+		Note: func(*api.Actor, *api.AuditNote) {}, Logger: slog.New(slog.DiscardHandler)}
+}
+
+func (s *scheduled) files() []string {
+	return must(filepath.Glob(filepath.Join(s.dir, "warden-"+s.ID[:12]+"-*-"+s.NodeID[:12]+"-*.age")))
+}
+
+// at runs a round at a time of day. want has the times of the files; + marks one after a change.
+func (s *scheduled) at(clock, want string) {
+	s.t.Helper()
+	check(s.t, backup.Round(s.schedule, s.t.Context(), must(time.Parse("2006 1504", "2026 "+clock))))
+	var got string
+	for _, path := range s.files() {
+		_, rest, _ := strings.Cut(filepath.Base(path), "T")
+		if got += " " + rest[:4]; strings.HasSuffix(rest, "-change.age") {
+			got += "+"
+		}
+	}
+	if got = strings.TrimSpace(got); got != want {
+		s.t.Fatalf("at %s the folder has %q, want %q", clock, got, want)
+	}
+}
+
+func (s *scheduled) addOperator() {
+	storetest.Propose(s.t, s.Store, store.Put(&api.Operator{Id: warden.NewID(), Name: fmt.Sprint("o", s.View().Index())}, 0))
+}
+
+func TestScheduleAndRetention(t *testing.T) {
+	s := newScheduled(t)
+	s.at("0100", "0100")
+	storetest.Propose(t, s.Store, store.Put(storetest.Zone("harmless"), 0))
+	s.restart()
+	s.at("0159", "0100")
+	s.at("0200", "0100 0200")
+	for i, want := range []string{"0200 0201+", "0200 0201+ 0202+", "0200 0202+ 0203+"} {
+		s.addOperator()
+		s.restart()
+		s.at(fmt.Sprint("020", i+1), "0100 "+want)
+	}
+	s.at("0300", "0200 0202+ 0203+ 0300")
+	s.at("0400", "0300 0400")
+	open(t, must(os.ReadFile(s.files()[1])), s.Key)
+	check(t, os.RemoveAll(s.dir)) // A tool has moved the files away.
+	s.at("0401", "")
+}
+
+func TestScheduleSurvivesAClockThatWasAhead(t *testing.T) {
+	s := newScheduled(t)
+	s.at("2200", "2200")
+	s.at("2300", "2200 2300")
+	s.at("0100", "0100 2200 2300")
+	s.restart()
+	s.at("0200", "0100 0200 2200 2300")
+}
+
+func TestRetentionRemovesOnlyOwnFiles(t *testing.T) {
+	s := newScheduled(t)
+	s.at("0100", "0100")
+	const temporary = ".tmp-0123456789abcdef"
+	own := filepath.Base(s.files()[0])
+	peers := strings.Replace(own, s.NodeID[:12], "anothernode0", 1)
+	stays := map[string]bool{
+		"notes.txt": true, own + ".keep": true, "." + own: true, peers: true, strings.Replace(own, s.ID[:12], "othercluster", 1): true,
+		"." + peers + temporary: true, "." + own + temporary: false,
+	}
+	for name := range stays {
+		check(t, os.WriteFile(filepath.Join(s.dir, name), nil, 0o600))
+	}
+	s.at("0200", "0100 0200")
+	s.at("0300", "0200 0300")
+	for name, want := range stays {
+		if _, err := os.Stat(filepath.Join(s.dir, name)); (err == nil) != want {
+			t.Errorf("Stat(%s) = %v, want that the file stays: %t", name, err, want)
+		}
+	}
+}
