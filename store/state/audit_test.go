@@ -201,7 +201,7 @@ func withoutReports(r state.Record) proto.Message {
 }
 
 // publicFields lists the texts and byte strings that an audit record may copy from an object.
-var publicFields = strings.Fields(`AddressBlock.id AuditKey.verifier Cluster.address_pools Cluster.id Cluster.unlock_key_id Exposure.id
+var publicFields = strings.Fields(`AddressBlock.id AuditKey.verifier BackupRecipient.id Cluster.address_pools Cluster.id Cluster.unlock_key_id Exposure.id
 	Exposure.secret_name Mount.source Grant.role Grant.zones Container.capability_add Network.id Network.name Network.subnet Network.zones
 	NetworkAttachment.network_name Node.added_ips Node.hostname Node.id Node.key_hash Node.next_key_hash Node.next_zone Node.zone Operator.id
 	Operator.name Operator.subjects OperatorKey.hash OperatorKey.id OperatorKey.next_hash PortConfig.zones RegistryLogin.registry Secret.id Secret.name Secret.zones
