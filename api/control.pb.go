@@ -6110,10 +6110,9 @@ type ManagerLock struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Empty if the manager has not reported yet.
-	LockState     string         `protobuf:"bytes,2,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`
-	UnlockKeyId   string         `protobuf:"bytes,3,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
-	DekGeneration uint64         `protobuf:"varint,4,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
-	Protection    *KeyProtection `protobuf:"bytes,110,opt,name=protection,proto3" json:"protection,omitempty"`
+	LockState     string `protobuf:"bytes,2,opt,name=lock_state,json=lockState,proto3" json:"lock_state,omitempty"`
+	UnlockKeyId   string `protobuf:"bytes,3,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	DekGeneration uint64 `protobuf:"varint,4,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6174,13 +6173,6 @@ func (x *ManagerLock) GetDekGeneration() uint64 {
 		return x.DekGeneration
 	}
 	return 0
-}
-
-func (x *ManagerLock) GetProtection() *KeyProtection {
-	if x != nil {
-		return x.Protection
-	}
-	return nil
 }
 
 type ControlLogsRequest struct {
@@ -7142,16 +7134,13 @@ const file_control_proto_rawDesc = "" +
 	"nodes_down\x18\x04 \x01(\x04R\tnodesDown\x12#\n" +
 	"\rnodes_unknown\x18\x05 \x01(\x04R\fnodesUnknown\x12-\n" +
 	"\x12managers_reachable\x18\x06 \x01(\x04R\x11managersReachable\x12\x16\n" +
-	"\x06alarms\x18\a \x01(\x04R\x06alarms\"\xca\x01\n" +
+	"\x06alarms\x18\a \x01(\x04R\x06alarms\"\x90\x01\n" +
 	"\vManagerLock\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"lock_state\x18\x02 \x01(\tR\tlockState\x12\"\n" +
 	"\runlock_key_id\x18\x03 \x01(\tR\vunlockKeyId\x12%\n" +
-	"\x0edek_generation\x18\x04 \x01(\x04R\rdekGeneration\x128\n" +
-	"\n" +
-	"protection\x18n \x01(\v2\x18.warden.v1.KeyProtectionR\n" +
-	"protection\"{\n" +
+	"\x0edek_generation\x18\x04 \x01(\x04R\rdekGeneration\"{\n" +
 	"\x12ControlLogsRequest\x12\x1e\n" +
 	"\n" +
 	"references\x18\x01 \x03(\tR\n" +
@@ -7496,141 +7485,140 @@ var file_control_proto_depIdxs = []int32{
 	64,  // 75: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
 	67,  // 76: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
 	73,  // 77: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	88,  // 78: warden.v1.ManagerLock.protection:type_name -> warden.v1.KeyProtection
-	86,  // 79: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	86,  // 80: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	77,  // 81: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	3,   // 82: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	8,   // 83: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	17,  // 84: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	18,  // 85: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	19,  // 86: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	20,  // 87: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	21,  // 88: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	22,  // 89: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	23,  // 90: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	24,  // 91: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	26,  // 92: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	16,  // 93: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	28,  // 94: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	16,  // 95: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	29,  // 96: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	31,  // 97: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	32,  // 98: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	16,  // 99: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	33,  // 100: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	16,  // 101: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	34,  // 102: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	37,  // 103: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	38,  // 104: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	39,  // 105: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	16,  // 106: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	16,  // 107: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	16,  // 108: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	41,  // 109: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	43,  // 110: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	46,  // 111: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	40,  // 112: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	51,  // 113: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	53,  // 114: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	16,  // 115: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	52,  // 116: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	51,  // 117: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	53,  // 118: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	16,  // 119: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	55,  // 120: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	55,  // 121: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	57,  // 122: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	58,  // 123: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	59,  // 124: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	78,  // 125: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	74,  // 126: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	102, // 127: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	102, // 128: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	103, // 129: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	16,  // 130: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	75,  // 131: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	104, // 132: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	105, // 133: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	16,  // 134: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	106, // 135: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	107, // 136: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	108, // 137: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	109, // 138: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	110, // 139: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	111, // 140: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	112, // 141: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	113, // 142: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	16,  // 143: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	114, // 144: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	4,   // 145: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	10,  // 146: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	15,  // 147: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	15,  // 148: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	15,  // 149: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	15,  // 150: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 151: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 152: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	15,  // 153: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	25,  // 154: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	27,  // 155: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	15,  // 156: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	15,  // 157: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	15,  // 158: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	30,  // 159: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	15,  // 160: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	15,  // 161: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	15,  // 162: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	15,  // 163: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	15,  // 164: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	35,  // 165: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	15,  // 166: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	15,  // 167: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	15,  // 168: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	15,  // 169: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	15,  // 170: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	15,  // 171: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	42,  // 172: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	44,  // 173: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	48,  // 174: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	115, // 175: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	15,  // 176: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	54,  // 177: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	15,  // 178: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	15,  // 179: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	15,  // 180: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	54,  // 181: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	15,  // 182: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	56,  // 183: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	56,  // 184: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	15,  // 185: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	15,  // 186: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	61,  // 187: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	79,  // 188: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	116, // 189: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	117, // 190: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	117, // 191: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	118, // 192: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	15,  // 193: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	76,  // 194: warden.v1.Control.Events:output_type -> warden.v1.Event
-	119, // 195: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	15,  // 196: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	15,  // 197: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	120, // 198: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	121, // 199: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	15,  // 200: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	122, // 201: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	123, // 202: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	124, // 203: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	125, // 204: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	15,  // 205: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	15,  // 206: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	126, // 207: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	145, // [145:208] is the sub-list for method output_type
-	82,  // [82:145] is the sub-list for method input_type
-	82,  // [82:82] is the sub-list for extension type_name
-	82,  // [82:82] is the sub-list for extension extendee
-	0,   // [0:82] is the sub-list for field type_name
+	86,  // 78: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	86,  // 79: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	77,  // 80: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	3,   // 81: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	8,   // 82: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	17,  // 83: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	18,  // 84: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	19,  // 85: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	20,  // 86: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	21,  // 87: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	22,  // 88: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	23,  // 89: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	24,  // 90: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	26,  // 91: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	16,  // 92: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	28,  // 93: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	16,  // 94: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	29,  // 95: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	31,  // 96: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	32,  // 97: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	16,  // 98: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	33,  // 99: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	16,  // 100: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	34,  // 101: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	37,  // 102: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	38,  // 103: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	39,  // 104: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	16,  // 105: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	16,  // 106: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	16,  // 107: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	41,  // 108: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	43,  // 109: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	46,  // 110: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	40,  // 111: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	51,  // 112: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	53,  // 113: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	16,  // 114: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	52,  // 115: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	51,  // 116: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	53,  // 117: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	16,  // 118: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	55,  // 119: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	55,  // 120: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	57,  // 121: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	58,  // 122: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	59,  // 123: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	78,  // 124: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	74,  // 125: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	102, // 126: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	102, // 127: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	103, // 128: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	16,  // 129: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	75,  // 130: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	104, // 131: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	105, // 132: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	16,  // 133: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	106, // 134: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	107, // 135: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	108, // 136: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	109, // 137: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	110, // 138: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	111, // 139: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	112, // 140: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	113, // 141: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	16,  // 142: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	114, // 143: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	4,   // 144: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	10,  // 145: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	15,  // 146: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	15,  // 147: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	15,  // 148: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	15,  // 149: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 150: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 151: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	15,  // 152: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	25,  // 153: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	27,  // 154: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	15,  // 155: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	15,  // 156: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	15,  // 157: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	30,  // 158: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	15,  // 159: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	15,  // 160: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	15,  // 161: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	15,  // 162: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	15,  // 163: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	35,  // 164: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	15,  // 165: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	15,  // 166: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	15,  // 167: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	15,  // 168: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	15,  // 169: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	15,  // 170: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	42,  // 171: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	44,  // 172: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	48,  // 173: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	115, // 174: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	15,  // 175: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	54,  // 176: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	15,  // 177: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	15,  // 178: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	15,  // 179: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	54,  // 180: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	15,  // 181: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	56,  // 182: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	56,  // 183: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	15,  // 184: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	15,  // 185: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	61,  // 186: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	79,  // 187: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	116, // 188: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	117, // 189: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	117, // 190: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	118, // 191: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	15,  // 192: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	76,  // 193: warden.v1.Control.Events:output_type -> warden.v1.Event
+	119, // 194: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	15,  // 195: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	15,  // 196: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	120, // 197: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	121, // 198: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	15,  // 199: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	122, // 200: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	123, // 201: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	124, // 202: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	125, // 203: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	15,  // 204: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	15,  // 205: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	126, // 206: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	144, // [144:207] is the sub-list for method output_type
+	81,  // [81:144] is the sub-list for method input_type
+	81,  // [81:81] is the sub-list for extension type_name
+	81,  // [81:81] is the sub-list for extension extendee
+	0,   // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }

@@ -331,15 +331,16 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 	return manager.Config{
 		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: d.dir.file(raftDir), Listen: d.addresses.listen(),
 		Root: i.ownRoot, Handovers: i.keyHandovers, Sealer: sealer, Certificate: i.certificate,
-		Known:    func() *api.ManagerList { l, _ := i.known(); return d.leads.extend(l) },
-		Lock:     func() *api.ManagerLock { l := d.lockStatus(i); l.Protection = d.protection(i); return l },
-		Address:  func(inForce string) string { return d.addresses.now(i, inForce) },
-		Facts:    d.facts,
-		Obstacle: d.obstacle,
-		Logger:   d.logger,
-		Mirrors:  d.cfg.RegistryMirrors,
-		Backups:  d.cfg.Backups,
-		Docker:   manager.DockerConfig{Listen: d.cfg.DockerListen, Files: d.cfg.DockerFiles, Version: d.cfg.Version},
+		Known:      func() *api.ManagerList { l, _ := i.known(); return d.leads.extend(l) },
+		Lock:       func() *api.ManagerLock { return d.lockStatus(i) },
+		Protection: func() *api.KeyProtection { return d.protection(i) },
+		Address:    func(inForce string) string { return d.addresses.now(i, inForce) },
+		Facts:      d.facts,
+		Obstacle:   d.obstacle,
+		Logger:     d.logger,
+		Mirrors:    d.cfg.RegistryMirrors,
+		Backups:    d.cfg.Backups,
+		Docker:     manager.DockerConfig{Listen: d.cfg.DockerListen, Files: d.cfg.DockerFiles, Version: d.cfg.Version},
 	}
 }
 

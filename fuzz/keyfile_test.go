@@ -69,7 +69,11 @@ func FuzzKeyFile(f *testing.F) {
 			t.Fatalf("refused with %v [%s]", err, warden.CodeOf(err))
 		}
 		path := filepath.Join(t.TempDir(), "node.key")
-		if err := autolock.WriteKeyFile(path, id, nil); err != nil {
+		var to *autolock.Recipient
+		if id.HostKey != nil {
+			to = new(unlock.Recipient())
+		}
+		if err := autolock.WriteKeyFile(path, id, to); err != nil {
 			t.Fatalf("what was read can't be written: %v", err)
 		}
 		file, err := autolock.ReadKeyFile(path)

@@ -209,7 +209,7 @@ func (l *Leader) Describe(s *api.NodeState) {
 		s.Reachable = l.reachable(s.NodeId)
 		if r, ok := l.Reported(s.NodeId); ok {
 			s.LockState, s.UnlockKeyId, s.DekGeneration = r.lock.GetLockState(), r.lock.GetUnlockKeyId(), r.lock.GetDekGeneration()
-			s.Protection = r.lock.GetProtection()
+			s.Protection = r.protection
 			if r.writeFailure != "" && s.Message == "" {
 				s.Message = "it cannot write its log, so it does not count towards a majority: " + r.writeFailure
 			}

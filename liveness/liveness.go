@@ -73,9 +73,10 @@ type Report struct {
 	AuditHeld    []*api.AuditSpan // the audit records that the manager has
 	Next         <-chan struct{}  // closed by the next report
 
-	lock   *api.ManagerLock
-	alarms []*api.Alarm
-	next   chan struct{}
+	lock       *api.ManagerLock
+	protection *api.KeyProtection
+	alarms     []*api.Alarm
+	next       chan struct{}
 
 	writeFailure  string // why the manager cannot write its log; empty while it can
 	auditTrouble  string // what is wrong with the manager's copy of the audit log, or empty
@@ -126,10 +127,10 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 	_, wasSilent := t.missed(from, now)
 	next := make(chan struct{})
 	r := Report{At: now, Applied: req.AppliedIndex, ApplyVersion: max(1, req.ApplyVersion), Next: next, next: next, alarms: req.Alarms[:min(len(req.Alarms), alarmsMax)],
-		lock: &api.ManagerLock{NodeId: from, LockState: req.LockState, UnlockKeyId: req.UnlockKeyId, DekGeneration: req.DekGeneration, Protection: bounded(req.Protection)}}
+		lock: &api.ManagerLock{NodeId: from, LockState: req.LockState, UnlockKeyId: req.UnlockKeyId, DekGeneration: req.DekGeneration}, protection: bounded(req.Protection)}
 	if len(req.Tasks) > 0 && req.LockState == "" { // a report of tasks only
 		// Keep the values of the previous report. They are nil if there was none.
-		r.lock, r.alarms = t.managers[from].lock, t.managers[from].alarms
+		r.lock, r.protection, r.alarms = t.managers[from].lock, t.managers[from].protection, t.managers[from].alarms
 		r.writeFailure = t.managers[from].writeFailure
 		r.backupTrouble = t.managers[from].backupTrouble
 		r.auditTrouble, r.AuditHeld = t.managers[from].auditTrouble, t.managers[from].AuditHeld

@@ -26,6 +26,8 @@ type ReporterConfig struct {
 	Alarms   *Alarms
 	// Lock reports how this manager's own keys are sealed.
 	Lock func() *api.ManagerLock
+	// Protection reports how this manager's host guards its keys. It may be nil.
+	Protection func() *api.KeyProtection
 	// Origins returns the IP addresses from which other managers are connected, by node ID.
 	Origins func() map[string]string
 	// Send sends a report to the leader, which may be this manager.
@@ -98,8 +100,11 @@ func (r *Reporter) sync(ctx context.Context) error {
 	start, lock := time.Now(), r.cfg.Lock()
 	req := &api.ReportRequest{
 		AppliedIndex: r.cfg.Store.AppliedIndex(), Claims: r.cfg.Sessions.Claims(), TimeNs: start.UnixNano(), Alarms: r.cfg.Alarms.Recent(start),
-		LockState: lock.LockState, UnlockKeyId: lock.UnlockKeyId, DekGeneration: lock.DekGeneration, Protection: lock.Protection,
+		LockState: lock.LockState, UnlockKeyId: lock.UnlockKeyId, DekGeneration: lock.DekGeneration,
 		ApplyVersion: warden.ApplyVersion, Origins: r.cfg.Origins(), Waiting: r.cfg.Sessions.Waiting(),
+	}
+	if r.cfg.Protection != nil {
+		req.Protection = r.cfg.Protection()
 	}
 	if r.cfg.Outlived != nil {
 		req.Outlived = r.cfg.Outlived()

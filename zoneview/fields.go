@@ -47,7 +47,7 @@ var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 	"NodeDescription": {"hostname os arch arch_variant nano_cpus memory_bytes engine_labels version generic_resources",
 		"executor secret_mounts advertise apply_version abilities network"},
 	"NodeState": {"node_id liveness leader reachable raft",
-		"session_manager seen_ns message lock_state unlock_key_id dek_generation waits_at zone_step zone_tasks renew_error"},
+		"session_manager seen_ns message lock_state unlock_key_id dek_generation waits_at zone_step zone_tasks renew_error protection"},
 
 	"Network": {"id meta name labels internal subnet attachable", "zones options"},
 }
