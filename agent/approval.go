@@ -4,7 +4,7 @@ package agent
 // node's leaf. It logs a warning when the wait begins.
 func (a *Agent) waits(approval bool) {
 	if was := a.waiting.Swap(approval); approval && !was {
-		a.cfg.Logger.Warn("this node waits for approval: its certificate expired too long ago for an automatic renewal, or the root CA was replaced", "run_on_a_manager", "wardenctl node approve "+a.cfg.NodeID)
+		a.cfg.Logger.Warn("this node waits for approval: its certificate expired too long ago for an automatic renewal, the root CA was replaced, or the cluster was restored", "run_on_a_manager", "wardenctl node approve "+a.cfg.NodeID)
 	}
 }
 

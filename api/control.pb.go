@@ -1084,7 +1084,9 @@ type NodeState struct {
 	// The number of tasks that must end before the node can move to another zone.
 	ZoneTasks uint32 `protobuf:"varint,21,opt,name=zone_tasks,json=zoneTasks,proto3" json:"zone_tasks,omitempty"`
 	// The reason why the last certificate renewal in the node's session failed.
-	RenewError    string `protobuf:"bytes,22,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"`
+	RenewError string `protobuf:"bytes,22,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"`
+	// If the node waits after a restore with a key that its record lacks, the hash of that key.
+	NewKey        []byte `protobuf:"bytes,130,opt,name=new_key,json=newKey,proto3" json:"new_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1229,6 +1231,13 @@ func (x *NodeState) GetRenewError() string {
 		return x.RenewError
 	}
 	return ""
+}
+
+func (x *NodeState) GetNewKey() []byte {
+	if x != nil {
+		return x.NewKey
+	}
+	return nil
 }
 
 type ChangeReply struct {
@@ -6603,7 +6612,7 @@ var File_control_proto protoreflect.FileDescriptor
 const file_control_proto_rawDesc = "" +
 	"\n" +
 	"\rcontrol.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
-	"exec.proto\x1a\x0eoperator.proto\x1a\n" +
+	"exec.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"node.proto\"\x99\x01\n" +
 	"\vListRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x1e\n" +
@@ -6677,7 +6686,7 @@ const file_control_proto_rawDesc = "" +
 	"\bversions\x18\x01 \x01(\rR\bversions\x12\x1a\n" +
 	"\bservices\x18\x02 \x01(\rR\bservices\x12\x14\n" +
 	"\x05names\x18\x03 \x03(\tR\x05names\x12\x14\n" +
-	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xac\x04\n" +
+	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xc6\x04\n" +
 	"\tNodeState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12/\n" +
 	"\bliveness\x18\x02 \x01(\x0e2\x13.warden.v1.LivenessR\bliveness\x12'\n" +
@@ -6700,7 +6709,8 @@ const file_control_proto_rawDesc = "" +
 	"\n" +
 	"zone_tasks\x18\x15 \x01(\rR\tzoneTasks\x12\x1f\n" +
 	"\vrenew_error\x18\x16 \x01(\tR\n" +
-	"renewError\"\x92\x01\n" +
+	"renewError\x12\x18\n" +
+	"\anew_key\x18\x82\x01 \x01(\fR\x06newKey\"\x92\x01\n" +
 	"\vChangeReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -7188,7 +7198,7 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\x86#\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\x86$\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -7199,12 +7209,15 @@ const file_control_proto_rawDesc = "" +
 	"\x0eRequestIssuing\x12 .warden.v1.RequestIssuingRequest\x1a\x16.warden.v1.ChangeReply\x12>\n" +
 	"\bRotateCA\x12\x1a.warden.v1.RotateCARequest\x1a\x16.warden.v1.ChangeReply\x12N\n" +
 	"\x10RotateTunnelKeys\x12\".warden.v1.RotateTunnelKeysRequest\x1a\x16.warden.v1.ChangeReply\x12C\n" +
-	"\tResetTime\x12\x1b.warden.v1.ResetTimeRequest\x1a\x19.warden.v1.ResetTimeReply\x12I\n" +
+	"\tResetTime\x12\x1b.warden.v1.ResetTimeRequest\x1a\x19.warden.v1.ResetTimeReply\x12:\n" +
+	"\x06Resume\x12\x18.warden.v1.ResumeRequest\x1a\x16.warden.v1.ResumeReply\x12I\n" +
 	"\vCreateToken\x12\x1d.warden.v1.CreateTokenRequest\x1a\x1b.warden.v1.CreateTokenReply\x12B\n" +
 	"\vRevokeToken\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12B\n" +
 	"\n" +
 	"UpdateNode\x12\x1c.warden.v1.UpdateNodeRequest\x1a\x16.warden.v1.ChangeReply\x12B\n" +
-	"\vApproveNode\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
+	"\vApproveNode\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12B\n" +
+	"\n" +
+	"ApproveKey\x12\x1c.warden.v1.ApproveKeyRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
 	"\n" +
 	"RemoveNode\x12\x1c.warden.v1.RemoveNodeRequest\x1a\x1a.warden.v1.RemoveNodeReply\x12B\n" +
 	"\n" +
@@ -7380,31 +7393,34 @@ var file_control_proto_goTypes = []any{
 	(Confinement)(0),                  // 99: warden.v1.Confinement
 	(*NetworkFinding)(nil),            // 100: warden.v1.NetworkFinding
 	(*ServiceSpec)(nil),               // 101: warden.v1.ServiceSpec
-	(*ExecInput)(nil),                 // 102: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 103: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 104: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 105: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 106: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 107: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 108: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 109: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 110: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 111: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 112: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 113: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 114: warden.v1.BackupInput
-	(*ImagesReply)(nil),               // 115: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 116: warden.v1.LogChunk
-	(*ExecOutput)(nil),                // 117: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 118: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 119: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 120: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 121: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 122: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 123: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 124: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 125: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 126: warden.v1.BackupOutput
+	(*ResumeRequest)(nil),             // 102: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 103: warden.v1.ApproveKeyRequest
+	(*ExecInput)(nil),                 // 104: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 105: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 106: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 107: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 108: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 109: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 110: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 111: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 112: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 113: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 114: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 115: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 116: warden.v1.BackupInput
+	(*ResumeReply)(nil),               // 117: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 118: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 119: warden.v1.LogChunk
+	(*ExecOutput)(nil),                // 120: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 121: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 122: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 123: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 124: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 125: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 126: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 127: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 128: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 129: warden.v1.BackupOutput
 }
 var file_control_proto_depIdxs = []int32{
 	86,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -7498,124 +7514,128 @@ var file_control_proto_depIdxs = []int32{
 	22,  // 88: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
 	23,  // 89: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
 	24,  // 90: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	26,  // 91: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	16,  // 92: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	28,  // 93: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	16,  // 94: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	29,  // 95: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	31,  // 96: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	32,  // 97: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	16,  // 98: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	33,  // 99: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	16,  // 100: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	34,  // 101: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	37,  // 102: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	38,  // 103: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	39,  // 104: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	16,  // 105: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	16,  // 106: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	16,  // 107: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	41,  // 108: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	43,  // 109: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	46,  // 110: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	40,  // 111: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	51,  // 112: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	53,  // 113: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	16,  // 114: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	52,  // 115: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	51,  // 116: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	53,  // 117: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	16,  // 118: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	55,  // 119: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	55,  // 120: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	57,  // 121: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	58,  // 122: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	59,  // 123: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	78,  // 124: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	74,  // 125: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	102, // 126: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	102, // 127: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	103, // 128: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	16,  // 129: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	75,  // 130: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	104, // 131: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	105, // 132: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	16,  // 133: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	106, // 134: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	107, // 135: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	108, // 136: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	109, // 137: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	110, // 138: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	111, // 139: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	112, // 140: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	113, // 141: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	16,  // 142: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	114, // 143: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	4,   // 144: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	10,  // 145: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	15,  // 146: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	15,  // 147: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	15,  // 148: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	15,  // 149: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 150: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 151: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	15,  // 152: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	25,  // 153: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	27,  // 154: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	15,  // 155: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	15,  // 156: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	15,  // 157: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	30,  // 158: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	15,  // 159: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	15,  // 160: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	15,  // 161: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	15,  // 162: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	15,  // 163: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	35,  // 164: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	15,  // 165: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	15,  // 166: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	15,  // 167: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	15,  // 168: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	15,  // 169: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	15,  // 170: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	42,  // 171: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	44,  // 172: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	48,  // 173: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	115, // 174: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	15,  // 175: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	54,  // 176: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	15,  // 177: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	15,  // 178: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	15,  // 179: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	54,  // 180: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	15,  // 181: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	56,  // 182: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	56,  // 183: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	15,  // 184: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	15,  // 185: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	61,  // 186: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	79,  // 187: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	116, // 188: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	117, // 189: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	117, // 190: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	118, // 191: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	15,  // 192: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	76,  // 193: warden.v1.Control.Events:output_type -> warden.v1.Event
-	119, // 194: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	15,  // 195: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	15,  // 196: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	120, // 197: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	121, // 198: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	15,  // 199: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	122, // 200: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	123, // 201: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	124, // 202: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	125, // 203: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	15,  // 204: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	15,  // 205: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	126, // 206: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	144, // [144:207] is the sub-list for method output_type
-	81,  // [81:144] is the sub-list for method input_type
+	102, // 91: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	26,  // 92: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	16,  // 93: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	28,  // 94: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	16,  // 95: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	103, // 96: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	29,  // 97: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	31,  // 98: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	32,  // 99: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	16,  // 100: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	33,  // 101: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	16,  // 102: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	34,  // 103: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	37,  // 104: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	38,  // 105: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	39,  // 106: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	16,  // 107: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	16,  // 108: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	16,  // 109: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	41,  // 110: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	43,  // 111: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	46,  // 112: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	40,  // 113: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	51,  // 114: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	53,  // 115: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	16,  // 116: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	52,  // 117: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	51,  // 118: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	53,  // 119: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	16,  // 120: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	55,  // 121: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	55,  // 122: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	57,  // 123: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	58,  // 124: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	59,  // 125: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	78,  // 126: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	74,  // 127: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	104, // 128: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	104, // 129: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	105, // 130: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	16,  // 131: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	75,  // 132: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	106, // 133: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	107, // 134: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	16,  // 135: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	108, // 136: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	109, // 137: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	110, // 138: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	111, // 139: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	112, // 140: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	113, // 141: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	114, // 142: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	115, // 143: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	16,  // 144: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	116, // 145: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	4,   // 146: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	10,  // 147: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	15,  // 148: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	15,  // 149: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	15,  // 150: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	15,  // 151: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 152: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 153: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	15,  // 154: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	25,  // 155: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	117, // 156: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	27,  // 157: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	15,  // 158: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	15,  // 159: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	15,  // 160: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	15,  // 161: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	30,  // 162: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	15,  // 163: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	15,  // 164: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	15,  // 165: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	15,  // 166: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	15,  // 167: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	35,  // 168: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	15,  // 169: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	15,  // 170: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	15,  // 171: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	15,  // 172: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	15,  // 173: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	15,  // 174: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	42,  // 175: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	44,  // 176: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	48,  // 177: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	118, // 178: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	15,  // 179: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	54,  // 180: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	15,  // 181: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	15,  // 182: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	15,  // 183: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	54,  // 184: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	15,  // 185: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	56,  // 186: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	56,  // 187: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	15,  // 188: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	15,  // 189: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	61,  // 190: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	79,  // 191: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	119, // 192: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	120, // 193: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	120, // 194: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	121, // 195: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	15,  // 196: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	76,  // 197: warden.v1.Control.Events:output_type -> warden.v1.Event
+	122, // 198: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	15,  // 199: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	15,  // 200: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	123, // 201: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	124, // 202: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	15,  // 203: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	125, // 204: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	126, // 205: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	127, // 206: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	128, // 207: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	15,  // 208: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	15,  // 209: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	129, // 210: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	146, // [146:211] is the sub-list for method output_type
+	81,  // [81:146] is the sub-list for method input_type
 	81,  // [81:81] is the sub-list for extension type_name
 	81,  // [81:81] is the sub-list for extension extendee
 	0,   // [0:81] is the sub-list for field type_name
@@ -7631,6 +7651,7 @@ func file_control_proto_init() {
 	file_audit_search_proto_init()
 	file_backup_proto_init()
 	file_exec_proto_init()
+	file_restore_proto_init()
 	file_operator_proto_init()
 	file_node_proto_init()
 	file_control_proto_msgTypes[8].OneofWrappers = []any{}

@@ -29,10 +29,12 @@ const (
 	Control_RotateCA_FullMethodName              = "/warden.v1.Control/RotateCA"
 	Control_RotateTunnelKeys_FullMethodName      = "/warden.v1.Control/RotateTunnelKeys"
 	Control_ResetTime_FullMethodName             = "/warden.v1.Control/ResetTime"
+	Control_Resume_FullMethodName                = "/warden.v1.Control/Resume"
 	Control_CreateToken_FullMethodName           = "/warden.v1.Control/CreateToken"
 	Control_RevokeToken_FullMethodName           = "/warden.v1.Control/RevokeToken"
 	Control_UpdateNode_FullMethodName            = "/warden.v1.Control/UpdateNode"
 	Control_ApproveNode_FullMethodName           = "/warden.v1.Control/ApproveNode"
+	Control_ApproveKey_FullMethodName            = "/warden.v1.Control/ApproveKey"
 	Control_RemoveNode_FullMethodName            = "/warden.v1.Control/RemoveNode"
 	Control_CreateZone_FullMethodName            = "/warden.v1.Control/CreateZone"
 	Control_UpdateZone_FullMethodName            = "/warden.v1.Control/UpdateZone"
@@ -127,12 +129,16 @@ type ControlClient interface {
 	// is in the future because these clocks once ran ahead. ResetTime revokes all join tokens and
 	// approvals, and every node gets a new leaf certificate.
 	ResetTime(ctx context.Context, in *ResetTimeRequest, opts ...grpc.CallOption) (*ResetTimeReply, error)
+	// Resume ends the hold that follows a restore, and reports what that does to the tasks.
+	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeReply, error)
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenReply, error)
 	RevokeToken(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	UpdateNode(ctx context.Context, in *UpdateNodeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// ApproveNode allows one certificate renewal for a node that was offline too long to renew
-	// automatically. The node must be connected.
+	// automatically, or that returns after a restore. The node must be connected.
 	ApproveNode(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// ApproveKey approves a node after a restore, and records a key that the backup does not know.
+	ApproveKey(ctx context.Context, in *ApproveKeyRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RemoveNode(ctx context.Context, in *RemoveNodeRequest, opts ...grpc.CallOption) (*RemoveNodeReply, error)
 	CreateZone(ctx context.Context, in *CreateZoneRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	UpdateZone(ctx context.Context, in *UpdateZoneRequest, opts ...grpc.CallOption) (*ChangeReply, error)
@@ -355,6 +361,16 @@ func (c *controlClient) ResetTime(ctx context.Context, in *ResetTimeRequest, opt
 	return out, nil
 }
 
+func (c *controlClient) Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResumeReply)
+	err := c.cc.Invoke(ctx, Control_Resume_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CreateTokenReply)
@@ -389,6 +405,16 @@ func (c *controlClient) ApproveNode(ctx context.Context, in *ReferenceRequest, o
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeReply)
 	err := c.cc.Invoke(ctx, Control_ApproveNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ApproveKey(ctx context.Context, in *ApproveKeyRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_ApproveKey_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -982,12 +1008,16 @@ type ControlServer interface {
 	// is in the future because these clocks once ran ahead. ResetTime revokes all join tokens and
 	// approvals, and every node gets a new leaf certificate.
 	ResetTime(context.Context, *ResetTimeRequest) (*ResetTimeReply, error)
+	// Resume ends the hold that follows a restore, and reports what that does to the tasks.
+	Resume(context.Context, *ResumeRequest) (*ResumeReply, error)
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenReply, error)
 	RevokeToken(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	UpdateNode(context.Context, *UpdateNodeRequest) (*ChangeReply, error)
 	// ApproveNode allows one certificate renewal for a node that was offline too long to renew
-	// automatically. The node must be connected.
+	// automatically, or that returns after a restore. The node must be connected.
 	ApproveNode(context.Context, *ReferenceRequest) (*ChangeReply, error)
+	// ApproveKey approves a node after a restore, and records a key that the backup does not know.
+	ApproveKey(context.Context, *ApproveKeyRequest) (*ChangeReply, error)
 	RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeReply, error)
 	CreateZone(context.Context, *CreateZoneRequest) (*ChangeReply, error)
 	UpdateZone(context.Context, *UpdateZoneRequest) (*ChangeReply, error)
@@ -1131,6 +1161,9 @@ func (UnimplementedControlServer) RotateTunnelKeys(context.Context, *RotateTunne
 func (UnimplementedControlServer) ResetTime(context.Context, *ResetTimeRequest) (*ResetTimeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResetTime not implemented")
 }
+func (UnimplementedControlServer) Resume(context.Context, *ResumeRequest) (*ResumeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Resume not implemented")
+}
 func (UnimplementedControlServer) CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateToken not implemented")
 }
@@ -1142,6 +1175,9 @@ func (UnimplementedControlServer) UpdateNode(context.Context, *UpdateNodeRequest
 }
 func (UnimplementedControlServer) ApproveNode(context.Context, *ReferenceRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ApproveNode not implemented")
+}
+func (UnimplementedControlServer) ApproveKey(context.Context, *ApproveKeyRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ApproveKey not implemented")
 }
 func (UnimplementedControlServer) RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveNode not implemented")
@@ -1484,6 +1520,24 @@ func _Control_ResetTime_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_Resume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).Resume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_Resume_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).Resume(ctx, req.(*ResumeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_CreateToken_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CreateTokenRequest)
 	if err := dec(in); err != nil {
@@ -1552,6 +1606,24 @@ func _Control_ApproveNode_Handler(srv interface{}, ctx context.Context, dec func
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).ApproveNode(ctx, req.(*ReferenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ApproveKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ApproveKeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ApproveKey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ApproveKey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ApproveKey(ctx, req.(*ApproveKeyRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2414,6 +2486,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Control_ResetTime_Handler,
 		},
 		{
+			MethodName: "Resume",
+			Handler:    _Control_Resume_Handler,
+		},
+		{
 			MethodName: "CreateToken",
 			Handler:    _Control_CreateToken_Handler,
 		},
@@ -2428,6 +2504,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ApproveNode",
 			Handler:    _Control_ApproveNode_Handler,
+		},
+		{
+			MethodName: "ApproveKey",
+			Handler:    _Control_ApproveKey_Handler,
 		},
 		{
 			MethodName: "RemoveNode",

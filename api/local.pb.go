@@ -846,6 +846,8 @@ type InfoReply struct {
 	LeafSubject     string `protobuf:"bytes,10,opt,name=leaf_subject,json=leafSubject,proto3" json:"leaf_subject,omitempty"`
 	LeafNotBeforeNs int64  `protobuf:"varint,11,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`
 	LeafNotAfterNs  int64  `protobuf:"varint,12,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
+	// The SHA-256 sum of the leaf's public key (SPKI).
+	KeyHash []byte `protobuf:"bytes,130,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"`
 	// The manager with which this node has its session.
 	SessionManager string `protobuf:"bytes,13,opt,name=session_manager,json=sessionManager,proto3" json:"session_manager,omitempty"`
 	SessionSinceNs int64  `protobuf:"varint,14,opt,name=session_since_ns,json=sessionSinceNs,proto3" json:"session_since_ns,omitempty"`
@@ -996,6 +998,13 @@ func (x *InfoReply) GetLeafNotAfterNs() int64 {
 		return x.LeafNotAfterNs
 	}
 	return 0
+}
+
+func (x *InfoReply) GetKeyHash() []byte {
+	if x != nil {
+		return x.KeyHash
+	}
+	return nil
 }
 
 func (x *InfoReply) GetSessionManager() string {
@@ -1192,7 +1201,7 @@ const file_local_proto_rawDesc = "" +
 	"\vkept_for_ns\x18\x03 \x01(\x03R\tkeptForNs\"7\n" +
 	"\vInfoRequest\x12\x14\n" +
 	"\x05facts\x18\x01 \x01(\bR\x05facts\x12\x12\n" +
-	"\x04host\x18\x02 \x01(\bR\x04host\"\xd8\b\n" +
+	"\x04host\x18\x02 \x01(\bR\x04host\"\xf4\b\n" +
 	"\tInfoReply\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1d\n" +
 	"\n" +
@@ -1207,7 +1216,8 @@ const file_local_proto_rawDesc = "" +
 	"\fleaf_subject\x18\n" +
 	" \x01(\tR\vleafSubject\x12+\n" +
 	"\x12leaf_not_before_ns\x18\v \x01(\x03R\x0fleafNotBeforeNs\x12)\n" +
-	"\x11leaf_not_after_ns\x18\f \x01(\x03R\x0eleafNotAfterNs\x12'\n" +
+	"\x11leaf_not_after_ns\x18\f \x01(\x03R\x0eleafNotAfterNs\x12\x1a\n" +
+	"\bkey_hash\x18\x82\x01 \x01(\fR\akeyHash\x12'\n" +
 	"\x0fsession_manager\x18\r \x01(\tR\x0esessionManager\x12(\n" +
 	"\x10session_since_ns\x18\x0e \x01(\x03R\x0esessionSinceNs\x12\x14\n" +
 	"\x05tasks\x18\x0f \x03(\tR\x05tasks\x12\x1b\n" +

@@ -27,6 +27,7 @@ const (
 	Session_Network_FullMethodName      = "/warden.v1.Session/Network"
 	Session_CheckNetwork_FullMethodName = "/warden.v1.Session/CheckNetwork"
 	Session_Images_FullMethodName       = "/warden.v1.Session/Images"
+	Session_ListTasks_FullMethodName    = "/warden.v1.Session/ListTasks"
 	Session_Logs_FullMethodName         = "/warden.v1.Session/Logs"
 	Session_Exec_FullMethodName         = "/warden.v1.Session/Exec"
 	Session_Signal_FullMethodName       = "/warden.v1.Session/Signal"
@@ -67,6 +68,9 @@ type SessionClient interface {
 	CheckNetwork(ctx context.Context, in *CheckNetworkRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error)
 	// Images lists the images on the node, or removes the unneeded images.
 	Images(ctx context.Context, in *ImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
+	// ListTasks returns the node's tasks that have not ended. Nodes of older versions answer
+	// Unimplemented.
+	ListTasks(ctx context.Context, in *ListTasksRequest, opts ...grpc.CallOption) (*ListTasksReply, error)
 	Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error)
 	// Exec runs a command in one of the node's tasks, unless the task policy in the last assignment
 	// set forbids that. ExecInput describes the steps. Nodes of older versions answer Unimplemented.
@@ -183,6 +187,16 @@ func (c *sessionClient) Images(ctx context.Context, in *ImagesRequest, opts ...g
 	return out, nil
 }
 
+func (c *sessionClient) ListTasks(ctx context.Context, in *ListTasksRequest, opts ...grpc.CallOption) (*ListTasksReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTasksReply)
+	err := c.cc.Invoke(ctx, Session_ListTasks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *sessionClient) Logs(ctx context.Context, in *LogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Session_ServiceDesc.Streams[3], Session_Logs_FullMethodName, cOpts...)
@@ -287,6 +301,9 @@ type SessionServer interface {
 	CheckNetwork(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error)
 	// Images lists the images on the node, or removes the unneeded images.
 	Images(context.Context, *ImagesRequest) (*ImagesReply, error)
+	// ListTasks returns the node's tasks that have not ended. Nodes of older versions answer
+	// Unimplemented.
+	ListTasks(context.Context, *ListTasksRequest) (*ListTasksReply, error)
 	Logs(*LogsRequest, grpc.ServerStreamingServer[LogChunk]) error
 	// Exec runs a command in one of the node's tasks, unless the task policy in the last assignment
 	// set forbids that. ExecInput describes the steps. Nodes of older versions answer Unimplemented.
@@ -337,6 +354,9 @@ func (UnimplementedSessionServer) CheckNetwork(context.Context, *CheckNetworkReq
 }
 func (UnimplementedSessionServer) Images(context.Context, *ImagesRequest) (*ImagesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Images not implemented")
+}
+func (UnimplementedSessionServer) ListTasks(context.Context, *ListTasksRequest) (*ListTasksReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTasks not implemented")
 }
 func (UnimplementedSessionServer) Logs(*LogsRequest, grpc.ServerStreamingServer[LogChunk]) error {
 	return status.Error(codes.Unimplemented, "method Logs not implemented")
@@ -488,6 +508,24 @@ func _Session_Images_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Session_ListTasks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTasksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SessionServer).ListTasks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Session_ListTasks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SessionServer).ListTasks(ctx, req.(*ListTasksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Session_Logs_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(LogsRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -604,6 +642,10 @@ var Session_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Images",
 			Handler:    _Session_Images_Handler,
+		},
+		{
+			MethodName: "ListTasks",
+			Handler:    _Session_ListTasks_Handler,
 		},
 		{
 			MethodName: "Signal",

@@ -1480,8 +1480,10 @@ type Cluster struct {
 	SealedApiCaKey []byte `protobuf:"bytes,91,opt,name=sealed_api_ca_key,json=sealedApiCaKey,proto3" json:"sealed_api_ca_key,omitempty"`
 	// The keys to which backups are encrypted. Requires apply version 10.
 	BackupRecipients []*BackupRecipient `protobuf:"bytes,120,rep,name=backup_recipients,json=backupRecipients,proto3" json:"backup_recipients,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Absent if the cluster was never restored from a backup. Requires apply version 10.
+	Restore       *Restore `protobuf:"bytes,130,opt,name=restore,proto3" json:"restore,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -1860,6 +1862,13 @@ func (x *Cluster) GetSealedApiCaKey() []byte {
 func (x *Cluster) GetBackupRecipients() []*BackupRecipient {
 	if x != nil {
 		return x.BackupRecipients
+	}
+	return nil
+}
+
+func (x *Cluster) GetRestore() *Restore {
+	if x != nil {
+		return x.Restore
 	}
 	return nil
 }
@@ -3034,7 +3043,10 @@ type Node struct {
 	// While next_zone differs from zone, the node ends its tasks and wipes what they left behind.
 	// Then zone is set to next_zone. The field is cleared when the node has a certificate for the new
 	// zone.
-	NextZone      string `protobuf:"bytes,30,opt,name=next_zone,json=nextZone,proto3" json:"next_zone,omitempty"`
+	NextZone string `protobuf:"bytes,30,opt,name=next_zone,json=nextZone,proto3" json:"next_zone,omitempty"`
+	// True from a restore of the cluster until the node is approved. The node may have been removed
+	// after the backup, so it gets nothing meanwhile. Requires apply version 10.
+	Restored      bool `protobuf:"varint,130,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3263,6 +3275,13 @@ func (x *Node) GetNextZone() string {
 		return x.NextZone
 	}
 	return ""
+}
+
+func (x *Node) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
 }
 
 // IssuedCertificate holds the data that is needed to revoke a certificate.
@@ -6362,7 +6381,7 @@ type Task struct {
 	Attempts        uint32 `protobuf:"varint,16,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	AttemptsSinceNs int64  `protobuf:"varint,17,opt,name=attempts_since_ns,json=attemptsSinceNs,proto3" json:"attempts_since_ns,omitempty"`
 	// The number of times that the task's spec was updated in place with new versions of secrets or
-	// configs. Set by the store.
+	// configs. Set by the store. A restore of the cluster makes the number jump.
 	Refreshes uint32 `protobuf:"varint,15,opt,name=refreshes,proto3" json:"refreshes,omitempty"`
 	// The login for the registry of the task's image. The store sets it when it places the task.
 	// Requires apply version 4.
@@ -7559,14 +7578,14 @@ var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
 	"\n" +
-	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\"t\n" +
+	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\rrestore.proto\"t\n" +
 	"\x04Meta\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\x9d\x10\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xcc\x10\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -7626,7 +7645,8 @@ const file_objects_proto_rawDesc = "" +
 	"auditEpoch\x12\x1e\n" +
 	"\vapi_ca_cert\x18Z \x01(\fR\tapiCaCert\x12)\n" +
 	"\x11sealed_api_ca_key\x18[ \x01(\fR\x0esealedApiCaKey\x12G\n" +
-	"\x11backup_recipients\x18x \x03(\v2\x1a.warden.v1.BackupRecipientR\x10backupRecipients\"Z\n" +
+	"\x11backup_recipients\x18x \x03(\v2\x1a.warden.v1.BackupRecipientR\x10backupRecipients\x12-\n" +
+	"\arestore\x18\x82\x01 \x01(\v2\x12.warden.v1.RestoreR\arestore\"Z\n" +
 	"\tKeyShares\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\tR\x05keyId\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x18\n" +
@@ -7729,7 +7749,7 @@ const file_objects_proto_rawDesc = "" +
 	"\vlacks_files\x18\t \x01(\bR\n" +
 	"lacksFiles\x12!\n" +
 	"\flacks_bridge\x18\n" +
-	" \x01(\bR\vlacksBridge\"\xcb\b\n" +
+	" \x01(\bR\vlacksBridge\"\xe8\b\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -7761,7 +7781,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06issued\x18\x1a \x03(\v2\x1c.warden.v1.IssuedCertificateR\x06issued\x12\x1f\n" +
 	"\vapproved_ns\x18\x1b \x01(\x03R\n" +
 	"approvedNs\x12\x1b\n" +
-	"\tnext_zone\x18\x1e \x01(\tR\bnextZone\x1a9\n" +
+	"\tnext_zone\x18\x1e \x01(\tR\bnextZone\x12\x1b\n" +
+	"\brestored\x18\x82\x01 \x01(\bR\brestored\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8c\x01\n" +
@@ -8447,6 +8468,7 @@ var file_objects_proto_goTypes = []any{
 	nil,                       // 89: warden.v1.Secret.LabelsEntry
 	nil,                       // 90: warden.v1.Volume.LabelsEntry
 	(*BackupRecipient)(nil),   // 91: warden.v1.BackupRecipient
+	(*Restore)(nil),           // 92: warden.v1.Restore
 }
 var file_objects_proto_depIdxs = []int32{
 	22,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -8459,126 +8481,127 @@ var file_objects_proto_depIdxs = []int32{
 	29,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	25,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
 	91,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	22,  // 10: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	27,  // 11: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	28,  // 12: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	4,   // 13: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	77,  // 14: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	36,  // 15: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	33,  // 16: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	78,  // 17: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	34,  // 18: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	34,  // 19: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	22,  // 20: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 21: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 22: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 23: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	79,  // 24: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	32,  // 25: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 26: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	35,  // 27: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	38,  // 28: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 29: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 30: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	38,  // 31: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 32: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	42,  // 33: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	41,  // 34: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	9,   // 35: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	5,   // 36: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	22,  // 37: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	80,  // 38: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	81,  // 39: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	22,  // 40: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	22,  // 41: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 42: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 43: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	82,  // 44: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	83,  // 45: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	46,  // 46: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	47,  // 47: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 48: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	56,  // 49: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	53,  // 50: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	46,  // 51: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	52,  // 52: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	51,  // 53: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	50,  // 54: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	49,  // 55: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	84,  // 56: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	8,   // 57: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	85,  // 58: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 59: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	86,  // 60: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	54,  // 61: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	55,  // 62: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	11,  // 63: warden.v1.Container.init:type_name -> warden.v1.Init
-	10,  // 64: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	12,  // 65: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	57,  // 66: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 67: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	13,  // 68: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	15,  // 69: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	16,  // 70: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	87,  // 71: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	48,  // 72: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	59,  // 73: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	58,  // 74: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	14,  // 75: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	59,  // 76: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	18,  // 77: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	62,  // 78: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	88,  // 79: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	61,  // 80: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	17,  // 81: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	22,  // 82: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	60,  // 83: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	65,  // 84: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	66,  // 85: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	64,  // 86: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	58,  // 87: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	19,  // 88: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	60,  // 89: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	20,  // 90: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	21,  // 91: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	42,  // 92: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	42,  // 93: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	22,  // 94: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	20,  // 95: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	67,  // 96: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	48,  // 97: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	46,  // 98: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	70,  // 99: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	69,  // 100: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	20,  // 101: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	22,  // 102: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	89,  // 103: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	72,  // 104: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	22,  // 105: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	22,  // 106: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	22,  // 107: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	90,  // 108: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	23,  // 109: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	37,  // 110: warden.v1.Object.node:type_name -> warden.v1.Node
-	39,  // 111: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	40,  // 112: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	45,  // 113: warden.v1.Object.token:type_name -> warden.v1.Token
-	63,  // 114: warden.v1.Object.service:type_name -> warden.v1.Service
-	68,  // 115: warden.v1.Object.task:type_name -> warden.v1.Task
-	71,  // 116: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	73,  // 117: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	74,  // 118: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	43,  // 119: warden.v1.Object.network:type_name -> warden.v1.Network
-	44,  // 120: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	71,  // 121: warden.v1.Object.config:type_name -> warden.v1.Secret
-	73,  // 122: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	75,  // 123: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	26,  // 124: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	125, // [125:125] is the sub-list for method output_type
-	125, // [125:125] is the sub-list for method input_type
-	125, // [125:125] is the sub-list for extension type_name
-	125, // [125:125] is the sub-list for extension extendee
-	0,   // [0:125] is the sub-list for field type_name
+	92,  // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	22,  // 11: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	27,  // 12: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	28,  // 13: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	4,   // 14: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
+	77,  // 15: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	36,  // 16: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	33,  // 17: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	78,  // 18: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	34,  // 19: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	34,  // 20: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	22,  // 21: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 22: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 23: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 24: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	79,  // 25: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	32,  // 26: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 27: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	35,  // 28: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	38,  // 29: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 30: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 31: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	38,  // 32: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 33: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	42,  // 34: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	41,  // 35: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	9,   // 36: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	5,   // 37: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	22,  // 38: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	80,  // 39: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	81,  // 40: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	22,  // 41: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	22,  // 42: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 43: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 44: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	82,  // 45: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	83,  // 46: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	46,  // 47: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	47,  // 48: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 49: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	56,  // 50: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	53,  // 51: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	46,  // 52: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	52,  // 53: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	51,  // 54: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	50,  // 55: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	49,  // 56: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	84,  // 57: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	8,   // 58: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	85,  // 59: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 60: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	86,  // 61: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	54,  // 62: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	55,  // 63: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	11,  // 64: warden.v1.Container.init:type_name -> warden.v1.Init
+	10,  // 65: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	12,  // 66: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	57,  // 67: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 68: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	13,  // 69: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	15,  // 70: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	16,  // 71: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	87,  // 72: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	48,  // 73: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	59,  // 74: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	58,  // 75: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	14,  // 76: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	59,  // 77: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	18,  // 78: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	62,  // 79: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	88,  // 80: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	61,  // 81: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	17,  // 82: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	22,  // 83: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	60,  // 84: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	65,  // 85: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	66,  // 86: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	64,  // 87: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	58,  // 88: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	19,  // 89: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	60,  // 90: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	20,  // 91: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	21,  // 92: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	42,  // 93: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	42,  // 94: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	22,  // 95: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	20,  // 96: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	67,  // 97: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	48,  // 98: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	46,  // 99: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	70,  // 100: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	69,  // 101: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	20,  // 102: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	22,  // 103: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	89,  // 104: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	72,  // 105: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	22,  // 106: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	22,  // 107: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	22,  // 108: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	90,  // 109: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	23,  // 110: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	37,  // 111: warden.v1.Object.node:type_name -> warden.v1.Node
+	39,  // 112: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	40,  // 113: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	45,  // 114: warden.v1.Object.token:type_name -> warden.v1.Token
+	63,  // 115: warden.v1.Object.service:type_name -> warden.v1.Service
+	68,  // 116: warden.v1.Object.task:type_name -> warden.v1.Task
+	71,  // 117: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	73,  // 118: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	74,  // 119: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	43,  // 120: warden.v1.Object.network:type_name -> warden.v1.Network
+	44,  // 121: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	71,  // 122: warden.v1.Object.config:type_name -> warden.v1.Secret
+	73,  // 123: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	75,  // 124: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	26,  // 125: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	126, // [126:126] is the sub-list for method output_type
+	126, // [126:126] is the sub-list for method input_type
+	126, // [126:126] is the sub-list for extension type_name
+	126, // [126:126] is the sub-list for extension extendee
+	0,   // [0:126] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -8587,6 +8610,7 @@ func file_objects_proto_init() {
 		return
 	}
 	file_backup_proto_init()
+	file_restore_proto_init()
 	file_objects_proto_msgTypes[54].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),

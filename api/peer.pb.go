@@ -676,6 +676,8 @@ type ReportRequest struct {
 	Origins map[string]string `protobuf:"bytes,10,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The source IP addresses of the nodes whose renewal waits for approval, by node ID.
 	Waiting map[string]string `protobuf:"bytes,11,rep,name=waiting,proto3" json:"waiting,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The hashes of the keys of those waiting nodes whose records lack the key, by node ID.
+	NewKeys map[string][]byte `protobuf:"bytes,130,rep,name=new_keys,json=newKeys,proto3" json:"new_keys,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The reason why this manager cannot write its log. Empty while writes succeed.
 	WriteFailure string `protobuf:"bytes,20,opt,name=write_failure,json=writeFailure,proto3" json:"write_failure,omitempty"`
 	// The IDs of the sessions whose node still answered after the leader had closed the session.
@@ -800,6 +802,13 @@ func (x *ReportRequest) GetOrigins() map[string]string {
 func (x *ReportRequest) GetWaiting() map[string]string {
 	if x != nil {
 		return x.Waiting
+	}
+	return nil
+}
+
+func (x *ReportRequest) GetNewKeys() map[string][]byte {
+	if x != nil {
+		return x.NewKeys
 	}
 	return nil
 }
@@ -1020,7 +1029,7 @@ const file_peer_proto_rawDesc = "" +
 	"renewError\"X\n" +
 	"\x0eNodeTaskReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12-\n" +
-	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xde\x06\n" +
+	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xdd\a\n" +
 	"\rReportRequest\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12/\n" +
 	"\x06claims\x18\x02 \x03(\v2\x17.warden.v1.SessionClaimR\x06claims\x12/\n" +
@@ -1037,7 +1046,8 @@ const file_peer_proto_rawDesc = "" +
 	"\rapply_version\x18\t \x01(\rR\fapplyVersion\x12?\n" +
 	"\aorigins\x18\n" +
 	" \x03(\v2%.warden.v1.ReportRequest.OriginsEntryR\aorigins\x12?\n" +
-	"\awaiting\x18\v \x03(\v2%.warden.v1.ReportRequest.WaitingEntryR\awaiting\x12#\n" +
+	"\awaiting\x18\v \x03(\v2%.warden.v1.ReportRequest.WaitingEntryR\awaiting\x12A\n" +
+	"\bnew_keys\x18\x82\x01 \x03(\v2%.warden.v1.ReportRequest.NewKeysEntryR\anewKeys\x12#\n" +
 	"\rwrite_failure\x18\x14 \x01(\tR\fwriteFailure\x12\x1a\n" +
 	"\boutlived\x18\f \x03(\tR\boutlived\x12#\n" +
 	"\raudit_trouble\x18\x15 \x01(\tR\fauditTrouble\x123\n" +
@@ -1049,7 +1059,10 @@ const file_peer_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fWaitingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fNewKeysEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"M\n" +
 	"\x05Alarm\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x17\n" +
@@ -1088,7 +1101,7 @@ func file_peer_proto_rawDescGZIP() []byte {
 	return file_peer_proto_rawDescData
 }
 
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_peer_proto_goTypes = []any{
 	(*RecipientRequest)(nil),    // 0: warden.v1.RecipientRequest
 	(*FetchAuditRequest)(nil),   // 1: warden.v1.FetchAuditRequest
@@ -1106,71 +1119,73 @@ var file_peer_proto_goTypes = []any{
 	(*ReportReply)(nil),         // 13: warden.v1.ReportReply
 	nil,                         // 14: warden.v1.ReportRequest.OriginsEntry
 	nil,                         // 15: warden.v1.ReportRequest.WaitingEntry
-	(*AuditTree)(nil),           // 16: warden.v1.AuditTree
-	(*CheckNetworkRequest)(nil), // 17: warden.v1.CheckNetworkRequest
-	(*ImagesRequest)(nil),       // 18: warden.v1.ImagesRequest
-	(*Actor)(nil),               // 19: warden.v1.Actor
-	(*NodeDescription)(nil),     // 20: warden.v1.NodeDescription
-	(*TaskReport)(nil),          // 21: warden.v1.TaskReport
-	(*KeyProtection)(nil),       // 22: warden.v1.KeyProtection
-	(*LogsRequest)(nil),         // 23: warden.v1.LogsRequest
-	(*ExecInput)(nil),           // 24: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 25: warden.v1.SignalRequest
-	(*Command)(nil),             // 26: warden.v1.Command
-	(*CheckAuditRequest)(nil),   // 27: warden.v1.CheckAuditRequest
-	(*LogChunk)(nil),            // 28: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 29: warden.v1.CheckNetworkReply
-	(*DeleteVolumeReply)(nil),   // 30: warden.v1.DeleteVolumeReply
-	(*ImagesReply)(nil),         // 31: warden.v1.ImagesReply
-	(*ExecOutput)(nil),          // 32: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 33: warden.v1.SignalReply
-	(*Result)(nil),              // 34: warden.v1.Result
-	(*LockState)(nil),           // 35: warden.v1.LockState
-	(*AuditCopy)(nil),           // 36: warden.v1.AuditCopy
+	nil,                         // 16: warden.v1.ReportRequest.NewKeysEntry
+	(*AuditTree)(nil),           // 17: warden.v1.AuditTree
+	(*CheckNetworkRequest)(nil), // 18: warden.v1.CheckNetworkRequest
+	(*ImagesRequest)(nil),       // 19: warden.v1.ImagesRequest
+	(*Actor)(nil),               // 20: warden.v1.Actor
+	(*NodeDescription)(nil),     // 21: warden.v1.NodeDescription
+	(*TaskReport)(nil),          // 22: warden.v1.TaskReport
+	(*KeyProtection)(nil),       // 23: warden.v1.KeyProtection
+	(*LogsRequest)(nil),         // 24: warden.v1.LogsRequest
+	(*ExecInput)(nil),           // 25: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 26: warden.v1.SignalRequest
+	(*Command)(nil),             // 27: warden.v1.Command
+	(*CheckAuditRequest)(nil),   // 28: warden.v1.CheckAuditRequest
+	(*LogChunk)(nil),            // 29: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 30: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 31: warden.v1.DeleteVolumeReply
+	(*ImagesReply)(nil),         // 32: warden.v1.ImagesReply
+	(*ExecOutput)(nil),          // 33: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 34: warden.v1.SignalReply
+	(*Result)(nil),              // 35: warden.v1.Result
+	(*LockState)(nil),           // 36: warden.v1.LockState
+	(*AuditCopy)(nil),           // 37: warden.v1.AuditCopy
 }
 var file_peer_proto_depIdxs = []int32{
-	16, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
-	17, // 1: warden.v1.RelayCheckRequest.request:type_name -> warden.v1.CheckNetworkRequest
-	18, // 2: warden.v1.RelayImagesRequest.request:type_name -> warden.v1.ImagesRequest
-	19, // 3: warden.v1.ForwardRequest.caller:type_name -> warden.v1.Actor
-	20, // 4: warden.v1.SessionClaim.description:type_name -> warden.v1.NodeDescription
-	21, // 5: warden.v1.NodeTaskReport.report:type_name -> warden.v1.TaskReport
+	17, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
+	18, // 1: warden.v1.RelayCheckRequest.request:type_name -> warden.v1.CheckNetworkRequest
+	19, // 2: warden.v1.RelayImagesRequest.request:type_name -> warden.v1.ImagesRequest
+	20, // 3: warden.v1.ForwardRequest.caller:type_name -> warden.v1.Actor
+	21, // 4: warden.v1.SessionClaim.description:type_name -> warden.v1.NodeDescription
+	22, // 5: warden.v1.NodeTaskReport.report:type_name -> warden.v1.TaskReport
 	9,  // 6: warden.v1.ReportRequest.claims:type_name -> warden.v1.SessionClaim
 	10, // 7: warden.v1.ReportRequest.tasks:type_name -> warden.v1.NodeTaskReport
 	12, // 8: warden.v1.ReportRequest.alarms:type_name -> warden.v1.Alarm
-	22, // 9: warden.v1.ReportRequest.protection:type_name -> warden.v1.KeyProtection
+	23, // 9: warden.v1.ReportRequest.protection:type_name -> warden.v1.KeyProtection
 	14, // 10: warden.v1.ReportRequest.origins:type_name -> warden.v1.ReportRequest.OriginsEntry
 	15, // 11: warden.v1.ReportRequest.waiting:type_name -> warden.v1.ReportRequest.WaitingEntry
-	3,  // 12: warden.v1.ReportRequest.audit_held:type_name -> warden.v1.AuditSpan
-	7,  // 13: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
-	11, // 14: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
-	23, // 15: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
-	4,  // 16: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
-	5,  // 17: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
-	6,  // 18: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
-	24, // 19: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
-	25, // 20: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
-	26, // 21: warden.v1.Peer.Propose:input_type -> warden.v1.Command
-	0,  // 22: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	27, // 23: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
-	1,  // 24: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
-	8,  // 25: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	13, // 26: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	28, // 27: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	29, // 28: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	30, // 29: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
-	31, // 30: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
-	32, // 31: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
-	33, // 32: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
-	34, // 33: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	35, // 34: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	36, // 35: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
-	2,  // 36: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
-	25, // [25:37] is the sub-list for method output_type
-	13, // [13:25] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	16, // 12: warden.v1.ReportRequest.new_keys:type_name -> warden.v1.ReportRequest.NewKeysEntry
+	3,  // 13: warden.v1.ReportRequest.audit_held:type_name -> warden.v1.AuditSpan
+	7,  // 14: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
+	11, // 15: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
+	24, // 16: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
+	4,  // 17: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
+	5,  // 18: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
+	6,  // 19: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
+	25, // 20: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
+	26, // 21: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
+	27, // 22: warden.v1.Peer.Propose:input_type -> warden.v1.Command
+	0,  // 23: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
+	28, // 24: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
+	1,  // 25: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
+	8,  // 26: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	13, // 27: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	29, // 28: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	30, // 29: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	31, // 30: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	32, // 31: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	33, // 32: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
+	34, // 33: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
+	35, // 34: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	36, // 35: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	37, // 36: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
+	2,  // 37: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
+	26, // [26:38] is the sub-list for method output_type
+	14, // [14:26] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -1190,7 +1205,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -71,3 +71,12 @@ func counterpart(r *SecretReference, in *TaskSpec) *SecretReference {
 func sameVersion(a, b *SecretReference) bool {
 	return a.GetVersion() == b.GetVersion() && a.GetOnChange() == b.GetOnChange() && a.GetSignal() == b.GetSignal()
 }
+
+// VersionSum returns the sum of the version numbers of the task's secrets and configs. Versions
+// only increase, so each refresh with a new version changes the sum.
+func (t *Task) VersionSum() (sum uint64) {
+	for _, r := range t.GetSpec().Files() {
+		sum += r.GetVersion()
+	}
+	return sum
+}

@@ -131,7 +131,7 @@ func judgeNode(info *api.InfoReply, now time.Time, add func(class, text, hint st
 	}
 	if info.GetNeedsApproval() {
 		approve := "`wardenctl node approve " + info.GetNodeId() + "`"
-		add(ClassNeedsApproval, "this node waits for approval, since its certificate expired more than 90 days ago or the root CA was replaced: run "+approve+" on a manager",
+		add(ClassNeedsApproval, "this node waits for approval, since its certificate expired more than 90 days ago, the root CA was replaced or the cluster was restored: run "+approve+" on a manager",
 			"on a manager, run "+approve)
 	}
 	if begin := time.Unix(0, info.GetLeafNotBeforeNs()); begin.After(now) {

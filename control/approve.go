@@ -1,7 +1,9 @@
 package control
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
 	"time"
 
 	"warden"
@@ -10,20 +12,35 @@ import (
 )
 
 // approveNode lets a node renew its certificate once, although the certificate expired more than
-// warden.ExpiredKept ago or its root is no longer trusted. The node must be waiting for approval,
-// because anyone with an old copy of the node's key could use a spare approval.
+// warden.ExpiredKept ago or its root is not trusted any more, or the cluster was restored. The node
+// must be waiting for approval, because anyone with an old copy of the node's key could use a spare
+// approval.
 func (s *call) approveNode(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	op := "approving node " + r.Reference
+	return s.approve(ctx, r.Reference, nil)
+}
+
+// approveKey is like approveNode after a restore, but the caller names the node's key. The approval
+// therefore cannot go to another host that has connected under the node's ID meanwhile.
+func (s *call) approveKey(ctx context.Context, r *api.ApproveKeyRequest) (*api.ChangeReply, error) {
+	if len(r.KeyHash) != sha256.Size {
+		return nil, warden.Errorf(warden.CodeInvalid, "approving a key", "the hash of the key has %d bytes, want %d", len(r.KeyHash), sha256.Size)
+	}
+	return s.approve(ctx, r.Reference, r.KeyHash)
+}
+
+// approve implements both calls. A nil key stands for the recorded key.
+func (s *call) approve(ctx context.Context, ref string, key []byte) (*api.ChangeReply, error) {
+	op := "approving node " + ref
 	return s.alter(ctx, func(v *store.View) (change, error) {
-		c := change{kind: api.Kind_KIND_NODE, action: "approve node", name: r.Reference}
+		c := change{kind: api.Kind_KIND_NODE, action: "approve node", name: ref}
 		if v.ApplyVersion() < warden.ApprovalsVersion {
 			return c, upgradeFirst(op, "older managers cannot approve nodes")
 		}
-		if t := v.Tombstone(r.Reference); t != nil {
+		if t := v.Tombstone(ref); t != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeEvicted, op, "it was removed at %s and cannot come back", warden.FormatTime(time.Unix(0, t.RemovedNs))),
 				"join its host again with a new token")
 		}
-		id, err := v.Resolve(api.Kind_KIND_NODE, r.Reference)
+		id, err := v.Resolve(api.Kind_KIND_NODE, ref)
 		if err != nil {
 			return c, err
 		}
@@ -33,14 +50,27 @@ func (s *call) approveNode(ctx context.Context, r *api.ReferenceRequest) (*api.C
 			return c, warden.Wrap(op, err)
 		}
 		now := time.Now()
-		if n.Approved(now) {
+		recorded := key == nil || bytes.Equal(key, n.KeyHash)
+		if n.Approved(now) && recorded {
 			c.already = n.Meta
 			return c, nil
 		}
-		if s.cfg.Cluster.NodeStates([]string{id})[0].GetWaitsAt() == "" {
+		state := s.cfg.Cluster.NodeStates([]string{id})[0]
+		if state.GetWaitsAt() == "" {
 			return c, warden.Wrap(op, whyNotWaiting(n, v.Cluster().GetRootRotation(), now))
 		}
 		next := api.Clone(n)
+		switch {
+		case key == nil && len(state.NewKey) > 0:
+			return c, warden.Hint(warden.Errorf(warden.CodeWrongKey, op, "the node waits with a key that the backup does not know"),
+				"`wardenctl status` on the node shows its key. An admin can approve that key with `wardenctl node approve "+id+" --key KEY`")
+		case recorded:
+		case n.Restored && bytes.Equal(key, state.NewKey):
+			next.KeyHash, next.NextKeyHash = key, nil
+		default:
+			return c, warden.Hint(warden.Errorf(warden.CodeWrongKey, op, "the host at %s waits with another key", state.WaitsAt),
+				"compare the key with `wardenctl status` on the node. If the key is right, another host poses as the node: block that host's address, and repeat the command")
+		}
 		next.ApprovedNs = now.UnixNano()
 		c.ops = []*api.Operation{store.Put(next, n.Meta.Version)}
 		return c, nil
@@ -51,6 +81,8 @@ func (s *call) approveNode(ctx context.Context, r *api.ReferenceRequest) (*api.C
 func whyNotWaiting(n *api.Node, rotation *api.RootRotation, now time.Time) error {
 	end := time.Unix(0, n.GetLeafNotAfterNs())
 	switch alone := end.Add(warden.ExpiredKept); {
+	case n.GetRestored():
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "it has not connected since the restore"), "`wardenctl status` on the node says why")
 	case n.RenewsAlone():
 		return warden.Errorf(warden.CodeInvalid, "", "it does not wait for approval: a manager renews its certificate by itself")
 	case !rotation.UnderWay() && n.GetLeafGeneration() < rotation.GetGeneration():

@@ -83,6 +83,14 @@ func (c caller) ApproveNode(ctx context.Context, r *api.ReferenceRequest) (*api.
 	return answer(ctx, c, api.Control_ApproveNode_FullMethodName, r, (*call).approveNode)
 }
 
+func (c caller) ApproveKey(ctx context.Context, r *api.ApproveKeyRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_ApproveKey_FullMethodName, r, (*call).approveKey)
+}
+
+func (c caller) Resume(ctx context.Context, r *api.ResumeRequest) (*api.ResumeReply, error) {
+	return answer(ctx, c, api.Control_Resume_FullMethodName, r, (*call).resume)
+}
+
 func (c caller) RemoveNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.RemoveNodeReply, error) {
 	return answer(ctx, c, api.Control_RemoveNode_FullMethodName, r, (*call).removeNode)
 }

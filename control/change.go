@@ -121,7 +121,7 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 			return nil, doneBefore(res.Index, nil)
 		}
 		log.Info("applied a change", "action", c.action, "resource", c.id, "name", c.name, "index", res.Index)
-		return &api.ChangeReply{Id: c.id, Version: c.version(res), Index: res.Index}, nil
+		return &api.ChangeReply{Id: c.id, Version: c.version(res), Index: res.Index, Warnings: heldBack(v, c.kind)}, nil
 	}
 	return nil, warden.Hint(warden.Errorf(warden.CodeConflict, "changing the state", "the object was changed by others during each of %d attempts", attemptsMax), "try again")
 }

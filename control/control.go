@@ -68,6 +68,13 @@ type Config struct {
 	LogIn func(ctx context.Context, registry string, c sensitive.Login) error
 	// Explain reports which nodes would accept a task of the service. It may be nil.
 	Explain func(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Service) []*api.NodeVerdict
+	// Forecast reports what the end of the hold would do to the tasks, and which ready nodes have
+	// not listed their tasks. If the field is nil, Resume
+	// reports no effects.
+	Forecast func(ctx context.Context, v *store.View) (effects *api.ResumeReply, silent []*api.Node)
+	// Reconcile brings the records of the tasks up to date once, while the cluster is held. The
+	// field may be nil.
+	Reconcile func(context.Context) error
 	// CommonVersion returns the newest apply version that all managers support. It may be nil.
 	CommonVersion func() uint32
 	Logger        *slog.Logger
@@ -103,6 +110,7 @@ type Server struct {
 	// managers is held from the check that a manager may be removed until the commit, because two
 	// concurrent checks would both pass.
 	managers sync.Mutex
+	resuming sync.Mutex // held across endHold, so that only one orchestrator runs at a time
 
 	resolving chan struct{} // semaphore for calls that contact a registry
 	checking  chan struct{} // semaphore for calls of CheckPlan

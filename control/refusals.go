@@ -57,6 +57,8 @@ var attempts = map[string]attempted{
 	"RemoveVolume":     {"remove volume", api.Kind_KIND_VOLUME},
 	"CreateToken":      {"create token", api.Kind_KIND_TOKEN},
 	"RevokeToken":      {"revoke token", api.Kind_KIND_TOKEN},
+	"Resume":           {action: "resume cluster"},
+	"ApproveKey":       {"approve node", api.Kind_KIND_NODE},
 	"UpdateNode":       {"update node", api.Kind_KIND_NODE},
 	"ApproveNode":      {"approve node", api.Kind_KIND_NODE},
 	"RemoveNode":       {"remove node", api.Kind_KIND_NODE},

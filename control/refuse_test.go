@@ -265,6 +265,7 @@ func TestRefusals(t *testing.T) {
 		{method: "RollBackService", req: ref("nobody"), code: warden.CodeNotFound},
 		{method: "RollBackService", req: ref("web"), code: warden.CodeNotFound, text: "no earlier version"},
 		{method: "RebalanceService", req: ref("nobody"), code: warden.CodeNotFound},
+		{method: "ApproveKey", req: &api.ApproveKeyRequest{Reference: "nobody"}, code: warden.CodeInvalid},
 		{method: "ApproveNode", req: ref("nobody"), code: warden.CodeNotFound},
 
 		{method: "CreateSecret", req: &api.CreateSecretRequest{Name: "new"}, code: warden.CodeInvalid, text: "empty"},
@@ -330,7 +331,7 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	for _, m := range api.Control_ServiceDesc.Methods {
-		if !slices.Contains([]string{"Status", "RotateDEK", "ResetTime", "RotateTunnelKeys", "ResolveImage", "WhoAmI", "CheckAudit"}, m.MethodName) && !methods[m.MethodName] {
+		if !slices.Contains([]string{"Status", "RotateDEK", "ResetTime", "Resume", "RotateTunnelKeys", "ResolveImage", "WhoAmI", "CheckAudit"}, m.MethodName) && !methods[m.MethodName] {
 			t.Errorf("no refusal of %s is in the table", m.MethodName)
 		}
 	}

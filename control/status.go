@@ -41,6 +41,9 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	if n := v.Whole().Node(r.LeaderId); n != nil {
 		r.LeaderHostname = n.Hostname
 	}
+	if v.Held() {
+		r.Unwell = append([]string{heldText + "; `wardenctl swarm resume --dry-run` shows what is left to do"}, outdated(v)...)
+	}
 	nodes, hidden := v.Nodes(), hiddenManagers(v)
 	states, err := s.statesOf(ctx, slices.Concat(nodes, hidden))
 	if err != nil {

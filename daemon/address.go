@@ -287,6 +287,10 @@ func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.R
 		known = m.Managers()
 	}
 	id, err := greet(ctx, address, m, i.certificate(), peers.Expect(i.trust(known), anyOf(known), stale))
+	if warden.CodeOf(err) == warden.CodeWrongKey {
+		return nil, warden.Hint(warden.Wrap(op, err), "a manager that was restored from a backup has a new key. This node accepts a new key "+
+			warden.FormatSpan(warden.PinStale)+" after its last contact with a manager: repeat the command then")
+	}
 	if err != nil {
 		return nil, warden.Hint(warden.Wrap(op, err), "name the address and port of a running manager of this node's cluster")
 	}

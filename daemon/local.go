@@ -273,6 +273,7 @@ func (d *Daemon) info() *api.InfoReply {
 			r.Role = api.Role_ROLE_MANAGER
 			r.Address = cmp.Or(d.inForce(id.NodeID), r.Address)
 		}
+		r.KeyHash = leaf.KeyHash[:]
 		r.LeafSubject = "CN=" + id.NodeID + ",OU=" + leaf.Role + ",O=" + id.ClusterID
 		r.LeafNotBeforeNs, r.LeafNotAfterNs = leaf.NotBefore.UnixNano(), leaf.NotAfter.UnixNano()
 		if d.agent != nil {

@@ -135,7 +135,7 @@ func (a *attempts) unreached() error {
 		case code == warden.CodeClock:
 			hint = "correct the clock of this host or of the manager"
 		case code == warden.CodeWrongKey:
-			hint = "the manager may have renewed its key while this node was cut off. This node accepts the new key " + warden.FormatSpan(warden.PinStale) + " after its last contact"
+			hint = "the manager may have renewed its key while this node was cut off, or was restored from a backup. This node accepts the new key " + warden.FormatSpan(warden.PinStale) + " after its last contact"
 		default:
 			hint = "this node does not trust the host that answers there. If the managers have moved, name one with `wardenctl swarm reconnect`. " +
 				"If the cluster was replaced, run `wardenctl swarm leave --force` and join again"

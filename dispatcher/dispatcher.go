@@ -12,6 +12,7 @@
 //     needs the version, and the zones of the node, the task and the secret agree (I6). This is
 //     checked again for each message.
 //   - A node is sent the view of its zone only while it has a task with the read-only API.
+//   - No assignment and no network state is sent while the cluster is held after a restore.
 //   - Nothing but Evict is sent while Config.MayPush returns false.
 //   - A task report is accepted only from the session of the node that the task is assigned to.
 //
@@ -47,8 +48,9 @@ type Peer struct {
 	KeyHash             [32]byte // SHA-256 of the SPKI of the leaf of this connection
 	NotBefore, NotAfter time.Time
 	IP                  string
-	// RenewOnly is set if the leaf has expired but has the recorded key. Such a session only renews
-	// the leaf, and may need an approval first (see NeedsApproval).
+	// RenewOnly is set if the leaf has expired but has the recorded key, or if the node returns
+	// after a restore. Such a session only renews the leaf, and may need an approval first (see
+	// NeedsApproval).
 	RenewOnly bool
 	// RootLeft is set if the leaf chains to a root that a rotation has retired. It implies
 	// RenewOnly.

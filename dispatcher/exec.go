@@ -120,6 +120,8 @@ func (s *session) awaitExec(ctx context.Context, acts bool) error {
 		switch {
 		case (s.mayExec.Load() || !acts) && s.d.cfg.MayPush():
 			return nil
+		case acts && s.d.cfg.Store.View().Held():
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the cluster is held after a restore, so nodes run no commands"), "an admin can end the hold with `wardenctl swarm resume`")
 		case time.Since(begun) > execPatience:
 			return warden.Errorf(warden.CodeUnavailable, "", "the node's manager could not bring the node up to date")
 		case !warden.Sleep(ctx, execPeriod):

@@ -40,6 +40,8 @@ func RenewAt(node *api.Node, cluster *api.Cluster, p Peer, now time.Time) (at ti
 	}
 	next := node.GetNextKeyHash()
 	switch {
+	case cluster.GetRestore() != nil && node.GetLeafRole() == api.Role_ROLE_UNSPECIFIED:
+		return now, warden.Reason{Class: "issuer", Text: "the cluster was restored from a backup"}
 	case p.RootLeft:
 		return now, warden.Reason{Class: "issuer", Text: "the root CA was replaced"}
 	// The leaf is not valid yet. The record's time is also before the leaf's start, so the cause is
@@ -102,10 +104,11 @@ func hasOldLifetime(cluster *api.Cluster, p Peer, latest time.Time) bool {
 
 // NeedsApproval reports whether an operator must approve the renewal of p's leaf. An approval is
 // needed if the leaf expired more than warden.ExpiredKept ago or its root has been retired, unless
-// the node is a manager or its key is approved already. Pure.
+// the node is a manager or its key is approved already. After a restore, every node needs one.
+// Pure.
 func NeedsApproval(node *api.Node, p Peer, now time.Time) bool {
 	away := p.RootLeft || now.After(p.NotAfter.Add(warden.ExpiredKept))
-	return away && !node.RenewsAlone() && !(bytes.Equal(node.GetKeyHash(), p.KeyHash[:]) && node.Approved(now))
+	return node.GetRestored() || away && !node.RenewsAlone() && !(bytes.Equal(node.GetKeyHash(), p.KeyHash[:]) && node.Approved(now))
 }
 
 func (s *session) needsApproval() bool {

@@ -54,6 +54,7 @@ type session struct {
 	left        bool                       // the node has left and runs no tasks
 	over        bool                       // no more goroutines are started
 	loops       sync.WaitGroup             // goroutines started by spawn
+	feeding     bool                       // feed has started; never reset
 	pushing     bool                       // a goroutine is updating the assignment
 	again       bool                       // that goroutine must check the store again
 	renewing    bool                       // renew has started; never reset
@@ -143,9 +144,6 @@ func (s *session) run(ctx context.Context) error {
 		return s.describeOn(ctx)
 	}
 	s.push()
-	s.mu.Lock()
-	s.spawn(s.feed)
-	s.mu.Unlock()
 	return s.watch(ctx)
 }
 
@@ -210,12 +208,21 @@ func (s *session) kick(record bool) {
 }
 
 // push brings the node's assignment up to date with the store, in a goroutine that ends when
-// nothing is left to send. It does nothing before the node has sent its description.
+// nothing is left to send. The first call also starts to send the network state. push does
+// nothing before the node has sent its description, or while the cluster is held.
 func (s *session) push() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pusher == nil || s.seen.IsZero() {
 		return
+	}
+	// A hold begins only while no manager runs, so one check that passes is enough.
+	if !s.feeding {
+		if s.d.cfg.Store.View().Held() {
+			return
+		}
+		s.feeding = true
+		s.spawn(s.feed)
 	}
 	if s.pushing {
 		s.again = true

@@ -93,6 +93,10 @@ type Config struct {
 	// accepted that has expired, or comes from a distrusted issuing CA or a retired root. In that
 	// case the record vouches for the key instead of the certificate.
 	Pinned func(id ca.Identity) bool
+	// Returning reports whether the leaf may be a renewal that a restore has lost. Such a leaf is
+	// accepted without a pinned key even if it has expired, and the entries of ca.Trust.Distrusted
+	// that are in exempt do not apply to it. Returning may be nil.
+	Returning func(door string, id ca.Identity) (exempt [][]byte, ok bool)
 	// Early reports whether the door treats a leaf that is not valid yet like an expired one, that
 	// is, accepts it with a pinned key and for a short time. If Early is nil, such leaves are
 	// refused.
@@ -488,7 +492,16 @@ func (s *Server) trusted(c *Conn, t ca.Trust) error {
 	if s.cfg.Pinned(c.ID) {
 		return nil
 	}
-	return t.Read(c.chain).Current(time.Now())
+	at := time.Now()
+	if s.cfg.Returning != nil {
+		if exempt, ok := s.cfg.Returning(c.Door, c.ID); ok {
+			at = c.ID.NotAfter
+			t.Distrusted = slices.DeleteFunc(slices.Clone(t.Distrusted), func(sum [32]byte) bool {
+				return slices.ContainsFunc(exempt, func(e []byte) bool { return string(e) == string(sum[:]) })
+			})
+		}
+	}
+	return t.Read(c.chain).Current(at)
 }
 
 func (s *Server) add(c *Conn) error {

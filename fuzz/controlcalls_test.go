@@ -58,6 +58,12 @@ func init() {
 		{2, "RemoveService", reference(api.Kind_KIND_SERVICE), checkRemoved(api.Kind_KIND_SERVICE), mayFind(api.Kind_KIND_SERVICE)},
 		{2, "CreateToken", createToken, checkCreateToken, never},
 		{1, "ApproveNode", reference(api.Kind_KIND_NODE), nil, never},
+		{1, "ApproveKey", func(c *controlled) proto.Message {
+			r := &api.ApproveKeyRequest{Reference: c.ref(api.Kind_KIND_NODE)}
+			r.KeyHash = c.store.View().Node(r.Reference).GetKeyHash()
+			return r
+		}, nil, never},
+		{1, "Resume", func(*controlled) proto.Message { return &api.ResumeRequest{} }, nil, always},
 		{1, "RevokeToken", reference(api.Kind_KIND_TOKEN), checkRevokeToken, mayFind(api.Kind_KIND_TOKEN)},
 		{4, "UpdateNode", updateNode, checkUpdateNode, never},
 		{2, "RemoveNode", removeNode, checkRemoveNode, never},

@@ -86,7 +86,7 @@ func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest
 		pctx, cancel = context.WithTimeout(ctx, warden.ReportPeriod)
 		defer cancel()
 	}
-	for left := batches(ops); len(left) > 0; left = left[1:] {
+	for left := store.Batches(ops); len(left) > 0; left = left[1:] {
 		if _, err := l.cfg.Store.Propose(pctx, l.command(left[0])); err != nil {
 			// Refund the rate limit, so that an honest node is not penalised when the leader cannot
 			// commit.
@@ -108,23 +108,6 @@ func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest
 		l.cfg.Reported()
 	}
 	return &api.ReportReply{CommitIndex: l.cfg.Store.CommitIndex(), CloseSessions: lost, TimeNs: time.Now().UnixNano(), LeaderId: l.cfg.NodeID}, nil
-}
-
-// batches splits operations into groups that each fit into a command of warden.CommandBytes,
-// however large the descriptions are.
-func batches(ops []*api.Operation) (out [][]*api.Operation) {
-	start, size := 0, 0
-	for i, op := range ops {
-		n := proto.Size(op) + 16
-		if i > start && (i-start >= 500 || size+n > warden.CommandBytes/2) {
-			out, start, size = append(out, ops[start:i]), i, 0
-		}
-		size += n
-	}
-	if start < len(ops) {
-		out = append(out, ops[start:])
-	}
-	return out
 }
 
 // command returns the command that commits one batch of a report.
@@ -197,6 +180,10 @@ func (l *Leader) Describe(s *api.NodeState) {
 	s.Message = l.skewed(s.NodeId, s.Raft)
 	if s.WaitsAt = l.waitsAt(s.NodeId, time.Now()); s.WaitsAt != "" {
 		s.Message = fmt.Sprintf("waits for approval at %s: if you have started this node there, run `wardenctl node approve %s`", s.WaitsAt, s.NodeId)
+		if l.cfg.Store.View().Node(s.NodeId).GetRestored() {
+			s.NewKey = l.newKey(s.NodeId)
+			s.Message = clusterhealth.WaitsAfterRestore(s)
+		}
 	}
 	if a := l.alarm(s.NodeId); a != "" {
 		s.Message = a

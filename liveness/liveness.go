@@ -63,6 +63,11 @@ type Claim struct {
 type waiting struct {
 	ip   string
 	seen time.Time // when a manager last reported the node, by the leader's clock
+
+	// newKey is kept for a while after its last report. Otherwise a thief with the node's old key
+	// could hide the node's new key by taking the session over.
+	newKey     []byte
+	newKeySeen time.Time
 }
 
 // Report is a manager's latest report about itself.
@@ -143,7 +148,12 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 	t.managers[from] = r
 	maps.DeleteFunc(t.waiting, func(_ string, w waiting) bool { return now.Sub(w.seen) > warden.NodeDownAfter })
 	for id, ip := range req.Waiting {
-		t.waiting[id] = waiting{ip, now}
+		w := t.waiting[id]
+		w.ip, w.seen = ip, now
+		if key := req.NewKeys[id]; key != nil || now.Sub(w.newKeySeen) > newKeyKept {
+			w.newKey, w.newKeySeen = key, now
+		}
+		t.waiting[id] = w
 	}
 	for _, c := range req.Claims {
 		delete(t.waiting, c.NodeId)
@@ -196,6 +206,16 @@ func (t *Table) waitsAt(nodeID string, now time.Time) string {
 		return w.ip
 	}
 	return ""
+}
+
+// newKeyKept is how long the new key of a waiting node is shown after its last report.
+const newKeyKept = 5 * time.Minute
+
+// newKey returns the key with which a node waits although its record lacks the key, or nil.
+func (t *Table) newKey(nodeID string) []byte {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.waiting[nodeID].newKey
 }
 
 // Forget drops a manager's last report, so that any later report proves that the manager is

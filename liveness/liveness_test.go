@@ -17,6 +17,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/store"
 )
 
 // says is a report of one session, last answered ago.
@@ -227,7 +228,7 @@ func TestBatchesFitACommand(t *testing.T) {
 		ops = append(ops, &api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: "n", Description: d}}})
 	}
 	var got []*api.Operation
-	for _, b := range batches(ops) {
+	for _, b := range store.Batches(ops) {
 		got = append(got, b...)
 		if n := proto.Size(&api.Command{Operations: b}); n > warden.CommandBytes || len(b) > 500 {
 			t.Errorf("a command of %d operations and %d bytes", len(b), n)

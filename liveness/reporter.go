@@ -18,10 +18,12 @@ type Sessions interface {
 	Close(sessionID, reason string)
 }
 
-// ReporterConfig holds the dependencies of a Reporter. Only Outlived and BackupTrouble may be nil.
+// ReporterConfig holds the dependencies of a Reporter. Only NewKeys, NewKeys, Outlived and
+// BackupTrouble may be nil.
 type ReporterConfig struct {
 	Store    *store.Store
 	Sessions Sessions
+	NewKeys  func() map[string][]byte // see api.ReportRequest.NewKeys
 	Lease    *Lease
 	Alarms   *Alarms
 	// Lock reports how this manager's own keys are sealed.

@@ -162,7 +162,12 @@ func (k *doorkeeper) serveNode(ctx context.Context, c *door.Conn) {
 		NodeID: c.ID.NodeID, Zone: c.ID.Zone, KeyHash: c.ID.KeyHash, NotBefore: c.ID.NotBefore, NotAfter: c.ID.NotAfter,
 		IP: c.Remote.String(), RenewOnly: c.Expired, RootLeft: c.RootLeft,
 	}
-	p.Tombstone = k.store.View().Tombstone(p.NodeID)
+	v := k.store.View()
+	p.Tombstone = v.Tombstone(p.NodeID)
+	// The key is checked again, because another key may have been approved since the handshake.
+	if n := v.Node(p.NodeID); n.GetRestored() || !n.HasKey(p.KeyHash) {
+		p.RenewOnly = true
+	}
 	up := make(chan struct{})
 	served := false
 	p.Up = func() {

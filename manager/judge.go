@@ -48,6 +48,9 @@ func judge(v *store.View, name string, id ca.Identity, live, fresh bool) error {
 		if n == nil {
 			return warden.Errorf(warden.CodeDenied, op, "node %s has no record", id.NodeID)
 		}
+		if renewedSinceBackup(v, id) {
+			return nil // The node only waits for an approval.
+		}
 	default:
 		return warden.Errorf(warden.CodeDenied, op, "no rule for this door")
 	}

@@ -138,15 +138,20 @@ type running interface {
 // Bootstrap creates the state of a new cluster, commits the command first, and closes the store
 // again.
 func Bootstrap(ctx context.Context, cfg Config, first *api.Command) error {
-	t := rafttransport.New(cfg.NodeID, func(context.Context, string) (net.Conn, error) {
-		return nil, warden.Errorf(warden.CodeUnavailable, "dialling peer", "a new cluster has one manager")
-	}, cfg.Logger)
+	t := loneTransport(cfg)
 	s, err := store.Bootstrap(storeConfig(cfg, t), first)
 	if err != nil {
 		t.Close()
 		return err
 	}
 	return s.Close(ctx)
+}
+
+// loneTransport returns the transport for writing the state of a cluster that has one manager.
+func loneTransport(cfg Config) *rafttransport.Transport {
+	return rafttransport.New(cfg.NodeID, func(context.Context, string) (net.Conn, error) {
+		return nil, warden.Errorf(warden.CodeUnavailable, "dialling peer", "the cluster has one manager")
+	}, cfg.Logger)
 }
 
 func storeConfig(cfg Config, t *rafttransport.Transport) store.Config {
@@ -203,7 +208,7 @@ func Start(cfg Config) (*Manager, error) {
 		Store: m.store, Sessions: m.dispatcher, Lease: &m.lease, Alarms: &m.alarms, Lock: cfg.Lock, Protection: cfg.Protection, Origins: m.origins.Now, Send: m.sendReport,
 		// Before it caught up, the raft door accepted nodes that the view did not know.
 		CaughtUp: func() { m.doors.Rejudge("") },
-		Outlived: m.dispatcher.Outlived, BackupTrouble: func() string { return m.backups.Trouble() }, Logger: cfg.Logger,
+		Outlived: m.dispatcher.Outlived, NewKeys: m.dispatcher.NewKeys, BackupTrouble: func() string { return m.backups.Trouble() }, Logger: cfg.Logger,
 	})
 	m.leader = liveness.NewLeader(liveness.LeaderConfig{
 		NodeID: cfg.NodeID, Store: m.store, Clocks: m.clocks, Origins: m.origins.Told, Reported: func() { m.members.Ask() },
@@ -221,6 +226,7 @@ func Start(cfg Config) (*Manager, error) {
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.peers.Propose, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: cfg.Mirrors.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
 		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, KeepsHistory: m.members.KeepsHistory, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
+		Forecast: m.forecast, Reconcile: func(ctx context.Context) error { return m.newOrchestrator().Once(ctx) },
 		Signal: (&peers.Signals{Peers: m.peers, Own: m.dispatcher.Signal}).Send,
 		Audit:  control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies}, DockerPort: m.describeDocker,
 	})
@@ -261,6 +267,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 		Handovers:   m.cfg.Handovers,
 		Trust:       m.peers.Trust,
 		Pinned:      keeper.pinned,
+		Returning:   func(name string, id ca.Identity) ([][]byte, bool) { return returning(m.store.View(), name, id) },
 		Early:       func(name string, id ca.Identity) bool { return mayBeEarly(m.store.View(), name, id) },
 		Judge:       keeper.judge,
 		Allow:       keeper.allow,
@@ -454,17 +461,19 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 	m.lease.Renew(start)
 	m.lease.Begin()
 	m.reporter.Ask()
-	o := orchestrator.New(orchestrator.Config{
-		Store: m.store, Liveness: m.leader.Liveness, LivenessChanged: m.leader.Changed, NodeID: m.cfg.NodeID,
-		Counts: &m.counts.rounds, Logger: m.logger.With("part", "orchestrator"),
-	})
 	var g errgroup.Group
-	g.Go(func() error { return o.Run(ctx) })
+	g.Go(func() error {
+		if !m.awaitResume(ctx) {
+			return nil
+		}
+		// These parts would remove images, nodes and tasks on the basis of an outdated state.
+		g.Go(func() error { m.tidyImages(ctx); return nil })
+		g.Go(func() error { m.endRotations(ctx); return nil })
+		return m.newOrchestrator().Run(ctx)
+	})
 	g.Go(func() error { m.members.Run(ctx); return nil })
 	g.Go(func() error { return m.housekeeping(ctx) })
-	g.Go(func() error { m.tidyImages(ctx); return nil })
 	g.Go(func() error { m.leader.Run(ctx); return nil })
-	g.Go(func() error { m.endRotations(ctx); return nil })
 	g.Go(func() error { m.rotateDue(ctx); return nil })
 	g.Go(func() error { m.clocks.Yield(ctx, m.store); return nil })
 	for m.store.IsLeader() && m.store.Term() == term && ctx.Err() == nil {
@@ -478,6 +487,13 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 		m.logger.Error("a task of the leader failed", "error", err)
 	}
 	m.logger.Info("stopped leading", "term", term)
+}
+
+func (m *Manager) newOrchestrator() *orchestrator.Orchestrator {
+	return orchestrator.New(orchestrator.Config{
+		Store: m.store, Liveness: m.leader.Liveness, LivenessChanged: m.leader.Changed, NodeID: m.cfg.NodeID,
+		Counts: &m.counts.rounds, Logger: m.logger.With("part", "orchestrator"),
+	})
 }
 
 // rejudge checks the open connections again after each committed change of a record, so that the

@@ -2,7 +2,6 @@ package manager
 
 import (
 	"context"
-	"net"
 	"strings"
 	"sync"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"warden/door"
 	"warden/peers"
 	"warden/store"
-	"warden/store/rafttransport"
 )
 
 // Recovered describes what a recovery found and did.
@@ -39,9 +37,7 @@ type Recovered struct {
 //   - Each node gets a list of managers without them in its first session.
 //   - After awaitNodes, the issuing CA is replaced, which invalidates their leaves everywhere.
 func Recover(ctx context.Context, cfg Config, commit func(Recovered) error) (Recovered, error) {
-	t := rafttransport.New(cfg.NodeID, func(context.Context, string) (net.Conn, error) {
-		return nil, warden.Errorf(warden.CodeUnavailable, "dialling peer", "a recovery asks nobody")
-	}, cfg.Logger)
+	t := loneTransport(cfg)
 	defer t.Close()
 	var r Recovered
 	_, err := store.Recover(storeConfig(cfg, t), func(v *store.View, found store.Found) ([]*api.Operation, error) {

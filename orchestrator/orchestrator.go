@@ -147,6 +147,21 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	}
 }
 
+// Once commits one pass over all services. It repeats the pass a few times if the store refuses a
+// step, and then leaves that step to Run. It must not be called concurrently with Run.
+func (o *Orchestrator) Once(ctx context.Context) error {
+	for range 6 {
+		wait, done := o.pass(ctx, work{all: true})
+		if done {
+			return nil
+		}
+		if !warden.Sleep(ctx, wait) {
+			return warden.Wrap("bringing the tasks up to date", ctx.Err())
+		}
+	}
+	return nil
+}
+
 // work describes what the next pass has to reconcile.
 type work struct {
 	now bool // a pass is needed; if false, the loop keeps waiting
@@ -421,12 +436,17 @@ func (o *Orchestrator) record(v *store.View, id string) *api.Node {
 	return v.Node(id)
 }
 
+// clusterOf returns the facts that decisions about the view need.
+func (o *Orchestrator) clusterOf(v *store.View) *cluster {
+	return &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) }, record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) api.Liveness { return o.live[id] },
+		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services, strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName, slot: v.TasksBySlot,
+		named: v.ServiceByName, present: sync.OnceValue(v.PresentTasks), addresses: addresses(v), version: v.ApplyVersion()}
+}
+
 // decide returns the steps for the services in todo and for all waiting tasks. New tasks are
 // scheduled in the same pass, so that one operation both creates and places a task.
 func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
-	c := &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) }, record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) api.Liveness { return o.live[id] },
-		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services, strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName, slot: v.TasksBySlot,
-		named: v.ServiceByName, present: sync.OnceValue(v.PresentTasks), addresses: addresses(v), version: v.ApplyVersion()}
+	c := o.clusterOf(v)
 	c.slots = o.slots
 	c.take(o.hosts)
 	defer func() { o.hosts, o.slots = c.hosts, c.slots }()

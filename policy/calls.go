@@ -98,6 +98,8 @@ var table = map[string]need{
 	control + "RemoveBackupRecipient": {inCluster, Administer, "remove backup recipients"},
 
 	control + "UpdateCluster":    {inCluster, Administer, "change the cluster's settings"},
+	control + "Resume":           {inCluster, Administer, "resume a restored cluster"},
+	control + "ApproveKey":       {inCluster, Administer, "approve a key that the backup does not know"},
 	control + "CreateZone":       {inCluster, Administer, "create zones"},
 	control + "UpdateZone":       {inCluster, Administer, "change zones"},
 	control + "RemoveZone":       {inCluster, Administer, "remove zones"},

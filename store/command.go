@@ -3,6 +3,8 @@ package store
 import (
 	"errors"
 
+	"google.golang.org/protobuf/proto"
+
 	"warden"
 	"warden/api"
 )
@@ -56,4 +58,21 @@ func resultError(r *api.Result) error {
 		return nil
 	}
 	return &warden.Error{Code: warden.Code(r.GetCode()), Err: errors.New(r.GetText()), HintText: r.GetHint()}
+}
+
+// Batches splits operations into groups that each fit into a command of warden.CommandBytes,
+// however large the single operations are.
+func Batches(ops []*api.Operation) (out [][]*api.Operation) {
+	start, size := 0, 0
+	for i, op := range ops {
+		n := proto.Size(op) + 16
+		if i > start && (i-start >= 500 || size+n > warden.CommandBytes/2) {
+			out, start, size = append(out, ops[start:i]), i, 0
+		}
+		size += n
+	}
+	if start < len(ops) {
+		out = append(out, ops[start:])
+	}
+	return out
 }

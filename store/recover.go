@@ -58,7 +58,7 @@ func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (f
 	// other managers, because they stop being members.
 	index := found.Index + 1
 	if v := state.View(); v.ApplyVersion() >= warden.AuditVersion {
-		ops = append(slices.Clip(ops), cutNote(v, found))
+		ops = append(slices.Clip(ops), cutNote(v, found.Index))
 	}
 	data, err := proto.Marshal(&api.Command{
 		Actor: &api.Actor{Kind: "system", Name: "recovery", Via: cfg.NodeID}, RequestId: warden.NewID(), TimeNs: time.Now().UnixNano(),
@@ -84,25 +84,30 @@ func Recover(cfg Config, change func(*View, Found) ([]*api.Operation, error)) (f
 		return found, warden.Wrap(op, err)
 	}
 	log.Append(state.Audited(), base.AuditFirst())
-	alone := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(cfg.NodeID), Address: raft.ServerAddress(cfg.NodeID)}}}
-	sink, err := stores.Snapshots.Create(raft.SnapshotVersionMax, index, term, alone, index, cfg.Transport)
-	if err != nil {
-		return found, warden.Wrap(op, err)
-	}
-	if err := (&snapshot{state.View(), log}).Persist(sink); err != nil {
+	if err := snapshotAlone(cfg, stores, &snapshot{state.View(), log}, term); err != nil {
 		return found, warden.Wrap(op, err)
 	}
 	return found, warden.Wrap(op, emptyLog(stores.Logs))
 }
 
+// snapshotAlone writes a snapshot in which this manager is the only member of raft.
+func snapshotAlone(cfg Config, stores *Stores, s *snapshot, term uint64) error {
+	alone := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(cfg.NodeID), Address: raft.ServerAddress(cfg.NodeID)}}}
+	sink, err := stores.Snapshots.Create(raft.SnapshotVersionMax, s.view.Index(), term, alone, s.view.Index(), cfg.Transport)
+	if err != nil {
+		return err
+	}
+	return s.Persist(sink)
+}
+
 // cutNote returns the note that says where a recovery cuts the history. The other managers may have
 // had later records, and checkpoints may cover such records.
-func cutNote(v *View, found Found) *api.Operation {
+func cutNote(v *View, index uint64) *api.Operation {
 	tree := v.AuditTree()
 	return &api.Operation{Of: &api.Operation_Note{Note: &api.AuditNote{Action: "cut audit log", Objects: []*api.AuditObject{{
 		Kind: api.Kind_KIND_CLUSTER, Id: v.Cluster().GetId(), Fields: []*api.AuditField{
 			{Name: "last_record", Values: []string{strconv.FormatUint(tree.Size(), 10)}},
-			{Name: "last_index", Values: []string{strconv.FormatUint(found.Index, 10)}},
+			{Name: "last_index", Values: []string{strconv.FormatUint(index, 10)}},
 			{Name: "root", Values: []string{tree.Root().String()}},
 		},
 	}}}}}

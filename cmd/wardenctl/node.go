@@ -40,10 +40,10 @@ func nodeListCommand(c *cli) *cobra.Command {
 				self = info.GetNodeId()
 			}
 			bare := flags.quiet || flags.format != ""
-			var waiting []string
+			var waiting []*api.Line
 			err = flags.print(c, nodeListing(nodes.only(func(l *api.Line) bool {
 				if l.GetNode().GetWaitsAt() != "" && !bare {
-					waiting = append(waiting, l.GetNode().GetNodeId())
+					waiting = append(waiting, l)
 				}
 				return true
 			}), self, bare))
@@ -78,6 +78,9 @@ func nodeRow(line *api.Line, self string, bare bool) row {
 	status := title(st.GetLiveness().Word())
 	if st.GetWaitsAt() != "" {
 		status = "Waiting"
+	}
+	if len(st.GetNewKey()) > 0 {
+		status += " (new key)"
 	}
 	return row{
 		"ID": id, "Self": n.GetId() == self, "Hostname": n.GetHostname(), "Status": status,

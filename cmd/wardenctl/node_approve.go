@@ -1,29 +1,46 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 )
 
 func nodeApproveCommand(c *cli) *cobra.Command {
 	var all bool
+	var keyText string
+	var key []byte
 	cmd := &cobra.Command{
 		Use:   "approve (NODE... | --all)",
-		Short: "Let nodes back in that were away for long",
+		Short: "Let nodes back in after a long absence or a restore",
 		Long: `Let workers back in whose certificate expired more than 90 days ago, or that missed a root rotation. Such a node connects and waits;
 "wardenctl node ls" shows it as "Waiting". After the approval it renews its certificate and keeps its ID, labels and volumes.
 
 Approve a node only if you have started it yourself: whoever has an old copy of its disk can wait in its place. "wardenctl status" shows the address that
-it connects from. An approval is good for one renewal, within a day.`,
+it connects from. An approval is good for one renewal, within a day.
+
+After "warden restore", every node waits. Approve only nodes that were not removed after the backup. A node that has renewed its certificate
+since the backup shows as "Waiting (new key)", and --all skips it. Compare its key with "wardenctl status" on that host, and approve it by name.`,
 		Example: "  wardenctl node approve worker-1\n  wardenctl node approve --all",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if all {
+			switch {
+			case all:
 				return takes(0, 0)(cmd, args)
+			case cmd.Flags().Changed("key"):
+				var err error
+				if key, err = hex.DecodeString(strings.Join(strings.Fields(keyText), "")); err != nil || len(key) != sha256.Size {
+					return usage(cmd, "--key needs the 64 hexadecimal digits that `wardenctl status` shows on the node")
+				}
+				return takes(1, 1)(cmd, args)
 			}
 			return takes(1, -1)(cmd, args)
 		},
@@ -39,7 +56,7 @@ it connects from. An approval is good for one renewal, within a day.`,
 				}
 			}
 			return c.each(args, func(ref string) (string, error) {
-				reply, err := d.control.ApproveNode(ctx, &api.ReferenceRequest{Reference: ref})
+				reply, err := c.approve(ctx, d, ref, key, !all)
 				if err != nil {
 					return "", err
 				}
@@ -49,7 +66,29 @@ it connects from. An approval is good for one renewal, within a day.`,
 		}),
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "approve all nodes that are waiting")
+	cmd.Flags().StringVar(&keyText, "key", "", "after a restore, approve the node only if it has this `KEY`")
+	cmd.MarkFlagsMutuallyExclusive("all", "key")
 	return cmd
+}
+
+// approve approves one node. key may be nil. If the user has named the node, the approval then also
+// covers a key that the backup does not know.
+func (c *cli) approve(ctx context.Context, d *daemon, ref string, key []byte, named bool) (*api.ChangeReply, error) {
+	if key == nil {
+		reply, refusal := d.control.ApproveNode(ctx, &api.ReferenceRequest{Reference: ref})
+		if !named || warden.CodeOf(api.FromError(refusal)) != warden.CodeWrongKey {
+			return reply, refusal
+		}
+		found, err := d.control.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_NODE, References: []string{ref}, States: true})
+		if err != nil || len(found.Nodes) != 1 || len(found.Nodes[0].NewKey) == 0 {
+			return nil, cmp.Or(err, refusal)
+		}
+		key = found.Nodes[0].NewKey
+		fmt.Fprintf(c.stderr, "wardenctl: note: approving the new key %x of the host at %s\n", key, clean(found.Nodes[0].WaitsAt))
+	} else if err := d.needs(ctx, warden.RestoreVersion, "--key"); err != nil {
+		return nil, err
+	}
+	return d.control.ApproveKey(ctx, &api.ApproveKeyRequest{Reference: ref, KeyHash: key})
 }
 
 // waiting returns the IDs of the nodes that wait for approval. It tells the user if more nodes may
@@ -59,11 +98,14 @@ func (c *cli) waiting(ctx context.Context, d *daemon) (ids []string, err error) 
 	if err != nil {
 		return nil, err
 	}
-	away := 0
+	away, skipped := 0, false
 	for l, err := range nodes.each() {
 		switch {
 		case err != nil:
 			return nil, err
+		case len(l.GetNode().GetNewKey()) > 0:
+			skipped = true
+			c.warn("skipped node %s, which %s", l.GetObject().GetNode().GetHostname(), clusterhealth.WaitsAfterRestore(l.GetNode()))
 		case l.GetNode().GetWaitsAt() != "":
 			ids = append(ids, l.GetNode().GetNodeId())
 		case l.GetNode().GetLiveness() != api.Liveness_LIVENESS_READY:
@@ -72,15 +114,20 @@ func (c *cli) waiting(ctx context.Context, d *daemon) (ids []string, err error) 
 	}
 	if away > 0 {
 		c.warn("%s not connected: repeat this command if `wardenctl node ls` shows more as Waiting", plural(away, "node is", "nodes are"))
-	} else if len(ids) == 0 {
+	} else if len(ids) == 0 && !skipped {
 		fmt.Fprintln(c.stderr, "wardenctl: note: no node waits for approval")
 	}
 	return ids, nil
 }
 
 // noteWaiting says which nodes wait for an approval.
-func (c *cli) noteWaiting(nodes []string) {
-	for _, id := range nodes {
+func (c *cli) noteWaiting(nodes []*api.Line) {
+	for _, l := range nodes {
+		if n := l.GetObject().GetNode(); n.GetRestored() {
+			fmt.Fprintf(c.stderr, "wardenctl: note: node %s %s\n", clean(n.Hostname), clean(clusterhealth.WaitsAfterRestore(l.GetNode())))
+			continue
+		}
+		id := l.GetNode().GetNodeId()
 		fmt.Fprintf(c.stderr, "wardenctl: note: node %s waits for approval: if you have started it, run `wardenctl node approve %s`\n", clean(id), clean(id))
 	}
 }

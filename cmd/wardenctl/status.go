@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/hex"
 	"fmt"
 	"io"
 	"slices"
@@ -194,6 +195,9 @@ func (h *health) write(w io.Writer, now time.Time) error {
 	line("State directory", "%s", info.GetStateDir())
 	if end := info.GetLeafNotAfterNs(); end != 0 {
 		line("Certificate", "%s", leafText(info, now))
+	}
+	if info.GetNeedsApproval() && len(info.GetKeyHash()) > 0 {
+		line("Key", "%s", hex.EncodeToString(info.GetKeyHash()))
 	}
 	if info.GetState() == "running" && h.context == "" {
 		session := "none"

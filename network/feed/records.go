@@ -29,9 +29,9 @@ type view interface {
 }
 
 // peerOf returns the entry that other nodes get for n. It returns nil if n has no network record,
-// which is the case until it reports a tunnel key.
+// which is the case until it reports a tunnel key, or if n has not been approved since a restore.
 func peerOf(n *api.Node, blocks []*api.AddressBlock) *api.NetworkPeer {
-	if n.GetNetwork() == nil {
+	if n.GetNetwork() == nil || n.GetRestored() {
 		return nil
 	}
 	p := &api.NetworkPeer{NodeId: n.GetId(), Number: n.GetNetwork().GetNumber(), Address: n.GetNetwork().GetAddress(), Keys: n.GetNetwork().GetKeys(), Ips: append(realIPs(n), n.GetAddedIps()...),

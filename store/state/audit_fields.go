@@ -189,6 +189,7 @@ func (x *tx) facts(r Record) facts {
 		f.add("next_key_hash", hex.EncodeToString(r.GetNextKeyHash()))
 		f.add("added_addresses", r.GetAddedIps()...)
 		f.flag("approved", r.GetApprovedNs() != 0)
+		f.flag("restored", x.restored(r))
 	case *api.Tombstone:
 		f.add("role", r.GetRole().Word())
 		f.flag("compromised", r.GetCompromised())
@@ -281,6 +282,7 @@ func (f *facts) cluster(c *api.Cluster) {
 		f.add("audit_key", keys[len(keys)-1].GetVerifier())
 	}
 	f.number("audit_epoch", c.GetAuditEpoch())
+	f.flag("held", isHeld(c))
 	if c.GetApplyVersion() >= warden.DockerTLSVersion {
 		f.digest("api_ca", c.GetApiCaCert())
 	}

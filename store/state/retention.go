@@ -76,12 +76,17 @@ func pruneAudit(x *tx, first uint64) error {
 	case first > due(x.age, x.cluster()):
 		return warden.Errorf(warden.CodeDenied, op, "record %d is younger than the retention", first-1)
 	}
-	x.age = &api.AuditAge{Pruned: first - 1, WitnessedNs: x.age.GetWitnessedNs(),
-		Marks: slices.DeleteFunc(slices.Clone(x.age.GetMarks()), func(m *api.AuditMark) bool { return m.GetSize() < first })}
+	x.age = prunedTo(x.age, first)
 	r := x.newRecord(x.cmd.GetActor(), "prune audit log")
 	r.Objects = []*api.AuditObject{x.clusterObject("first", strconv.FormatUint(first, 10))}
 	x.noted = append(x.noted, r)
 	return nil
+}
+
+// prunedTo returns the ages without the records whose numbers are below first.
+func prunedTo(age *api.AuditAge, first uint64) *api.AuditAge {
+	return &api.AuditAge{Pruned: first - 1, WitnessedNs: age.GetWitnessedNs(),
+		Marks: slices.DeleteFunc(slices.Clone(age.GetMarks()), func(m *api.AuditMark) bool { return m.GetSize() < first })}
 }
 
 // ruleRetention checks a changed retention. 0 stands for the default.

@@ -26,7 +26,7 @@ func ruleMove(x *tx, old, next *api.Node) error {
 		}
 	}
 	if old != nil && old.GetZone() != next.GetZone() {
-		if old.GetNextZone() != next.GetZone() {
+		if old.GetNextZone() != next.GetZone() && !x.catchesUp(old) {
 			return invalid("its zone can only change to the zone that was announced as its next zone")
 		}
 		if slices.ContainsFunc(list[*api.Task](x.txn, api.Kind_KIND_TASK, byNode, next.GetId()), (*api.Task).Holds) {

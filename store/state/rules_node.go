@@ -35,7 +35,7 @@ func ruleNode(x *tx, old, next *api.Node) error {
 		case old.GetHostname() != next.GetHostname() || old.GetTokenId() != next.GetTokenId() ||
 			!bytes.Equal(old.GetJoinKeyHash(), next.GetJoinKeyHash()):
 			return invalid("the token and the first key of a node never change, and its host name changes only when the node reports another")
-		case !bytes.Equal(next.GetKeyHash(), old.GetKeyHash()) && !bytes.Equal(next.GetKeyHash(), old.GetNextKeyHash()):
+		case !bytes.Equal(next.GetKeyHash(), old.GetKeyHash()) && !bytes.Equal(next.GetKeyHash(), old.GetNextKeyHash()) && !x.restored(old):
 			return warden.Errorf(warden.CodeWrongKey, "", "its key can only change to the key that was announced as its next key")
 		}
 	}
@@ -44,7 +44,7 @@ func ruleNode(x *tx, old, next *api.Node) error {
 			return warden.Errorf(warden.CodeTooLarge, "", "there are %d managers, which is the limit", n)
 		}
 	}
-	next.WasManager = mayHaveManagerData(x, next) || old.GetWasManager()
+	next.WasManager = mayHaveManagerData(x, next) || old.GetWasManager() || x.catchesUp(old) && next.GetWasManager()
 	if x.version() >= warden.NetworksVersion {
 		next.Network = old.GetNetwork()
 		connectNode(x, next)
@@ -62,7 +62,12 @@ func ruleNode(x *tx, old, next *api.Node) error {
 	if err := checkApprover(x, old, next); err != nil {
 		return err
 	}
-	if x.version() >= warden.ApprovalsVersion {
+	if err := ruleHeldManagers(x, old, next); err != nil {
+		return err
+	}
+	if x.restored(old) {
+		ruleReturn(x, next)
+	} else if x.version() >= warden.ApprovalsVersion {
 		ruleApproval(x, old, next)
 	}
 	if err := ruleReach(x, old, next); err != nil {

@@ -131,6 +131,9 @@ func pastTimes(r Record) []*int64 {
 	case *api.Cluster:
 		times = append(times, &r.LeafTtlChangedNs, &r.DekChangedNs)
 		revoked(r.GetOldIssuers())
+		if restore := r.GetRestore(); restore != nil {
+			times = append(times, &restore.KnownNs)
+		}
 		for _, root := range r.GetOldRoots() {
 			times = append(times, &root.LeftNs)
 		}

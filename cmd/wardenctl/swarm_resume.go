@@ -1,0 +1,75 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+)
+
+func resumeCommand(c *cli) *cobra.Command {
+	req := &api.ResumeRequest{}
+	cmd := &cobra.Command{
+		Use:   "resume",
+		Short: "End the hold that follows a restore",
+		Long: `End the hold that follows a restore, and list the tasks that this affects.
+
+After "warden restore", the cluster is held: tasks keep running, and nodes get no orders and no secrets. Approve the
+nodes, repeat the changes that the backup lacks, and check the result with --dry-run. When the hold ends, the nodes
+stop every task that is newer than the backup, and the cluster starts the tasks that its services lack.`,
+		Example: "  wardenctl swarm resume --dry-run\n  wardenctl swarm resume",
+		Args:    takes(0, 0),
+		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
+			if err := d.needs(ctx, warden.RestoreVersion, "`wardenctl swarm resume`"); err != nil {
+				return err
+			}
+			reply, err := d.control.Resume(ctx, req)
+			if err != nil {
+				return err
+			}
+			if !reply.Held {
+				fmt.Fprintln(c.stdout, "The cluster is not held. There is nothing to resume.")
+				return nil
+			}
+			if err := c.writeEffects(reply); err != nil {
+				return err
+			}
+			for _, w := range reply.Warnings {
+				c.warn("%s", w)
+			}
+			if req.DryRun {
+				fmt.Fprintln(c.stdout, "Nothing was changed. The cluster is still held.")
+			} else {
+				fmt.Fprintln(c.stdout, "The cluster is resumed. Add managers with `wardenctl swarm join-token manager`, and take a new backup.")
+			}
+			return nil
+		}),
+	}
+	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "list the tasks that would stop, start or change, and keep the cluster held")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "resume even if nodes with tasks are not ready; other nodes take their tasks over")
+	return cmd
+}
+
+func (c *cli) writeEffects(reply *api.ResumeReply) error {
+	table := tabwriter.NewWriter(c.stdout, 0, 0, 3, ' ', 0)
+	if len(reply.Effects) > 0 {
+		fmt.Fprintln(table, "ID\tNAME\tNODE\tEFFECT\tREASON")
+		for _, e := range reply.Effects {
+			for _, cell := range []string{shortID(e.TaskId), e.Name, e.Node, e.Effect} {
+				fmt.Fprint(table, cmp.Or(clean(cell), "-"), "\t")
+			}
+			fmt.Fprintln(table, clean(e.Reason))
+		}
+		fmt.Fprintln(table)
+	}
+	if reply.Omitted > 0 {
+		fmt.Fprintf(table, "%s affected.\n", plural(int(reply.Omitted), "more task is", "more tasks are"))
+	}
+	fmt.Fprintf(table, "%s running unchanged.\n", plural(int(reply.Unchanged), "task keeps", "tasks keep"))
+	return table.Flush()
+}

@@ -1,0 +1,66 @@
+package state
+
+import (
+	"slices"
+
+	"warden"
+	"warden/api"
+)
+
+// Held reports whether the cluster was restored from a backup and has not been resumed yet.
+func (v *View) Held() bool { return isHeld(v.Cluster()) }
+
+func isHeld(c *api.Cluster) bool {
+	return c.GetApplyVersion() >= warden.RestoreVersion && c.GetRestore().GetHeld()
+}
+
+// restored reports whether the node has not been approved since a restore.
+func (x *tx) restored(n *api.Node) bool {
+	return x.version() >= warden.RestoreVersion && n.GetRestored()
+}
+
+// catchesUp reports whether the command is a restore that brings the node's record up to date. The
+// node has then already taken the steps of its promotion or of its move to another zone.
+func (x *tx) catchesUp(n *api.Node) bool {
+	return x.restored(n) && x.cmd.GetActor().GetKind() == "system" && x.cmd.GetActor().GetName() == "restore"
+}
+
+// ruleReturn takes the place of ruleApproval for a node that has not been approved since a restore.
+// Only an approval ends that state, and the approval may come with a new key.
+func ruleReturn(x *tx, next *api.Node) {
+	if next.Restored = next.GetApprovedNs() == 0; !next.Restored {
+		next.ApprovedNs = x.now
+	}
+}
+
+// ruleHeldManagers keeps a held cluster at one manager. A further manager would get every secret
+// before the restore is checked, and the leader could not ask that manager's nodes for their tasks.
+func ruleHeldManagers(x *tx, old, next *api.Node) error {
+	if !isManager(next) || isManager(old) || !isHeld(x.cluster()) {
+		return nil
+	}
+	return warden.Hint(invalid("the cluster is held after a restore, and takes no further manager"), "run `wardenctl swarm resume` first")
+}
+
+// Reopen makes the two changes to a backup's state that no command may make. Call it only before
+// the state is replicated, and after a command has brought the state's time up to date.
+//
+// The audit records before auditFirst count as pruned, because the backup lacks them.
+//
+// Task.refreshes jumps to the number of seconds since 1970 in each task whose files
+// change in place. A node replaces a task's files when this count differs from the last one that it
+// has seen. After a restore, a small count could come a second time with other values.
+func (s *State) Reopen(auditFirst uint64) {
+	if auditFirst > s.log.age.GetPruned()+1 {
+		s.log.age = prunedTo(s.log.age, auditFirst)
+	}
+	txn := s.db.Txn(true)
+	for _, t := range s.View().PresentTasks() {
+		if t.Holds() && slices.ContainsFunc(t.GetSpec().Files(), (*api.SecretReference).InPlace) {
+			t = api.Shallow(t)
+			t.Refreshes = max(t.Refreshes+1, uint32(s.time/1e9))
+			must(txn.Insert(table(api.Kind_KIND_TASK), t))
+		}
+	}
+	txn.Commit()
+}
