@@ -17,6 +17,9 @@ type Options struct {
 	Trust func(Key) bool
 	// Kept, if not nil, is a checkpoint from an earlier verification. See Result.Extends.
 	Kept *Checkpoint
+	// Record, if not nil, gets each record, and again for each export that repeats the record. The
+	// records are proved only once Verify has succeeded. line is valid only during the call.
+	Record func(number uint64, line []byte)
 }
 
 // Result says what Verify has proved, also if it found a problem further on.
@@ -41,7 +44,9 @@ func Verify(r io.Reader, o Options) (Result, error) {
 	var p *Problem
 	for p == nil && v.lines.next() {
 		if v.header = appendHeader(v.header[:0], &v.tree); v.latest != nil && bytes.HasPrefix(v.lines.text, v.header) {
-			p = v.record()
+			if p = v.record(); o.Record != nil {
+				o.Record(v.tree.size, v.previous)
+			}
 		} else if c, err := ParseCheckpoint(v.lines.text); err != nil {
 			p = v.strayLine()
 		} else if c.Serial == 0 {

@@ -138,19 +138,7 @@ func (k *Keys) rotateKeyset(ctx context.Context, actor *api.Actor) (versions int
 	index, recovered := v.ManagerEvicted(), followsRecovery(v)
 	err = k.changeCluster(ctx, actor, "rotate keyset", func(c *api.Cluster) error {
 		c.RotatedIndex = max(c.RotatedIndex, index)
-		old, err := secrets.ParseKeyset(c.Keyset)
-		if err != nil {
-			return err
-		}
-		next, err := old.Rotate()
-		if err != nil {
-			return err
-		}
-		if err := resealCA(c, old, next); err != nil {
-			return err
-		}
-		c.KeysetGeneration++
-		if c.Keyset, err = next.Bytes(); err != nil || recovered {
+		if err := nextKeyset(c); err != nil || recovered {
 			return err
 		}
 		return cmp.Or(nextAuditKey(c), nextAPICA(c))
@@ -160,6 +148,24 @@ func (k *Keys) rotateKeyset(ctx context.Context, actor *api.Actor) (versions int
 	}
 	versions, err = k.finishKeyset(ctx, actor)
 	return versions, warden.Wrap(op, err)
+}
+
+// nextKeyset adds a new primary key to c's keyset, and seals the keys in c under that key.
+func nextKeyset(c *api.Cluster) error {
+	old, err := secrets.ParseKeyset(c.Keyset)
+	if err != nil {
+		return err
+	}
+	next, err := old.Rotate()
+	if err != nil {
+		return err
+	}
+	if err := resealCA(c, old, next); err != nil {
+		return err
+	}
+	c.KeysetGeneration++
+	c.Keyset, err = next.Bytes()
+	return err
 }
 
 // finishKeyset completes a rotation of the keyset, possibly one that an earlier leader started. It

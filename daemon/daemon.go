@@ -224,6 +224,9 @@ func Run(ctx context.Context, cfg Config) error {
 
 // load reads the state directory, and starts the node in the state that it finds there.
 func (d *Daemon) load() error {
+	if err := d.dir.settleRestore(); err != nil {
+		return err
+	}
 	path := d.dir.file(keyFile)
 	kf, err := autolock.ReadKeyFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

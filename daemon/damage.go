@@ -89,7 +89,7 @@ func (s stateDir) advise(err error) error {
 	reset := "delete the folder " + s.file(identityDir) + ", create the empty file " + s.file(unfinishedFile) +
 		" and start the daemon: it stops this node's tasks and keeps their volumes. Then "
 	replace := remove + "another manager, or `warden recover` if the others have no majority. On this host, " + reset + "join the cluster again"
-	restore := "replace the two folders " + s.file(identityDir) + " and " + s.file(raftDir) + " with those of the latest backup"
+	restore := "move the two folders " + s.file(identityDir) + " and " + s.file(raftDir) + " away and run `warden restore` with the latest backup, or replace both with a copy"
 	switch {
 	case role == ca.RoleWorker || role == "" && !s.has(raftDir):
 		return warden.Hint(err, putBack+"Otherwise "+remove+"a manager. On this host, "+reset+"join the cluster again")

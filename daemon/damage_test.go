@@ -204,7 +204,7 @@ func TestAdviceToTheOnlyManager(t *testing.T) {
 	m.awaitLock("", 2)
 
 	hint := m.lose(logFile)
-	for _, folder := range named(t, hint, `only manager, replace the two folders (\S+) and (\S+) with`) {
+	for _, folder := range named(t, hint, `only manager, move the two folders (\S+) and (\S+) away .* or replace both with`) {
 		m.restore(backup, strings.TrimPrefix(folder, m.cfg.StateDir))
 	}
 	m.start()

@@ -23,8 +23,8 @@ func recoverCommand() *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Restore the cluster from this manager alone, after the majority of the managers is lost",
-		Long: `Restore the cluster from this manager alone, after the majority of the managers is lost.
+		Short: "Continue the cluster with this manager alone, after the majority of the managers is lost",
+		Long: `Continue the cluster with this manager alone, after the majority of the managers is lost.
 
 Stop the daemon first. Then run this command on one surviving manager, as the user that runs the daemon. If several managers survive, use the
 one with the newest state: --dry-run shows the last index and changes nothing. The cluster keeps its identity, secrets, services and nodes.

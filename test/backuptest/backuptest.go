@@ -1,5 +1,6 @@
 // Package backuptest builds the states that the tests and benchmarks of backups and restores use.
-// A state is in a real store on disk, has real keys, and is made by commands, so it has an audit log.
+// A state is in a real store on disk, has real keys, and is made by commands, so it has an audit
+// log.
 package backuptest
 
 import (

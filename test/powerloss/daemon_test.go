@@ -134,6 +134,21 @@ func await(what string, ask func() error) error {
 	}
 }
 
+func (m *manage) unlock(key autolock.UnlockKey) error {
+	ctx := context.Background()
+	info, err := m.local.Info(ctx, &api.InfoRequest{})
+	if err != nil {
+		return err
+	}
+	return key.Text().Use(func(text []byte) error {
+		sealed, err := courier.Seal(info.UnlockInbox, text)
+		if err == nil {
+			_, err = m.local.Unlock(ctx, &api.UnlockRequest{SealedKey: sealed})
+		}
+		return err
+	})
+}
+
 func (m *manage) zone(name string) error {
 	_, err := m.ctl.CreateZone(context.Background(), &api.CreateZoneRequest{Name: name})
 	return err
@@ -340,14 +355,7 @@ func (m *manage) check(notes []string) error {
 		if f := followed(notes); stage != f && stage != f+1 {
 			return fmt.Errorf("it is sealed as in stage %d, followed was %d", stage, f)
 		}
-		err = key.Text().Use(func(text []byte) error {
-			sealed, err := courier.Seal(info.UnlockInbox, text)
-			if err == nil {
-				_, err = m.local.Unlock(ctx, &api.UnlockRequest{SealedKey: sealed})
-			}
-			return err
-		})
-		if err != nil {
+		if err := m.unlock(key); err != nil {
 			return err
 		}
 	}

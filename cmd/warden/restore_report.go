@@ -1,0 +1,83 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/backup"
+	"warden/restore"
+)
+
+// writeReport says what a restore is about to do.
+func (o *restoreOptions) writeReport(w io.Writer, file *backup.File, r restore.Report) error {
+	var b strings.Builder
+	made := time.Unix(0, file.Manifest.TimeNs)
+	fmt.Fprintf(&b, "The backup of cluster %s was made at %s, %s ago.\n", file.Manifest.ClusterId, warden.FormatTime(made), max(0, time.Since(made)).Round(time.Second))
+	if later := o.host.Later; o.export != "" {
+		fmt.Fprintf(&b, "The export of the audit log continues the backup until %s. Later changes are lost without a trace.\n", warden.FormatTime(later.Signed))
+	} else {
+		r.Warnings = append(r.Warnings, "without --audit, all later changes are lost without a trace. Removed nodes are members again, and rotated secrets have their old values")
+	}
+	if o.backup.root == "" {
+		r.Warnings = append(r.Warnings, "without --root, nothing proves that your cluster made this file")
+	}
+	fmt.Fprintf(&b, "This host takes the place of manager %s (%s), at %s.\n", printable(r.Self.Hostname), r.Self.Id, r.Self.Address)
+	var behind []string
+	for _, n := range r.LeftBehind {
+		behind = append(behind, strings.TrimSpace(n.Hostname+"  "+n.Id+"  "+n.Address))
+	}
+	section(&b, "Repeated from the audit log:", r.Repeated)
+	section(&b, "Lost since the backup:", r.Lost)
+	section(&b, "Left behind. Keep these hosts off, or run `wardenctl swarm leave --force` on them:", behind)
+	section(&b, "Warnings:", r.Warnings)
+	return flush(w, &b)
+}
+
+// writeNextSteps says what the operator must do after the restore.
+func (o *restoreOptions) writeNextSteps(w io.Writer, r restore.Report) error {
+	var b strings.Builder
+	if o.host.DryRun {
+		b.WriteString("\nNothing was written.\n")
+		return flush(w, &b)
+	}
+	steps := []string{"start the daemon on this host"}
+	if o.host.Lock.Recipient != nil {
+		steps = append(steps, "unlock it with the new key: wardenctl swarm unlock")
+	}
+	if r.Waiting > 0 {
+		steps = append(steps, "wait until the old managers have been gone for "+warden.FormatSpan(warden.PinStale)+": only then do nodes accept the new manager's key")
+		if r.Moved {
+			steps = append(steps, "on each node without --discovery: wardenctl swarm reconnect "+r.Self.Address)
+		}
+		steps = append(steps, "check the nodes: wardenctl node ls", "approve them: wardenctl node approve --all")
+	}
+	steps = append(steps, "repeat the lost changes, and see what the resume will do: wardenctl swarm resume --dry-run", "end the hold: wardenctl swarm resume")
+	if r.Operators > 0 {
+		steps = append(steps, "check the grants of each operator, and invite the operator again: wardenctl operator invite NAME")
+	}
+	section(&b, "The cluster is restored and held. Next:", steps)
+	return flush(w, &b)
+}
+
+// section writes a title with indented lines, or nothing if there are no lines.
+func section(b *strings.Builder, title string, lines []string) {
+	if len(lines) > 0 {
+		fmt.Fprintf(b, "\n%s\n", title)
+	}
+	for _, line := range lines {
+		fmt.Fprintf(b, "  %s\n", printable(line))
+	}
+}
+
+// printable quotes a text that could control a terminal. Nodes choose their host names, and a
+// backup can be forged.
+func printable(text string) string {
+	if warden.Printable(text) {
+		return text
+	}
+	return strconv.Quote(text)
+}

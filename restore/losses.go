@@ -1,0 +1,125 @@
+package restore
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"warden/api"
+)
+
+// outdatedMax limits the outdated secrets and configs that the cluster's record lists. The report
+// has them all.
+const outdatedMax = 1_000
+
+// settings lists, for the two kinds whose records mostly change by themselves, the fields that a
+// person sets.
+var settings = map[api.Kind][]string{
+	api.Kind_KIND_CLUSTER: {"cert_expiry_seconds", "autolock", "auto_unlock", "backup_recipients", "address_pools", "data_path_port", "placement_strategy", "audit_retention_seconds"},
+	api.Kind_KIND_NODE:    {"availability", "labels", "added_addresses"},
+}
+
+// noise lists the fields whose changes are no loss, or are reported in other words.
+var noise = []string{"keys", "next_keys", "update_state", "current_version", "platforms"}
+
+// outdatedFiles returns the secrets and configs of the backup that got another value afterwards.
+func (r *restorer) outdatedFiles() (outdated []*api.OutdatedFile) {
+	v := r.seed.View()
+	for _, f := range r.Later.order {
+		if file := v.File(f.ID); file != nil && (f.removed || f.touched("current_version")) {
+			outdated = append(outdated, &api.OutdatedFile{Id: file.Id, Version: file.CurrentVersion})
+		}
+	}
+	return outdated
+}
+
+// listLosses reports each object whose changes the restore has not repeated.
+func (r *restorer) listLosses() {
+	v := r.seed.View()
+	for _, f := range r.Later.order {
+		lose := func(format string, args ...any) { r.Lost = append(r.Lost, f.String()+" "+fmt.Sprintf(format, args...)) }
+		known := r.backup.Object(f.Kind, f.ID) != nil
+		switch {
+		case f.Kind == api.Kind_KIND_EXPOSURE || f.Kind == api.Kind_KIND_TOMBSTONE || f.Kind == api.Kind_KIND_SECRET_VERSION || f.Kind == api.Kind_KIND_CONFIG_VERSION:
+		case f.removed && f.Kind == api.Kind_KIND_VOLUME && v.Object(f.Kind, f.ID) != nil:
+			lose("on node %s was removed with its data, but its record is back", f.value("hostname"))
+		case f.removed:
+		case !known && f.Kind == api.Kind_KIND_NODE:
+			lose("joined: run `wardenctl swarm leave --force` on it, and join it again")
+		case !known && f.Kind == api.Kind_KIND_VOLUME:
+			lose("was created on node %s: its data is still there, but tasks do not follow it until you create the volume again", f.value("hostname"))
+		case !known && slices.ContainsFunc(v.Candidates(f.Kind, f.name), func(id string) bool { return r.Later.of(f.Kind, id) != nil }):
+			lose("was removed and created again: the cluster has the older one")
+		case !known:
+			lose("was created")
+		case v.Object(f.Kind, f.ID) != nil:
+			if f.touched("current_version") {
+				lose("was rotated to version %s, and is back at version %d: rotate it again", f.value("current_version"), v.File(f.ID).GetCurrentVersion())
+			}
+			if changes := f.lostChanges(); changes != "" {
+				lose("was changed: %s", changes)
+			}
+		}
+	}
+	slices.Sort(r.Lost)
+}
+
+// lostChanges names the changed fields, each with its last value if the audit log has that value.
+func (f *fate) lostChanges() string {
+	var changes []string
+	for _, name := range f.changed {
+		if only := settings[f.Kind]; slices.Contains(noise, name) || only != nil && !slices.Contains(only, name) {
+			continue
+		}
+		if values := f.fields[name]; len(values) > 0 && name != "labels" {
+			name += "=" + strings.Join(values, ",")
+		}
+		changes = append(changes, name)
+	}
+	return strings.Join(changes, ", ")
+}
+
+// warn reports what can keep nodes from returning, lose data, or let a thief back in.
+func (r *restorer) warn() {
+	add := func(format string, args ...any) { r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...)) }
+	self, cluster := r.Manager, r.Later.of(api.Kind_KIND_CLUSTER, r.backup.Cluster().Id)
+	if !r.Later.stayedManager(self.Id) {
+		add("%s stopped being a manager after the backup, so nodes accept this manager only if they find it with --discovery. The other nodes must join again", self.Hostname)
+	}
+	if cluster.touched("root") {
+		add("the root CA was replaced after the backup, and the old root is back. Nodes that have the new root must join again. If the old root was compromised, first run `wardenctl swarm ca --rotate`")
+	} else if cluster.touched("issuing_ca") {
+		add("the issuing CA was replaced after the backup. The cluster cannot distrust an issuing CA that it does not know: after the resume, run `wardenctl swarm ca --rotate`")
+	}
+	if len(r.backup.VolumesByNode(self.Id)) > 0 {
+		add("%s had volumes, and a backup has no data of volumes. Unless this host has that data, their tasks start with empty volumes; `wardenctl volume ls` lists them", self.Hostname)
+	}
+	stolen := map[string][]string{} // the names of secrets, by node ID
+	for _, f := range r.Later.order {
+		if f.Kind == api.Kind_KIND_EXPOSURE {
+			stolen[f.value("node")] = append(stolen[f.value("node")], f.name)
+		}
+	}
+	for _, f := range r.Later.order {
+		if f.Kind != api.Kind_KIND_TOMBSTONE || f.value("compromised") == "" {
+			continue
+		}
+		names := stolen[f.ID]
+		for _, e := range r.backup.ExposuresByNode(f.ID) {
+			names = append(names, e.SecretName)
+		}
+		slices.Sort(names)
+		if r.backup.Node(f.ID).GetWasManager() || f.value("role") == api.Role_ROLE_MANAGER.Word() || r.Later.of(api.Kind_KIND_NODE, f.ID).touched("role") {
+			add("manager %s was removed as compromised, and knew every secret and key of the backup. Rotate all secrets and the root CA", cmp.Or(f.name, f.ID))
+		} else if len(names) > 0 {
+			add("node %s was removed as compromised. Before the resume, rotate the secrets that it had: %s", cmp.Or(f.name, f.ID), strings.Join(slices.Compact(names), ", "))
+		}
+	}
+}
+
+// warnOfIssuer reports that the restore could not replace the issuing CA.
+func (r *restorer) warnOfIssuer(c *api.Cluster, cause error) {
+	r.Warnings = append(r.Warnings, fmt.Sprintf("the issuing CA of the backup is still in use (%v). Nodes refuse that CA if it was replaced after the backup. Once the daemon runs, %s",
+		cause, c.HowToRotateIssuing()))
+}
