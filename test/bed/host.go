@@ -344,6 +344,13 @@ func (h *Host) end(s syscall.Signal) { h.b.t.Helper(); h.daemon.end(h, "the daem
 // ended with another status than 0.
 func (h *Host) Run(argv ...string) (string, error) { return h.ns.run("", argv...) }
 
+// Shell runs a command line in the folder dir of the host, as an operator who is logged in there:
+// warden and wardenctl use the host's state directory and socket.
+func (h *Host) Shell(dir, line string) (string, error) {
+	return h.Run("env", "--chdir", dir, "PATH="+h.Programs+":"+os.Getenv("PATH"), "WARDEN_CONFIG="+filepath.Join(h.dir, "config"),
+		"WARDEN_HOST=unix://"+h.sock, "WARDEN_STATE_DIR="+h.state, "WARDEN_LISTEN="+h.Address(), h.clock.env(), "sh", "-c", line)
+}
+
 // Root returns the path, from outside, of the host's root directory: its disk and its /proc show
 // nowhere else.
 func (h *Host) Root() string { return fmt.Sprintf("/proc/%d/root", h.ns.holder.Process.Pid) }
