@@ -18,7 +18,7 @@ type Sessions interface {
 	Close(sessionID, reason string)
 }
 
-// ReporterConfig holds the dependencies of a Reporter. Only NewKeys, NewKeys, Outlived and
+// ReporterConfig holds the dependencies of a Reporter. Only NewKeys, Protection, Outlived and
 // BackupTrouble may be nil.
 type ReporterConfig struct {
 	Store    *store.Store
@@ -107,6 +107,9 @@ func (r *Reporter) sync(ctx context.Context) error {
 	}
 	if r.cfg.Protection != nil {
 		req.Protection = r.cfg.Protection()
+	}
+	if r.cfg.NewKeys != nil && len(req.Waiting) > 0 {
+		req.NewKeys = r.cfg.NewKeys()
 	}
 	if r.cfg.Outlived != nil {
 		req.Outlived = r.cfg.Outlived()
