@@ -157,6 +157,8 @@ func (b *backupCall) receive(request *api.BackupInput, w io.Writer) (*api.Backup
 		switch {
 		case err == io.EOF:
 			return nil, warden.Errorf(warden.CodeUnavailable, op, "the manager has stopped before the end of the file")
+		case err != nil && request == nil:
+			return nil, warden.Hint(warden.Wrap(op, api.FromError(err)), "no backup was made: run the command again")
 		case err != nil:
 			return nil, err
 		case out.Summary != nil && !bytes.Equal(out.Summary.Sha256, sum.Sum(nil)):

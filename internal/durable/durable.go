@@ -49,7 +49,7 @@ var writing sync.Mutex
 func WriteFile(path string, data []byte, mode os.FileMode) error {
 	writing.Lock()
 	defer writing.Unlock()
-	return explainFull(path, writeFile(path, func(w io.Writer) error { _, err := w.Write(data); return err }, mode, crash))
+	return explainFull(path, writeFile(path, func(f *os.File) error { _, err := f.Write(data); return err }, mode, crash))
 }
 
 // WriteStream is like WriteFile for a private file whose content fill writes. If fill fails, path
@@ -57,8 +57,26 @@ func WriteFile(path string, data []byte, mode os.FileMode) error {
 // lock, so a slow file holds up no other file. Of two concurrent calls for one path, one may fail.
 func WriteStream(path string, fill func(io.Writer) error) error {
 	var failure error
-	err := writeFile(path, func(w io.Writer) error { failure = fill(w); return failure }, 0o600, func(string) error { return nil })
+	err := writeFile(path, func(f *os.File) error { failure = fill(&syncing{file: f}); return failure }, 0o600, func(string) error { return nil })
 	return explainFull(path, cmp.Or(failure, err))
+}
+
+// syncEvery bounds the bytes of a stream that wait for the disk. One large sync at the end would
+// hold up the syncs of other files on that disk, such as the raft log.
+const syncEvery = 1 << 20
+
+// syncing writes to a file, and syncs the file after every syncEvery bytes.
+type syncing struct {
+	file    *os.File
+	waiting int
+}
+
+func (s *syncing) Write(p []byte) (int, error) {
+	n, err := s.file.Write(p)
+	if s.waiting += n; err == nil && s.waiting >= syncEvery {
+		s.waiting, err = 0, s.file.Sync()
+	}
+	return n, err
 }
 
 func explainFull(path string, err error) error {
@@ -68,7 +86,7 @@ func explainFull(path string, err error) error {
 	return err
 }
 
-func writeFile(path string, fill func(io.Writer) error, mode os.FileMode, crash func(point string) error) (err error) {
+func writeFile(path string, fill func(*os.File) error, mode os.FileMode, crash func(point string) error) (err error) {
 	op := "writing " + path
 	if mode&^fs.ModePerm != 0 {
 		return warden.Errorf(warden.CodeInternal, op, "mode %v has more than permission bits", mode)
