@@ -117,6 +117,7 @@ var families = []family{
 	{name: "warden_cluster_root_not_after_timestamp_seconds", help: "End of the validity of the root certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetCluster().GetRootNotAfterNs() })},
 	{name: "warden_cluster_issuing_not_after_timestamp_seconds", help: "End of the validity of the issuing CA's certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetCluster().GetIssuingNotAfterNs() })},
 	{name: "warden_cluster_last_backup_timestamp_seconds", help: "When the last backup was stored, by any manager or client; 0 if there is none.", kind: gauge, read: cluster(func(c *api.ClusterFacts) float64 { return float64(c.LastBackupNs / 1e9) })},
+	{name: "warden_cluster_backup_recipients", help: "Keys to which backups are encrypted.", kind: gauge, read: cluster(func(c *api.ClusterFacts) float64 { return float64(c.BackupRecipients) })},
 	{name: "warden_cluster_generation", help: "Generation of each thing that is rotated: issuing CA, keyset, lock (autolock and unlock key) and DEKs.", kind: gauge, labels: []string{"of"},
 		read: func(f *api.Facts, set func(float64, ...string)) {
 			if c := f.GetCluster(); c != nil {

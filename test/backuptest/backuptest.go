@@ -48,7 +48,8 @@ func New(t testing.TB) *Cluster {
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(c.NodeID))
 	c.Store, err = store.Bootstrap(
 		store.Config{ClusterID: c.ID, NodeID: c.NodeID, Dir: t.TempDir() + "/raft", Sealer: storetest.NewKeyring(t), Transport: transport, Heartbeat: 20 * time.Millisecond,
-			SnapshotThreshold: 1 << 40}, // A benchmark would take raft's own snapshots for its costs.
+			// A benchmark would take raft's own snapshots for its costs.
+			SnapshotThreshold: 1 << 40},
 		storetest.Command(store.Put(record, 0), store.Put(storetest.Zone(warden.DefaultZone), 0), store.Put(manager, 0)))
 	if err != nil {
 		t.Fatal(err)
