@@ -68,10 +68,10 @@ func heldByBackup(b *testing.B, c *backuptest.Cluster) (held, size int64) {
 	before := live()
 	_, err := backup.Write(b.Context(), writerFunc(func(p []byte) error {
 		if size += int64(len(p)); size%(1<<20) < int64(len(p)) {
-			held = max(held, live()-before)
+			held = max(held, live())
 		}
 		return nil
 	}), c.Source())
 	check(b, err)
-	return held, size
+	return held - min(before, live()), size
 }

@@ -50,6 +50,9 @@ func (d *daemon) explain(ctx context.Context, err error) error {
 			return notUpgraded("this command")
 		}
 		if info, infoErr := d.local.Info(ctx, &api.InfoRequest{}); infoErr == nil {
+			if info.GetState() == "running" && info.GetRole() == api.Role_ROLE_MANAGER {
+				return notUpgraded("this command")
+			}
 			return clusterhealth.NotServing(info)
 		}
 	}
