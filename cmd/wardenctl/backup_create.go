@@ -51,7 +51,7 @@ func (c *cli) createBackup(ctx context.Context, d *daemon, request *api.BackupIn
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	call := &backupCall{daemon: d, ctx: ctx, cancel: cancel}
-	progress := &byteProgress{to: c.stderr, shown: time.Now()}
+	progress := &byteProgress{to: c.stderr, drawn: time.Now()}
 	if quiet {
 		progress.to = io.Discard
 	}
@@ -178,19 +178,19 @@ func (b *backupCall) receive(request *api.BackupInput, w io.Writer) (*api.Backup
 type byteProgress struct {
 	to    io.Writer
 	bytes uint64
-	shown time.Time
+	drawn time.Time
 	open  bool // the cursor is at the end of the changing line
 }
 
 func (p *byteProgress) Write(data []byte) (int, error) {
 	p.bytes += uint64(len(data))
-	switch since := time.Since(p.shown); {
+	switch since := time.Since(p.drawn); {
 	case since >= 100*time.Millisecond && terminalOf(p.to) != nil:
 		fmt.Fprintf(p.to, "\rReceived %s", mebibytes(p.bytes))
-		p.shown, p.open = time.Now(), true
+		p.drawn, p.open = time.Now(), true
 	case since >= 5*time.Second:
 		fmt.Fprintf(p.to, "Received %s\n", mebibytes(p.bytes))
-		p.shown = time.Now()
+		p.drawn = time.Now()
 	}
 	return len(data), nil
 }
