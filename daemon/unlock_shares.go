@@ -20,15 +20,18 @@ type sharePool struct {
 	timer     *time.Timer // fires at until
 }
 
-// expect forgets all shares, and waits for those of the key with this ID. record may be nil, or the
-// record of another key.
+// expect makes the pool wait for the shares of the key with this ID, and wipes the shares of any
+// other key. record may be nil, and is ignored if it belongs to another key.
 func (p *sharePool) expect(keyID string, record *api.KeyShares) {
-	p.forget()
 	if record.GetKeyId() != keyID {
 		record = nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.collector.KeyID == keyID {
+		return
+	}
+	p.collector.Wipe()
 	p.collector = shares.Collector{Kind: shares.Kind{Purpose: shares.Unlock, Key: autolock.UnlockKeyText}, KeyID: keyID, Record: record}
 }
 

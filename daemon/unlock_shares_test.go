@@ -34,3 +34,20 @@ func TestSharesAreForgotten(t *testing.T) {
 		}
 	})
 }
+
+// An automatic unlock that fails reads the key file again while holders give their shares.
+func TestSharesLastUntilTheKeyChanges(t *testing.T) {
+	_, all, record, err := shares.Split(keyio.Unlock.Kind, 2, 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var pool sharePool
+	pool.expect(record.KeyId, record)
+	all[0].Text().Use(func(text []byte) error { _, err := pool.add(text); return err })
+	if pool.expect(record.KeyId, record); len(pool.progress().Numbers) != 1 {
+		t.Errorf("progress() for the same key = %v, want one share", pool.progress())
+	}
+	if pool.expect("another", record); len(pool.progress().Numbers) != 0 {
+		t.Errorf("progress() for another key = %v, want no share", pool.progress())
+	}
+}
