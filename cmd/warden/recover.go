@@ -35,7 +35,13 @@ The other managers are removed. Keep them off until every node has reconnected: 
 A locked manager needs the unlock key, or enough of its shares. On a terminal, the command asks for the key or for one share after the other, and
 does not show them. Otherwise it reads the key or all shares from standard input or from --key-file.`,
 		Example: "  systemctl stop warden\n  warden recover --dry-run\n  warden recover\n  systemctl start warden",
-		Args:    cobra.NoArgs,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return nil
+			}
+			// cobra.NoArgs would repeat the argument, which may be a key or a share.
+			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "`warden recover` takes no arguments"), "give the key or its shares on standard input or with --key-file")
+		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			dir, err := stateDir()
 			if err != nil {
@@ -45,7 +51,12 @@ does not show them. Otherwise it reads the key or all shares from standard input
 				StateDir: dir, DryRun: dryRun, Logger: slog.New(slog.DiscardHandler),
 				UnlockKey: func(ctx context.Context, keyID string) (sensitive.Bytes, error) {
 					fmt.Fprintf(cmd.ErrOrStderr(), "This manager is locked and needs unlock key %s.\n", keyID)
-					return keyio.Input{Files: []string{keyFile}, Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr()}.Key(ctx, keyio.Unlock, keyID)
+					key, err := keyio.Input{Files: []string{keyFile}, Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr()}.Key(ctx, keyio.Unlock, keyID)
+					if code := warden.CodeOf(err); code == warden.CodeUsage || code == warden.CodeNotFound {
+						// Scripts rely on this code for an empty or missing file.
+						err = warden.Recode(warden.CodeInvalid, "", err)
+					}
+					return key, err
 				},
 			})
 			if err != nil {

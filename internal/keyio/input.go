@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"warden"
+	"warden/autolock"
 	"warden/internal/pasted"
 	"warden/internal/prompt"
 	"warden/internal/sensitive"
@@ -32,8 +33,8 @@ type Input struct {
 // Key asks until it has enough shares, and asks again after a refused share. Shares must belong to
 // the key with the ID keyID; if keyID is empty, the first share decides.
 //
-// Input without a share is returned unchecked, as by Read, with one key on each line. The caller
-// parses and wipes the result.
+// Of several unlock keys, Key returns the one with the ID keyID. Other input without a share is
+// returned unchecked, with one key on each line. The caller parses and wipes the result.
 //
 // Errors: those of Read and of shares.Collector.Add; CodeInvalid if there are too few shares.
 func (in Input) Key(ctx context.Context, kind Kind, keyID string) (sensitive.Bytes, error) {
@@ -44,15 +45,21 @@ func (in Input) Key(ctx context.Context, kind Kind, keyID string) (sensitive.Byt
 	for first := true; ; first, what, in.Files = false, "next share", nil {
 		texts, err := in.read(ctx, what)
 		defer pasted.Wipe(texts)
+		// After the first answer, one holder's mistake must not discard the shares of the others.
 		if code := warden.CodeOf(err); err != nil && (first || code == warden.CodeUnavailable || code == warden.CodeInternal) {
 			return sensitive.Bytes{}, err
 		}
-		// After the first answer, a slip of one holder must not cost the shares of the others.
-		if first && !slices.ContainsFunc(texts, shares.Is) {
+		if first && !slices.ContainsFunc(texts, shares.Is) && (len(texts) == 1 || kind.Purpose != shares.Unlock) {
 			return sensitive.New(bytes.Join(texts, []byte("\n"))), nil
 		}
 		for _, text := range texts {
 			in.refused(err)
+			if kind.Purpose == shares.Unlock && bytes.HasPrefix(text, []byte("WDNKEY-")) {
+				if err = checkUnlockKey(text, keyID); err == nil {
+					return sensitive.New(bytes.Clone(text)), nil
+				}
+				continue
+			}
 			var done *shares.Combined
 			if done, err = collector.Add(text); done != nil {
 				for _, number := range done.Forged {
@@ -65,7 +72,7 @@ func (in Input) Key(ctx context.Context, kind Kind, keyID string) (sensitive.Byt
 		if !asks {
 			if err == nil {
 				err = warden.Hint(warden.Errorf(warden.CodeInvalid, "reading the "+kind.name(), "the input has only %s", shares.Describe(held, threshold)),
-					"give all shares in one input, or run the command at a terminal, where it asks for each share")
+					"give all shares in one input and in one encoding, or run the command at a terminal, where it asks for each share")
 			}
 			return sensitive.Bytes{}, err
 		}
@@ -81,6 +88,20 @@ func (in Input) refused(err error) {
 	if err != nil {
 		fmt.Fprintf(in.Stderr, "Refused: %v.\n", err)
 	}
+}
+
+// checkUnlockKey returns nil if text is the unlock key with this ID. An empty keyID matches every
+// key.
+func checkUnlockKey(text []byte, keyID string) error {
+	key, err := autolock.ParseUnlockKey(text)
+	if err != nil {
+		return err
+	}
+	key.Wipe()
+	if id := key.Recipient().KeyID(); keyID != "" && id != keyID {
+		return warden.Errorf(warden.CodeWrongUnlock, "", "the input has unlock key %s, but key %s is needed", id, keyID)
+	}
+	return nil
 }
 
 func (k Kind) name() string { return string(k.Purpose) + " key" }

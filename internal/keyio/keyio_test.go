@@ -140,6 +140,29 @@ func TestKeyFromAPipe(t *testing.T) {
 	}
 }
 
+// After a rotation, people keep the old key or share beside the new key.
+func TestTheNeededKeyAmongOthers(t *testing.T) {
+	needed, err := newKey(t)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := reveal(needed.Text)
+	old, share := written(t, true, "--shares=2", "--threshold=2")
+	older, _ := written(t, true)
+	for input, want := range map[string]string{
+		old + "\n" + key:      key,
+		key + "\n" + share:    key,
+		share + key:           key,
+		old + "\n" + older:    "but key " + needed.ID + " is needed",
+		old + "\n" + key[:60]: "60 characters",
+	} {
+		text, err := keyio.Input{Stdin: strings.NewReader(input), Stderr: io.Discard}.Key(t.Context(), keyio.Unlock, needed.ID)
+		if reveal(text) != want && (err == nil || !strings.Contains(err.Error(), want)) {
+			t.Errorf("Key(%q) = %q, %v, want %q", input, reveal(text), err, want)
+		}
+	}
+}
+
 // typist is a standard error that types the next answer after each question.
 type typist struct {
 	bytes.Buffer

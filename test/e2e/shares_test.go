@@ -62,6 +62,12 @@ func TestUnlockWithShares(t *testing.T) {
 	if out, code := recoverer(t, m1, s[0]+"\n"+forgedShare(s[1])+"\n"+s[2]+"\n"+s[4], "--dry-run"); code != 0 || !strings.Contains(out, "number 2 is forged") {
 		t.Errorf("recover with three true shares = %d: %s", code, out)
 	}
+	if out, code := recoverer(t, m1, "", "--dry-run"); code != 1 || !strings.Contains(out, "is empty [invalid]") {
+		t.Errorf("recover without input = %d: %s, want 1 and invalid", code, out)
+	}
+	if out, code := recoverer(t, m1, "", s[0]); code != 2 || strings.Contains(out, s[0]) {
+		t.Errorf("recover with a share as its argument = %d: %s, want 2 and no share", code, out)
+	}
 
 	m1.Start()
 	both := "--host unix://" + m2.Sock + ",unix://" + m1.Sock + " swarm unlock"
