@@ -45,6 +45,8 @@ type fake struct {
 	host     string   // where served serves it
 	drops    int      // how many answers of CreateZone are lost before the call has an effect
 	requests []string // the request IDs of CreateZone
+
+	overtaken bool // somebody else unlocks the manager just before the call Unlock
 }
 
 const (
@@ -620,6 +622,10 @@ func (f *fake) Reconnect(_ context.Context, r *api.ReconnectRequest) (*api.Recon
 }
 
 func (f *fake) Unlock(_ context.Context, r *api.UnlockRequest) (*api.UnlockReply, error) {
+	if f.overtaken {
+		f.info.State = "running"
+		return nil, api.Error(warden.Errorf(warden.CodeInvalid, "unlocking", "this node is not locked"))
+	}
 	right := false
 	if key, err := fakeInbox.Open(r.GetSealedKey()); err == nil {
 		_ = key.Use(func(b []byte) error { right = string(b) == fakeUnlockKey; return nil })

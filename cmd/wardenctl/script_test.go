@@ -109,7 +109,8 @@ func startDaemon(ts *testscript.TestScript, neg bool, args []string) {
 		f.lose, f.made = warden.Errorf(warden.CodeUnavailable, "rotating the unlock key", "the leader changed"), true
 	case "worker":
 		f.info.Role, f.info.Address = api.Role_ROLE_WORKER, ""
-	case "locked":
+	case "locked", "overtaken":
+		f.overtaken = args[0] == "overtaken"
 		f.info = &api.InfoReply{State: "locked", NodeId: "m1aaaaaaaaaaaaaaaaaaaaaaa", Hostname: "m1", UnlockKeyId: "key0000001", Role: api.Role_ROLE_MANAGER}
 	case "uninitialized":
 		f.info = &api.InfoReply{State: "uninitialized", Hostname: "m1"}

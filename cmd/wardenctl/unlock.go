@@ -28,9 +28,9 @@ func swarmUnlockCommand(c *cli) *cobra.Command {
 showing it; otherwise it reads standard input or --key-file. The key cannot be an argument, because other users of this host can read command lines.
 
 Each holder of a share runs the command, from any terminal. The manager unlocks when it has enough shares. It forgets the shares ` + span(warden.SharesKeptFor) + ` after
-the last one, when it restarts, and at --reset. The exit code is 0 if the share was accepted, even if more shares are needed.
+the last one arrived. A restart or --reset also discards them. The exit code is 0 if the share was accepted, even if more shares are needed.
 
---host takes several addresses with commas between them. Each locked manager then gets the key or share, even if another manager is down.`,
+--host takes several addresses, separated by commas. Each locked manager then gets the key or share, even if another manager is down.`,
 		Example: `  wardenctl swarm unlock
   wardenctl swarm unlock --key-file /media/usb/unlock-key
   pass show warden/unlock | wardenctl swarm unlock
@@ -41,33 +41,30 @@ the last one, when it restarts, and at --reset. The exit code is 0 if the share 
 			if err != nil {
 				return err
 			}
-			var texts [][]byte
+			act := forgetShares
 			if !reset {
-				if texts, err = c.readUnlockTexts(cmd.Context(), keyFile); err != nil {
+				texts, err := c.readUnlockTexts(cmd.Context(), keyFile)
+				if err != nil {
 					return err
 				}
 				defer pasted.Wipe(texts)
+				act = func(ctx context.Context, d *daemon, info *api.InfoReply) (string, error) {
+					return unlock(c, ctx, d, info, texts)
+				}
 			}
 			return c.onHosts(cmd, hosts, func(ctx context.Context, d *daemon) (string, error) {
 				info, err := d.local.Info(ctx, &api.InfoRequest{})
 				if err != nil {
 					return "", err
 				}
-				if hosts != nil && info.GetState() == "running" {
-					return fmt.Sprintf("Node %s is not locked.", info.GetNodeId()), nil
-				}
-				if reset || slices.ContainsFunc(texts, shares.Is) {
-					if err := knowsShares(info); err != nil {
-						return "", err
+				if hosts == nil || info.GetState() != "running" {
+					line, err := act(ctx, d, info)
+					// Another holder or the unlock program may have been faster.
+					if hosts == nil || err == nil || lost(err) || !d.runs(ctx) {
+						return line, err
 					}
 				}
-				if !reset {
-					return unlock(c, ctx, d, info.GetUnlockInbox(), texts)
-				}
-				if _, err := d.local.Unlock(ctx, &api.UnlockRequest{ForgetShares: true}); err != nil {
-					return "", err
-				}
-				return fmt.Sprintf("Manager %s has forgotten all shares, and is still locked.", info.GetNodeId()), nil
+				return fmt.Sprintf("Node %s is not locked.", info.GetNodeId()), nil
 			})
 		},
 	}
@@ -87,12 +84,33 @@ func knowsShares(info *api.InfoReply) error {
 	if info.GetApplyVersion() >= warden.SharesVersion {
 		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon runs a version that does not know shares"), "restart it with the version of this wardenctl")
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon runs a version that does not know shares"), "upgrade the daemon to the version of this wardenctl")
+}
+
+// runs reports whether the daemon belongs to a cluster and is not locked.
+func (d *daemon) runs(ctx context.Context) bool {
+	info, err := d.local.Info(ctx, &api.InfoRequest{})
+	return err == nil && info.GetState() == "running"
+}
+
+// forgetShares implements "swarm unlock --reset" for one manager, and returns the line to print.
+func forgetShares(ctx context.Context, d *daemon, info *api.InfoReply) (string, error) {
+	if err := knowsShares(info); err != nil {
+		return "", err
+	}
+	if _, err := d.local.Unlock(ctx, &api.UnlockRequest{ForgetShares: true}); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("Manager %s has forgotten all shares, and is still locked.", info.GetNodeId()), nil
 }
 
 // unlock sends keys and shares to a manager until the manager is unlocked, and returns the line to
-// print. A refused text does not stop the others, and is only a warning if those others unlock.
-func unlock(c *cli, ctx context.Context, d *daemon, inbox []byte, texts [][]byte) (line string, _ error) {
+// print. It continues after a refusal. If the manager then unlocks, the refusal is only a warning.
+func unlock(c *cli, ctx context.Context, d *daemon, info *api.InfoReply, texts [][]byte) (line string, _ error) {
+	if err := knowsShares(info); err != nil && slices.ContainsFunc(texts, shares.Is) {
+		return "", err
+	}
+	inbox := info.GetUnlockInbox()
 	var refused []error
 	for _, text := range texts {
 		request, err := unlockRequest(inbox, text)
@@ -127,8 +145,8 @@ func unlockRequest(inbox, text []byte) (r *api.UnlockRequest, err error) {
 	case shares.Is(text):
 		r.SealedShare, err = courier.Seal(inbox, text)
 	case len(text) > warden.UnlockKeyTextMax:
-		err = warden.Hint(warden.Errorf(warden.CodeTooLarge, "reading the unlock key", "it has more than %d bytes", warden.UnlockKeyTextMax),
-			"an unlock key begins with WDNKEY-1- and a share with WDNSHR-1-")
+		err = warden.Hint(warden.Errorf(warden.CodeTooLarge, "reading the unlock key", "the input is neither an unlock key nor a share: it has more than %d bytes", warden.UnlockKeyTextMax),
+			"copy the whole key or share again; a key begins with WDNKEY-1- and a share with WDNSHR-1-")
 	case bytes.HasPrefix(text, []byte("AGE-")): // A holder's own key must not leave this machine.
 		_, err = autolock.ParseUnlockKey(text)
 	default:
