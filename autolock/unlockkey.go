@@ -97,7 +97,7 @@ func ParseUnlockKey(text []byte) (UnlockKey, error) {
 	case bytes.HasPrefix(text, []byte("WDNSHR-")):
 		return refuse("it is a share, and not the whole key", "give the share to `wardenctl swarm unlock`, with a wardenctl that is as new as the daemon")
 	case !bytes.HasPrefix(text, []byte(textPrefix)):
-		return refuse("it does not begin with "+textPrefix, retype)
+		return refuse("it does not begin with "+textPrefix, "copy the whole key or share again; a share begins with WDNSHR-1-")
 	case len(text) != len(textPrefix)+keyWidth+1+checksumWidth:
 		return refuse(fmt.Sprintf("%d characters, want %d", len(text), len(textPrefix)+keyWidth+1+checksumWidth), retype)
 	}

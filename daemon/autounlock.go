@@ -120,7 +120,8 @@ func (d *Daemon) rereadLockedFile() {
 	}
 }
 
-// whyStillLocked returns why the unlock program has not opened kf, or nil if nobody expects that.
+// whyStillLocked returns why the unlock program has not opened kf, or nil if the manager has
+// neither a program nor a host key.
 func (d *Daemon) whyStillLocked(kf *autolock.KeyFile) error {
 	const op = "this manager cannot unlock itself"
 	switch _, err := d.program.get(); {

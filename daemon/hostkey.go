@@ -12,16 +12,16 @@ import (
 // A running manager keeps a host key in its key file while the cluster allows automatic unlock and
 // the daemon has an unlock program. Three rules hold:
 //
-//   - Only the cluster's record in this manager's own replica can add a host key. The word of
+//   - Only the cluster's record in this manager's own replica can add a host key. A report from
 //     another manager can only remove one.
-//   - Each new DEK gets a new host key, and a host key that was in use leaves only with its DEK. An
-//     old disk image and the program therefore open nothing that is written later.
+//   - Each new DEK gets a new host key, and removing a host key that was in use also replaces the
+//     DEK. An old disk image and the program therefore open nothing that is written later.
 //   - Only hostKeeper runs the program, and it holds no lock meanwhile. Renewals and rotations
 //     never wait for the program.
 //
-// A rotation would therefore write a key file without a host key, and a loss of power would then
-// leave the manager locked. To bridge that moment, a spare host key waits in memory. The spare may
-// be months old, and the program may use another key by now, so a fresh host key follows at once.
+// A rotation takes its new host key from a spare in memory. Without the spare, a loss of power
+// before the program answers would leave the manager locked. The program may have changed its own
+// key since it wrapped the spare, so hostKeeper replaces a used spare (the bridge) at once.
 
 // hostKeeper maintains the host key of one running manager.
 type hostKeeper struct {

@@ -76,7 +76,7 @@ func (c *Collector) Add(text []byte) (_ *Combined, err error) {
 }
 
 // search extends chosen with shares from rest until they make the key. used is nil if no subset
-// does. A forged share may have any threshold, and the number of a true share.
+// does. A forged share may claim any threshold, and may have the same number as a true share.
 func (c *Collector) search(chosen, rest []Share) (key sensitive.Bytes, used []Share, err error) {
 	first := chosen[0]
 	if len(chosen) == first.Threshold {

@@ -124,20 +124,20 @@ func (s Share) String() string {
 }
 
 // Check checks that the share belongs to the key with this purpose and ID. proven reports whether
-// record is the record of that key, and so has proved the share's value. Otherwise a forged share
-// passes. record may be nil. Errors: CodeWrongUnlock.
+// the share's value was compared with its digest in record. If record is nil or belongs to another
+// key, a forged share passes. Errors: CodeWrongUnlock.
 func (s Share) Check(purpose Purpose, keyID string, record *api.KeyShares) (proven bool, err error) {
 	switch {
 	case s.Purpose != purpose:
-		return false, warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "", "this is %s, and no share of the %s key", s, purpose),
+		return false, warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "", "this is %s, but a share of the %s key is needed", s, purpose),
 			"the right share has the word \""+string(purpose)+"\" after "+prefix)
 	case s.KeyID != keyID:
 		return false, warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "", "share %d belongs to %s key %s, but key %s is needed", s.Number, purpose, s.KeyID, keyID),
-			"the share is of an older or newer key, or of another cluster; each share has the ID of its key after \""+string(purpose)+"-\"")
+			"the share belongs to an older or newer key, or to another cluster; each share has the ID of its key after \""+string(purpose)+"-\"")
 	case record.GetKeyId() != keyID:
 		return false, nil
 	case s.Number > len(record.Digests) || !bytes.Equal(record.Digests[s.Number-1], s.digest[:]):
-		return false, warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "", "%s is forged: its checksum is right, but the share was not made with the key", s),
+		return false, warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "", "%s is forged: its checksum is right, but it is not one of the shares that the key was split into", s),
 			"use the shares of other holders, and then replace the key")
 	}
 	return true, nil

@@ -24,7 +24,7 @@ func parseAutoUnlock(text string) (*bool, error) {
 // it waits until the managers have replaced their keys.
 func afterAutoUnlock(c *cli, ctx context.Context, d *daemon, allowed bool) error {
 	if !allowed {
-		fmt.Fprintln(c.stdout, "Managers do not unlock themselves. An unlock program still opens the copies of a disk that were made while it was allowed.")
+		fmt.Fprintln(c.stdout, "Managers do not unlock themselves. An unlock program still opens the copies of a disk that were made while automatic unlock was allowed.")
 		return awaitResealed(c, ctx, d, "", false)
 	}
 	_, err := fmt.Fprintln(c.stdout, "Each manager that runs with --unlock-program prepares to unlock itself: `wardenctl status` shows which ones are ready.\n"+

@@ -162,5 +162,5 @@ func updateAutolock(c *cli, ctx context.Context, d *daemon, request *api.UpdateC
 
 // rotationReach is the help text about what a new unlock key or DEK does and does not protect.
 const rotationReach = `Every running manager creates a new data key (DEK) and a new node key, and reseals all of its state. After that, the old key cannot open new copies
-of a manager's disk. It still opens backups and copies that were made earlier. Whoever has read such a copy knows the values of secrets, the
+of a manager's disk. It still opens copies of a disk that were made earlier. Whoever has read such a copy knows the values of secrets, the
 cluster keyset and the CA keys: replace them with "wardenctl secret rotate" and "wardenctl swarm ca --rotate-issuing".`

@@ -51,7 +51,7 @@ type publicLock interface {
 }
 
 // currentLock returns the lock of the manager's own key file, which needs no leader. In a context
-// or at an older daemon, it returns the cluster's lock. whose says which of them, in words.
+// or at an older daemon, it returns the cluster's lock. whose names that lock for messages.
 func currentLock(ctx context.Context, d *daemon) (lock publicLock, whose string, err error) {
 	info, err := d.local.Info(ctx, &api.InfoRequest{Host: true})
 	if err != nil {
@@ -101,5 +101,5 @@ func verifyShare(text []byte, lock publicLock, whose string) (string, error) {
 		return fmt.Sprintf("Share %d has a valid checksum and names %s, %s. The share's value is not proven, because this manager has no record of the shares.\n",
 			share.Number, share.KeyID, whose), nil
 	}
-	return fmt.Sprintf("Share %d is valid: it was made with %s, %s. %s\n", share.Number, share.KeyID, whose, describeSplit(lock.GetUnlockShares())), nil
+	return fmt.Sprintf("Share %d is valid: it belongs to %s, %s. %s\n", share.Number, share.KeyID, whose, describeSplit(lock.GetUnlockShares())), nil
 }

@@ -70,7 +70,7 @@ func (f *Flags) Check() error {
 			return refuse("give a public key that begins with age1, ssh-ed25519 or ssh-rsa, or a file such as id_ed25519.pub", "--share-to of share %d: %v", i+1, err)
 		}
 		if j := slices.IndexFunc(f.holders, h.overlaps); j >= 0 {
-			return refuse("give each share to another holder", "--share-to names the same key for shares %d and %d", j+1, i+1)
+			return refuse("give each share to a different holder", "--share-to names the same key for shares %d and %d", j+1, i+1)
 		}
 		f.holders = append(f.holders, h)
 	}
