@@ -42,8 +42,8 @@ func (f folder) name(e entry) string {
 }
 
 // list returns this manager's backups, oldest first, and the names of its unfinished files. It
-// leaves out backups from the future: after a wrong clock they would displace all real ones.
-func (f folder) list(now time.Time) (entries []entry, unfinished []string, _ error) {
+// leaves out backups that are dated after until, which a clock that was ahead may have named.
+func (f folder) list(until time.Time) (entries []entry, unfinished []string, _ error) {
 	files, err := os.ReadDir(f.dir)
 	for _, file := range files {
 		m := namePattern.FindStringSubmatch(file.Name())
@@ -55,18 +55,18 @@ func (f folder) list(now time.Time) (entries []entry, unfinished []string, _ err
 		case err != nil || m[1] != f.name(e):
 		case m[6] != "":
 			unfinished = append(unfinished, file.Name())
-		case m[1] == file.Name() && !at.After(now):
+		case m[1] == file.Name() && !at.After(until):
 			entries = append(entries, e)
 		}
 	}
 	return entries, unfinished, err
 }
 
-// prune removes the unfinished files, and the backups beyond keep. The two kinds of backups are
-// counted apart, so that a burst of changes displaces no periodic backup. A backup after a change
-// also goes when it is older than a full set of periodic backups.
-func (f folder) prune(now time.Time, keep int) error {
-	entries, surplus, err := f.list(now)
+// prune removes the unfinished files. Of the backups up to the time until, it keeps the newest keep
+// of each kind, so that a burst of changes displaces no periodic backup. Once there are keep
+// periodic backups, prune also removes every older backup that followed a change.
+func (f folder) prune(until time.Time, keep int) error {
+	entries, surplus, err := f.list(until)
 	var periodic, changes int
 	for _, e := range slices.Backward(entries) {
 		switch {

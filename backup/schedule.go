@@ -51,7 +51,11 @@ type Schedule struct {
 
 	trouble atomic.Value // a string
 
-	// The folder is read only until these fields are set, because a tool may move the files away.
+	// written is the time of the last backup since the start, or zero. Retention counts back from
+	// that backup, so no jump of the clock can make another file displace it.
+	written time.Time
+
+	// These fields are read from the folder only once, because a tool may move the files away.
 	periodic time.Time // of the last periodic backup
 	mark     string    // of the last backup
 }
@@ -116,7 +120,7 @@ func (s *Schedule) report(err error) {
 		}
 	}
 	if s.trouble.Swap(text) != text && err != nil {
-		s.Logger.Error("failed to keep the schedule of backups", "error", err)
+		s.Logger.Error("scheduled backups fail", "error", err)
 	}
 }
 
@@ -144,10 +148,16 @@ func (s *Schedule) round(ctx context.Context, now time.Time) error {
 	if !e.change || e.mark != s.mark {
 		if err = s.write(ctx, v, filepath.Join(s.Dir, f.name(e))); err == nil {
 			s.remember(e)
+			s.written = e.time
 		}
 	}
-	// After a failure too, because an unfinished file may be what fills the disk.
-	if failure := f.prune(now, s.Keep); err == nil {
+	// A restored manager has the ID of an old manager. That manager's files must stay while the
+	// admin may still choose another backup, and during a rehearsal beside the live cluster.
+	if v.Held() {
+		return err
+	}
+	// Pruning also follows a failure, because an unfinished file may be what fills the disk.
+	if failure := f.prune(s.written, s.Keep); err == nil {
 		err = warden.Wrap("removing old backups", failure)
 	}
 	return err
@@ -165,7 +175,7 @@ func (s *Schedule) write(ctx context.Context, v *store.View, path string) error 
 		summary, err = Write(ctx, w, Source{NodeID: s.NodeID, View: v, Log: s.Store.Audit(), AuditAge: scheduledAuditAge})
 		return err
 	})
-	if cause, ok := errors.AsType[syscall.Errno](err); ok { // The names change with each attempt.
+	if cause, ok := errors.AsType[syscall.Errno](err); ok { // Omit the file's name, which varies.
 		return warden.Wrap("writing to "+s.Dir, cause)
 	} else if err != nil {
 		return err

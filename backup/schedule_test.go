@@ -88,6 +88,34 @@ func TestScheduleSurvivesAClockThatWasAhead(t *testing.T) {
 	s.at("0200", "0100 0200 2200 2300")
 }
 
+// The files of a clock that was ahead look new when the true time reaches their names.
+func TestRetentionKeepsTheBackupThatWasWrittenLast(t *testing.T) {
+	s := newScheduled(t)
+	s.at("2200", "2200")
+	s.at("2150", "2150 2200")
+	s.at("2140", "2140 2150 2200")
+	s.at("2201", "2140 2150 2200")
+	s.restart()
+	s.at("2202", "2140 2150 2200")
+	s.at("2300", "2200 2300")
+}
+
+func TestHeldClusterRemovesNoBackup(t *testing.T) {
+	s := newScheduled(t)
+	hold := func(held bool) {
+		c := api.Clone(s.View().Cluster())
+		c.Restore = &api.Restore{Held: held}
+		storetest.Propose(t, s.Store, store.Put(c, c.Meta.Version))
+	}
+	s.at("0100", "0100")
+	s.at("0200", "0100 0200")
+	hold(true)
+	s.restart()
+	s.at("0300", "0100 0200 0300")
+	hold(false)
+	s.at("0400", "0300 0400")
+}
+
 func TestRetentionRemovesOnlyOwnFiles(t *testing.T) {
 	s := newScheduled(t)
 	s.at("0100", "0100")
