@@ -24,15 +24,15 @@ import (
 )
 
 // backupKeyHelp is the paragraph about backupFlags in the help of a command.
-const backupKeyHelp = `The command needs the backup key, or enough of its shares. It asks for them on a terminal and does not show them. Otherwise it reads
-them from standard input or from --identity, which also takes an age or SSH private key.`
+const backupKeyHelp = `The command needs the backup key, or enough of its shares. It reads them from --identity, which also takes an age or SSH private key.
+Without that flag, it reads standard input; at a terminal, it prompts and hides what you type.`
 
 const (
 	rootFileMax      = 1 << 20 // bytes
 	sshPassphraseMax = 1024    // bytes
 )
 
-// keyArgument finds a key or share that was given as a path, and that no error may quote.
+// keyArgument finds a key or share that was given as a path. No error may quote such a path.
 var keyArgument = regexp.MustCompile(`(AGE-SECRET-KEY|WDNSHR|WDNKEY)-[-\w]{40}`)
 
 // backupFlags holds the flags of the commands that open a backup.
@@ -58,6 +58,10 @@ func (b *backupFlags) open(cmd *cobra.Command, path string) (_ *backup.File, don
 	roots, err := b.readRoots(cmd)
 	if err != nil {
 		return nil, nil, warden.Wrap("reading --root", err)
+	}
+	// Opening a named pipe would wait for a writer, and no signal would end the wait.
+	if info, err := os.Stat(path); path == "-" || err == nil && info.Mode()&fs.ModeNamedPipe != 0 {
+		return nil, nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "a backup cannot be read from a pipe or from standard input"), "save the backup in a file first")
 	}
 	file, err := openInput(path)
 	if err != nil {
@@ -100,8 +104,11 @@ func (b *backupFlags) read(cmd *cobra.Command, file *os.File) (*backup.File, err
 }
 
 func (b *backupFlags) checkCluster(cmd *cobra.Command, id string) error {
-	if !cmd.Flags().Changed("cluster") || strings.EqualFold(strings.TrimSpace(b.cluster), id) {
+	switch given := strings.ToLower(strings.TrimSpace(b.cluster)); {
+	case !cmd.Flags().Changed("cluster") || given == id:
 		return nil
+	case strings.HasPrefix(id, given):
+		return warden.Errorf(warden.CodeUsage, "", "--cluster needs the whole ID of the cluster, and %q is too short", given)
 	}
 	return warden.Errorf(warden.CodeWrongCluster, "", "the backup is of another cluster: it names cluster %s, and --cluster is %q", id, warden.Clip(b.cluster))
 }

@@ -18,7 +18,7 @@ type scheduleOptions backup.Plan
 func (o *scheduleOptions) add(f *pflag.FlagSet) {
 	f.StringVar(&o.Dir, "backup-dir", "", "directory to which this node writes encrypted backups while it is a manager (default: off)")
 	f.DurationVar(&o.Every, "backup-every", time.Hour, "time between two periodic backups, at least 1m")
-	f.IntVar(&o.Keep, "backup-keep", 48, "number of periodic backups to keep; up to as many backups after changes are kept too")
+	f.IntVar(&o.Keep, "backup-keep", 48, "number of periodic backups to keep; the same limit applies separately to the backups that follow changes")
 }
 
 // plan checks the flags. stateDir is an absolute path. Errors: CodeUsage.

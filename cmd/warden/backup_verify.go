@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"time"
 
@@ -38,7 +37,7 @@ func backupVerifyCommand() *cobra.Command {
 ` + backupKeyHelp + `
 
 Anybody who knows the public half of the key can encrypt a file to it. With --root, the command proves that the author had the key of an
-issuing CA under your root. Managers have such a key, and so has everybody who can open another backup of the cluster.`,
+issuing CA under your root. Managers have such a key, and so does everybody who can open another backup of the cluster.`,
 		Example: "  warden backup verify cluster.age\n  warden backup verify --identity backup.key --root root.pem cluster.age",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -58,11 +57,7 @@ issuing CA under your root. Managers have such a key, and so has everybody who c
 func writeVerified(w io.Writer, f *backup.File, root string) error {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
-		text := fmt.Sprintf(format, args...)
-		if !warden.Printable(text) { // The file may be forged.
-			text = strconv.Quote(text)
-		}
-		fmt.Fprintf(&b, "%-15s %s\n", name+":", text)
+		fmt.Fprintf(&b, "%-15s %s\n", name+":", printable(fmt.Sprintf(format, args...)))
 	}
 	v := f.State.View()
 	c, tree := v.Cluster(), v.AuditTree()
