@@ -83,7 +83,7 @@ func labelOf(header []byte) Label {
 
 func rewind(r io.Seeker) error {
 	_, err := r.Seek(0, io.SeekStart)
-	return warden.Hint(warden.Recode(warden.CodeInvalid, "", err), "a backup cannot be read from a pipe: save it in a file first")
+	return warden.Recode(warden.CodeInvalid, "", err)
 }
 
 func readHeader(r io.ReadSeeker) ([]byte, error) {
@@ -108,11 +108,11 @@ func readHeader(r io.ReadSeeker) ([]byte, error) {
 	case bytes.HasPrefix(start, []byte("age-encryption.org/v1\r")), bytes.HasPrefix(start, []byte("\xff\xfea\x00g\x00e\x00")):
 		return nil, warden.Hint(changed("a program has converted it as if it were text"), "copy the file in binary mode, and not through PowerShell's >")
 	}
-	return nil, warden.Errorf(warden.CodeInvalid, "", "the file is not a backup of Warden: it does not begin like an age file")
+	return nil, warden.Errorf(warden.CodeInvalid, "", "the file is not a Warden backup: it does not begin like an age file")
 }
 
-// unwrap finds the key of this one file. Later passes use that key, so they ask for no passphrase
-// again, and they fail if another file has taken the place of the first.
+// unwrap finds the key of this one file. Later passes use that key, so they do not ask for a
+// passphrase again, and they fail if another file has taken the place of the first.
 func unwrap(r io.ReadSeeker, keys []age.Identity) (age.Identity, error) {
 	header, err := readHeader(r)
 	if err != nil {

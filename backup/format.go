@@ -31,9 +31,9 @@ const (
 	// frameMax is the largest body of a frame, in bytes.
 	frameMax = 1 << 20
 
-	// chunk is the size of age's chunks. Zeros pad the plaintext to whole chunks. age reports a cut
-	// inside a chunk and a changed chunk alike, and with the padding only a cut gives a short
-	// chunk.
+	// chunk is the size of age's chunks. Zeros pad the plaintext to whole chunks. age returns the
+	// same error for a truncated chunk and for a changed one. With the padding, a short chunk
+	// always means that the file was cut short.
 	chunk = 64 << 10
 )
 
@@ -114,7 +114,7 @@ func newFrameReader(plain io.Reader) (*frameReader, error) {
 	number, ok := strings.CutPrefix(strings.TrimSuffix(string(line), "\n"), magic)
 	switch n, err := strconv.Atoi(number); {
 	case !ok || err != nil || n < 1:
-		return nil, warden.Errorf(warden.CodeInvalid, "", "the file is encrypted with age, but its content is not a backup of Warden")
+		return nil, warden.Errorf(warden.CodeInvalid, "", "the file is encrypted with age, but its content is not a Warden backup")
 	case n > format:
 		return nil, newer("the file has format %d, and this version reads up to %d", n, format)
 	}
@@ -177,7 +177,7 @@ func (s *stateReader) Read(p []byte) (int, error) {
 
 var errCutShort = warden.Hint(warden.Errorf(warden.CodeCorrupt, "", "the file is cut short"), "copy the file again, or use another backup")
 
-// inconsistent is the error for content that decrypts well, but that no healthy manager writes.
+// inconsistent is the error for content that decrypts, but that no healthy manager writes.
 func inconsistent(format string, args ...any) error {
 	return warden.Hint(warden.Errorf(warden.CodeCorrupt, "the content of the file is inconsistent", format, args...), "use another backup")
 }

@@ -19,7 +19,7 @@ import (
 // File is a backup that Open has checked. It is not safe for concurrent use.
 type File struct {
 	Manifest *api.BackupManifest
-	// State belongs to the caller, who may apply commands to it. The methods of File ignore them.
+	// State belongs to the caller, who may change it without affecting the methods of File.
 	State *state.State
 	// AuditStart is the tree before the file's first audit record. The records lead from there to
 	// the tree of the state. The file may have no records.
@@ -36,7 +36,7 @@ type File struct {
 
 // Open reads a backup to its end with one of the keys. It checks that the file is whole, that every
 // secret and every key of the cluster opens, that the file has the key of an issuing CA under its
-// root, and that the audit records give the tree of the state. Records needs r again.
+// root, and that the audit records match the state's audit tree. Records needs r again.
 //
 // Errors: CodeInvalid if the file is not a backup; CodeWrongKey; CodeCorrupt if the file is cut
 // short, changed or inconsistent; CodeUnsupported for a newer format; CodeUnavailable if r fails.
@@ -102,7 +102,7 @@ type run struct {
 }
 
 // readRuns reads the rest of the file, passes each record to fn, and returns the last run. That run
-// must lead to the tree end.
+// must produce the tree that is given as end.
 func readRuns(frames *frameReader, end audit.Tree, fn func(run int, line []byte) error) (last run, _ error) {
 	var tree audit.Tree
 	kind, body, err := frames.next(frameTree)
@@ -127,7 +127,7 @@ func readRuns(frames *frameReader, end audit.Tree, fn func(run int, line []byte)
 		return run{}, err
 	}
 	if tree != end {
-		return run{}, inconsistent("the audit records do not give the tree that the state has")
+		return run{}, inconsistent("the audit records do not match the state's audit tree")
 	}
 	last.gap = string(body)
 	return last, frames.end()

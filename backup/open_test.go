@@ -108,7 +108,7 @@ func TestDamageIsRefusedByName(t *testing.T) {
 	wantError(t, "Open of a longer file", refusal(append(slices.Clone(file), '\n'), c.Key), warden.CodeCorrupt, "changed or damaged")
 	wantError(t, "Open of an empty file", refusal(nil, c.Key), warden.CodeCorrupt, "empty")
 	wantError(t, "Open with CRLF", refusal(bytes.ReplaceAll(file, []byte("\n"), []byte("\r\n")), c.Key), warden.CodeCorrupt, "as if it were text")
-	wantError(t, "Open of a web page", refusal([]byte("<html>403"), c.Key), warden.CodeInvalid, "not a backup")
+	wantError(t, "Open of a web page", refusal([]byte("<html>403"), c.Key), warden.CodeInvalid, "not a Warden backup")
 	wantError(t, "Open with another key", refusal(file, must(age.GenerateHybridIdentity())), warden.CodeWrongKey, backupkey.IDOf(c.Key)+" of cluster "+c.ID)
 }
 
@@ -130,7 +130,7 @@ func TestBadContentIsRefusedByName(t *testing.T) {
 		text  string
 	}{
 		{plain, "", ""},
-		{"a letter", warden.CodeInvalid, "not a backup"},
+		{"a letter", warden.CodeInvalid, "not a Warden backup"},
 		{strings.Replace(plain, "backup/1", "backup/2", 1), warden.CodeUnsupported, "has format 2"},
 		{strings.Replace(plain, header, newer, 1), warden.CodeUnsupported, "newer version"},
 		{plain[:1000], warden.CodeCorrupt, "cut short"},

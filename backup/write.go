@@ -103,7 +103,7 @@ func (w recordWriter) write(ctx context.Context) (gap string) {
 	return gap
 }
 
-// run writes one run, which begins at the first recent record from the given number on.
+// run writes one run, which begins at the first recent record whose number is at least from.
 func (w recordWriter) run(ctx context.Context, from uint64) error {
 	from, err := w.firstRecent(ctx, from)
 	if err != nil {
@@ -120,7 +120,7 @@ func (w recordWriter) run(ctx context.Context, from uint64) error {
 		return w.frames.err
 	})
 	if err == nil && tree != w.end {
-		return warden.Errorf(warden.CodeCorrupt, "", "the stored records do not give the tree that the replicated state has")
+		return warden.Errorf(warden.CodeCorrupt, "", "the stored records do not match the audit tree of the replicated state")
 	}
 	return err
 }

@@ -94,7 +94,7 @@ func (s *call) sendBackup(ctx context.Context, r *api.BackupInput, to backupSend
 		return err
 	}
 	if !bytes.Equal(stored.StoredSha256, summary.Sha256) {
-		return warden.Errorf(warden.CodeCorrupt, "", "the client has stored other bytes than the manager has sent")
+		return warden.Errorf(warden.CodeCorrupt, "", "the file that the client has stored differs from the one that the manager has sent")
 	}
 	return s.commitNote(ctx, summary.Note(s.cfg.ClusterID, r.Local))
 }

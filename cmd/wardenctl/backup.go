@@ -57,7 +57,7 @@ If the cluster has a backup key already, choose --add or --rotate. Earlier backu
 			earlier := strings.Join(now.BackupKeyIDs(), ", ")
 			if earlier != "" && !add && !request.Replace {
 				return warden.Hint(warden.Errorf(warden.CodeExists, "making a backup key", "the cluster already has backup key %s, which cannot be shown again", earlier),
-					"--rotate replaces all keys with a new one, and --add makes a further key")
+					"--rotate replaces all keys with a new one, and --add makes an additional key")
 			}
 			if err := now.CheckBackupMix(&api.BackupRecipient{Key: request.Key}); add && err != nil {
 				return warden.Hint(err, "--rotate replaces all keys with the new one")

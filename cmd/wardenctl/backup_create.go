@@ -39,7 +39,7 @@ The manager encrypts the backup to the cluster's recipients, so this command nee
 	}
 	f := cmd.Flags()
 	f.BoolVar(&request.Local, "local", false, "back up this manager's own copy, which needs no leader but may be behind (only at its socket)")
-	f.Uint16Var(&auditDays, "audit-days", 0, "include only the audit records of this `NUMBER` of days (default: all records)")
+	f.Uint16Var(&auditDays, "audit-days", 0, "include only the audit records of the last `NUMBER` days; 0, the default, includes all records")
 	f.BoolVarP(&quiet, "quiet", "q", false, "print only warnings and errors")
 	return cmd
 }
@@ -75,7 +75,7 @@ func (c *cli) createBackup(ctx context.Context, d *daemon, request *api.BackupIn
 		c.warn("the backup is complete, but the cluster may not have recorded it: %v", api.FromError(err))
 	}
 	if request.Local {
-		c.warn("this manager's copy may be behind, above all after a restart without a leader; `warden backup verify` shows the time of its last change")
+		c.warn("this manager's copy may be behind, especially after a restart without a leader; `warden backup verify` shows the time of its last change")
 	}
 	if summary.AuditIncomplete {
 		c.warn("this manager's copy of the audit log has a gap, so the backup has only the records after the gap; `wardenctl status` says more")
@@ -86,7 +86,7 @@ func (c *cli) createBackup(ctx context.Context, d *daemon, request *api.BackupIn
 	return writeFailed(err)
 }
 
-// checkBackupTarget keeps a slip of the hand from replacing a key file or a device.
+// checkBackupTarget keeps a mistyped path from replacing a key file or a device.
 func (c *cli) checkBackupTarget(path string) error {
 	refuse := func(code warden.Code, format string, args ...any) error {
 		return warden.Hint(warden.Errorf(code, "creating a backup", format, args...), "give the name of a new file, or - for a pipe")

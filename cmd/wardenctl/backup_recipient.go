@@ -17,7 +17,7 @@ func backupRecipientCommand(c *cli) *cobra.Command {
 		recipientAddCommand(c), recipientListCommand(c), recipientRemoveCommand(c))
 }
 
-// backupSettings returns the cluster's record if the record shows the recipients to the caller.
+// backupSettings returns the cluster's record. It fails if the caller may not see the recipients.
 func (d *daemon) backupSettings(ctx context.Context, local bool) (*api.Cluster, error) {
 	found, err := listed(ctx, d, api.Kind_KIND_CLUSTER, local, (*api.Object).GetCluster)
 	switch {
