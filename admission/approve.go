@@ -31,6 +31,11 @@ func (r *Registrar) approve(ctx context.Context, a join.Admission) (*api.JoinGra
 			return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "no node of the token's cluster has this host's key"), "to join as a new node, run `wardenctl swarm leave` first")
 		}
 		n, role := nodes[i], nodes[i].EffectiveRole()
+		// The node may have been stolen and removed after the backup. A token would give the thief
+		// that node's labels, tasks and secrets.
+		if n.Restored {
+			return nil, warden.Hint(warden.Errorf(warden.CodeDenied, op, "after a restore, only an operator can approve a node"), "on a manager, run `wardenctl node approve "+n.Id+"`")
+		}
 		if zone := cmp.Or(t.Zone, warden.DefaultZone); t.Role != role || zone != n.Zone {
 			return nil, warden.Hint(warden.Errorf(warden.CodeBinding, op, "the token is for a %s in zone %s, but node %s is a %s in zone %s", t.Role.Word(), zone, n.Id, role.Word(), n.Zone),
 				fmt.Sprintf("create a token with `wardenctl swarm join-token --zone %s %s`", n.Zone, role.Word()))

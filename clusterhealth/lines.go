@@ -42,10 +42,10 @@ func AboutTasks(r *api.StatusReply) string {
 
 // WaitsAfterRestore says what to do about a node that waits for its approval after a restore.
 func WaitsAfterRestore(s *api.NodeState) string {
-	approve := "run `wardenctl node approve " + s.GetNodeId() + "`"
+	approve := "run `wardenctl node approve " + s.GetNodeId()
 	if len(s.GetNewKey()) == 0 {
-		return fmt.Sprintf("waits for approval at %s: unless the node was removed after the backup, %s", s.GetWaitsAt(), approve)
+		return fmt.Sprintf("waits for approval at %s: unless the node was removed after the backup, %s`", s.GetWaitsAt(), approve)
 	}
-	return fmt.Sprintf("waits for approval at %s with a key that the backup does not know: if `wardenctl status` on that host shows the key %x, %s",
-		s.GetWaitsAt(), s.GetNewKey(), approve)
+	return fmt.Sprintf("waits for approval at %s with a key that the backup does not know: if `wardenctl status` on that host shows the same key, %s --key %x`",
+		s.GetWaitsAt(), approve, s.GetNewKey())
 }

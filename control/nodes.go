@@ -218,6 +218,9 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 	if n := len(e.volumes); n > 0 {
 		reply.Done = append(reply.Done, fmt.Sprintf("forgot the volumes of the node (%s): their data stays on that host", strings.Join(e.volumes[:min(n, volumesShown)], ", ")+more(n-volumesShown)))
 	}
+	if s.view().Held() {
+		reply.Todo = append(reply.Todo, "run `wardenctl swarm resume`: while the cluster is held, the other nodes do not hear of this removal, and may still accept the node's packets")
+	}
 	if e.knew { // rotate the keys before waiting for acknowledgements
 		if err := s.afterManager(ctx, reply, e.revoked); err != nil {
 			return nil, err

@@ -20,8 +20,8 @@ const (
 	returnTime = 10 * time.Second
 )
 
-// resume ends the hold of a restored cluster. Without r.Force, it refuses while a node with tasks
-// is not ready, because these tasks would be started a second time on other nodes.
+// resume ends the hold of a restored cluster. Without r.Force, it refuses while a node that may
+// have tasks is not ready, because these tasks would be started a second time on other nodes.
 func (s *call) resume(ctx context.Context, r *api.ResumeRequest) (*api.ResumeReply, error) {
 	v, err := s.fresh(ctx)
 	if err != nil || !v.Held() {
@@ -29,9 +29,12 @@ func (s *call) resume(ctx context.Context, r *api.ResumeRequest) (*api.ResumeRep
 	}
 	absent := s.awaitApproved(ctx)
 	v = s.view()
-	busy := slices.DeleteFunc(slices.Clone(absent), func(n *api.Node) bool { return !slices.ContainsFunc(v.TasksByNode(n.Id), (*api.Task).Holds) })
+	busy := slices.DeleteFunc(slices.Clone(absent), func(n *api.Node) bool {
+		// A node without tasks may have got some after the backup.
+		return n.Availability != api.Availability_AVAILABILITY_ACTIVE && !slices.ContainsFunc(v.TasksByNode(n.Id), (*api.Task).Holds)
+	})
 	if len(busy) > 0 && !r.DryRun && !r.Force {
-		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, "resuming the cluster", "nodes with tasks are not ready, so their tasks would start again elsewhere: %s", someHosts(busy)),
+		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, "resuming the cluster", "some nodes are not ready, so their tasks would start again elsewhere: %s", someHosts(busy)),
 			"approve these nodes with `wardenctl node approve`, remove them with `wardenctl node rm --force`, or resume without them with --force")
 	}
 	reply := &api.ResumeReply{}

@@ -154,7 +154,7 @@ func recovery(v *store.View, states []*api.NodeState) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("the cluster was recovered: keep its old managers switched off until these nodes have reconnected or are removed: %s", strings.Join(names, ", "))}
+	return []string{fmt.Sprintf("the cluster was recovered or restored: keep its old managers switched off until these nodes have reconnected or are removed: %s", strings.Join(names, ", "))}
 }
 
 // pausedUpdates names the services whose update is paused, and gives the reason for the first one.

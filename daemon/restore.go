@@ -21,8 +21,8 @@ import (
 )
 
 // restoringFile exists while a restore writes. Until the key file exists, the folders identityDir
-// and raftDir then hold nothing but the restore's own files. Unlike unfinishedFile, it does not
-// give up the tasks of the host.
+// and raftDir then hold nothing but the restore's own files. Unlike unfinishedFile, this file does
+// not make the daemon stop the host's tasks.
 const restoringFile = "restoring"
 
 // Restoration holds the settings of `warden restore`.
@@ -74,7 +74,8 @@ func (r Restoration) Restore(ctx context.Context, file *backup.File, announce fu
 		return report, err
 	}
 	defer id.Key.Wipe()
-	err = cmp.Or(manager.CheckLost(ctx, old), ctx.Err())
+	dir := stateDir{r.StateDir, r.Logger}
+	err = cmp.Or(manager.CheckLost(ctx, old), dir.checkVacant(), ctx.Err())
 	if r.DryRun {
 		if err != nil {
 			report.Warnings = append(report.Warnings, "the restore would be refused, because "+err.Error())
@@ -84,7 +85,6 @@ func (r Restoration) Restore(ctx context.Context, file *backup.File, announce fu
 	if err != nil {
 		return report, err
 	}
-	dir := stateDir{r.StateDir, r.Logger}
 	if err := durable.MkdirPrivate(dir.path); err != nil {
 		return report, err
 	}
@@ -128,18 +128,25 @@ func (s stateDir) claim() (unlock func(), err error) {
 	if unlock, err = lockDir(s.file(lockFile)); err != nil {
 		return nil, err
 	}
-	err = s.settleRestore()
-	for _, name := range []string{identityDir, raftDir} {
-		if files, _ := os.ReadDir(s.file(name)); err == nil && len(files) > 0 {
-			err = warden.Hint(warden.Errorf(warden.CodeInitialized, "", "%s is not empty: this host is or was a node", s.file(name)),
-				"restore on another host. If this is a manager whose state is damaged, first move the folders "+s.file(identityDir)+" and "+s.file(raftDir)+" away")
-		}
-	}
-	if err != nil {
+	if err := cmp.Or(s.settleRestore(), s.checkVacant()); err != nil {
 		unlock()
 		return nil, err
 	}
 	return unlock, nil
+}
+
+// checkVacant returns CodeInitialized if the directory has the keys or the state of a node.
+func (s stateDir) checkVacant() error {
+	if s.has(restoringFile) && !s.has(keyFile) {
+		return nil
+	}
+	for _, name := range []string{identityDir, raftDir} {
+		if files, _ := os.ReadDir(s.file(name)); len(files) > 0 {
+			return warden.Hint(warden.Errorf(warden.CodeInitialized, "", "%s is not empty: this host is or was a node", s.file(name)),
+				"restore on another host. If this is a manager whose state is damaged, first move the folders "+s.file(identityDir)+" and "+s.file(raftDir)+" away")
+		}
+	}
+	return nil
 }
 
 func (s stateDir) writeRestored(host addresses, seed *store.Seed, file *backup.File, id autolock.Identity, to *autolock.Recipient) error {

@@ -2,6 +2,7 @@ package orchestrator
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -46,6 +47,12 @@ func Forecast(v *store.View, ready map[string]bool, live map[string][]*api.LiveT
 	}
 	for _, t := range v.PresentTasks() {
 		effect, reason := f.effectOn(t)
+		if effect != "" && v.Tombstone(t.NodeId).GetLeftBehind() {
+			reason = "the restore has left its node behind"
+		}
+		if effect == "replace" && v.Node(t.NodeId) == nil && len(maps.Collect(t.Volumes())) > 0 {
+			reason += "; the data of its volumes stays there"
+		}
 		if effect != "" {
 			add(t.Id, t.Name(), cmp.Or(f.planned[t.Id], t).NodeId, effect, reason)
 		} else if t.Holds() && t.DesiredState == api.TaskState_TASK_RUNNING {

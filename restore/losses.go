@@ -72,6 +72,9 @@ func (f *fate) lostChanges() string {
 		if only := settings[f.Kind]; slices.Contains(noise, name) || only != nil && !slices.Contains(only, name) {
 			continue
 		}
+		if on := f.value(name) != ""; name == "autolock" && on || name == "auto_unlock" && !on {
+			continue // The restore has repeated this change.
+		}
 		if values := f.fields[name]; len(values) > 0 && name != "labels" {
 			name += "=" + strings.Join(values, ",")
 		}
@@ -94,6 +97,18 @@ func (r *restorer) warn() {
 	}
 	if len(r.backup.VolumesByNode(self.Id)) > 0 {
 		add("%s had volumes, and a backup has no data of volumes. Unless this host has that data, their tasks start with empty volumes; `wardenctl volume ls` lists them", self.Hostname)
+	}
+	for _, n := range r.LeftBehind {
+		var names []string
+		for _, volume := range r.backup.VolumesByNode(n.Id) {
+			names = append(names, volume.Name)
+		}
+		if len(names) > 0 {
+			add("%s is left behind with the data of these volumes: %s. At the resume, their tasks start on other nodes with empty volumes, unless you scale their services to 0 first", n.Hostname, strings.Join(names, ", "))
+		}
+	}
+	if len(r.seed.View().Cluster().BackupRecipients) == 0 {
+		add("the backup keys were replaced after the backup, so the restored cluster has none. Run `wardenctl backup key`")
 	}
 	stolen := map[string][]string{} // the names of secrets, by node ID
 	for _, f := range r.Later.order {
@@ -120,6 +135,6 @@ func (r *restorer) warn() {
 
 // warnOfIssuer reports that the restore could not replace the issuing CA.
 func (r *restorer) warnOfIssuer(c *api.Cluster, cause error) {
-	r.Warnings = append(r.Warnings, fmt.Sprintf("the issuing CA of the backup is still in use (%v). Nodes refuse that CA if it was replaced after the backup. Once the daemon runs, %s",
+	r.Warnings = append(r.Warnings, fmt.Sprintf("the issuing CA of the backup is still in use (%v). Nodes refuse that CA if it was replaced after the backup. Start the daemon, then %s",
 		cause, c.HowToRotateIssuing()))
 }

@@ -96,7 +96,7 @@ func (r *restorer) suspendNodes() error {
 		}
 	}
 	if renewed > 0 {
-		r.Repeated = append(r.Repeated, fmt.Sprintf("recorded the new keys of %d of %d nodes", renewed, r.Waiting))
+		r.Repeated = append(r.Repeated, fmt.Sprintf("recorded the new key of each node that renewed its certificate (%d)", renewed))
 	}
 	slices.SortFunc(r.LeftBehind, func(a, b *api.Node) int { return cmp.Compare(a.Hostname, b.Hostname) })
 	return nil

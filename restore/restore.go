@@ -18,6 +18,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strconv"
 	"time"
 
 	"warden"
@@ -101,6 +102,18 @@ func NeedsUnlockKey(backup *store.View, later Later) bool {
 	return c.Autolock || later.of(api.Kind_KIND_CLUSTER, c.Id).value("autolock") != ""
 }
 
+// Split returns how the newest known unlock key was split, or zeros if that key was whole.
+func Split(backup *store.View, later Later) (shares, threshold int) {
+	c := backup.Cluster()
+	f := later.of(api.Kind_KIND_CLUSTER, c.Id)
+	if f.value("autolock") == "" {
+		return len(c.UnlockShares.GetDigests()), int(c.UnlockShares.GetThreshold())
+	}
+	shares, _ = strconv.Atoi(f.value("unlock_shares"))
+	threshold, _ = strconv.Atoi(f.value("unlock_threshold"))
+	return shares, threshold
+}
+
 // raiseVersion moves a backup of an older release to the rules of the only manager.
 func (r *restorer) raiseVersion() error {
 	c := api.Clone(r.seed.View().Cluster())
@@ -146,7 +159,7 @@ func (r *restorer) applyAll(ops []*api.Operation) error {
 func (r *restorer) takeOver(ctx context.Context) error {
 	v := r.seed.View()
 	c := api.Clone(v.Cluster())
-	// The backup of a held cluster knows no more about the nodes than the backup before it.
+	// A cluster that is still held keeps the KnownNs of its first restore.
 	if !v.Held() {
 		c.Restore = &api.Restore{Held: true, KnownNs: cmp.Or(r.Later.lastNs, r.backup.Time())}
 	}
@@ -180,6 +193,9 @@ func (r *restorer) repeatSettings(c *api.Cluster) {
 	f := r.Later.of(api.Kind_KIND_CLUSTER, c.Id)
 	if f == nil {
 		return
+	}
+	if !r.backup.Cluster().Autolock && f.value("autolock") != "" {
+		r.Repeated = append(r.Repeated, "turned autolock on")
 	}
 	if c.AutoUnlock && f.value("auto_unlock") == "" {
 		c.AutoUnlock = false

@@ -231,6 +231,7 @@ func TestTheExportRepeatsRemovalsAndListsTheRest(t *testing.T) {
 	edit(c, c.View().Cluster(), func(c *api.Cluster) { c.BackupRecipients = nil })
 
 	v, report := prepare(t, input(file, c.export(1)))
+	wantLines(t, report.Warnings, "the backup keys were replaced")
 	wantLines(t, report.Repeated, "removed service old", "removed secret gone", "removed operator bob", "removed the backup recipient")
 	wantLines(t, report.Lost, "cluster "+c.ID+" was changed: backup_recipients", "operator bob was created", "secret used was removed, but is back",
 		"secret rotated was rotated to version 2, and is back at version 1", "service again was removed and created again", "service web was changed: replicas=5, secrets")
@@ -329,4 +330,28 @@ func TestFormat1IsRestored(t *testing.T) {
 		"the secret opens":                         value.Len() == len("s3cret"),
 		"the audit log is whole":                   s.Audit().Check(t.Context()) == nil && s.Audit().Health().Missing() == 0,
 	})
+}
+
+func TestVolumesOfAManagerThatIsLeftBehindAreNamed(t *testing.T) {
+	c := newCluster(t)
+	other, db := c.join("m2", api.Role_ROLE_MANAGER), storetest.Mount(storetest.Service("db", warden.DefaultZone), "data")
+	c.do(store.Put(db, 0), store.Put(storetest.Placed(storetest.Task(db, 1), other.Id), 0))
+	_, report := prepare(t, input(c.backUp(), ""))
+	wantLines(t, report.Warnings, "m2 is left behind with the data of these volumes: data.")
+}
+
+func TestALaterSplitOfTheUnlockKeyIsRepeated(t *testing.T) {
+	c := newCluster(t)
+	file, to := c.backUp(), must(autolock.NewUnlockKey()).Recipient()
+	edit(c, c.View().Cluster(), func(c *api.Cluster) {
+		c.Autolock, c.UnlockRecipient, c.UnlockKeyId, c.LockGeneration, c.DekGeneration = true, to[:], to.KeyID(), 2, 2
+		c.UnlockShares = &api.KeyShares{KeyId: to.KeyID(), Threshold: 2, Digests: [][]byte{storetest.Hash(), storetest.Hash(), storetest.Hash()}}
+	})
+	in := input(file, c.export(1))
+	if shares, threshold := restore.Split(file.State.View(), in.Later); shares != 3 || threshold != 2 || !restore.NeedsUnlockKey(file.State.View(), in.Later) {
+		t.Errorf("Split() = %d, %d; want 3, 2 and an unlock key", shares, threshold)
+	}
+	in.Lock.Recipient = &to
+	_, report := prepare(t, in)
+	wantLines(t, append(report.Repeated, report.Lost...), "turned autolock on")
 }

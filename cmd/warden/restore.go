@@ -162,8 +162,8 @@ func (o *restoreOptions) newUnlockKey(cmd *cobra.Command, file *backup.File) (*k
 	if !restore.NeedsUnlockKey(v, o.host.Later) && !o.shares.Given() {
 		return nil, nil
 	}
-	if old := v.Cluster().GetUnlockShares(); old != nil && !o.shares.Given() {
-		for name, value := range map[string]int{"shares": len(old.Digests), "threshold": int(old.Threshold)} {
+	if shares, threshold := restore.Split(v, o.host.Later); shares > 0 && !o.shares.Given() {
+		for name, value := range map[string]int{"shares": shares, "threshold": threshold} {
 			if err := cmd.Flags().Set(name, strconv.Itoa(value)); err != nil {
 				return nil, fmt.Errorf("splitting the unlock key: %w", err)
 			}

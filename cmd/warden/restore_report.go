@@ -18,14 +18,19 @@ func (o *restoreOptions) writeReport(w io.Writer, file *backup.File, r restore.R
 	made := time.Unix(0, file.Manifest.TimeNs)
 	fmt.Fprintf(&b, "The backup of cluster %s was made at %s, %s ago.\n", file.Manifest.ClusterId, warden.FormatTime(made), max(0, time.Since(made)).Round(time.Second))
 	if later := o.host.Later; o.export != "" {
-		fmt.Fprintf(&b, "The export of the audit log continues the backup until %s. Later changes are lost without a trace.\n", warden.FormatTime(later.Signed))
+		fmt.Fprintf(&b, "The export of the audit log ends at %s. This report cannot list changes after that time.\n", warden.FormatTime(later.Signed))
 	} else {
-		r.Warnings = append(r.Warnings, "without --audit, all later changes are lost without a trace. Removed nodes are members again, and rotated secrets have their old values")
+		r.Warnings = append(r.Warnings, "without --audit, this report cannot list the changes since the backup. Removed nodes are members again, and rotated secrets have their old values")
 	}
 	if o.backup.root == "" {
 		r.Warnings = append(r.Warnings, "without --root, nothing proves that your cluster made this file")
 	}
 	fmt.Fprintf(&b, "This host takes the place of manager %s (%s), at %s.\n", printable(r.Self.Hostname), r.Self.Id, r.Self.Address)
+	if split := o.host.Lock.Shares; split != nil {
+		fmt.Fprintf(&b, "The manager gets a new unlock key in %d shares, of which any %d make the key.\n", len(split.Digests), split.Threshold)
+	} else if o.host.Lock.Recipient != nil {
+		b.WriteString("The manager gets a new unlock key, which is not split into shares.\n")
+	}
 	var behind []string
 	for _, n := range r.LeftBehind {
 		behind = append(behind, strings.TrimSpace(n.Hostname+"  "+n.Id+"  "+n.Address))

@@ -28,8 +28,8 @@ func nodeApproveCommand(c *cli) *cobra.Command {
 Approve a node only if you have started it yourself: whoever has an old copy of its disk can wait in its place. "wardenctl status" shows the address that
 it connects from. An approval is good for one renewal, within a day.
 
-After "warden restore", every node waits. Approve only nodes that were not removed after the backup. A node that has renewed its certificate
-since the backup shows as "Waiting (new key)", and --all skips it. Compare its key with "wardenctl status" on that host, and approve it by name.`,
+After "warden restore", every node waits. Approve only nodes that were not removed after the backup. A node whose key neither the backup
+nor the export knows shows as "Waiting (new key)", and --all skips it. Compare its key with "wardenctl status" on that host, and approve it by name.`,
 		Example: "  wardenctl node approve worker-1\n  wardenctl node approve --all",
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch {
@@ -71,8 +71,8 @@ since the backup shows as "Waiting (new key)", and --all skips it. Compare its k
 	return cmd
 }
 
-// approve approves one node. key may be nil. If the user has named the node, the approval then also
-// covers a key that the backup does not know.
+// approve approves one node. If key is nil and the user has named the node, approve also accepts
+// the new key with which the node waits.
 func (c *cli) approve(ctx context.Context, d *daemon, ref string, key []byte, named bool) (*api.ChangeReply, error) {
 	if key == nil {
 		reply, refusal := d.control.ApproveNode(ctx, &api.ReferenceRequest{Reference: ref})
@@ -122,7 +122,12 @@ func (c *cli) waiting(ctx context.Context, d *daemon) (ids []string, err error) 
 
 // noteWaiting says which nodes wait for an approval.
 func (c *cli) noteWaiting(nodes []*api.Line) {
-	for _, l := range nodes {
+	const shown = 10
+	for i, l := range nodes {
+		if i == shown {
+			fmt.Fprintf(c.stderr, "wardenctl: note: %s for approval\n", plural(len(nodes)-i, "more node waits", "more nodes wait"))
+			break
+		}
 		if n := l.GetObject().GetNode(); n.GetRestored() {
 			fmt.Fprintf(c.stderr, "wardenctl: note: node %s %s\n", clean(n.Hostname), clean(clusterhealth.WaitsAfterRestore(l.GetNode())))
 			continue

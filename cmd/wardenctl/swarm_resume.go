@@ -51,7 +51,7 @@ stop every task that is newer than the backup, and the cluster starts the tasks 
 		}),
 	}
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "list the tasks that would stop, start or change, and keep the cluster held")
-	cmd.Flags().BoolVar(&req.Force, "force", false, "resume even if nodes with tasks are not ready; other nodes take their tasks over")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "resume even if some nodes are not ready; other nodes take their tasks over")
 	return cmd
 }
 

@@ -202,6 +202,7 @@ func TestRestoreWithoutAnExport(t *testing.T) {
 	refused(restore+" --state-dir other", "managers of this cluster are up")
 	m.Kill()
 	refused(restore, "this host is or was a node")
+	shell(t, m, dir, restore+" --dry-run | grep 'would be refused.*is or was a node'")
 	refused("head -c -1 cluster.age >cut.age; warden restore -i key --state-dir other cut.age", "cut short")
 	refused(restore+" --state-dir other --as renewed", "is a worker")
 	shell(t, m, dir, restore+" --state-dir other --dry-run && test ! -e other")
@@ -217,6 +218,9 @@ func TestRestoreWithoutAnExport(t *testing.T) {
 	}
 	removed.Start()
 	testcluster.AwaitOutput(t, m, `removed Waiting\n`, nodes...)
+	if _, stderr, code := removed.Try("swarm", "join", "--token", m.Token("worker"), m.Address()); code == 0 || !strings.Contains(stderr, "only an operator") {
+		t.Fatalf("an approval by token = exit %d, %s; want a refusal", code, stderr)
+	}
 	refused("wardenctl node approve renewed --key "+strings.Repeat("0", 64), "waits with another key")
 	key := strings.TrimSpace(shell(t, renewed, dir, "wardenctl status 2>/dev/null | sed -n 's/^Key://p'"))
 	if out := shell(t, m, dir, "wardenctl node approve renewed"); len(key) != 64 || !strings.Contains(out, key) {
