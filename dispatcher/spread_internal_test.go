@@ -15,7 +15,7 @@ func TestOnlyAChangedSecretWakesSessions(t *testing.T) {
 	state, secret := storetest.New(t), storetest.Secret("password")
 	wakes := func(ops ...*api.Operation) bool {
 		storetest.Propose(t, state, ops...)
-		busy := &session{pusher: &pusher{}, seen: time.Now(), pushing: true}
+		busy := &session{pusher: &pusher{}, seen: time.Now(), feeding: true, pushing: true}
 		d := &Dispatcher{cfg: Config{Store: state}, sessions: map[string]*session{"node": busy}}
 		d.spread(store.Changes{Keys: []store.Key{{Kind: api.Kind_KIND_SECRET, ID: secret.Id}}})
 		return busy.again
