@@ -121,7 +121,10 @@ func TestNoCallChangesAnotherZone(t *testing.T) {
 			if c.in.pick(6) == 0 {
 				c.step()
 			} else {
-				c.do(c.limitedCall())
+				// step repeats the last call of the list, and expects that nothing has happened
+				// since.
+				c.calls = append(c.calls, c.limitedCall())
+				c.do(c.calls[len(c.calls)-1])
 			}
 		}
 		runs++
