@@ -41,7 +41,7 @@ func TestCommonRules(t *testing.T) {
 		"one is of before":     {map[string]liveness.Report{"a": fresh(2), "b": fresh(1)}, 1},
 		"one has not reported": {map[string]liveness.Report{"a": fresh(2)}, 0},
 		"one is down":          {map[string]liveness.Report{"a": fresh(2), "b": {At: now.Add(-time.Minute), ApplyVersion: 2}}, 0},
-		"both are newer":       {map[string]liveness.Report{"a": fresh(9), "b": fresh(9)}, warden.ApplyVersion},
+		"both are newer":       {map[string]liveness.Report{"a": fresh(warden.ApplyVersion + 1), "b": fresh(warden.ApplyVersion + 1)}, warden.ApplyVersion},
 	} {
 		reported := func(id string) (liveness.Report, bool) { r, ok := c.reports[id]; return r, ok }
 		if got := commonRules([]*api.Node{{Id: "a"}, {Id: "b"}}, reported, now); got != c.want {
