@@ -65,6 +65,9 @@ func (l *Later) of(kind api.Kind, id string) *fate { return l.objects[store.Key{
 // backup or leaves a gap.
 func ReadLater(r io.Reader, backup *store.View, keys []audit.Key) (Later, error) {
 	c, tree := backup.Cluster(), backup.AuditTree()
+	if len(c.AuditKeys) == 0 {
+		return Later{}, warden.Errorf(warden.CodeCorrupt, "", "the backup has no audit key")
+	}
 	own, err := audit.ParseKey(c.AuditKeys[len(c.AuditKeys)-1].GetVerifier())
 	if err != nil {
 		return Later{}, err

@@ -280,6 +280,10 @@ func TestWhichExportsContinueABackup(t *testing.T) {
 	if _, err := restore.ReadLater(strings.NewReader(whole), forked.State.View(), nil); warden.CodeOf(err) != warden.CodeCorrupt {
 		t.Errorf("ReadLater(of another history) = %v, want corrupt", err)
 	}
+	keyless := storetest.New(t, store.Wrap(storetest.Cluster(c.ID))).View()
+	if _, err := restore.ReadLater(strings.NewReader(whole), keyless, nil); warden.CodeOf(err) != warden.CodeCorrupt {
+		t.Errorf("ReadLater(for a backup without an audit key) = %v, want corrupt", err)
+	}
 	in := input(file, "")
 	in.Later = must(restore.ReadLater(strings.NewReader(c.export(1)), file.State.View(), newKey))
 	if v, _ := prepare(t, in); v.Cluster().AuditEpoch != 2 {
