@@ -79,15 +79,13 @@ func writeRecovered(w io.Writer, r daemon.Recovered, dryRun bool, now time.Time)
 	fmt.Fprintf(&b, "This manager's state ends with index %d. Its last change was made at %s, %s ago.\n", r.Index, warden.FormatTime(r.Time), max(0, now.Sub(r.Time)).Round(time.Second))
 	if dryRun {
 		b.WriteString("Later changes by other managers are missing and would be lost.\n")
-		list(&b, "\nManagers that would be removed:", r.Gone)
+		section(&b, "Managers that would be removed:", nodeLines(r.Gone))
 		b.WriteString("\nNothing was changed.\n")
 		return flush(w, &b)
 	}
 	b.WriteString("Later changes by other managers are lost. A node that has joined or renewed its certificate since then may have to join again.\n")
-	list(&b, "\nRemoved these managers. Keep them off until every node has reconnected:", r.Gone)
-	if len(r.Nodes) > 0 {
-		list(&b, "\nNodes that have not reconnected yet (`wardenctl status` shows which are left):", r.Nodes)
-	}
+	section(&b, "Removed these managers. Keep them off until every node has reconnected:", nodeLines(r.Gone))
+	section(&b, "Nodes that have not reconnected yet (`wardenctl status` shows which are left):", nodeLines(r.Nodes))
 	b.WriteString(`
 Next:
   start the daemon of this manager
@@ -98,11 +96,12 @@ Next:
 	return flush(w, &b)
 }
 
-func list(b *strings.Builder, title string, nodes []*api.Node) {
-	fmt.Fprintln(b, title)
+// nodeLines returns the host name, the ID and the address of each node.
+func nodeLines(nodes []*api.Node) (lines []string) {
 	for _, n := range nodes {
-		fmt.Fprintf(b, "  %s\n", strings.TrimSpace(fmt.Sprintf("%s  %s  %s", n.GetHostname(), n.GetId(), n.GetAddress())))
+		lines = append(lines, strings.TrimSpace(n.GetHostname()+"  "+n.GetId()+"  "+n.GetAddress()))
 	}
+	return lines
 }
 
 func flush(w io.Writer, b *strings.Builder) error {

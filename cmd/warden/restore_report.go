@@ -31,13 +31,9 @@ func (o *restoreOptions) writeReport(w io.Writer, file *backup.File, r restore.R
 	} else if o.host.Lock.Recipient != nil {
 		b.WriteString("The manager gets a new unlock key, which is not split into shares.\n")
 	}
-	var behind []string
-	for _, n := range r.LeftBehind {
-		behind = append(behind, strings.TrimSpace(n.Hostname+"  "+n.Id+"  "+n.Address))
-	}
 	section(&b, "Repeated from the audit log:", r.Repeated)
 	section(&b, "Lost since the backup:", r.Lost)
-	section(&b, "Left behind. Keep these hosts off, or run `wardenctl swarm leave --force` on them:", behind)
+	section(&b, "Left behind. Keep these hosts off, or run `wardenctl swarm leave --force` on them:", nodeLines(r.LeftBehind))
 	section(&b, "Warnings:", r.Warnings)
 	return flush(w, &b)
 }
