@@ -716,7 +716,7 @@ func (x *UnlockReply) GetProgress() *UnlockProgress {
 type UnlockProgress struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Numbers []uint32               `protobuf:"varint,1,rep,packed,name=numbers,proto3" json:"numbers,omitempty"`
-	// How many shares make the key, or 0 if the manager does not know of shares.
+	// The number of shares that unlock the manager. It is 0 if the manager has no record of shares.
 	Threshold uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
 	// How much longer the manager keeps the shares.
 	KeptForNs     int64 `protobuf:"varint,3,opt,name=kept_for_ns,json=keptForNs,proto3" json:"kept_for_ns,omitempty"`

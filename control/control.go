@@ -69,8 +69,7 @@ type Config struct {
 	// Explain reports which nodes would accept a task of the service. It may be nil.
 	Explain func(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Service) []*api.NodeVerdict
 	// Forecast reports what the end of the hold would do to the tasks, and which ready nodes have
-	// not listed their tasks. If the field is nil, Resume
-	// reports no effects.
+	// not listed their tasks. If the field is nil, Resume reports no effects.
 	Forecast func(ctx context.Context, v *store.View) (effects *api.ResumeReply, silent []*api.Node)
 	// Reconcile brings the records of the tasks up to date once, while the cluster is held. The
 	// field may be nil.

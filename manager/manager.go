@@ -466,7 +466,8 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 		if !m.awaitResume(ctx) {
 			return nil
 		}
-		// These parts would remove images, nodes and tasks on the basis of an outdated state.
+		// The loops below remove images, nodes and tasks. They start only after the hold, because
+		// the state of a restored cluster may be outdated until then.
 		g.Go(func() error { m.tidyImages(ctx); return nil })
 		g.Go(func() error { m.endRotations(ctx); return nil })
 		return m.newOrchestrator().Run(ctx)

@@ -60,8 +60,8 @@ func resultError(r *api.Result) error {
 	return &warden.Error{Code: warden.Code(r.GetCode()), Err: errors.New(r.GetText()), HintText: r.GetHint()}
 }
 
-// Batches splits operations into groups that each fit into a command of warden.CommandBytes,
-// however large the single operations are.
+// Batches splits operations into groups that each fit into a command of warden.CommandBytes.
+// An operation that is too large for a group gets a group of its own.
 func Batches(ops []*api.Operation) (out [][]*api.Operation) {
 	start, size := 0, 0
 	for i, op := range ops {

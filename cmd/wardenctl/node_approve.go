@@ -28,8 +28,8 @@ func nodeApproveCommand(c *cli) *cobra.Command {
 Approve a node only if you have started it yourself: whoever has an old copy of its disk can wait in its place. "wardenctl status" shows the address that
 it connects from. An approval is good for one renewal, within a day.
 
-After "warden restore", every node waits. Approve only nodes that were not removed after the backup. A node whose key neither the backup
-nor the export knows shows as "Waiting (new key)", and --all skips it. Compare its key with "wardenctl status" on that host, and approve it by name.`,
+After "warden restore", every node waits. Approve only nodes that were not removed after the backup. A node shows as "Waiting (new key)"
+if its key is in neither the backup nor the export. --all skips such a node. Compare its key with "wardenctl status" on that host, and approve it by name.`,
 		Example: "  wardenctl node approve worker-1\n  wardenctl node approve --all",
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch {
