@@ -175,3 +175,21 @@ const (
 	// BackupRecipientBytes bounds the text of one such key. A post-quantum key takes 1,959 bytes.
 	BackupRecipientBytes = 4096
 )
+
+// The identities of tasks. IdentityTTLMin depends on the build.
+const (
+	IdentityDir    = "/run/identity"           // where a task finds its identity
+	IdentitySocket = IdentityDir + "/api.sock" // the task's socket of the SPIFFE Workload API
+
+	IdentityTTL        = 72 * time.Hour // default lifetime of an SVID; it is renewed after a third
+	IdentityTTLMax     = 30 * 24 * time.Hour
+	IdentityOverlap    = 24 * time.Hour // default time for outsiders to fetch a new bundle
+	IdentityOverlapMax = 90 * 24 * time.Hour
+	IdentityDNSMax     = 100 // further DNS names in one certificate
+	IdentityBundleMax  = 8   // CAs in the trust bundle
+	IdentityBatchMax   = 256 // keys or SVIDs in one message between a node and a manager
+
+	ExternalTTL    = 30 * 24 * time.Hour // default lifetime of a certificate for an outside host
+	ExternalTTLMax = 366 * 24 * time.Hour
+	ExternalsMax   = 1_000 // outside hosts with an unexpired certificate
+)

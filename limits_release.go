@@ -27,3 +27,6 @@ const (
 	SnapshotThreshold = 2048
 	SnapshotTrailing  = 10240
 )
+
+// IdentityTTLMin is the shortest lifetime of a task's SVID that an operator may set.
+const IdentityTTLMin = 10 * time.Minute

@@ -23,3 +23,6 @@ const (
 	SnapshotThreshold = 64
 	SnapshotTrailing  = 32
 )
+
+// IdentityTTLMin is short in the test build, so that one test can see several renewals.
+const IdentityTTLMin = 6 * time.Second

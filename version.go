@@ -8,7 +8,7 @@ package warden
 // effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
 // that writes a field or a value that an older rule would refuse or ignore must check that version
 // too. The leader raises the version in the record when every manager supports the new one.
-const ApplyVersion = 10
+const ApplyVersion = 11
 
 // Each constant is the first apply version that has a feature. In a cluster with a lower version,
 // an operator's request for the feature is refused. A node that knows only a lower version does not
@@ -120,4 +120,9 @@ const (
 	BackupVersion = 10
 	// RestoreVersion adds the restore from a backup, and the hold that follows a restore.
 	RestoreVersion = 10
+
+	// IdentityVersion adds the identities of tasks, and the workload CA that signs them.
+	IdentityVersion = 11
+	// GenerateVersion adds secrets whose values the leader generates.
+	GenerateVersion = 11
 )

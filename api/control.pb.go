@@ -1086,7 +1086,9 @@ type NodeState struct {
 	// The reason why the last certificate renewal in the node's session failed.
 	RenewError string `protobuf:"bytes,22,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"`
 	// If the node waits after a restore with a key that its record lacks, the hash of that key.
-	NewKey        []byte `protobuf:"bytes,130,opt,name=new_key,json=newKey,proto3" json:"new_key,omitempty"`
+	NewKey []byte `protobuf:"bytes,130,opt,name=new_key,json=newKey,proto3" json:"new_key,omitempty"`
+	// Absent unless the node has reported on the identities of its tasks.
+	Identity      *IdentityState `protobuf:"bytes,140,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1240,6 +1242,13 @@ func (x *NodeState) GetNewKey() []byte {
 	return nil
 }
 
+func (x *NodeState) GetIdentity() *IdentityState {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
+}
+
 type ChangeReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1382,7 +1391,11 @@ type UpdateClusterRequest struct {
 	// How long audit records are kept. 0 keeps the current value.
 	AuditRetentionNs int64 `protobuf:"varint,7,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
 	// Like UpdateNodeRequest.version, for the cluster's record.
-	Version       uint64 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint64 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"`
+	// The trust domain of the tasks' identities. Empty keeps the current value.
+	TrustDomain string `protobuf:"bytes,140,opt,name=trust_domain,json=trustDomain,proto3" json:"trust_domain,omitempty"`
+	// The lifetime of the tasks' SVIDs. 0 keeps the current value.
+	IdentityTtlNs int64 `protobuf:"varint,141,opt,name=identity_ttl_ns,json=identityTtlNs,proto3" json:"identity_ttl_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1483,6 +1496,20 @@ func (x *UpdateClusterRequest) GetAuditRetentionNs() int64 {
 func (x *UpdateClusterRequest) GetVersion() uint64 {
 	if x != nil {
 		return x.Version
+	}
+	return 0
+}
+
+func (x *UpdateClusterRequest) GetTrustDomain() string {
+	if x != nil {
+		return x.TrustDomain
+	}
+	return ""
+}
+
+func (x *UpdateClusterRequest) GetIdentityTtlNs() int64 {
+	if x != nil {
+		return x.IdentityTtlNs
 	}
 	return 0
 }
@@ -2514,9 +2541,12 @@ type UpdateZoneRequest struct {
 	// If absent, the setting is unchanged.
 	ExecForbidden *bool `protobuf:"varint,20,opt,name=exec_forbidden,json=execForbidden,proto3,oneof" json:"exec_forbidden,omitempty"`
 	// If absent, the setting is unchanged. See TaskPolicy.read_api.
-	ReadApi       *bool `protobuf:"varint,21,opt,name=read_api,json=readApi,proto3,oneof" json:"read_api,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReadApi *bool `protobuf:"varint,21,opt,name=read_api,json=readApi,proto3,oneof" json:"read_api,omitempty"`
+	// See TaskPolicy.identity_dns. Removals are applied before identity_dns_add.
+	IdentityDnsRemove []string `protobuf:"bytes,22,rep,name=identity_dns_remove,json=identityDnsRemove,proto3" json:"identity_dns_remove,omitempty"`
+	IdentityDnsAdd    []string `protobuf:"bytes,23,rep,name=identity_dns_add,json=identityDnsAdd,proto3" json:"identity_dns_add,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *UpdateZoneRequest) Reset() {
@@ -2652,6 +2682,20 @@ func (x *UpdateZoneRequest) GetReadApi() bool {
 		return *x.ReadApi
 	}
 	return false
+}
+
+func (x *UpdateZoneRequest) GetIdentityDnsRemove() []string {
+	if x != nil {
+		return x.IdentityDnsRemove
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetIdentityDnsAdd() []string {
+	if x != nil {
+		return x.IdentityDnsAdd
+	}
+	return nil
 }
 
 type CreateNetworkRequest struct {
@@ -3874,8 +3918,10 @@ type CreateSecretRequest struct {
 	Data   []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
 	// See Secret.template_driver. Managers before apply version 6 ignore this field.
 	TemplateDriver string `protobuf:"bytes,5,opt,name=template_driver,json=templateDriver,proto3" json:"template_driver,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// If set, the leader generates the value, and data must be empty. Requires apply version 11.
+	Generate      *SecretRecipe `protobuf:"bytes,6,opt,name=generate,proto3" json:"generate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateSecretRequest) Reset() {
@@ -3941,6 +3987,13 @@ func (x *CreateSecretRequest) GetTemplateDriver() string {
 		return x.TemplateDriver
 	}
 	return ""
+}
+
+func (x *CreateSecretRequest) GetGenerate() *SecretRecipe {
+	if x != nil {
+		return x.Generate
+	}
+	return nil
 }
 
 type LogInRequest struct {
@@ -4016,9 +4069,11 @@ func (x *LogInRequest) GetData() []byte {
 }
 
 type RotateSecretRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reference     string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
-	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
+	Data      []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	// See CreateSecretRequest.generate.
+	Generate      *SecretRecipe `protobuf:"bytes,3,opt,name=generate,proto3" json:"generate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4063,6 +4118,13 @@ func (x *RotateSecretRequest) GetReference() string {
 func (x *RotateSecretRequest) GetData() []byte {
 	if x != nil {
 		return x.Data
+	}
+	return nil
+}
+
+func (x *RotateSecretRequest) GetGenerate() *SecretRecipe {
+	if x != nil {
+		return x.Generate
 	}
 	return nil
 }
@@ -4577,8 +4639,10 @@ type StatusReply struct {
 	DataPathPort uint32 `protobuf:"varint,40,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
 	// How long the audit log keeps a record, or 0 if the cluster has no audit log yet.
 	AuditRetentionNs int64 `protobuf:"varint,85,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The earliest expiry of a task's SVID that a node has reported, or 0.
+	IdentityExpiresNs int64 `protobuf:"varint,140,opt,name=identity_expires_ns,json=identityExpiresNs,proto3" json:"identity_expires_ns,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StatusReply) Reset() {
@@ -4803,6 +4867,13 @@ func (x *StatusReply) GetDataPathPort() uint32 {
 func (x *StatusReply) GetAuditRetentionNs() int64 {
 	if x != nil {
 		return x.AuditRetentionNs
+	}
+	return 0
+}
+
+func (x *StatusReply) GetIdentityExpiresNs() int64 {
+	if x != nil {
+		return x.IdentityExpiresNs
 	}
 	return 0
 }
@@ -5232,8 +5303,10 @@ type NodeFacts struct {
 	Connects bool `protobuf:"varint,20,opt,name=connects,proto3" json:"connects,omitempty"`
 	// True if the node's network currently has a problem.
 	NetworkTrouble bool `protobuf:"varint,21,opt,name=network_trouble,json=networkTrouble,proto3" json:"network_trouble,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The earliest expiry among the SVIDs of this node's tasks, or 0 if they have none.
+	IdentityExpiresNs int64 `protobuf:"varint,140,opt,name=identity_expires_ns,json=identityExpiresNs,proto3" json:"identity_expires_ns,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NodeFacts) Reset() {
@@ -5369,6 +5442,13 @@ func (x *NodeFacts) GetNetworkTrouble() bool {
 		return x.NetworkTrouble
 	}
 	return false
+}
+
+func (x *NodeFacts) GetIdentityExpiresNs() int64 {
+	if x != nil {
+		return x.IdentityExpiresNs
+	}
+	return 0
 }
 
 // ManagerFacts describes the activity of one manager.
@@ -6031,9 +6111,11 @@ type LeaderFacts struct {
 	NodesUnknown      uint64 `protobuf:"varint,5,opt,name=nodes_unknown,json=nodesUnknown,proto3" json:"nodes_unknown,omitempty"`
 	ManagersReachable uint64 `protobuf:"varint,6,opt,name=managers_reachable,json=managersReachable,proto3" json:"managers_reachable,omitempty"`
 	// The number of nodes with an active alarm.
-	Alarms        uint64 `protobuf:"varint,7,opt,name=alarms,proto3" json:"alarms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Alarms uint64 `protobuf:"varint,7,opt,name=alarms,proto3" json:"alarms,omitempty"`
+	// The earliest expiry of a task's SVID that a node has reported, or 0.
+	IdentityExpiresNs int64 `protobuf:"varint,140,opt,name=identity_expires_ns,json=identityExpiresNs,proto3" json:"identity_expires_ns,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *LeaderFacts) Reset() {
@@ -6111,6 +6193,13 @@ func (x *LeaderFacts) GetManagersReachable() uint64 {
 func (x *LeaderFacts) GetAlarms() uint64 {
 	if x != nil {
 		return x.Alarms
+	}
+	return 0
+}
+
+func (x *LeaderFacts) GetIdentityExpiresNs() int64 {
+	if x != nil {
+		return x.IdentityExpiresNs
 	}
 	return 0
 }
@@ -6612,7 +6701,7 @@ var File_control_proto protoreflect.FileDescriptor
 const file_control_proto_rawDesc = "" +
 	"\n" +
 	"\rcontrol.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
-	"exec.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
+	"exec.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"node.proto\"\x99\x01\n" +
 	"\vListRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x1e\n" +
@@ -6686,7 +6775,7 @@ const file_control_proto_rawDesc = "" +
 	"\bversions\x18\x01 \x01(\rR\bversions\x12\x1a\n" +
 	"\bservices\x18\x02 \x01(\rR\bservices\x12\x14\n" +
 	"\x05names\x18\x03 \x03(\tR\x05names\x12\x14\n" +
-	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xc6\x04\n" +
+	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xfd\x04\n" +
 	"\tNodeState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12/\n" +
 	"\bliveness\x18\x02 \x01(\x0e2\x13.warden.v1.LivenessR\bliveness\x12'\n" +
@@ -6710,7 +6799,8 @@ const file_control_proto_rawDesc = "" +
 	"zone_tasks\x18\x15 \x01(\rR\tzoneTasks\x12\x1f\n" +
 	"\vrenew_error\x18\x16 \x01(\tR\n" +
 	"renewError\x12\x18\n" +
-	"\anew_key\x18\x82\x01 \x01(\fR\x06newKey\"\x92\x01\n" +
+	"\anew_key\x18\x82\x01 \x01(\fR\x06newKey\x125\n" +
+	"\bidentity\x18\x8c\x01 \x01(\v2\x18.warden.v1.IdentityStateR\bidentity\"\x92\x01\n" +
 	"\vChangeReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -6718,7 +6808,7 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\xe7\x03\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\xb4\x04\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
@@ -6730,7 +6820,9 @@ const file_control_proto_rawDesc = "" +
 	"\x12placement_strategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategy\x12$\n" +
 	"\x0edata_path_port\x18\x06 \x01(\rR\fdataPathPort\x12,\n" +
 	"\x12audit_retention_ns\x18\a \x01(\x03R\x10auditRetentionNs\x12\x18\n" +
-	"\aversion\x18\b \x01(\x04R\aversionB\v\n" +
+	"\aversion\x18\b \x01(\x04R\aversion\x12\"\n" +
+	"\ftrust_domain\x18\x8c\x01 \x01(\tR\vtrustDomain\x12'\n" +
+	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNsB\v\n" +
 	"\t_autolockB\x0e\n" +
 	"\f_auto_unlock\"~\n" +
 	"\x16RotateUnlockKeyRequest\x12)\n" +
@@ -6817,7 +6909,7 @@ const file_control_proto_rawDesc = "" +
 	"host_ports\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
 	"\vtask_policy\x18\x04 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
-	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\"\x96\x06\n" +
+	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\"\xf0\x06\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x129\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bH\x00R\x14hostNetworkForbidden\x88\x01\x01\x12?\n" +
@@ -6835,7 +6927,9 @@ const file_control_proto_rawDesc = "" +
 	"\x10offline_limit_ns\x18\f \x01(\x03H\x01R\x0eofflineLimitNs\x88\x01\x01\x12*\n" +
 	"\x0esetuid_allowed\x18\r \x01(\bH\x02R\rsetuidAllowed\x88\x01\x01\x12*\n" +
 	"\x0eexec_forbidden\x18\x14 \x01(\bH\x03R\rexecForbidden\x88\x01\x01\x12\x1e\n" +
-	"\bread_api\x18\x15 \x01(\bH\x04R\areadApi\x88\x01\x01B\x19\n" +
+	"\bread_api\x18\x15 \x01(\bH\x04R\areadApi\x88\x01\x01\x12.\n" +
+	"\x13identity_dns_remove\x18\x16 \x03(\tR\x11identityDnsRemove\x12(\n" +
+	"\x10identity_dns_add\x18\x17 \x03(\tR\x0eidentityDnsAddB\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
 	"\x0f_setuid_allowedB\x11\n" +
@@ -6924,13 +7018,14 @@ const file_control_proto_rawDesc = "" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
 	"\x04hint\x18\x03 \x01(\tR\x04hint\x12\x14\n" +
 	"\x05field\x18\x04 \x01(\tR\x05field\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\rR\x05index\"\xfb\x01\n" +
+	"\x05index\x18\x05 \x01(\rR\x05index\"\xb0\x02\n" +
 	"\x13CreateSecretRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12B\n" +
 	"\x06labels\x18\x02 \x03(\v2*.warden.v1.CreateSecretRequest.LabelsEntryR\x06labels\x12\x14\n" +
 	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x12'\n" +
-	"\x0ftemplate_driver\x18\x05 \x01(\tR\x0etemplateDriver\x1a9\n" +
+	"\x0ftemplate_driver\x18\x05 \x01(\tR\x0etemplateDriver\x123\n" +
+	"\bgenerate\x18\x06 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
@@ -6938,10 +7033,11 @@ const file_control_proto_rawDesc = "" +
 	"\bregistry\x18\x01 \x01(\tR\bregistry\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
 	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\"G\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"|\n" +
 	"\x13RotateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\x8d\x01\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\x123\n" +
+	"\bgenerate\x18\x03 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\"\x8d\x01\n" +
 	"\x11RotateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -6979,7 +7075,7 @@ const file_control_proto_rawDesc = "" +
 	"\fservice_name\x18\x02 \x01(\tR\vserviceName\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\x04R\x04slot\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\tR\x05state\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xf1\a\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xa2\b\n" +
 	"\vStatusReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -7011,7 +7107,8 @@ const file_control_proto_rawDesc = "" +
 	"\x16services_network_unset\x18\x18 \x01(\rR\x14servicesNetworkUnset\x12#\n" +
 	"\raddress_pools\x18\x19 \x03(\tR\faddressPools\x12$\n" +
 	"\x0edata_path_port\x18( \x01(\rR\fdataPathPort\x12,\n" +
-	"\x12audit_retention_ns\x18U \x01(\x03R\x10auditRetentionNs\"\xfa\x01\n" +
+	"\x12audit_retention_ns\x18U \x01(\x03R\x10auditRetentionNs\x12/\n" +
+	"\x13identity_expires_ns\x18\x8c\x01 \x01(\x03R\x11identityExpiresNs\"\xfa\x01\n" +
 	"\x05Facts\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12(\n" +
@@ -7038,7 +7135,7 @@ const file_control_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\";\n" +
 	"\vReasonCount\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\x04R\x05count\"\xb8\x04\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\"\xe9\x04\n" +
 	"\tNodeFacts\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1d\n" +
@@ -7057,7 +7154,8 @@ const file_control_proto_rawDesc = "" +
 	" \x03(\v2\x14.warden.v1.TaskCountR\x05tasks\x123\n" +
 	"\binstalls\x18\v \x03(\v2\x17.warden.v1.RenewalCountR\binstalls\x12\x1a\n" +
 	"\bconnects\x18\x14 \x01(\bR\bconnects\x12'\n" +
-	"\x0fnetwork_trouble\x18\x15 \x01(\bR\x0enetworkTrouble\"\xf4\x05\n" +
+	"\x0fnetwork_trouble\x18\x15 \x01(\bR\x0enetworkTrouble\x12/\n" +
+	"\x13identity_expires_ns\x18\x8c\x01 \x01(\x03R\x11identityExpiresNs\"\xf4\x05\n" +
 	"\fManagerFacts\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\bR\x05lease\x123\n" +
@@ -7134,7 +7232,7 @@ const file_control_proto_rawDesc = "" +
 	"\x05tasks\x18\x15 \x03(\v2\x14.warden.v1.TaskCountR\x05tasks\x122\n" +
 	"\bunplaced\x18\x16 \x03(\v2\x16.warden.v1.ReasonCountR\bunplaced\x12$\n" +
 	"\x0elast_backup_ns\x18x \x01(\x03R\flastBackupNs\x12+\n" +
-	"\x11backup_recipients\x18y \x01(\x04R\x10backupRecipients\"\x89\x02\n" +
+	"\x11backup_recipients\x18y \x01(\x04R\x10backupRecipients\"\xba\x02\n" +
 	"\vLeaderFacts\x122\n" +
 	"\bmanagers\x18\x01 \x03(\v2\x16.warden.v1.ManagerLockR\bmanagers\x12\x1a\n" +
 	"\bsessions\x18\x02 \x01(\x04R\bsessions\x12\x1f\n" +
@@ -7144,7 +7242,8 @@ const file_control_proto_rawDesc = "" +
 	"nodes_down\x18\x04 \x01(\x04R\tnodesDown\x12#\n" +
 	"\rnodes_unknown\x18\x05 \x01(\x04R\fnodesUnknown\x12-\n" +
 	"\x12managers_reachable\x18\x06 \x01(\x04R\x11managersReachable\x12\x16\n" +
-	"\x06alarms\x18\a \x01(\x04R\x06alarms\"\x90\x01\n" +
+	"\x06alarms\x18\a \x01(\x04R\x06alarms\x12/\n" +
+	"\x13identity_expires_ns\x18\x8c\x01 \x01(\x03R\x11identityExpiresNs\"\x90\x01\n" +
 	"\vManagerLock\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -7198,7 +7297,7 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\x86$\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xf7%\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -7273,7 +7372,10 @@ const file_control_proto_rawDesc = "" +
 	"CheckAudit\x12\x1c.warden.v1.CheckAuditRequest\x1a\x1a.warden.v1.CheckAuditReply\x12R\n" +
 	"\x12AddBackupRecipient\x12$.warden.v1.AddBackupRecipientRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
 	"\x15RemoveBackupRecipient\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12C\n" +
-	"\fCreateBackup\x12\x16.warden.v1.BackupInput\x1a\x17.warden.v1.BackupOutput(\x010\x01B\fZ\n" +
+	"\fCreateBackup\x12\x16.warden.v1.BackupInput\x1a\x17.warden.v1.BackupOutput(\x010\x01\x12R\n" +
+	"\x0eIdentityStatus\x12 .warden.v1.IdentityStatusRequest\x1a\x1e.warden.v1.IdentityStatusReply\x12J\n" +
+	"\x0eRotateIdentity\x12 .warden.v1.RotateIdentityRequest\x1a\x16.warden.v1.ChangeReply\x12O\n" +
+	"\rIssueIdentity\x12\x1f.warden.v1.IssueIdentityRequest\x1a\x1d.warden.v1.IssueIdentityReplyB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -7380,47 +7482,54 @@ var file_control_proto_goTypes = []any{
 	(Kind)(0),                         // 86: warden.v1.Kind
 	(*Object)(nil),                    // 87: warden.v1.Object
 	(*KeyProtection)(nil),             // 88: warden.v1.KeyProtection
-	(*KeyShares)(nil),                 // 89: warden.v1.KeyShares
-	(PlacementStrategy)(0),            // 90: warden.v1.PlacementStrategy
-	(RootPlace)(0),                    // 91: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 92: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 93: warden.v1.RootChain
-	(Role)(0),                         // 94: warden.v1.Role
-	(Availability)(0),                 // 95: warden.v1.Availability
-	(*Exposure)(nil),                  // 96: warden.v1.Exposure
-	(*HostPort)(nil),                  // 97: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 98: warden.v1.TaskPolicy
-	(Confinement)(0),                  // 99: warden.v1.Confinement
-	(*NetworkFinding)(nil),            // 100: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 101: warden.v1.ServiceSpec
-	(*ResumeRequest)(nil),             // 102: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 103: warden.v1.ApproveKeyRequest
-	(*ExecInput)(nil),                 // 104: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 105: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 106: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 107: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 108: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 109: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 110: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 111: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 112: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 113: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 114: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 115: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 116: warden.v1.BackupInput
-	(*ResumeReply)(nil),               // 117: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 118: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 119: warden.v1.LogChunk
-	(*ExecOutput)(nil),                // 120: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 121: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 122: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 123: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 124: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 125: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 126: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 127: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 128: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 129: warden.v1.BackupOutput
+	(*IdentityState)(nil),             // 89: warden.v1.IdentityState
+	(*KeyShares)(nil),                 // 90: warden.v1.KeyShares
+	(PlacementStrategy)(0),            // 91: warden.v1.PlacementStrategy
+	(RootPlace)(0),                    // 92: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 93: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 94: warden.v1.RootChain
+	(Role)(0),                         // 95: warden.v1.Role
+	(Availability)(0),                 // 96: warden.v1.Availability
+	(*Exposure)(nil),                  // 97: warden.v1.Exposure
+	(*HostPort)(nil),                  // 98: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 99: warden.v1.TaskPolicy
+	(Confinement)(0),                  // 100: warden.v1.Confinement
+	(*NetworkFinding)(nil),            // 101: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 102: warden.v1.ServiceSpec
+	(*SecretRecipe)(nil),              // 103: warden.v1.SecretRecipe
+	(*ResumeRequest)(nil),             // 104: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 105: warden.v1.ApproveKeyRequest
+	(*ExecInput)(nil),                 // 106: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 107: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 108: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 109: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 110: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 111: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 112: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 113: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 114: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 115: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 116: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 117: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 118: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 119: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 120: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 121: warden.v1.IssueIdentityRequest
+	(*ResumeReply)(nil),               // 122: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 123: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 124: warden.v1.LogChunk
+	(*ExecOutput)(nil),                // 125: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 126: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 127: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 128: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 129: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 130: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 131: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 132: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 133: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 134: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 135: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 136: warden.v1.IssueIdentityReply
 }
 var file_control_proto_depIdxs = []int32{
 	86,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -7439,206 +7548,215 @@ var file_control_proto_depIdxs = []int32{
 	0,   // 13: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
 	88,  // 14: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
 	1,   // 15: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	89,  // 16: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	90,  // 17: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	89,  // 18: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	91,  // 19: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	92,  // 20: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	93,  // 21: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	94,  // 22: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	95,  // 23: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	80,  // 24: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	94,  // 25: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	94,  // 26: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	96,  // 27: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	97,  // 28: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	98,  // 29: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	97,  // 30: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	97,  // 31: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	99,  // 32: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	81,  // 33: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	82,  // 34: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	36,  // 35: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	36,  // 36: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	100, // 37: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	101, // 38: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	101, // 39: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	101, // 40: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	45,  // 41: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	47,  // 42: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	33,  // 43: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	51,  // 44: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	51,  // 45: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	53,  // 46: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	53,  // 47: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	37,  // 48: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	38,  // 49: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	16,  // 50: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	49,  // 51: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	2,   // 52: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	50,  // 53: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	83,  // 54: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	84,  // 55: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	54,  // 56: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	85,  // 57: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	60,  // 58: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	14,  // 59: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	62,  // 60: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	68,  // 61: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	69,  // 62: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	71,  // 63: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	72,  // 64: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	64,  // 65: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	66,  // 66: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	65,  // 67: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	66,  // 68: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	63,  // 69: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	63,  // 70: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	70,  // 71: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	63,  // 72: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	63,  // 73: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	63,  // 74: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	64,  // 75: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	67,  // 76: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	73,  // 77: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	86,  // 78: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	86,  // 79: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	77,  // 80: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	3,   // 81: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	8,   // 82: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	17,  // 83: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	18,  // 84: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	19,  // 85: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	20,  // 86: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	21,  // 87: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	22,  // 88: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	23,  // 89: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	24,  // 90: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	102, // 91: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	26,  // 92: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	16,  // 93: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	28,  // 94: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	16,  // 95: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	103, // 96: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	29,  // 97: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	31,  // 98: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	32,  // 99: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	16,  // 100: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	33,  // 101: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	16,  // 102: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	34,  // 103: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	37,  // 104: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	38,  // 105: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	39,  // 106: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	16,  // 107: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	16,  // 108: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	16,  // 109: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	41,  // 110: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	43,  // 111: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	46,  // 112: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	40,  // 113: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	51,  // 114: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	53,  // 115: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	16,  // 116: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	52,  // 117: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	51,  // 118: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	53,  // 119: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	16,  // 120: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	55,  // 121: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	55,  // 122: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	57,  // 123: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	58,  // 124: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	59,  // 125: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	78,  // 126: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	74,  // 127: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	104, // 128: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	104, // 129: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	105, // 130: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	16,  // 131: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	75,  // 132: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	106, // 133: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	107, // 134: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	16,  // 135: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	108, // 136: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	109, // 137: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	110, // 138: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	111, // 139: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	112, // 140: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	113, // 141: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	114, // 142: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	115, // 143: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	16,  // 144: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	116, // 145: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	4,   // 146: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	10,  // 147: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	15,  // 148: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	15,  // 149: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	15,  // 150: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	15,  // 151: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 152: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 153: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	15,  // 154: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	25,  // 155: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	117, // 156: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	27,  // 157: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	15,  // 158: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	15,  // 159: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	15,  // 160: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	15,  // 161: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	30,  // 162: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	15,  // 163: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	15,  // 164: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	15,  // 165: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	15,  // 166: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	15,  // 167: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	35,  // 168: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	15,  // 169: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	15,  // 170: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	15,  // 171: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	15,  // 172: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	15,  // 173: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	15,  // 174: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	42,  // 175: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	44,  // 176: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	48,  // 177: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	118, // 178: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	15,  // 179: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	54,  // 180: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	15,  // 181: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	15,  // 182: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	15,  // 183: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	54,  // 184: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	15,  // 185: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	56,  // 186: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	56,  // 187: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	15,  // 188: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	15,  // 189: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	61,  // 190: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	79,  // 191: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	119, // 192: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	120, // 193: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	120, // 194: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	121, // 195: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	15,  // 196: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	76,  // 197: warden.v1.Control.Events:output_type -> warden.v1.Event
-	122, // 198: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	15,  // 199: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	15,  // 200: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	123, // 201: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	124, // 202: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	15,  // 203: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	125, // 204: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	126, // 205: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	127, // 206: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	128, // 207: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	15,  // 208: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	15,  // 209: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	129, // 210: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	146, // [146:211] is the sub-list for method output_type
-	81,  // [81:146] is the sub-list for method input_type
-	81,  // [81:81] is the sub-list for extension type_name
-	81,  // [81:81] is the sub-list for extension extendee
-	0,   // [0:81] is the sub-list for field type_name
+	89,  // 16: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
+	90,  // 17: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	91,  // 18: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	90,  // 19: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	92,  // 20: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	93,  // 21: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	94,  // 22: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	95,  // 23: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	96,  // 24: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	80,  // 25: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	95,  // 26: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	95,  // 27: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	97,  // 28: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	98,  // 29: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	99,  // 30: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	98,  // 31: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	98,  // 32: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	100, // 33: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	81,  // 34: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	82,  // 35: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	36,  // 36: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	36,  // 37: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	101, // 38: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	102, // 39: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	102, // 40: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	102, // 41: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	45,  // 42: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	47,  // 43: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	33,  // 44: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	51,  // 45: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	51,  // 46: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	53,  // 47: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	53,  // 48: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	37,  // 49: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	38,  // 50: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	16,  // 51: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	49,  // 52: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	2,   // 53: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	50,  // 54: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	83,  // 55: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	103, // 56: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	103, // 57: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	84,  // 58: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	54,  // 59: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	85,  // 60: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	60,  // 61: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	14,  // 62: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	62,  // 63: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	68,  // 64: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	69,  // 65: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	71,  // 66: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	72,  // 67: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	64,  // 68: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	66,  // 69: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	65,  // 70: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	66,  // 71: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	63,  // 72: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	63,  // 73: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	70,  // 74: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	63,  // 75: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	63,  // 76: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	63,  // 77: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	64,  // 78: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	67,  // 79: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	73,  // 80: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	86,  // 81: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	86,  // 82: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	77,  // 83: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	3,   // 84: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	8,   // 85: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	17,  // 86: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	18,  // 87: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	19,  // 88: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	20,  // 89: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	21,  // 90: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	22,  // 91: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	23,  // 92: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	24,  // 93: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	104, // 94: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	26,  // 95: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	16,  // 96: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	28,  // 97: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	16,  // 98: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	105, // 99: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	29,  // 100: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	31,  // 101: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	32,  // 102: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	16,  // 103: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	33,  // 104: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	16,  // 105: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	34,  // 106: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	37,  // 107: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	38,  // 108: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	39,  // 109: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	16,  // 110: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	16,  // 111: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	16,  // 112: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	41,  // 113: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	43,  // 114: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	46,  // 115: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	40,  // 116: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	51,  // 117: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	53,  // 118: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	16,  // 119: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	52,  // 120: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	51,  // 121: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	53,  // 122: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	16,  // 123: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	55,  // 124: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	55,  // 125: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	57,  // 126: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	58,  // 127: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	59,  // 128: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	78,  // 129: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	74,  // 130: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	106, // 131: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	106, // 132: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	107, // 133: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	16,  // 134: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	75,  // 135: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	108, // 136: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	109, // 137: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	16,  // 138: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	110, // 139: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	111, // 140: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	112, // 141: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	113, // 142: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	114, // 143: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	115, // 144: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	116, // 145: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	117, // 146: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	16,  // 147: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	118, // 148: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	119, // 149: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	120, // 150: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	121, // 151: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	4,   // 152: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	10,  // 153: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	15,  // 154: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	15,  // 155: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	15,  // 156: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	15,  // 157: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 158: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 159: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	15,  // 160: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	25,  // 161: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	122, // 162: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	27,  // 163: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	15,  // 164: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	15,  // 165: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	15,  // 166: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	15,  // 167: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	30,  // 168: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	15,  // 169: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	15,  // 170: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	15,  // 171: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	15,  // 172: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	15,  // 173: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	35,  // 174: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	15,  // 175: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	15,  // 176: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	15,  // 177: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	15,  // 178: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	15,  // 179: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	15,  // 180: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	42,  // 181: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	44,  // 182: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	48,  // 183: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	123, // 184: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	15,  // 185: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	54,  // 186: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	15,  // 187: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	15,  // 188: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	15,  // 189: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	54,  // 190: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	15,  // 191: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	56,  // 192: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	56,  // 193: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	15,  // 194: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	15,  // 195: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	61,  // 196: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	79,  // 197: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	124, // 198: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	125, // 199: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	125, // 200: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	126, // 201: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	15,  // 202: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	76,  // 203: warden.v1.Control.Events:output_type -> warden.v1.Event
+	127, // 204: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	15,  // 205: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	15,  // 206: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	128, // 207: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	129, // 208: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	15,  // 209: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	130, // 210: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	131, // 211: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	132, // 212: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	133, // 213: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	15,  // 214: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	15,  // 215: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	134, // 216: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	135, // 217: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	15,  // 218: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	136, // 219: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	152, // [152:220] is the sub-list for method output_type
+	84,  // [84:152] is the sub-list for method input_type
+	84,  // [84:84] is the sub-list for extension type_name
+	84,  // [84:84] is the sub-list for extension extendee
+	0,   // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -7651,6 +7769,7 @@ func file_control_proto_init() {
 	file_audit_search_proto_init()
 	file_backup_proto_init()
 	file_exec_proto_init()
+	file_identity_proto_init()
 	file_restore_proto_init()
 	file_operator_proto_init()
 	file_node_proto_init()

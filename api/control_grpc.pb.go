@@ -84,6 +84,9 @@ const (
 	Control_AddBackupRecipient_FullMethodName    = "/warden.v1.Control/AddBackupRecipient"
 	Control_RemoveBackupRecipient_FullMethodName = "/warden.v1.Control/RemoveBackupRecipient"
 	Control_CreateBackup_FullMethodName          = "/warden.v1.Control/CreateBackup"
+	Control_IdentityStatus_FullMethodName        = "/warden.v1.Control/IdentityStatus"
+	Control_RotateIdentity_FullMethodName        = "/warden.v1.Control/RotateIdentity"
+	Control_IssueIdentity_FullMethodName         = "/warden.v1.Control/IssueIdentity"
 )
 
 // ControlClient is the client API for Control service.
@@ -242,6 +245,12 @@ type ControlClient interface {
 	RemoveBackupRecipient(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// CreateBackup streams an encrypted backup from the manager that receives the call.
 	CreateBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BackupInput, BackupOutput], error)
+	// IdentityStatus returns the trust bundle of the tasks' identities, and the state of a rotation.
+	IdentityStatus(ctx context.Context, in *IdentityStatusRequest, opts ...grpc.CallOption) (*IdentityStatusReply, error)
+	// RotateIdentity starts to replace the workload CA, or creates the first one.
+	RotateIdentity(ctx context.Context, in *RotateIdentityRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// IssueIdentity signs a certificate for a host outside the cluster.
+	IssueIdentity(ctx context.Context, in *IssueIdentityRequest, opts ...grpc.CallOption) (*IssueIdentityReply, error)
 }
 
 type controlClient struct {
@@ -965,6 +974,36 @@ func (c *controlClient) CreateBackup(ctx context.Context, opts ...grpc.CallOptio
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_CreateBackupClient = grpc.BidiStreamingClient[BackupInput, BackupOutput]
 
+func (c *controlClient) IdentityStatus(ctx context.Context, in *IdentityStatusRequest, opts ...grpc.CallOption) (*IdentityStatusReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(IdentityStatusReply)
+	err := c.cc.Invoke(ctx, Control_IdentityStatus_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RotateIdentity(ctx context.Context, in *RotateIdentityRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_RotateIdentity_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) IssueIdentity(ctx context.Context, in *IssueIdentityRequest, opts ...grpc.CallOption) (*IssueIdentityReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(IssueIdentityReply)
+	err := c.cc.Invoke(ctx, Control_IssueIdentity_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ControlServer is the server API for Control service.
 // All implementations must embed UnimplementedControlServer
 // for forward compatibility.
@@ -1121,6 +1160,12 @@ type ControlServer interface {
 	RemoveBackupRecipient(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	// CreateBackup streams an encrypted backup from the manager that receives the call.
 	CreateBackup(grpc.BidiStreamingServer[BackupInput, BackupOutput]) error
+	// IdentityStatus returns the trust bundle of the tasks' identities, and the state of a rotation.
+	IdentityStatus(context.Context, *IdentityStatusRequest) (*IdentityStatusReply, error)
+	// RotateIdentity starts to replace the workload CA, or creates the first one.
+	RotateIdentity(context.Context, *RotateIdentityRequest) (*ChangeReply, error)
+	// IssueIdentity signs a certificate for a host outside the cluster.
+	IssueIdentity(context.Context, *IssueIdentityRequest) (*IssueIdentityReply, error)
 	mustEmbedUnimplementedControlServer()
 }
 
@@ -1325,6 +1370,15 @@ func (UnimplementedControlServer) RemoveBackupRecipient(context.Context, *Refere
 }
 func (UnimplementedControlServer) CreateBackup(grpc.BidiStreamingServer[BackupInput, BackupOutput]) error {
 	return status.Error(codes.Unimplemented, "method CreateBackup not implemented")
+}
+func (UnimplementedControlServer) IdentityStatus(context.Context, *IdentityStatusRequest) (*IdentityStatusReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method IdentityStatus not implemented")
+}
+func (UnimplementedControlServer) RotateIdentity(context.Context, *RotateIdentityRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RotateIdentity not implemented")
+}
+func (UnimplementedControlServer) IssueIdentity(context.Context, *IssueIdentityRequest) (*IssueIdentityReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method IssueIdentity not implemented")
 }
 func (UnimplementedControlServer) mustEmbedUnimplementedControlServer() {}
 func (UnimplementedControlServer) testEmbeddedByValue()                 {}
@@ -2442,6 +2496,60 @@ func _Control_CreateBackup_Handler(srv interface{}, stream grpc.ServerStream) er
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_CreateBackupServer = grpc.BidiStreamingServer[BackupInput, BackupOutput]
 
+func _Control_IdentityStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(IdentityStatusRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).IdentityStatus(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_IdentityStatus_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).IdentityStatus(ctx, req.(*IdentityStatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RotateIdentity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RotateIdentityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RotateIdentity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RotateIdentity_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RotateIdentity(ctx, req.(*RotateIdentityRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_IssueIdentity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(IssueIdentityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).IssueIdentity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_IssueIdentity_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).IssueIdentity(ctx, req.(*IssueIdentityRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Control_ServiceDesc is the grpc.ServiceDesc for Control service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2672,6 +2780,18 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveBackupRecipient",
 			Handler:    _Control_RemoveBackupRecipient_Handler,
+		},
+		{
+			MethodName: "IdentityStatus",
+			Handler:    _Control_IdentityStatus_Handler,
+		},
+		{
+			MethodName: "RotateIdentity",
+			Handler:    _Control_RotateIdentity_Handler,
+		},
+		{
+			MethodName: "IssueIdentity",
+			Handler:    _Control_IssueIdentity_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -2594,7 +2594,7 @@ const file_node_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"node.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"exec.proto\x1a\rrestore.proto\"_\n" +
+	"exec.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\"_\n" +
 	"\vManagerInfo\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1d\n" +
@@ -2798,14 +2798,15 @@ const file_node_proto_rawDesc = "" +
 	"\aLineEnd\x12\x14\n" +
 	"\x10LINE_END_UNKNOWN\x10\x00\x12\x14\n" +
 	"\x10LINE_END_NEWLINE\x10\x01\x12\x11\n" +
-	"\rLINE_END_NONE\x10\x022\xb7\a\n" +
+	"\rLINE_END_NONE\x10\x022\xf9\a\n" +
 	"\aSession\x12@\n" +
 	"\bDescribe\x12\x1a.warden.v1.DescribeRequest\x1a\x18.warden.v1.DescribeReply\x12@\n" +
 	"\x06Assign\x12\x18.warden.v1.AssignmentSet\x1a\x18.warden.v1.AssignmentAck(\x010\x01\x12;\n" +
 	"\x05Watch\x12\x17.warden.v1.WatchRequest\x1a\x15.warden.v1.WatchReply(\x010\x01\x127\n" +
 	"\x05Renew\x12\x17.warden.v1.RenewRequest\x1a\x15.warden.v1.RenewReply\x12=\n" +
 	"\aInstall\x12\x19.warden.v1.InstallRequest\x1a\x17.warden.v1.InstallReply\x12;\n" +
-	"\aNetwork\x12\x15.warden.v1.NetworkSet\x1a\x15.warden.v1.NetworkAck(\x010\x01\x12L\n" +
+	"\aNetwork\x12\x15.warden.v1.NetworkSet\x1a\x15.warden.v1.NetworkAck(\x010\x01\x12@\n" +
+	"\bIdentify\x12\x1a.warden.v1.IdentifyRequest\x1a\x18.warden.v1.IdentifyReply\x12L\n" +
 	"\fCheckNetwork\x12\x1e.warden.v1.CheckNetworkRequest\x1a\x1c.warden.v1.CheckNetworkReply\x12:\n" +
 	"\x06Images\x12\x18.warden.v1.ImagesRequest\x1a\x16.warden.v1.ImagesReply\x12C\n" +
 	"\tListTasks\x12\x1b.warden.v1.ListTasksRequest\x1a\x19.warden.v1.ListTasksReply\x125\n" +
@@ -2882,12 +2883,14 @@ var file_node_proto_goTypes = []any{
 	(*Network)(nil),             // 47: warden.v1.Network
 	(*TunnelKey)(nil),           // 48: warden.v1.TunnelKey
 	(*PortConfig)(nil),          // 49: warden.v1.PortConfig
-	(*ListTasksRequest)(nil),    // 50: warden.v1.ListTasksRequest
-	(*ExecInput)(nil),           // 51: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 52: warden.v1.SignalRequest
-	(*ListTasksReply)(nil),      // 53: warden.v1.ListTasksReply
-	(*ExecOutput)(nil),          // 54: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 55: warden.v1.SignalReply
+	(*IdentifyRequest)(nil),     // 50: warden.v1.IdentifyRequest
+	(*ListTasksRequest)(nil),    // 51: warden.v1.ListTasksRequest
+	(*ExecInput)(nil),           // 52: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 53: warden.v1.SignalRequest
+	(*IdentifyReply)(nil),       // 54: warden.v1.IdentifyReply
+	(*ListTasksReply)(nil),      // 55: warden.v1.ListTasksReply
+	(*ExecOutput)(nil),          // 56: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 57: warden.v1.SignalReply
 }
 var file_node_proto_depIdxs = []int32{
 	1,  // 0: warden.v1.ManagerList.managers:type_name -> warden.v1.ManagerInfo
@@ -2925,32 +2928,34 @@ var file_node_proto_depIdxs = []int32{
 	13, // 32: warden.v1.Session.Renew:input_type -> warden.v1.RenewRequest
 	17, // 33: warden.v1.Session.Install:input_type -> warden.v1.InstallRequest
 	25, // 34: warden.v1.Session.Network:input_type -> warden.v1.NetworkSet
-	32, // 35: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
-	35, // 36: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
-	50, // 37: warden.v1.Session.ListTasks:input_type -> warden.v1.ListTasksRequest
-	19, // 38: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
-	51, // 39: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
-	52, // 40: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
-	21, // 41: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
-	11, // 42: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
-	23, // 43: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
-	4,  // 44: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
-	7,  // 45: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
-	9,  // 46: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
-	14, // 47: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	18, // 48: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	31, // 49: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	33, // 50: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	36, // 51: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
-	53, // 52: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
-	20, // 53: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	54, // 54: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
-	55, // 55: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
-	22, // 56: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
-	12, // 57: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
-	24, // 58: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
-	44, // [44:59] is the sub-list for method output_type
-	29, // [29:44] is the sub-list for method input_type
+	50, // 35: warden.v1.Session.Identify:input_type -> warden.v1.IdentifyRequest
+	32, // 36: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
+	35, // 37: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
+	51, // 38: warden.v1.Session.ListTasks:input_type -> warden.v1.ListTasksRequest
+	19, // 39: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
+	52, // 40: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
+	53, // 41: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
+	21, // 42: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
+	11, // 43: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
+	23, // 44: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
+	4,  // 45: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
+	7,  // 46: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
+	9,  // 47: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
+	14, // 48: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
+	18, // 49: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	31, // 50: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	54, // 51: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
+	33, // 52: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	36, // 53: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	55, // 54: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
+	20, // 55: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	56, // 56: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
+	57, // 57: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
+	22, // 58: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	12, // 59: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
+	24, // 60: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	45, // [45:61] is the sub-list for method output_type
+	29, // [29:45] is the sub-list for method input_type
 	29, // [29:29] is the sub-list for extension type_name
 	29, // [29:29] is the sub-list for extension extendee
 	0,  // [0:29] is the sub-list for field type_name
@@ -2963,6 +2968,7 @@ func file_node_proto_init() {
 	}
 	file_objects_proto_init()
 	file_exec_proto_init()
+	file_identity_proto_init()
 	file_restore_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -25,6 +25,7 @@ const (
 	Session_Renew_FullMethodName        = "/warden.v1.Session/Renew"
 	Session_Install_FullMethodName      = "/warden.v1.Session/Install"
 	Session_Network_FullMethodName      = "/warden.v1.Session/Network"
+	Session_Identify_FullMethodName     = "/warden.v1.Session/Identify"
 	Session_CheckNetwork_FullMethodName = "/warden.v1.Session/CheckNetwork"
 	Session_Images_FullMethodName       = "/warden.v1.Session/Images"
 	Session_ListTasks_FullMethodName    = "/warden.v1.Session/ListTasks"
@@ -64,6 +65,10 @@ type SessionClient interface {
 	// NetworkAck that describes the state it already has. The manager then sends the missing state,
 	// followed by each change. Nodes whose version does not support networks answer Unimplemented.
 	Network(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[NetworkSet, NetworkAck], error)
+	// Identify keeps the SVIDs and the trust bundle of the node's tasks up to date. The reply has the
+	// public keys that need an SVID, and the next request has the SVIDs. A manager calls Identify
+	// only while the node has a task with an identity, and never twice at once.
+	Identify(ctx context.Context, in *IdentifyRequest, opts ...grpc.CallOption) (*IdentifyReply, error)
 	// CheckNetwork returns the problems that the node finds in its network.
 	CheckNetwork(ctx context.Context, in *CheckNetworkRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error)
 	// Images lists the images on the node, or removes the unneeded images.
@@ -166,6 +171,16 @@ func (c *sessionClient) Network(ctx context.Context, opts ...grpc.CallOption) (g
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Session_NetworkClient = grpc.BidiStreamingClient[NetworkSet, NetworkAck]
+
+func (c *sessionClient) Identify(ctx context.Context, in *IdentifyRequest, opts ...grpc.CallOption) (*IdentifyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(IdentifyReply)
+	err := c.cc.Invoke(ctx, Session_Identify_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
 
 func (c *sessionClient) CheckNetwork(ctx context.Context, in *CheckNetworkRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -297,6 +312,10 @@ type SessionServer interface {
 	// NetworkAck that describes the state it already has. The manager then sends the missing state,
 	// followed by each change. Nodes whose version does not support networks answer Unimplemented.
 	Network(grpc.BidiStreamingServer[NetworkSet, NetworkAck]) error
+	// Identify keeps the SVIDs and the trust bundle of the node's tasks up to date. The reply has the
+	// public keys that need an SVID, and the next request has the SVIDs. A manager calls Identify
+	// only while the node has a task with an identity, and never twice at once.
+	Identify(context.Context, *IdentifyRequest) (*IdentifyReply, error)
 	// CheckNetwork returns the problems that the node finds in its network.
 	CheckNetwork(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error)
 	// Images lists the images on the node, or removes the unneeded images.
@@ -348,6 +367,9 @@ func (UnimplementedSessionServer) Install(context.Context, *InstallRequest) (*In
 }
 func (UnimplementedSessionServer) Network(grpc.BidiStreamingServer[NetworkSet, NetworkAck]) error {
 	return status.Error(codes.Unimplemented, "method Network not implemented")
+}
+func (UnimplementedSessionServer) Identify(context.Context, *IdentifyRequest) (*IdentifyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Identify not implemented")
 }
 func (UnimplementedSessionServer) CheckNetwork(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckNetwork not implemented")
@@ -471,6 +493,24 @@ func _Session_Network_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Session_NetworkServer = grpc.BidiStreamingServer[NetworkSet, NetworkAck]
+
+func _Session_Identify_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(IdentifyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SessionServer).Identify(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Session_Identify_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SessionServer).Identify(ctx, req.(*IdentifyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _Session_CheckNetwork_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CheckNetworkRequest)
@@ -634,6 +674,10 @@ var Session_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Install",
 			Handler:    _Session_Install_Handler,
+		},
+		{
+			MethodName: "Identify",
+			Handler:    _Session_Identify_Handler,
 		},
 		{
 			MethodName: "CheckNetwork",

@@ -1481,7 +1481,14 @@ type Cluster struct {
 	// The keys to which backups are encrypted. Requires apply version 10.
 	BackupRecipients []*BackupRecipient `protobuf:"bytes,120,rep,name=backup_recipients,json=backupRecipients,proto3" json:"backup_recipients,omitempty"`
 	// Absent if the cluster was never restored from a backup. Requires apply version 10.
-	Restore       *Restore `protobuf:"bytes,130,opt,name=restore,proto3" json:"restore,omitempty"`
+	Restore *Restore `protobuf:"bytes,130,opt,name=restore,proto3" json:"restore,omitempty"`
+	// The trust domain of the tasks' identities, or empty for the default. This field and the next
+	// two require apply version 11.
+	TrustDomain string `protobuf:"bytes,140,opt,name=trust_domain,json=trustDomain,proto3" json:"trust_domain,omitempty"`
+	// The lifetime of the tasks' SVIDs, or 0 for the default.
+	IdentityTtlNs int64 `protobuf:"varint,141,opt,name=identity_ttl_ns,json=identityTtlNs,proto3" json:"identity_ttl_ns,omitempty"`
+	// Absent until an identity is first asked for.
+	WorkloadCa    *WorkloadCA `protobuf:"bytes,142,opt,name=workload_ca,json=workloadCa,proto3" json:"workload_ca,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1869,6 +1876,27 @@ func (x *Cluster) GetBackupRecipients() []*BackupRecipient {
 func (x *Cluster) GetRestore() *Restore {
 	if x != nil {
 		return x.Restore
+	}
+	return nil
+}
+
+func (x *Cluster) GetTrustDomain() string {
+	if x != nil {
+		return x.TrustDomain
+	}
+	return ""
+}
+
+func (x *Cluster) GetIdentityTtlNs() int64 {
+	if x != nil {
+		return x.IdentityTtlNs
+	}
+	return 0
+}
+
+func (x *Cluster) GetWorkloadCa() *WorkloadCA {
+	if x != nil {
+		return x.WorkloadCa
 	}
 	return nil
 }
@@ -3046,7 +3074,10 @@ type Node struct {
 	NextZone string `protobuf:"bytes,30,opt,name=next_zone,json=nextZone,proto3" json:"next_zone,omitempty"`
 	// True from a restore of the cluster until the node is approved. The node may have been removed
 	// after the backup, so it gets nothing meanwhile. Requires apply version 10.
-	Restored      bool `protobuf:"varint,130,opt,name=restored,proto3" json:"restored,omitempty"`
+	Restored bool `protobuf:"varint,130,opt,name=restored,proto3" json:"restored,omitempty"`
+	// True if a task with an identity was ever placed on the node. The store sets this field and
+	// never clears it. Requires apply version 11.
+	HadIdentity   bool `protobuf:"varint,140,opt,name=had_identity,json=hadIdentity,proto3" json:"had_identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3284,6 +3315,13 @@ func (x *Node) GetRestored() bool {
 	return false
 }
 
+func (x *Node) GetHadIdentity() bool {
+	if x != nil {
+		return x.HadIdentity
+	}
+	return false
+}
+
 // IssuedCertificate holds the data that is needed to revoke a certificate.
 type IssuedCertificate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3378,7 +3416,9 @@ type Tombstone struct {
 	// True if the cluster was recovered without this manager. The cluster refuses the manager's
 	// connections, but does not tell it to delete its data, because that data may be newer than the
 	// cluster's.
-	LeftBehind    bool `protobuf:"varint,20,opt,name=left_behind,json=leftBehind,proto3" json:"left_behind,omitempty"`
+	LeftBehind bool `protobuf:"varint,20,opt,name=left_behind,json=leftBehind,proto3" json:"left_behind,omitempty"`
+	// A copy of Node.had_identity. Set by the store.
+	HadIdentity   bool `protobuf:"varint,140,opt,name=had_identity,json=hadIdentity,proto3" json:"had_identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3486,6 +3526,13 @@ func (x *Tombstone) GetIssued() []*IssuedCertificate {
 func (x *Tombstone) GetLeftBehind() bool {
 	if x != nil {
 		return x.LeftBehind
+	}
+	return false
+}
+
+func (x *Tombstone) GetHadIdentity() bool {
+	if x != nil {
+		return x.HadIdentity
 	}
 	return false
 }
@@ -3612,7 +3659,10 @@ type TaskPolicy struct {
 	ExecForbidden bool `protobuf:"varint,7,opt,name=exec_forbidden,json=execForbidden,proto3" json:"exec_forbidden,omitempty"`
 	// If true, a task that mounts the Docker Engine's socket gets a read-only API of its zone in that
 	// place, unless bind_mounts allows the socket itself. Requires apply version 8.
-	ReadApi       bool `protobuf:"varint,8,opt,name=read_api,json=readApi,proto3" json:"read_api,omitempty"`
+	ReadApi bool `protobuf:"varint,8,opt,name=read_api,json=readApi,proto3" json:"read_api,omitempty"`
+	// The DNS names that services may add to their identities, sorted. "*.example.org" stands for all
+	// names below example.org. Requires apply version 11.
+	IdentityDns   []string `protobuf:"bytes,9,rep,name=identity_dns,json=identityDns,proto3" json:"identity_dns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3701,6 +3751,13 @@ func (x *TaskPolicy) GetReadApi() bool {
 		return x.ReadApi
 	}
 	return false
+}
+
+func (x *TaskPolicy) GetIdentityDns() []string {
+	if x != nil {
+		return x.IdentityDns
+	}
+	return nil
 }
 
 // HostPort is a port number with its protocol, such as a port of a node.
@@ -4402,6 +4459,8 @@ type TaskSpec struct {
 	// A copy of the service's labels that placeholders can refer to. Managers fill it in. Requires
 	// apply version 6.
 	ServiceLabels map[string]string `protobuf:"bytes,34,rep,name=service_labels,json=serviceLabels,proto3" json:"service_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// If absent, the task gets no SVID. Requires apply version 11.
+	Identity      *TaskIdentity `protobuf:"bytes,35,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4600,6 +4659,13 @@ func (x *TaskSpec) GetLogs() *LogLimits {
 func (x *TaskSpec) GetServiceLabels() map[string]string {
 	if x != nil {
 		return x.ServiceLabels
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetIdentity() *TaskIdentity {
+	if x != nil {
+		return x.Identity
 	}
 	return nil
 }
@@ -6742,8 +6808,10 @@ type Secret struct {
 	// "golang" if the node replaces the placeholders in the value, and otherwise empty. Requires
 	// apply version 6.
 	TemplateDriver string `protobuf:"bytes,21,opt,name=template_driver,json=templateDriver,proto3" json:"template_driver,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set if the leader generated the current version. Requires apply version 11.
+	Recipe        *SecretRecipe `protobuf:"bytes,22,opt,name=recipe,proto3" json:"recipe,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Secret) Reset() {
@@ -6839,6 +6907,69 @@ func (x *Secret) GetTemplateDriver() string {
 	return ""
 }
 
+func (x *Secret) GetRecipe() *SecretRecipe {
+	if x != nil {
+		return x.Recipe
+	}
+	return nil
+}
+
+// SecretRecipe says how the value of a secret is generated. In a request, a field that is 0 or
+// empty keeps the secret's last choice, or takes the default.
+type SecretRecipe struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of characters.
+	Length uint32 `protobuf:"varint,1,opt,name=length,proto3" json:"length,omitempty"`
+	// The characters to choose from.
+	Alphabet      string `protobuf:"bytes,2,opt,name=alphabet,proto3" json:"alphabet,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SecretRecipe) Reset() {
+	*x = SecretRecipe{}
+	mi := &file_objects_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SecretRecipe) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SecretRecipe) ProtoMessage() {}
+
+func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SecretRecipe.ProtoReflect.Descriptor instead.
+func (*SecretRecipe) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *SecretRecipe) GetLength() uint32 {
+	if x != nil {
+		return x.Length
+	}
+	return 0
+}
+
+func (x *SecretRecipe) GetAlphabet() string {
+	if x != nil {
+		return x.Alphabet
+	}
+	return ""
+}
+
 // RegistryLogin names the registry and the user that a secret logs in with. The secret's value is
 // "USER:PASSWORD".
 type RegistryLogin struct {
@@ -6852,7 +6983,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6864,7 +6995,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6877,7 +7008,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{50}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -6919,7 +7050,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6931,7 +7062,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6944,7 +7075,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -7042,7 +7173,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7054,7 +7185,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7067,7 +7198,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Exposure) GetId() string {
@@ -7176,7 +7307,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7188,7 +7319,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7201,7 +7332,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{53}
+	return file_objects_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Volume) GetId() string {
@@ -7295,7 +7426,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7307,7 +7438,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7320,7 +7451,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{54}
+	return file_objects_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -7578,14 +7709,14 @@ var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
 	"\n" +
-	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\rrestore.proto\"t\n" +
+	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\"t\n" +
 	"\x04Meta\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xcc\x10\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xd2\x11\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -7646,7 +7777,11 @@ const file_objects_proto_rawDesc = "" +
 	"\vapi_ca_cert\x18Z \x01(\fR\tapiCaCert\x12)\n" +
 	"\x11sealed_api_ca_key\x18[ \x01(\fR\x0esealedApiCaKey\x12G\n" +
 	"\x11backup_recipients\x18x \x03(\v2\x1a.warden.v1.BackupRecipientR\x10backupRecipients\x12-\n" +
-	"\arestore\x18\x82\x01 \x01(\v2\x12.warden.v1.RestoreR\arestore\"Z\n" +
+	"\arestore\x18\x82\x01 \x01(\v2\x12.warden.v1.RestoreR\arestore\x12\"\n" +
+	"\ftrust_domain\x18\x8c\x01 \x01(\tR\vtrustDomain\x12'\n" +
+	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNs\x127\n" +
+	"\vworkload_ca\x18\x8e\x01 \x01(\v2\x15.warden.v1.WorkloadCAR\n" +
+	"workloadCa\"Z\n" +
 	"\tKeyShares\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\tR\x05keyId\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x18\n" +
@@ -7749,7 +7884,7 @@ const file_objects_proto_rawDesc = "" +
 	"\vlacks_files\x18\t \x01(\bR\n" +
 	"lacksFiles\x12!\n" +
 	"\flacks_bridge\x18\n" +
-	" \x01(\bR\vlacksBridge\"\xe8\b\n" +
+	" \x01(\bR\vlacksBridge\"\x8c\t\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -7782,7 +7917,8 @@ const file_objects_proto_rawDesc = "" +
 	"\vapproved_ns\x18\x1b \x01(\x03R\n" +
 	"approvedNs\x12\x1b\n" +
 	"\tnext_zone\x18\x1e \x01(\tR\bnextZone\x12\x1b\n" +
-	"\brestored\x18\x82\x01 \x01(\bR\brestored\x1a9\n" +
+	"\brestored\x18\x82\x01 \x01(\bR\brestored\x12\"\n" +
+	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8c\x01\n" +
@@ -7794,7 +7930,7 @@ const file_objects_proto_rawDesc = "" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x12\x1d\n" +
 	"\n" +
-	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\xed\x02\n" +
+	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\x91\x03\n" +
 	"\tTombstone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -7811,7 +7947,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06issued\x18\n" +
 	" \x03(\v2\x1c.warden.v1.IssuedCertificateR\x06issued\x12\x1f\n" +
 	"\vleft_behind\x18\x14 \x01(\bR\n" +
-	"leftBehind\"\x9b\x02\n" +
+	"leftBehind\x12\"\n" +
+	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\"\x9b\x02\n" +
 	"\x04Zone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -7821,7 +7958,7 @@ const file_objects_proto_rawDesc = "" +
 	"host_ports\x18\x05 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
 	"\vtask_policy\x18\x06 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
-	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\"\xb8\x02\n" +
+	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\"\xdb\x02\n" +
 	"\n" +
 	"TaskPolicy\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
@@ -7832,7 +7969,8 @@ const file_objects_proto_rawDesc = "" +
 	"bindMounts\x12%\n" +
 	"\x0esetuid_allowed\x18\x06 \x01(\bR\rsetuidAllowed\x12%\n" +
 	"\x0eexec_forbidden\x18\a \x01(\bR\rexecForbidden\x12\x19\n" +
-	"\bread_api\x18\b \x01(\bR\areadApi\"O\n" +
+	"\bread_api\x18\b \x01(\bR\areadApi\x12!\n" +
+	"\fidentity_dns\x18\t \x03(\tR\videntityDns\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\rR\x04port\"\xa6\x03\n" +
@@ -7906,7 +8044,7 @@ const file_objects_proto_rawDesc = "" +
 	"\ageneric\x18\x06 \x03(\v2!.warden.v1.Resources.GenericEntryR\ageneric\x1a:\n" +
 	"\fGenericEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xfb\b\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xb0\t\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +
@@ -7932,7 +8070,8 @@ const file_objects_proto_rawDesc = "" +
 	"\aedition\x18\x1f \x01(\rR\aedition\x12\x1c\n" +
 	"\ttemplates\x18  \x01(\bR\ttemplates\x12(\n" +
 	"\x04logs\x18! \x01(\v2\x14.warden.v1.LogLimitsR\x04logs\x12M\n" +
-	"\x0eservice_labels\x18\" \x03(\v2&.warden.v1.TaskSpec.ServiceLabelsEntryR\rserviceLabels\x1a9\n" +
+	"\x0eservice_labels\x18\" \x03(\v2&.warden.v1.TaskSpec.ServiceLabelsEntryR\rserviceLabels\x123\n" +
+	"\bidentity\x18# \x01(\v2\x17.warden.v1.TaskIdentityR\bidentity\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
@@ -8146,7 +8285,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x04arch\x18\x03 \x01(\tR\x04arch\"P\n" +
 	"\tStateTime\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x17\n" +
-	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xf3\x02\n" +
+	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xa4\x03\n" +
 	"\x06Secret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -8156,10 +8295,14 @@ const file_objects_proto_rawDesc = "" +
 	"\x0fcurrent_version\x18\x06 \x01(\x04R\x0ecurrentVersion\x12\x16\n" +
 	"\x06config\x18\a \x01(\bR\x06config\x12.\n" +
 	"\x05login\x18\x14 \x01(\v2\x18.warden.v1.RegistryLoginR\x05login\x12'\n" +
-	"\x0ftemplate_driver\x18\x15 \x01(\tR\x0etemplateDriver\x1a9\n" +
+	"\x0ftemplate_driver\x18\x15 \x01(\tR\x0etemplateDriver\x12/\n" +
+	"\x06recipe\x18\x16 \x01(\v2\x17.warden.v1.SecretRecipeR\x06recipe\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"?\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
+	"\fSecretRecipe\x12\x16\n" +
+	"\x06length\x18\x01 \x01(\rR\x06length\x12\x1a\n" +
+	"\balphabet\x18\x02 \x01(\tR\balphabet\"?\n" +
 	"\rRegistryLogin\x12\x1a\n" +
 	"\bregistry\x18\x01 \x01(\tR\bregistry\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\"\xb4\x02\n" +
@@ -8374,7 +8517,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 22)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -8448,27 +8591,30 @@ var file_objects_proto_goTypes = []any{
 	(*TaskNode)(nil),          // 69: warden.v1.TaskNode
 	(*StateTime)(nil),         // 70: warden.v1.StateTime
 	(*Secret)(nil),            // 71: warden.v1.Secret
-	(*RegistryLogin)(nil),     // 72: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 73: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 74: warden.v1.Exposure
-	(*Volume)(nil),            // 75: warden.v1.Volume
-	(*Object)(nil),            // 76: warden.v1.Object
-	nil,                       // 77: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 78: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 79: warden.v1.Node.LabelsEntry
-	nil,                       // 80: warden.v1.Network.LabelsEntry
-	nil,                       // 81: warden.v1.Network.OptionsEntry
-	nil,                       // 82: warden.v1.Resources.GenericEntry
-	nil,                       // 83: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 84: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 85: warden.v1.Mount.LabelsEntry
-	nil,                       // 86: warden.v1.Container.SysctlsEntry
-	nil,                       // 87: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 88: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 89: warden.v1.Secret.LabelsEntry
-	nil,                       // 90: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 91: warden.v1.BackupRecipient
-	(*Restore)(nil),           // 92: warden.v1.Restore
+	(*SecretRecipe)(nil),      // 72: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 73: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 74: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 75: warden.v1.Exposure
+	(*Volume)(nil),            // 76: warden.v1.Volume
+	(*Object)(nil),            // 77: warden.v1.Object
+	nil,                       // 78: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 79: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 80: warden.v1.Node.LabelsEntry
+	nil,                       // 81: warden.v1.Network.LabelsEntry
+	nil,                       // 82: warden.v1.Network.OptionsEntry
+	nil,                       // 83: warden.v1.Resources.GenericEntry
+	nil,                       // 84: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 85: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 86: warden.v1.Mount.LabelsEntry
+	nil,                       // 87: warden.v1.Container.SysctlsEntry
+	nil,                       // 88: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 89: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 90: warden.v1.Secret.LabelsEntry
+	nil,                       // 91: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 92: warden.v1.BackupRecipient
+	(*Restore)(nil),           // 93: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 94: warden.v1.WorkloadCA
+	(*TaskIdentity)(nil),      // 95: warden.v1.TaskIdentity
 }
 var file_objects_proto_depIdxs = []int32{
 	22,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -8480,128 +8626,131 @@ var file_objects_proto_depIdxs = []int32{
 	31,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	29,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	25,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	91,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	92,  // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	22,  // 11: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	27,  // 12: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	28,  // 13: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
-	4,   // 14: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	77,  // 15: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	36,  // 16: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	33,  // 17: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	78,  // 18: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	34,  // 19: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	34,  // 20: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	22,  // 21: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 22: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 23: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 24: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	79,  // 25: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	32,  // 26: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 27: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	35,  // 28: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	38,  // 29: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 30: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 31: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	38,  // 32: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 33: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	42,  // 34: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	41,  // 35: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	9,   // 36: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	5,   // 37: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	22,  // 38: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	80,  // 39: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	81,  // 40: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	22,  // 41: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	22,  // 42: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 43: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 44: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	82,  // 45: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	83,  // 46: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	46,  // 47: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	47,  // 48: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 49: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	56,  // 50: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	53,  // 51: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	46,  // 52: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	52,  // 53: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	51,  // 54: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	50,  // 55: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	49,  // 56: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	84,  // 57: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	8,   // 58: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	85,  // 59: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 60: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	86,  // 61: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	54,  // 62: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	55,  // 63: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	11,  // 64: warden.v1.Container.init:type_name -> warden.v1.Init
-	10,  // 65: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	12,  // 66: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	57,  // 67: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 68: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	13,  // 69: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	15,  // 70: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	16,  // 71: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	87,  // 72: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	48,  // 73: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	59,  // 74: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	58,  // 75: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	14,  // 76: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	59,  // 77: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	18,  // 78: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	62,  // 79: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	88,  // 80: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	61,  // 81: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	17,  // 82: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	22,  // 83: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	60,  // 84: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	65,  // 85: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	66,  // 86: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	64,  // 87: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	58,  // 88: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	19,  // 89: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	60,  // 90: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	20,  // 91: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	21,  // 92: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	42,  // 93: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	42,  // 94: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	22,  // 95: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	20,  // 96: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	67,  // 97: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	48,  // 98: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	46,  // 99: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	70,  // 100: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	69,  // 101: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	20,  // 102: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	22,  // 103: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	89,  // 104: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	72,  // 105: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	22,  // 106: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	22,  // 107: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	22,  // 108: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	90,  // 109: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	23,  // 110: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	37,  // 111: warden.v1.Object.node:type_name -> warden.v1.Node
-	39,  // 112: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	40,  // 113: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	45,  // 114: warden.v1.Object.token:type_name -> warden.v1.Token
-	63,  // 115: warden.v1.Object.service:type_name -> warden.v1.Service
-	68,  // 116: warden.v1.Object.task:type_name -> warden.v1.Task
-	71,  // 117: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	73,  // 118: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	74,  // 119: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	43,  // 120: warden.v1.Object.network:type_name -> warden.v1.Network
-	44,  // 121: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	71,  // 122: warden.v1.Object.config:type_name -> warden.v1.Secret
-	73,  // 123: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	75,  // 124: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	26,  // 125: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	126, // [126:126] is the sub-list for method output_type
-	126, // [126:126] is the sub-list for method input_type
-	126, // [126:126] is the sub-list for extension type_name
-	126, // [126:126] is the sub-list for extension extendee
-	0,   // [0:126] is the sub-list for field type_name
+	92,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	93,  // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	94,  // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	22,  // 12: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	27,  // 13: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	28,  // 14: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	4,   // 15: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
+	78,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	36,  // 17: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	33,  // 18: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	79,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	34,  // 20: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	34,  // 21: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	22,  // 22: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 23: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 24: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 25: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	80,  // 26: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	32,  // 27: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 28: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	35,  // 29: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	38,  // 30: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 31: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 32: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	38,  // 33: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 34: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	42,  // 35: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	41,  // 36: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	9,   // 37: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	5,   // 38: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	22,  // 39: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	81,  // 40: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	82,  // 41: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	22,  // 42: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	22,  // 43: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 44: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 45: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	83,  // 46: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	84,  // 47: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	46,  // 48: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	47,  // 49: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 50: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	56,  // 51: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	53,  // 52: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	46,  // 53: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	52,  // 54: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	51,  // 55: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	50,  // 56: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	49,  // 57: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	85,  // 58: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	95,  // 59: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	8,   // 60: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	86,  // 61: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 62: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	87,  // 63: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	54,  // 64: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	55,  // 65: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	11,  // 66: warden.v1.Container.init:type_name -> warden.v1.Init
+	10,  // 67: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	12,  // 68: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	57,  // 69: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 70: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	13,  // 71: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	15,  // 72: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	16,  // 73: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	88,  // 74: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	48,  // 75: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	59,  // 76: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	58,  // 77: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	14,  // 78: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	59,  // 79: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	18,  // 80: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	62,  // 81: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	89,  // 82: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	61,  // 83: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	17,  // 84: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	22,  // 85: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	60,  // 86: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	65,  // 87: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	66,  // 88: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	64,  // 89: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	58,  // 90: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	19,  // 91: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	60,  // 92: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	20,  // 93: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	21,  // 94: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	42,  // 95: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	42,  // 96: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	22,  // 97: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	20,  // 98: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	67,  // 99: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	48,  // 100: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	46,  // 101: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	70,  // 102: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	69,  // 103: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	20,  // 104: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	22,  // 105: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	90,  // 106: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	73,  // 107: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	72,  // 108: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	22,  // 109: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	22,  // 110: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	22,  // 111: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	91,  // 112: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	23,  // 113: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	37,  // 114: warden.v1.Object.node:type_name -> warden.v1.Node
+	39,  // 115: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	40,  // 116: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	45,  // 117: warden.v1.Object.token:type_name -> warden.v1.Token
+	63,  // 118: warden.v1.Object.service:type_name -> warden.v1.Service
+	68,  // 119: warden.v1.Object.task:type_name -> warden.v1.Task
+	71,  // 120: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	74,  // 121: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	75,  // 122: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	43,  // 123: warden.v1.Object.network:type_name -> warden.v1.Network
+	44,  // 124: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	71,  // 125: warden.v1.Object.config:type_name -> warden.v1.Secret
+	74,  // 126: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	76,  // 127: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	26,  // 128: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	129, // [129:129] is the sub-list for method output_type
+	129, // [129:129] is the sub-list for method input_type
+	129, // [129:129] is the sub-list for extension type_name
+	129, // [129:129] is the sub-list for extension extendee
+	0,   // [0:129] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -8610,8 +8759,9 @@ func file_objects_proto_init() {
 		return
 	}
 	file_backup_proto_init()
+	file_identity_proto_init()
 	file_restore_proto_init()
-	file_objects_proto_msgTypes[54].OneofWrappers = []any{
+	file_objects_proto_msgTypes[55].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -8635,7 +8785,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      22,
-			NumMessages:   69,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

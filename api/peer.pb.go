@@ -512,7 +512,9 @@ type SessionClaim struct {
 	// True if the node is about to leave the cluster and accepts no new tasks.
 	Leaving bool `protobuf:"varint,7,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	// The reason why the last certificate renewal in this session failed.
-	RenewError    string `protobuf:"bytes,8,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"`
+	RenewError string `protobuf:"bytes,8,opt,name=renew_error,json=renewError,proto3" json:"renew_error,omitempty"`
+	// Absent unless the node has reported on the identities of its tasks.
+	Identity      *IdentityState `protobuf:"bytes,140,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -601,6 +603,13 @@ func (x *SessionClaim) GetRenewError() string {
 		return x.RenewError
 	}
 	return ""
+}
+
+func (x *SessionClaim) GetIdentity() *IdentityState {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
 }
 
 type NodeTaskReport struct {
@@ -984,7 +993,7 @@ var File_peer_proto protoreflect.FileDescriptor
 const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"peer.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\vaudit.proto\x1a\n" +
+	"peer.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x0eidentity.proto\x1a\x12audit_export.proto\x1a\vaudit.proto\x1a\n" +
 	"exec.proto\x1a\rcommand.proto\x1a\n" +
 	"node.proto\"\x12\n" +
 	"\x10RecipientRequest\"7\n" +
@@ -1015,7 +1024,7 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x04 \x01(\tR\trequestId\"$\n" +
 	"\fForwardReply\x12\x14\n" +
-	"\x05reply\x18\x01 \x01(\fR\x05reply\"\x81\x02\n" +
+	"\x05reply\x18\x01 \x01(\fR\x05reply\"\xb8\x02\n" +
 	"\fSessionClaim\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -1026,7 +1035,8 @@ const file_peer_proto_rawDesc = "" +
 	"\askew_ns\x18\x06 \x01(\x03R\x06skewNs\x12\x18\n" +
 	"\aleaving\x18\a \x01(\bR\aleaving\x12\x1f\n" +
 	"\vrenew_error\x18\b \x01(\tR\n" +
-	"renewError\"X\n" +
+	"renewError\x125\n" +
+	"\bidentity\x18\x8c\x01 \x01(\v2\x18.warden.v1.IdentityStateR\bidentity\"X\n" +
 	"\x0eNodeTaskReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12-\n" +
 	"\x06report\x18\x02 \x01(\v2\x15.warden.v1.TaskReportR\x06report\"\xdd\a\n" +
@@ -1125,22 +1135,23 @@ var file_peer_proto_goTypes = []any{
 	(*ImagesRequest)(nil),       // 19: warden.v1.ImagesRequest
 	(*Actor)(nil),               // 20: warden.v1.Actor
 	(*NodeDescription)(nil),     // 21: warden.v1.NodeDescription
-	(*TaskReport)(nil),          // 22: warden.v1.TaskReport
-	(*KeyProtection)(nil),       // 23: warden.v1.KeyProtection
-	(*LogsRequest)(nil),         // 24: warden.v1.LogsRequest
-	(*ExecInput)(nil),           // 25: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 26: warden.v1.SignalRequest
-	(*Command)(nil),             // 27: warden.v1.Command
-	(*CheckAuditRequest)(nil),   // 28: warden.v1.CheckAuditRequest
-	(*LogChunk)(nil),            // 29: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 30: warden.v1.CheckNetworkReply
-	(*DeleteVolumeReply)(nil),   // 31: warden.v1.DeleteVolumeReply
-	(*ImagesReply)(nil),         // 32: warden.v1.ImagesReply
-	(*ExecOutput)(nil),          // 33: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 34: warden.v1.SignalReply
-	(*Result)(nil),              // 35: warden.v1.Result
-	(*LockState)(nil),           // 36: warden.v1.LockState
-	(*AuditCopy)(nil),           // 37: warden.v1.AuditCopy
+	(*IdentityState)(nil),       // 22: warden.v1.IdentityState
+	(*TaskReport)(nil),          // 23: warden.v1.TaskReport
+	(*KeyProtection)(nil),       // 24: warden.v1.KeyProtection
+	(*LogsRequest)(nil),         // 25: warden.v1.LogsRequest
+	(*ExecInput)(nil),           // 26: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 27: warden.v1.SignalRequest
+	(*Command)(nil),             // 28: warden.v1.Command
+	(*CheckAuditRequest)(nil),   // 29: warden.v1.CheckAuditRequest
+	(*LogChunk)(nil),            // 30: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 31: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 32: warden.v1.DeleteVolumeReply
+	(*ImagesReply)(nil),         // 33: warden.v1.ImagesReply
+	(*ExecOutput)(nil),          // 34: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 35: warden.v1.SignalReply
+	(*Result)(nil),              // 36: warden.v1.Result
+	(*LockState)(nil),           // 37: warden.v1.LockState
+	(*AuditCopy)(nil),           // 38: warden.v1.AuditCopy
 }
 var file_peer_proto_depIdxs = []int32{
 	17, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
@@ -1148,44 +1159,45 @@ var file_peer_proto_depIdxs = []int32{
 	19, // 2: warden.v1.RelayImagesRequest.request:type_name -> warden.v1.ImagesRequest
 	20, // 3: warden.v1.ForwardRequest.caller:type_name -> warden.v1.Actor
 	21, // 4: warden.v1.SessionClaim.description:type_name -> warden.v1.NodeDescription
-	22, // 5: warden.v1.NodeTaskReport.report:type_name -> warden.v1.TaskReport
-	9,  // 6: warden.v1.ReportRequest.claims:type_name -> warden.v1.SessionClaim
-	10, // 7: warden.v1.ReportRequest.tasks:type_name -> warden.v1.NodeTaskReport
-	12, // 8: warden.v1.ReportRequest.alarms:type_name -> warden.v1.Alarm
-	23, // 9: warden.v1.ReportRequest.protection:type_name -> warden.v1.KeyProtection
-	14, // 10: warden.v1.ReportRequest.origins:type_name -> warden.v1.ReportRequest.OriginsEntry
-	15, // 11: warden.v1.ReportRequest.waiting:type_name -> warden.v1.ReportRequest.WaitingEntry
-	16, // 12: warden.v1.ReportRequest.new_keys:type_name -> warden.v1.ReportRequest.NewKeysEntry
-	3,  // 13: warden.v1.ReportRequest.audit_held:type_name -> warden.v1.AuditSpan
-	7,  // 14: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
-	11, // 15: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
-	24, // 16: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
-	4,  // 17: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
-	5,  // 18: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
-	6,  // 19: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
-	25, // 20: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
-	26, // 21: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
-	27, // 22: warden.v1.Peer.Propose:input_type -> warden.v1.Command
-	0,  // 23: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	28, // 24: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
-	1,  // 25: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
-	8,  // 26: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	13, // 27: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	29, // 28: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	30, // 29: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	31, // 30: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
-	32, // 31: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
-	33, // 32: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
-	34, // 33: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
-	35, // 34: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	36, // 35: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	37, // 36: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
-	2,  // 37: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
-	26, // [26:38] is the sub-list for method output_type
-	14, // [14:26] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	22, // 5: warden.v1.SessionClaim.identity:type_name -> warden.v1.IdentityState
+	23, // 6: warden.v1.NodeTaskReport.report:type_name -> warden.v1.TaskReport
+	9,  // 7: warden.v1.ReportRequest.claims:type_name -> warden.v1.SessionClaim
+	10, // 8: warden.v1.ReportRequest.tasks:type_name -> warden.v1.NodeTaskReport
+	12, // 9: warden.v1.ReportRequest.alarms:type_name -> warden.v1.Alarm
+	24, // 10: warden.v1.ReportRequest.protection:type_name -> warden.v1.KeyProtection
+	14, // 11: warden.v1.ReportRequest.origins:type_name -> warden.v1.ReportRequest.OriginsEntry
+	15, // 12: warden.v1.ReportRequest.waiting:type_name -> warden.v1.ReportRequest.WaitingEntry
+	16, // 13: warden.v1.ReportRequest.new_keys:type_name -> warden.v1.ReportRequest.NewKeysEntry
+	3,  // 14: warden.v1.ReportRequest.audit_held:type_name -> warden.v1.AuditSpan
+	7,  // 15: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
+	11, // 16: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
+	25, // 17: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
+	4,  // 18: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
+	5,  // 19: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
+	6,  // 20: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
+	26, // 21: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
+	27, // 22: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
+	28, // 23: warden.v1.Peer.Propose:input_type -> warden.v1.Command
+	0,  // 24: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
+	29, // 25: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
+	1,  // 26: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
+	8,  // 27: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	13, // 28: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	30, // 29: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	31, // 30: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	32, // 31: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	33, // 32: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	34, // 33: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
+	35, // 34: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
+	36, // 35: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	37, // 36: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	38, // 37: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
+	2,  // 38: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
+	27, // [27:39] is the sub-list for method output_type
+	15, // [15:27] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -1194,6 +1206,7 @@ func file_peer_proto_init() {
 		return
 	}
 	file_objects_proto_init()
+	file_identity_proto_init()
 	file_audit_export_proto_init()
 	file_audit_proto_init()
 	file_exec_proto_init()

@@ -43,6 +43,8 @@ type Spec struct {
 	Configs []SecretFile    // read-only for the task; may be stored on disk
 	Login   sensitive.Login // used to pull the image; the task never sees it
 
+	Identity *Identity // nil if the task has none
+
 	// Connect connects the network namespace of a task with taskspec.NetworkOwn. Start calls it
 	// before the program runs, when the namespace has only a loopback device. netns is a path to
 	// the namespace that is valid during the call. If Connect fails, Start fails. If Start fails

@@ -1,0 +1,38 @@
+package executor
+
+import (
+	"context"
+	"os"
+
+	"warden/internal/sensitive"
+)
+
+// IdentityFiles holds the contents of the files in warden.IdentityDir, all in PEM. Whoever passes
+// the files to a function remains responsible for wiping Key.
+type IdentityFiles struct {
+	SVID, Bundle []byte
+	Key          sensitive.Bytes // PKCS #8
+}
+
+// Identity describes the folder warden.IdentityDir of a task. The task can only read the folder.
+type Identity struct {
+	Files    IdentityFiles
+	UID, GID *uint32 // as the task sees them; nil: those with which the program starts
+	Mode     uint32  // the permission bits of the key
+	// Serve receives the listening socket of the folder, and must close it in the end, even if
+	// Start fails. Start calls Serve once, before the program runs. Serve does not block.
+	Serve func(listener *os.File)
+}
+
+// Identified is implemented by a Task that can have an Identity.
+type Identified interface {
+	// ResumeIdentity returns the files that an adopted task has, and replaces its socket with a new
+	// one. Errors: CodeNotFound if the task has no identity or has ended.
+	ResumeIdentity(ctx context.Context) (files IdentityFiles, listener *os.File, err error)
+	// RenewIdentity replaces all files at once, with the same owner and mode. The program then gets
+	// the signal, unless the signal is "". The call returns when the signal is sent.
+	//
+	// If the task has these files already, the call only sends a signal that an earlier call still
+	// owes, even a call of an earlier daemon. The call does nothing if the task has ended.
+	RenewIdentity(ctx context.Context, files IdentityFiles, signal string) error
+}
