@@ -275,6 +275,18 @@ func (c caller) ExportAudit(r *api.ExportAuditRequest, to grpc.ServerStreamingSe
 	return stream(c, api.Control_ExportAudit_FullMethodName, r, to, (*call).exportAudit)
 }
 
+func (c caller) IdentityStatus(ctx context.Context, r *api.IdentityStatusRequest) (*api.IdentityStatusReply, error) {
+	return answer(ctx, c, api.Control_IdentityStatus_FullMethodName, r, (*call).identityStatus)
+}
+
+func (c caller) RotateIdentity(ctx context.Context, r *api.RotateIdentityRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_RotateIdentity_FullMethodName, r, (*call).rotateIdentity)
+}
+
+func (c caller) IssueIdentity(ctx context.Context, r *api.IssueIdentityRequest) (*api.IssueIdentityReply, error) {
+	return answer(ctx, c, api.Control_IssueIdentity_FullMethodName, r, (*call).issueIdentity)
+}
+
 func (c caller) AddBackupRecipient(ctx context.Context, r *api.AddBackupRecipientRequest) (*api.ChangeReply, error) {
 	return answer(ctx, c, api.Control_AddBackupRecipient_FullMethodName, r, (*call).addBackupRecipient)
 }

@@ -260,6 +260,9 @@ func redact(o *api.Object) *api.Object {
 		c := o.GetCluster()
 		c.Keyset, c.SealedRootKey, c.SealedIssuingKey, c.SealedNextKey, c.SealedRootKms, c.SealedAuditKey = nil, nil, nil, nil, nil, nil
 		c.SealedApiCaKey = nil
+		if w := c.WorkloadCa; w != nil {
+			w.SealedKey, w.SealedNextKey = nil, nil
+		}
 	case *api.Object_Token:
 		o = proto.Clone(o).(*api.Object)
 		o.GetToken().Key = nil

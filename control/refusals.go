@@ -87,6 +87,10 @@ var attempts = map[string]attempted{
 	"CreateBackup":          {action: "create backup"},
 	"AddBackupRecipient":    {action: "add backup recipient"},
 	"RemoveBackupRecipient": {action: "remove backup recipient"},
+
+	"IdentityStatus": {action: "read identity status"},
+	"RotateIdentity": {action: "rotate workload CA"},
+	"IssueIdentity":  {action: "issue identity"},
 }
 
 // recordDenial queues a note for the audit log if err is a denial or hides an object, and returns

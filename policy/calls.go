@@ -97,6 +97,10 @@ var table = map[string]need{
 	control + "AddBackupRecipient":    {inCluster, Administer, "add backup recipients"},
 	control + "RemoveBackupRecipient": {inCluster, Administer, "remove backup recipients"},
 
+	control + "IdentityStatus": {inZone, View, "see the workload CA"},
+	control + "RotateIdentity": {inCluster, Administer, "rotate the workload CA"},
+	control + "IssueIdentity":  {inCluster, Administer, "issue certificates for outside hosts"},
+
 	control + "UpdateCluster":    {inCluster, Administer, "change the cluster's settings"},
 	control + "Resume":           {inCluster, Administer, "resume a restored cluster"},
 	control + "ApproveKey":       {inCluster, Administer, "approve a key that the backup does not know"},
