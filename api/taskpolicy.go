@@ -10,7 +10,7 @@ import (
 // Values converts the policy to the type that package taskspec uses.
 func (p *TaskPolicy) Values() taskspec.Policy {
 	return taskspec.Policy{Strict: p.GetConfinement() == Confinement_CONFINEMENT_STRICT, CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), Images: p.GetImages(), BindMounts: p.GetBindMounts(),
-		Setuid: p.GetSetuidAllowed(), ReadAPI: p.GetReadApi()}
+		Setuid: p.GetSetuidAllowed(), ReadAPI: p.GetReadApi(), IdentityDNS: p.GetIdentityDns()}
 }
 
 // At returns the policy as managers and nodes of an apply version understand it. Before

@@ -28,6 +28,9 @@ type Policy struct {
 	// OffersReadAPI lets the hint of a refusal name that setting. Refusals are part of the
 	// replicated state, so older rules keep their words.
 	OffersReadAPI bool
+	// IdentityDNS lists the DNS names that services may add to their identities. "*.example.org"
+	// stands for all names below example.org. CheckIdentityPatterns validates the list.
+	IdentityDNS []string
 }
 
 // Confinement returns the weakest confinement that tasks may have.

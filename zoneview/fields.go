@@ -28,7 +28,7 @@ var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 	"VirtualIP":    {shown: "network_id address"},
 
 	"TaskSpec": {"image labels zone constraints resources restart stop_grace_ns restart_delay_ns restart_attempts_max restart_window_ns force network container platforms edition",
-		"command env secrets configs mounts health templates logs service_labels"},
+		"command env secrets configs mounts health templates logs service_labels identity"},
 	"Container": {"confinement read_only hostname init",
 		"user groups capability_add capability_drop workdir entrypoint tty stop_signal sysctls ulimits dns_servers dns_searches dns_options hosts no_new_privileges stdin report_exposed"},
 	"Resources":         {shown: "reserve_nano_cpus reserve_memory_bytes limit_nano_cpus limit_memory_bytes limit_pids generic"},
@@ -43,11 +43,11 @@ var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 
 	"Node": {"id meta hostname role desired_role zone availability labels description address ip",
 		"key_hash next_key_hash leaf leaf_not_before_ns leaf_not_after_ns token_id join_key_hash leaf_role leaf_zone leaf_generation was_manager leaf_dek_generation " +
-			"network added_ips issued approved_ns next_zone restored"},
+			"network added_ips issued approved_ns next_zone restored had_identity"},
 	"NodeDescription": {"hostname os arch arch_variant nano_cpus memory_bytes engine_labels version generic_resources",
 		"executor secret_mounts advertise apply_version abilities network"},
 	"NodeState": {"node_id liveness leader reachable raft",
-		"session_manager seen_ns message lock_state unlock_key_id dek_generation waits_at zone_step zone_tasks renew_error new_key protection"},
+		"session_manager seen_ns message lock_state unlock_key_id dek_generation waits_at zone_step zone_tasks renew_error new_key protection identity"},
 
 	"Network": {"id meta name labels internal subnet attachable", "zones options"},
 }
