@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"slices"
 
 	"warden"
@@ -34,21 +35,26 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 
 // Check returns a CodeWrongZone error if the zone's policy does not allow spec. had is the
 // service's current task spec, or nil for a new service.
-func (p *TaskPolicy) Check(spec, had *TaskSpec) error { return checkPolicy(p.Values(), spec, had) }
+func (p *TaskPolicy) Check(spec, had *TaskSpec) error {
+	return checkPolicy(p.Values(), spec, had, spec.GetIdentity().GetDnsNames())
+}
 
 // CheckAt is like Check, with the rules and the hints of an apply version.
 func (p *TaskPolicy) CheckAt(applyVersion uint32, spec, had *TaskSpec) error {
 	values := p.At(applyVersion).Values()
 	values.OffersReadAPI = applyVersion >= warden.ReadAPIVersion
-	return checkPolicy(values, spec, had)
+	if applyVersion < warden.IdentityVersion {
+		return checkPolicy(values, spec, had, nil)
+	}
+	return checkPolicy(values, spec, had, spec.GetIdentity().GetDnsNames())
 }
 
-func checkPolicy(p taskspec.Policy, spec, had *TaskSpec) error {
-	now := spec.program()
-	if had == nil || had.GetZone() != spec.GetZone() {
-		return p.Check(spec.GetZone(), now, nil)
+func checkPolicy(p taskspec.Policy, spec, had *TaskSpec, dnsNames []string) error {
+	zone, now := spec.GetZone(), spec.program()
+	if had == nil || had.GetZone() != zone {
+		return cmp.Or(p.Check(zone, now, nil), p.CheckDNSNames(zone, dnsNames, nil))
 	}
-	return p.Check(spec.GetZone(), now, new(had.program()))
+	return cmp.Or(p.Check(zone, now, new(had.program())), p.CheckDNSNames(zone, dnsNames, had.GetIdentity().GetDnsNames()))
 }
 
 // GivesReadAPI reports whether a task with this spec gets the read-only API of its zone.

@@ -158,6 +158,7 @@ func (s *TaskSpec) Values(applyVersion uint32) taskspec.Spec {
 		v.Networks = append(v.Networks, taskspec.Attachment{Network: n.GetNetworkName(), Aliases: n.GetAliases()})
 	}
 	v.Files, v.Configs = filesOf(s.GetSecrets()), filesOf(s.GetConfigs())
+	v.Identity = s.GetIdentity().values()
 	if applyVersion == 0 {
 		return v
 	}

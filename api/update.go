@@ -75,6 +75,10 @@ func Changed(want, has *TaskSpec) bool {
 			if !sameSecrets(want.GetConfigs(), has.GetConfigs()) {
 				return true
 			}
+		case f.Name() == "identity": // Value.Equal takes an empty message for an absent one.
+			if !proto.Equal(want.GetIdentity(), has.GetIdentity()) {
+				return true
+			}
 		case !w.Get(f).Equal(h.Get(f)):
 			return true
 		}

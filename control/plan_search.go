@@ -38,7 +38,7 @@ var (
 		"task.resources", "task.health", "task.logs", "task.restart_delay_ns", "task.stop_grace_ns", "task.container.user", "task.container.groups",
 		"task.container.capability_add", "task.container.hostname", "task.container.workdir", "task.container.entrypoint",
 		"task.container.stop_signal", "task.container.sysctls", "task.container.ulimits", "task.container.dns_servers",
-		"task.container.dns_searches", "task.container.dns_options", "task.container.hosts"}
+		"task.container.dns_searches", "task.container.dns_options", "task.container.hosts", "task.identity"}
 )
 
 // imagePart cannot be left out. Another image shows whether the image is at fault, and the search

@@ -44,6 +44,10 @@ func changePolicy(now *api.TaskPolicy, r *api.UpdateZoneRequest) (*api.TaskPolic
 	if r.ExecForbidden != nil {
 		next.ExecForbidden = *r.ExecForbidden
 	}
+	next.IdentityDns = taskspec.ChangeDNSNames(next.IdentityDns, r.GetIdentityDnsRemove(), r.GetIdentityDnsAdd())
+	if err := taskspec.CheckIdentityPatterns(next.IdentityDns); err != nil {
+		return nil, err
+	}
 	if err := next.Values().Valid(); err != nil {
 		return nil, err
 	}

@@ -22,7 +22,7 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	return s.alter(ctx, func(v *store.View) (change, error) {
 		asked := r.GetTaskPolicy()
 		policy, err := changePolicy(nil, &api.UpdateZoneRequest{Confinement: asked.GetConfinement(), CapabilityAdd: asked.GetCapabilityAdd(), CapabilityDrop: asked.GetCapabilityDrop(), ImagesAdd: asked.GetImages(), BindMountsAdd: asked.GetBindMounts(),
-			ExecForbidden: new(asked.GetExecForbidden()), SetuidAllowed: new(asked.GetSetuidAllowed()), ReadApi: new(asked.GetReadApi())})
+			ExecForbidden: new(asked.GetExecForbidden()), SetuidAllowed: new(asked.GetSetuidAllowed()), ReadApi: new(asked.GetReadApi()), IdentityDnsAdd: asked.GetIdentityDns()})
 		if err != nil {
 			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
 		}
@@ -46,6 +46,8 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 			return c, needsSetuid(op)
 		case z.TaskPolicy.GetReadApi() && v.ApplyVersion() < warden.ReadAPIVersion:
 			return c, needsReadAPI(op)
+		case len(z.TaskPolicy.GetIdentityDns()) > 0 && v.ApplyVersion() < warden.IdentityVersion:
+			return c, needsIdentityDNS(op)
 		case z.TaskPolicy != nil:
 			return c, needsContainers(op, v.ApplyVersion())
 		case z.HostNetworkForbidden || len(z.HostPorts) > 0:
@@ -93,6 +95,9 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 		if r.GetReadApi() && v.ApplyVersion() < warden.ReadAPIVersion {
 			return c, needsReadAPI(op)
 		}
+		if len(r.IdentityDnsAdd) > 0 && v.ApplyVersion() < warden.IdentityVersion {
+			return c, needsIdentityDNS(op)
+		}
 		if r.OfflineLimitNs != nil {
 			z.OfflineLimitNs = *r.OfflineLimitNs
 		}
@@ -109,7 +114,7 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 		if err != nil {
 			return c, err
 		}
-		warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets)
+		warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets, identityDNSWarnings(v, now, z, r.IdentityDnsRemove))
 		if z.OfflineLimitNs != now.OfflineLimitNs {
 			warnings = append(warnings, unlimited(v, z)...)
 		}

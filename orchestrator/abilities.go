@@ -55,6 +55,9 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	if container.HighestID() > lowIDsMax {
 		all |= scheduler.HighIDs
 	}
+	if spec.GetIdentity() != nil {
+		all |= scheduler.Identify | scheduler.DetachMounts
+	}
 	if spec.NewSetting() != "" {
 		all |= scheduler.NewSettings
 	}
@@ -102,6 +105,9 @@ func knowledge(d *api.NodeDescription) (can scheduler.Needs) {
 	}
 	if d.GetApplyVersion() >= warden.ReadAPIVersion {
 		can |= scheduler.ReadAPI
+	}
+	if d.KnowsIdentities() {
+		can |= scheduler.Identify
 	}
 	if d.GetApplyVersion() >= warden.PrivilegesVersion || abilities(d)&scheduler.Grant != 0 {
 		can |= scheduler.GrantConfined
@@ -152,6 +158,14 @@ func withoutEngine(a *api.Ability) bool {
 func connects(n *api.Node) scheduler.Needs {
 	if n.Connects() {
 		return scheduler.Connect
+	}
+	return 0
+}
+
+// detaches returns scheduler.DetachMounts if the node has that ability, and 0 otherwise.
+func detaches(d *api.NodeDescription) scheduler.Needs {
+	if d.DetachesMounts() {
+		return scheduler.DetachMounts
 	}
 	return 0
 }

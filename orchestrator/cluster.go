@@ -137,7 +137,7 @@ func (c *cluster) host(id string) *host {
 			OS: d.GetOs(), Arch: d.GetArch(), Variant: variant(d), Labels: n.GetLabels(), EngineLabels: d.GetEngineLabels(),
 			NanoCPUs: d.GetNanoCpus(), MemoryBytes: d.GetMemoryBytes(), Generic: d.GetGenericResources(),
 			Active: n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE, Moving: n.GetNextZone() != "", Ready: alive == api.Liveness_LIVENESS_READY,
-			Can: abilities(d) | reach(d) | knowledge(d) | connects(n), Trouble: trouble(d), NetworkTrouble: d.GetNetwork().GetTrouble(),
+			Can: abilities(d) | reach(d) | knowledge(d) | detaches(d) | connects(n), Trouble: trouble(d), NetworkTrouble: d.GetNetwork().GetTrouble(),
 		},
 		down: alive == api.Liveness_LIVENESS_DOWN, drained: n.GetAvailability() == api.Availability_AVAILABILITY_DRAIN, leaves: n.Leaves(),
 		unplaced: len(d.GetNetwork().GetKeys()) > 0 && n.GetNetwork() == nil,
@@ -227,6 +227,9 @@ func (c *cluster) group(t *api.Task) *group {
 	c.choose(g, t)
 	if n := c.closed(spec); n != nil {
 		g.broken = fmt.Sprintf("network %q does not exist, or is not open to zone %q", n.GetNetworkName(), spec.GetZone())
+	}
+	if err := spec.CheckIdentity(t.GetServiceName()); err != nil {
+		g.broken = err.Error() // Older managers store an identity unchecked.
 	}
 	for _, s := range spec.GetConstraints() {
 		parsed, err := scheduler.ParseConstraint(s)

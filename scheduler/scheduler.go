@@ -58,6 +58,9 @@ const (
 	ForbidSetuid Needs = 1 << (iota - 1)
 	// Attach is the ability to connect clients to a program, and to report the ports of its image.
 	Attach Needs = 1 << (iota - 1)
+
+	Identify     Needs = 1 << (iota - 1) // give a task an identity
+	DetachMounts Needs = 1 << (iota - 1) // build a mount that has no path on the host
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -81,6 +84,8 @@ var needs = []struct {
 	{ReadAPI, "serve the read-only API in place of the Docker socket: its warden is older", ClassAbility},
 	{ForbidSetuid, "honour no-new-privileges: its warden is older", ClassAbility},
 	{Attach, "attach clients or publish all ports of an image: its warden is older", ClassAbility},
+	{Identify, "give tasks an identity: its warden is older", ClassAbility},
+	{DetachMounts, "give tasks an identity: its kernel does not support detached mounts", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }
 

@@ -85,10 +85,15 @@ const (
 //
 // Complete is deterministic and idempotent as long as opt.Images and opt.Nodes give the same
 // answers. It does no I/O of its own. Errors: CodeInvalid if the spec has no task,
-// CodeUnsupported for placeholders that the cluster is too old for, and the errors of opt.Images.
+// CodeUnsupported for placeholders or an identity that the cluster is too old for, and the errors
+// of opt.Images.
 func Complete(ctx context.Context, spec *api.ServiceSpec, opt Options) (*api.ServiceSpec, []warden.Reason, error) {
 	if spec.GetTask() == nil {
 		return nil, nil, warden.Errorf(warden.CodeInvalid, "completing the spec of a service", "the spec has no task")
+	}
+	if spec.Task.Identity != nil && opt.ApplyVersion < warden.IdentityVersion {
+		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "older managers would run the tasks without an identity"),
+			"upgrade all managers first: `wardenctl status` names the others")
 	}
 	spec = api.Clone(spec)
 	t, current := spec.Task, opt.Current.GetTask()

@@ -14,8 +14,8 @@ import (
 
 // Normalize changes spec in place as a manager changes every spec before it stores it. It fills in
 // the restart condition, the grace period, the zone and the file modes, and it gives constraints,
-// affinities, signals and the targets of secrets their canonical spelling. It copies the labels
-// that placeholders can use into the spec of the tasks. Clients call [Complete] instead.
+// affinities, signals, DNS names and the targets of secrets their canonical spelling. It copies the
+// labels that placeholders can use into the spec of the tasks. Clients call [Complete] instead.
 //
 // The spec must have a task. Normalize is idempotent. It must never get a default that changes what
 // the spec of an older client means.
@@ -42,6 +42,9 @@ func Normalize(spec *api.ServiceSpec, applyVersion uint32) {
 	}
 	normalizeFiles(t.Secrets, DefaultFileMode(api.Kind_KIND_SECRET, t))
 	normalizeFiles(t.Configs, DefaultFileMode(api.Kind_KIND_CONFIG, t))
+	if id := t.Identity; id != nil {
+		id.Signal, id.DnsNames = taskspec.SignalName(id.Signal), taskspec.ChangeDNSNames(nil, nil, id.DnsNames)
+	}
 	// A later version of a template may use any label.
 	if t.ServiceLabels = t.LabelsUsed(spec.Labels); t.HasTemplatedFiles() {
 		t.ServiceLabels = maps.Clone(spec.Labels)

@@ -39,6 +39,7 @@ type Spec struct {
 	Files    []File // secrets
 	Configs  []File
 	Networks []Attachment // the networks that the task is in
+	Identity *Identity    // nil if the task has none; see CheckIdentity
 
 	Placement *Placement // nil on a node, which accepts the decisions of managers of any version
 }

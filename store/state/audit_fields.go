@@ -209,6 +209,10 @@ func (x *tx) facts(r Record) facts {
 		f.flag("revoked", r.GetRevokedNs() != 0)
 	case *api.Service:
 		f.service(r)
+		if id := r.GetSpec().GetTask().GetIdentity(); x.version() >= warden.IdentityVersion {
+			f.flag("identity", id != nil)
+			f.add("identity_dns", id.GetDnsNames()...)
+		}
 		if x.stopped(r) {
 			f.add("container", "stopped")
 		} else if x.isContainer(r) {
@@ -305,6 +309,9 @@ func (f *facts) zone(z *api.Zone, version uint32) {
 	f.flag("setuid_allowed", p.GetSetuidAllowed())
 	f.flag("exec_forbidden", p.GetExecForbidden())
 	f.flag("read_api", p.At(version).GetReadApi())
+	if version >= warden.IdentityVersion {
+		f.add("identity_dns", p.GetIdentityDns()...)
+	}
 	f.seconds("offline_limit_seconds", z.GetOfflineLimitNs())
 }
 

@@ -66,6 +66,7 @@ var partVersions = map[string]uint32{
 	"docker_fields": warden.DockerFieldsVersion, "no_new_privileges": warden.NoNewPrivilegesVersion,
 	"api_ca_cert": warden.DockerTLSVersion, "sealed_api_ca_key": warden.DockerTLSVersion,
 	"run": warden.RunVersion, "stdin": warden.RunVersion, "report_exposed": warden.RunVersion,
+	"identity": warden.IdentityVersion,
 }
 
 // knownParts removes the names that a manager of the apply version would not write.
@@ -138,6 +139,7 @@ func changedSpec(old, next *api.ServiceSpec) (names []string) {
 		{"edition", a.GetEdition() == b.GetEdition()},
 		{"templates", a.GetTemplates() == b.GetTemplates()},
 		{"logs", same(a.GetLogs(), b.GetLogs())},
+		{"identity", same(a.GetIdentity(), b.GetIdentity())},
 		{"container_labels", maps.Equal(a.GetLabels(), b.GetLabels())},
 	} {
 		if !part.same {

@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
 // rulePut checks the change of a record from old to next, and fills in the fields of next that the
@@ -183,6 +184,11 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 	}
 	if x.version() >= warden.ContainersVersion {
 		if err := next.GetTaskPolicy().Values().Valid(); err != nil {
+			return err
+		}
+	}
+	if x.version() >= warden.IdentityVersion {
+		if err := taskspec.CheckIdentityPatterns(next.GetTaskPolicy().GetIdentityDns()); err != nil {
 			return err
 		}
 	}

@@ -30,6 +30,11 @@ func ruleService(x *tx, old, next *api.Service) error {
 			return err
 		}
 	}
+	if x.version() >= warden.IdentityVersion {
+		if err := spec.GetTask().CheckIdentity(spec.GetName()); err != nil {
+			return err
+		}
+	}
 	if x.version() >= warden.ContainersVersion {
 		var had *api.TaskSpec
 		if !starts(x, old, next) {
@@ -83,11 +88,15 @@ func starts(x *tx, old, next *api.Service) bool {
 // changes is api.Changes under the rules in force. An older manager stores the fields that it does
 // not know, but does not compare them.
 func (x *tx) changes(want *api.TaskSpec) func(has *api.TaskSpec) bool {
-	if x.version() >= warden.ProgramsVersion {
+	if x.version() >= warden.IdentityVersion {
 		return api.Changes(want)
 	}
 	known := func(s *api.TaskSpec) *api.TaskSpec {
-		if s.GetEdition() != 0 || s.GetTemplates() || s.GetLogs() != nil || len(s.GetServiceLabels()) > 0 {
+		if s.GetIdentity() != nil {
+			s = api.Shallow(s)
+			s.Identity = nil
+		}
+		if x.version() < warden.ProgramsVersion && (s.GetEdition() != 0 || s.GetTemplates() || s.GetLogs() != nil || len(s.GetServiceLabels()) > 0) {
 			s = api.Shallow(s)
 			s.Edition, s.Templates, s.Logs, s.ServiceLabels = 0, false, nil, nil
 		}
@@ -232,7 +241,7 @@ func placeTask(x *tx, next *api.Task) error {
 		return warden.Errorf(warden.CodeWrongZone, "", "node %s is in zone %s, the task is for zone %s",
 			node.GetHostname(), node.GetZone(), warden.Clip(next.GetSpec().GetZone()))
 	}
-	if err := firstError(checkStart(x, next), checkCapitals(x, node, next), checkCapacity(x, node, next)); err != nil {
+	if err := firstError(checkStart(x, next), checkCapitals(x, node, next), checkTaskIdentity(x, node, next), checkCapacity(x, node, next)); err != nil {
 		return err
 	}
 	if err := noteNodeFacts(x, node, next); err != nil {

@@ -52,7 +52,7 @@ func Token(role api.Role) *api.Token {
 func Node(hostname string, token *api.Token) *api.Node {
 	n := &api.Node{Id: warden.NewID(), Hostname: hostname, Role: token.GetRole(), DesiredRole: token.GetRole(), Zone: token.GetZone(),
 		Availability: api.Availability_AVAILABILITY_ACTIVE, KeyHash: Hash(), JoinKeyHash: Hash(), TokenId: token.GetId(),
-		Description: &api.NodeDescription{Hostname: hostname, Os: "linux", Arch: "amd64", NanoCpus: 4e9, MemoryBytes: 8 << 30, ApplyVersion: warden.ApplyVersion}}
+		Description: &api.NodeDescription{Hostname: hostname, Os: "linux", Arch: "amd64", NanoCpus: 4e9, MemoryBytes: 8 << 30, ApplyVersion: warden.ApplyVersion, SecretMounts: "detached"}}
 	if n.Zone == "" {
 		n.Zone = warden.DefaultZone
 	}

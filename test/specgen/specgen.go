@@ -44,6 +44,9 @@ func Spec(t *rapid.T, version uint32) *api.ServiceSpec {
 			task.Secrets[0].OnChange, task.Secrets[0].Signal = api.OnChange_ON_CHANGE_SIGNAL, "hup"
 		}
 	}
+	if version >= warden.IdentityVersion {
+		task.Identity = oneOf(t, "identity", nil, &api.TaskIdentity{}, &api.TaskIdentity{Uid: new(uint32(0)), Mode: 0o440, Signal: "hup"})
+	}
 	task.Env = oneOf(t, "env", nil, []string{"FORMAT={{.Name}}"}, []string{"NODE={{.Node.Hostname}}", `TIER={{ index .Service.Labels "tier" }}`})
 	spec.Labels = oneOf(t, "labels", nil, map[string]string{"tier": "gold", "team": "web"})
 	return spec

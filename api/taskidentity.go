@@ -1,0 +1,32 @@
+package api
+
+import (
+	"warden"
+	"warden/taskspec"
+)
+
+func (id *TaskIdentity) values() *taskspec.Identity {
+	if id == nil {
+		return nil
+	}
+	return &taskspec.Identity{UID: id.GetUid(), GID: id.GetGid(), Mode: id.GetMode(), Signal: id.GetSignal(), DNSNames: id.GetDnsNames()}
+}
+
+// CheckIdentity is taskspec.CheckIdentity for the spec of the named service. It costs nothing if
+// the spec has no identity.
+func (s *TaskSpec) CheckIdentity(serviceName string) error {
+	if s.GetIdentity() == nil {
+		return nil
+	}
+	return taskspec.CheckIdentity(serviceName, s.Values(0))
+}
+
+// KnowsIdentities reports whether the node's daemon is new enough to give tasks an identity. An
+// older daemon would run such a task without one.
+func (d *NodeDescription) KnowsIdentities() bool {
+	return d.GetApplyVersion() >= warden.IdentityVersion
+}
+
+// DetachesMounts reports whether the node can build mounts that have no path on the host. The
+// folder of an identity is such a mount.
+func (d *NodeDescription) DetachesMounts() bool { return d.GetSecretMounts() == "detached" }
