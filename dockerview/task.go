@@ -1,11 +1,13 @@
 package dockerview
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
+	"warden"
 	"warden/api"
 )
 
@@ -112,6 +114,9 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 	if t.GetLogs() != nil {
 		view = append(view, Member{"LogDriver", logDriver(t.GetLogs())})
 	}
+	if t.GetIdentity() != nil {
+		view = append(view, Member{"Identity", taskIdentity(t.GetIdentity())})
+	}
 	if t.GetEdition() != 0 {
 		view = append(view, Member{"Edition", t.GetEdition()})
 	}
@@ -122,6 +127,19 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 		view = append(view, Member{"TemplateLabels", labelsOf(t.GetServiceLabels())})
 	}
 	return view
+}
+
+// taskIdentity shows the settings of a task's identity. UID and GID are absent if the files belong
+// to the user with which the program starts.
+func taskIdentity(id *api.TaskIdentity) Object {
+	view := Object{{"Dir", warden.IdentityDir}}
+	if id.Uid != nil {
+		view = append(view, Member{"UID", id.GetUid()})
+	}
+	if id.Gid != nil {
+		view = append(view, Member{"GID", id.GetGid()})
+	}
+	return append(view, Member{"Mode", cmp.Or(id.GetMode(), 0o400)}, Member{"Signal", id.GetSignal()}, Member{"DNSNames", List(id.GetDnsNames())})
 }
 
 // logDriver shows the limits of a task's log as options of Docker's driver "local".

@@ -29,7 +29,7 @@ func Zone(z *api.Zone) Object {
 	policy := z.GetTaskPolicy().Values()
 	return record(z.GetId(), z.GetMeta(), Member{"Name", z.GetName()}, Member{"HostNetwork", HostNetwork(z)}, Member{"HostPorts", portTexts(z.GetHostPorts())},
 		Member{"Confinement", policy.Confinement()}, Member{"Capabilities", List(policy.Capabilities())}, Member{"Images", policy.AllowedImages()}, Member{"BindMounts", List(policy.BindMounts)},
-		Member{"OfflineLimit", OfflineLimit(z)}, Member{"Exec", Exec(z)}, Member{"Setuid", Setuid(z)}, Member{"DockerAPI", DockerAPI(z)})
+		Member{"OfflineLimit", OfflineLimit(z)}, Member{"Exec", Exec(z)}, Member{"Setuid", Setuid(z)}, Member{"DockerAPI", DockerAPI(z)}, Member{"IdentityDNS", List(policy.IdentityDNS)})
 }
 
 // DockerAPI says whether the zone's tasks can get the read-only API.

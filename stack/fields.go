@@ -43,6 +43,13 @@ func messageFields(prefix string, old, next protoreflect.Message) (all []Field) 
 		a, b := old.Get(f), next.Get(f)
 		name := prefix + fieldName(f)
 		switch {
+		// An empty identity, and a uid of 0, differ from their absence.
+		case strings.HasPrefix(name, "identity") && f.HasPresence() && old.Has(f) != next.Has(f):
+			text := "is removed"
+			if next.Has(f) {
+				text = strings.TrimSuffix("is added: "+valueText(f, b), ": ")
+			}
+			all = append(all, Field{name, text})
 		case derived[f.Name()] || a.Equal(b):
 		case name == "env":
 			all = append(all, mapFields(name, variables(a.List()), variables(b.List()))...)

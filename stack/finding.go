@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/stack/compose"
 )
 
 // This file translates the managers' findings into the terms of a stack file.
@@ -52,7 +53,7 @@ var dockerFields = map[string]string{
 	"task.container.stop_signal": containerFields + "StopSignal", "task.container.sysctls": containerFields + "Sysctls",
 	"task.container.ulimits": containerFields + "Ulimits", "task.container.hosts": containerFields + "Hosts",
 	"task.container.dns_servers": containerFields + "DNSConfig.Nameservers", "task.container.dns_searches": containerFields + "DNSConfig.Search",
-	"task.container.dns_options": containerFields + "DNSConfig.Options",
+	"task.container.dns_options": containerFields + "DNSConfig.Options", "task.identity": compose.IdentityField,
 }
 
 // dockerField returns the field of the declared spec that a finding is about, and the object that

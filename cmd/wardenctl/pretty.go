@@ -52,6 +52,8 @@ var (
 		{label: "Mounts", path: "Spec.TaskTemplate.ContainerSpec.Mounts", below: []fact{{path: "Target"}, {path: "Source"}, {path: "ReadOnly"}, {path: "Type"}}},
 		{label: "Configs", path: "Spec.TaskTemplate.ContainerSpec.Configs", below: fileFacts("ConfigName")},
 		{label: "Secrets", path: "Spec.TaskTemplate.ContainerSpec.Secrets", below: fileFacts("SecretName")},
+		{label: "Identity", path: "Spec.TaskTemplate.Identity", below: []fact{{path: "Dir"}, {path: "UID"}, {path: "GID"},
+			{label: "Key Mode", path: "Mode", text: octal}, {path: "Signal"}, {label: "DNS Names", path: "DNSNames"}}},
 		{label: "Log Driver", path: "Spec.TaskTemplate.LogDriver", below: []fact{{path: "Name"}, {label: "LogOpts", path: "Options"}}},
 		{label: "Resources", path: "Spec.TaskTemplate.Resources", below: []fact{{path: "Reservations", below: resourceFacts}, {path: "Limits", below: resourceFacts}}},
 		{label: "Networks", path: "Spec.TaskTemplate.Networks.Name"},
@@ -213,6 +215,8 @@ func textOf(v any) string {
 }
 
 func titled(v any) string { return title(textOf(v)) }
+
+func octal(v any) string { return fmt.Sprintf("%04o", v) }
 
 func notZero(v any) string {
 	if s := textOf(v); s != "0" {

@@ -58,6 +58,7 @@ type serviceChange struct {
 	resolver                     imageResolver
 	health                       healthChange
 	logs                         logChange
+	identity                     identityChange
 	rollBack                     bool // --rollback
 	envFiles                     []string
 	wait                         awaiting
@@ -82,6 +83,7 @@ func newServiceChange(c *cli, cmd *cobra.Command, create bool) *serviceChange {
 	u.addPlacement(flags)
 	u.addHealth(flags)
 	u.addLogs(flags)
+	u.addIdentity(flags)
 	u.wait.addForService(c, cmd)
 	return u
 }
@@ -176,6 +178,9 @@ func (u *serviceChange) check(cmd *cobra.Command) error {
 	if err := u.checkHealth(); err != nil {
 		return err
 	}
+	if err := u.checkIdentity(); err != nil {
+		return err
+	}
 	return u.checkNetwork()
 }
 
@@ -236,6 +241,7 @@ func (u *serviceChange) apply(spec *api.ServiceSpec, secrets, configs map[string
 	missing = append(missing, u.constraints(t)...)
 	missing = append(missing, u.contain(t)...)
 	missing = append(missing, u.place(spec)...)
+	missing = append(missing, u.identify(t)...)
 	u.watch(t)
 	u.limitLogs(t)
 	missing = append(missing, relabel(&spec.Labels, "label", u.labelRemove, u.labelAdd)...)

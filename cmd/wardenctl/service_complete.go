@@ -35,6 +35,9 @@ func (u *serviceChange) checkVersion(ctx context.Context, d *daemon) (uint32, er
 	if u.container.noNewPrivileges && version < warden.NoNewPrivilegesVersion {
 		return 0, notUpgraded("--no-new-privileges")
 	}
+	if flag := u.identifies(); flag != "" && version < warden.IdentityVersion {
+		return 0, notUpgraded("--" + flag)
+	}
 	return version, nil
 }
 

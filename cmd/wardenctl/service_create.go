@@ -32,7 +32,7 @@ With --publish 80:8080, every node of the zone answers on port 80, wherever the 
 Without these flags, tasks of the image "host" use the network of their node. Tasks of other images reach only the outside world and published ports.
 
 A constraint compares node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.KEY or
-engine.labels.KEY with a value, by == or !=. A node must match all constraints.` + mountHelp,
+engine.labels.KEY with a value, by == or !=. A node must match all constraints.` + mountHelp + taskIdentityHelp,
 		Example: `  wardenctl service create --name web --replicas 3 -p 80:8080 host python3 -m http.server 8080
   wardenctl service create --name db --zone pci --network backend --secret source=db-password,target=password,mode=0440 host redis-server
   wardenctl service create --name backup --restart-delay 1h host /usr/local/bin/backup

@@ -22,7 +22,7 @@ func serviceUpdateCommand(c *cli) *cobra.Command {
 		Long: `Change a service. Settings that you do not name stay as they are. Removals are made before additions. An addition replaces the entry with
 the same key; for a secret or config the key is its target file: "--secret-add db@4" pins version 4, "--secret-add db" follows the current version again.
 
-Tasks are replaced if the image, command, environment, container labels, zone, secrets, configs, networks, log limits or resources change, or with --force. Tasks
+Tasks are replaced if the image, command, environment, container labels, zone, secrets, configs, networks, identity, log limits or resources change, or with --force. Tasks
 are replaced one at a time: the new task must run before the next old one stops. --update-parallelism and --update-delay change that. A new constraint
 replaces only tasks on nodes that do not match it. Changes of replicas, labels, ports, restart settings, the grace period and the update settings
 replace no task. "service ls" and "service inspect" show the progress.

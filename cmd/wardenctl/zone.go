@@ -57,6 +57,11 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 					return err
 				}
 			}
+			if len(policy.IdentityDns) > 0 {
+				if err := d.needs(ctx, warden.IdentityVersion, "--identity-dns"); err != nil {
+					return err
+				}
+			}
 			request := &api.CreateZoneRequest{Name: args[0], HostNetworkForbidden: forbid, HostPorts: ports}
 			if proto.Size(&policy) > 0 {
 				if err := d.needs(ctx, warden.ContainersVersion, "a zone's choice of what may run there"); err != nil {
@@ -93,6 +98,7 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 	offlineFlag(cmd.Flags(), &offline)
 	execFlag(cmd.Flags(), &noExec)
 	readAPIFlag(cmd.Flags(), &readAPI)
+	cmd.Flags().StringSliceVar(&policy.IdentityDns, "identity-dns", nil, "allow services to add the DNS name `NAME` to their certificates; '*.example.org' allows all names below example.org (repeatable; default none)")
 	return cmd
 }
 
@@ -185,6 +191,11 @@ Running tasks continue when the zone forbids what they have, but their services 
 				return err
 			}
 		}
+		if len(request.IdentityDnsAdd)+len(request.IdentityDnsRemove) > 0 {
+			if err := d.needs(ctx, warden.IdentityVersion, "--identity-dns-add or --identity-dns-rm"); err != nil {
+				return err
+			}
+		}
 		if err := d.needs(ctx, warden.NetworksVersion, "zone update"); err != nil {
 			return err
 		}
@@ -209,6 +220,8 @@ Running tasks continue when the zone forbids what they have, but their services 
 	offlineFlag(cmd.Flags(), &offline)
 	execFlag(cmd.Flags(), &request.ExecForbidden)
 	readAPIFlag(cmd.Flags(), &request.ReadApi)
+	cmd.Flags().StringSliceVar(&request.IdentityDnsAdd, "identity-dns-add", nil, "allow services to add the DNS name `NAME` to their certificates; '*.example.org' allows all names below example.org (repeatable)")
+	cmd.Flags().StringSliceVar(&request.IdentityDnsRemove, "identity-dns-rm", nil, "remove `NAME` from the DNS names that the zone allows (repeatable)")
 	return cmd
 }
 
@@ -269,7 +282,7 @@ func zoneListCommand(c *cli) *cobra.Command {
 
 // zoneListing returns the table of zones, sorted by name. Pure.
 func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
-	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI"}}
+	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI"}}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	var rows []row
 	for _, z := range zones {
@@ -279,7 +292,7 @@ func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
 				ports = append(ports, p.Text())
 			}
 			policy := z.GetTaskPolicy().Values()
-			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z), "Setuid": dockerview.Setuid(z), "DockerAPI": dockerview.DockerAPI(z),
+			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z), "Setuid": dockerview.Setuid(z), "DockerAPI": dockerview.DockerAPI(z), "IdentityDNS": strings.Join(policy.IdentityDNS, ","),
 				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","), "Images": strings.Join(policy.AllowedImages(), ","), "BindMounts": strings.Join(policy.BindMounts, ","), "OfflineLimit": dockerview.OfflineLimit(z), "CreatedAt": ago(z.GetMeta().GetCreatedNs(), now)})
 		}
 	}

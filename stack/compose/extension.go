@@ -30,6 +30,9 @@ func serviceExtensionShape() *shape {
 		"placement_strategy": oneOf("default", "spread", "binpack", "random"),
 		"port_zones":         mapOf(setOfTexts()),
 		"host_program":       aBool.merged(mergeAlways),
+		"identity":           aBool.merged(mergeAlways),
+		"identity_files":     identityFilesShape(),
+		"identity_dns":       setOfTexts(),
 	})
 }
 
@@ -147,6 +150,7 @@ func (b *builder) extensionKeys() {
 		b.extendPlacement(func(p *api.Placement) { p.Strategy = strategy })
 	}
 	b.portZones(x.get("port_zones"))
+	b.identity(x)
 }
 
 func (b *builder) extendPlacement(set func(*api.Placement)) {

@@ -1,0 +1,73 @@
+package compose
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+// IdentityField is the field of a Service's Origin that stands for the keys of its identity.
+// Docker's spec has no such field.
+const IdentityField = "Identity"
+
+func identityFilesShape() *shape {
+	id := between(0, math.MaxInt32).merged(mergeAlways)
+	return object(keys{"uid": id, "gid": id, "mode": plain(modeForm), "signal": aText.merged(mergeAlways)})
+}
+
+// identity reads the keys identity, identity_files and identity_dns of a service's x-warden. The
+// last two imply the first unless they are empty. "identity: false" overrules them, so that a later
+// file can take the identity away with one key.
+func (b *builder) identity(x *node) {
+	on, files, dns := x.get("identity"), x.get("identity_files"), x.get("identity_dns")
+	if cmp.Or(on, files, dns) == nil {
+		return
+	}
+	if on != nil && !on.bool() {
+		b.extend(func(spec *api.ServiceSpec) { spec.Task.Identity = nil })
+		return
+	}
+	b.from(IdentityField, cmp.Or(dns, on, files))
+	asks := on != nil || !files.empty() || !dns.empty()
+	if asks {
+		b.refuse(cmp.Or(on, files, dns), taskspec.CheckIdentityName(b.stack+"_"+b.Key))
+	}
+	number := func(n *node) uint32 { return uint32(n.int()) }
+	settings := &api.TaskIdentity{Uid: optional(files.get("uid"), number), Gid: optional(files.get("gid"), number),
+		Mode: number(files.get("mode")), Signal: taskspec.SignalName(files.get("signal").str())}
+	b.checkIdentity(files, settings)
+	names := taskspec.ChangeDNSNames(nil, nil, dns.strings())
+	b.checkIdentity(dns, &api.TaskIdentity{DnsNames: names})
+	b.extend(func(spec *api.ServiceSpec) {
+		had := spec.Task.Identity
+		if had == nil && !asks {
+			return
+		}
+		id := had
+		if had == nil || files != nil {
+			id = api.Clone(settings)
+			id.DnsNames = had.GetDnsNames()
+		}
+		if dns != nil {
+			id.DnsNames = slices.Clone(names)
+		}
+		spec.Task.Identity = id
+	})
+}
+
+// checkIdentity applies the managers' check to the part of an identity that the key n holds.
+func (b *builder) checkIdentity(n *node, part *api.TaskIdentity) {
+	b.refuse(n, (&api.TaskSpec{Identity: part}).CheckIdentity("service"))
+}
+
+// refuse reports err at the key n, unless err is nil.
+func (b *builder) refuse(n *node, err error) {
+	if err != nil {
+		b.fail(n, conceal(n, err.Error()), strings.ReplaceAll(warden.HintOf(err), "--identity-dns", "identity_dns"))
+	}
+}
