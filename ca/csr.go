@@ -38,15 +38,9 @@ func NewCSR(key crypto.Signer) ([]byte, error) {
 // CodeTooLarge; CodeInvalid; CodeUnauthentic for an invalid signature.
 func ParseCSR(der []byte) (*CSR, error) {
 	const op = "parsing CSR"
-	if len(der) > warden.CSRBytesMax {
-		return nil, warden.Errorf(warden.CodeTooLarge, op, "%d bytes; the limit is %d", len(der), warden.CSRBytesMax)
-	}
-	req, err := x509.ParseCertificateRequest(der)
+	req, err := parseRequest(der)
 	if err != nil {
-		return nil, warden.Errorf(warden.CodeInvalid, op, "%w", err)
-	}
-	if len(req.Raw) != len(der) {
-		return nil, warden.Errorf(warden.CodeInvalid, op, "trailing bytes")
+		return nil, warden.Wrap(op, err)
 	}
 	hash, err := canonicalKey(req.PublicKey, req.RawSubjectPublicKeyInfo)
 	if err != nil {
@@ -61,4 +55,19 @@ func ParseCSR(der []byte) (*CSR, error) {
 		return nil, warden.Errorf(warden.CodeUnauthentic, op, "the signature is not valid")
 	}
 	return &CSR{Public: req.PublicKey, KeyHash: hash, proven: true}, nil
+}
+
+// parseRequest parses a DER request, and checks neither its key nor its signature.
+func parseRequest(der []byte) (*x509.CertificateRequest, error) {
+	if len(der) > warden.CSRBytesMax {
+		return nil, warden.Errorf(warden.CodeTooLarge, "", "%d bytes; the limit is %d", len(der), warden.CSRBytesMax)
+	}
+	req, err := x509.ParseCertificateRequest(der)
+	if err != nil {
+		return nil, warden.Errorf(warden.CodeInvalid, "", "%w", err)
+	}
+	if len(req.Raw) != len(der) {
+		return nil, warden.Errorf(warden.CodeInvalid, "", "trailing bytes")
+	}
+	return req, nil
 }

@@ -66,6 +66,12 @@ func KeyHash(pub crypto.PublicKey) ([32]byte, error) {
 	return sha256.Sum256(spki), nil
 }
 
+// spkiHash is like KeyHash, but accepts every type of key.
+func spkiHash(pub crypto.PublicKey) ([32]byte, error) {
+	spki, err := x509.MarshalPKIXPublicKey(pub)
+	return sha256.Sum256(spki), warden.Recode(warden.CodeInvalid, "marshalling public key", err)
+}
+
 func marshalPublic(pub crypto.PublicKey) ([]byte, error) {
 	if err := checkPublic(pub); err != nil {
 		return nil, err

@@ -6,7 +6,6 @@ import (
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/rsa"
-	"crypto/sha256"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/hex"
@@ -124,11 +123,10 @@ func nameOf(c *x509.Certificate) string {
 }
 
 func caTemplate(name, clusterID string, pub crypto.PublicKey, now time.Time, ttl time.Duration) (*x509.Certificate, error) {
-	spki, err := x509.MarshalPKIXPublicKey(pub)
+	hash, err := spkiHash(pub)
 	if err != nil {
-		return nil, warden.Recode(warden.CodeInvalid, "marshalling public key", err)
+		return nil, err
 	}
-	hash := sha256.Sum256(spki)
 	now = now.UTC().Truncate(time.Second)
 	return &x509.Certificate{
 		SerialNumber: newSerial(),

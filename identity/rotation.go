@@ -1,0 +1,149 @@
+package identity
+
+import (
+	"crypto/x509"
+	"time"
+
+	"warden"
+	"warden/api"
+)
+
+const (
+	// reloadTime is how long a step waits after the last node has confirmed it. A node confirms when
+	// it has sent the signals, and the programs have yet to load their files then.
+	reloadTime = 2 * time.Second
+	// lingerMax limits how long an old CA stays for programs that look at their files only now and
+	// then. The CA stays no longer than the overlap was.
+	lingerMax = 10 * time.Minute
+	// compromisedPatience is how long each step of an urgent rotation waits for late nodes.
+	compromisedPatience = time.Minute
+	// ageOverlap is long, because no operator expects the rotation that a CA's age starts.
+	ageOverlap = 30 * 24 * time.Hour
+)
+
+// Create gives c a new workload CA in place of all that c has. index is the raft index of the state
+// from which c was read.
+func Create(c *api.Cluster, index uint64, now time.Time) error {
+	cert, sealed, err := newCA(c, now)
+	if err != nil {
+		return err
+	}
+	// Starting at the index keeps the sequence above that of any CA that the cluster has dropped.
+	c.WorkloadCa = &api.WorkloadCA{Sequence: max(index, c.WorkloadCa.GetSequence()+1), Cert: cert, SealedKey: sealed, RemovalsIndex: index,
+		Externals: c.WorkloadCa.GetExternals()}
+	return nil
+}
+
+// Rotate starts the rotation that an operator asks for, or calls Create if c has no workload CA.
+//
+// If a next CA is in the bundle already, outsiders may have fetched it. Rotate then keeps that CA
+// and only sets its overlap, counted from now, unless r.Compromised is set.
+func Rotate(c *api.Cluster, r *api.IdentityRotation, index uint64, now time.Time) error {
+	switch w, overlap := c.WorkloadCa, time.Duration(r.GetOverlapNs()); {
+	case overlap < 0 || overlap > warden.IdentityOverlapMax:
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "an overlap of %s is out of range", overlap), "give 0 to "+warden.FormatSpan(warden.IdentityOverlapMax))
+	case w == nil:
+		return Create(c, index, now)
+	case len(w.NextCert) > 0 && !r.GetCompromised():
+		if !w.Rotation.Compromised {
+			w.Rotation.StepNs, w.Rotation.OverlapNs = now.UnixNano(), r.GetOverlapNs()
+		}
+		return nil
+	}
+	return announce(c, r, now)
+}
+
+// announce takes the first step of a rotation: a new CA enters the bundle, in place of any other
+// next CA. A rotation that interrupts an urgent one is urgent too.
+func announce(c *api.Cluster, r *api.IdentityRotation, now time.Time) (err error) {
+	w := c.WorkloadCa
+	if w.NextCert, w.SealedNextKey, err = newCA(c, now); err != nil {
+		return err
+	}
+	r = api.Clone(r)
+	if r.Compromised = r.Compromised || w.Rotation.GetCompromised(); r.Compromised {
+		r.OverlapNs = 0
+	}
+	r.StepNs, w.Rotation = now.UnixNano(), r
+	w.OldCerts = w.OldCerts[max(0, len(w.OldCerts)+2-warden.IdentityBundleMax):]
+	w.Sequence++
+	return nil
+}
+
+// Exposes reports whether a removed node calls for a new workload CA. A manager knew the CA's key.
+// A compromised worker may have given SVIDs away, and no revocation list exists for them.
+func Exposes(t *api.Tombstone) bool {
+	return t.GetWasManager() || t.GetCompromised() && t.GetHadIdentity()
+}
+
+// Due returns the rotation that the removed nodes or the CA's age call for, or nil.
+func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.IdentityRotation) {
+	if w == nil {
+		return nil
+	}
+	for _, t := range removed {
+		switch {
+		case t.GetMeta().GetIndex() <= w.RemovalsIndex || !Exposes(t):
+		case t.Compromised:
+			return &api.IdentityRotation{Reason: "node " + t.Id + " was removed as compromised", Compromised: true}
+		default:
+			r = &api.IdentityRotation{Reason: "manager " + t.Id + " was removed", OverlapNs: int64(warden.IdentityOverlap)}
+		}
+	}
+	// A removal must not put off a CA that was about to sign sooner.
+	if r != nil && w.Rotation != nil {
+		r.OverlapNs = min(r.OverlapNs, w.Rotation.OverlapNs)
+	}
+	bundle := Bundle(w)
+	switch newest, err := x509.ParseCertificate(bundle[len(bundle)-1]); {
+	case err != nil || now.Before(newest.NotBefore) || now.After(newest.NotAfter.Add(-ageOverlap-warden.IdentityTTLMax)):
+		return &api.IdentityRotation{Reason: "the CA was not valid yet, or was at the end of its lifetime"}
+	case r == nil && now.After(newest.NotBefore.Add(newest.NotAfter.Sub(newest.NotBefore)/2)):
+		return &api.IdentityRotation{Reason: "half of the CA's lifetime has passed", OverlapNs: int64(ageOverlap)}
+	}
+	return r
+}
+
+// Start starts a rotation that Due has returned for the state with this raft index.
+func Start(c *api.Cluster, r *api.IdentityRotation, index uint64, now time.Time) error {
+	c.WorkloadCa.RemovalsIndex = index
+	return announce(c, r, now)
+}
+
+// StepTimes returns when the rotation that is under way may take its next step, and when it takes
+// that step in spite of late nodes. Without the second time, one node could keep a CA in the bundle
+// for ever.
+func StepTimes(c *api.Cluster) (earliest, latest time.Time) {
+	w := c.GetWorkloadCa()
+	wait, patience := time.Duration(w.GetRotation().GetOverlapNs()), max(TTL(c, nil), compromisedPatience)
+	if len(w.GetNextCert()) == 0 {
+		wait = min(wait, lingerMax)
+	}
+	if w.GetRotation().GetCompromised() {
+		patience = compromisedPatience
+	}
+	began := time.Unix(0, w.GetRotation().GetStepNs())
+	return began.Add(wait), began.Add(max(wait, patience))
+}
+
+// MayStep reports whether the rotation that is under way takes its next step now. settled is how
+// long ago all nodes had confirmed the present step, or 0 if they have not. led is how long this
+// leader has led: after an outage, the nodes need time to return before they count as late.
+func MayStep(c *api.Cluster, settled, led time.Duration, now time.Time) bool {
+	earliest, latest := StepTimes(c)
+	return !now.Before(earliest) && settled >= reloadTime || !now.Before(latest) && led >= compromisedPatience
+}
+
+// Step takes the next step of the rotation that is under way, and returns the action for the audit
+// log. First the next CA begins to sign. Then the old CAs leave the bundle.
+func Step(w *api.WorkloadCA, now time.Time) (action string) {
+	w.Sequence++
+	if len(w.NextCert) == 0 {
+		w.OldCerts, w.Rotation = nil, nil
+		return "finish workload CA rotation"
+	}
+	w.OldCerts = append(w.OldCerts, w.Cert)
+	w.Cert, w.SealedKey, w.NextCert, w.SealedNextKey = w.NextCert, w.SealedNextKey, nil, nil
+	w.Rotation.StepNs = now.UnixNano()
+	return "switch workload CA"
+}
