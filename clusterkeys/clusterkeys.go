@@ -1,5 +1,5 @@
-// Package clusterkeys manages the keys of a cluster: its root CA, its issuing CA, the key that
-// signs the audit log, and the keyset that seals secrets and these keys.
+// Package clusterkeys manages the keys of a cluster: its root CA, its issuing CA, its workload CA,
+// the key that signs the audit log, and the keyset that seals secrets and these keys.
 //
 // The cluster's record stores all of them. This package creates the keys, and opens them for the
 // code that signs leaves and sends secrets. It replaces keys on demand, when they are old, and

@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/identity"
 	"warden/secrets"
 	"warden/store"
 )
@@ -16,8 +17,12 @@ type sealedKey struct {
 }
 
 func sealedKeys(c *api.Cluster) []sealedKey {
-	return []sealedKey{{&c.SealedRootKey, purposeRoot}, {&c.SealedIssuingKey, purposeIssuing}, {&c.SealedNextKey, purposeNext}, {&c.SealedRootKms, purposeKMS},
+	keys := []sealedKey{{&c.SealedRootKey, purposeRoot}, {&c.SealedIssuingKey, purposeIssuing}, {&c.SealedNextKey, purposeNext}, {&c.SealedRootKms, purposeKMS},
 		{&c.SealedAuditKey, purposeAudit}, {&c.SealedApiCaKey, purposeAPI}}
+	if w := c.WorkloadCa; w != nil {
+		keys = append(keys, sealedKey{&w.SealedKey, identity.KeyPurpose}, sealedKey{&w.SealedNextKey, identity.KeyPurpose})
+	}
+	return keys
 }
 
 // CheckSealed returns nil if every key of the cluster and every version of a secret opens, and if

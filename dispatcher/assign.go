@@ -159,8 +159,9 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 	return needs, ""
 }
 
-// tooNew names a setting of the task that would make the node refuse its whole assignment, or
-// returns "". A node has such a task, running or ended, after it has gone back to an older release.
+// tooNew names a setting of the task that would make the node refuse its whole assignment or start
+// the task without its identity, or returns "". A node has such a task, running or ended, after it
+// has gone back to an older release.
 func tooNew(node *api.Node, task *api.Task) string {
 	version, spec := node.GetDescription().GetApplyVersion(), task.GetSpec()
 	switch {
@@ -168,6 +169,8 @@ func tooNew(node *api.Node, task *api.Task) string {
 		return "capitals in the name or the aliases of a service"
 	case version < warden.ProgramsVersion && spec.NewSetting() != "" && taskspec.Check(spec.Values(warden.ProgramsVersion-1)) != nil:
 		return spec.NewSetting()
+	case version < warden.IdentityVersion && spec.GetIdentity() != nil && task.GetDesiredState() == api.TaskState_TASK_RUNNING:
+		return "--identity"
 	}
 	return ""
 }

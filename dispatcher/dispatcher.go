@@ -12,6 +12,7 @@
 //     needs the version, and the zones of the node, the task and the secret agree (I6). This is
 //     checked again for each message.
 //   - A node is sent the view of its zone only while it has a task with the read-only API.
+//   - A node gets an SVID only for a task that it is meant to run in the current view.
 //   - No assignment and no network state is sent while the cluster is held after a restore.
 //   - Nothing but Evict is sent while Config.MayPush returns false.
 //   - A task report is accepted only from the session of the node that the task is assigned to.
@@ -63,8 +64,8 @@ type Peer struct {
 	Up func()
 }
 
-// Config holds the dependencies of a Dispatcher. All fields but Cloned and States are required. The
-// functions must be safe for concurrent use.
+// Config holds the dependencies of a Dispatcher. All fields but Cloned, States and Now are required.
+// The functions must be safe for concurrent use.
 type Config struct {
 	NodeID string // this manager's node ID
 	Store  interface {
@@ -96,6 +97,8 @@ type Config struct {
 	Cloned func(nodeID, ip, otherIP string)
 	// States returns the leader's knowledge of the nodes, for the views of zones.
 	States viewfeed.States
+	// Now returns the time by which SVIDs are dated. The default is time.Now.
+	Now    func() time.Time
 	Logger *slog.Logger
 }
 
@@ -106,6 +109,7 @@ type Dispatcher struct {
 	reports  *reports
 	counts   counts
 	vault    *vault
+	svids    *svids
 	feed     *feed.Feed
 	views    *viewfeed.Feed
 
@@ -123,8 +127,11 @@ type Dispatcher struct {
 
 // New returns a Dispatcher without sessions. Serve works only while Run is running.
 func New(cfg Config) *Dispatcher {
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
 	return &Dispatcher{cfg: cfg, renewals: make(chan struct{}, renewalsAtOnce), reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store),
-		views: viewfeed.New(cfg.Store, cfg.States), sessions: map[string]*session{}}
+		svids: newSVIDs(), views: viewfeed.New(cfg.Store, cfg.States), sessions: map[string]*session{}}
 }
 
 // Run delivers the reports of all sessions, and notifies sessions of changes in the store. It

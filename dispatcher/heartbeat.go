@@ -91,7 +91,7 @@ func (s *session) claim() *api.SessionClaim {
 	if s.seen.IsZero() || s.peer.RenewOnly {
 		return nil
 	}
-	c := &api.SessionClaim{NodeId: s.peer.NodeID, SessionId: s.id, Ip: s.peer.IP, SkewNs: int64(s.skew), RenewError: s.renewError}
+	c := &api.SessionClaim{NodeId: s.peer.NodeID, SessionId: s.id, Ip: s.peer.IP, SkewNs: int64(s.skew), RenewError: s.renewError, Identity: s.identity.Load()}
 	// Convert through the monotonic clock, because the wall clock may have been set since s.seen,
 	// and the report carries the current wall time.
 	c.SeenNs = time.Now().Add(-time.Since(s.seen)).UnixNano()

@@ -26,6 +26,8 @@ type pusher struct {
 	broken   map[version]string // versions that failed to decrypt in this run
 	refused  map[string]string  // last logged reason, by task ID
 	hideView context.CancelFunc // stops sending the view of the zone; nil while none is sent
+
+	identifier *identifier // nil until the node has a task with an identity
 }
 
 func newPusher(s *session) *pusher { return &pusher{s: s, have: newAssignment("")} }
@@ -60,6 +62,7 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 	}
 	want, refused := wanted(view, p.s.peer.NodeID, p.s.peer.Zone, p.broken)
 	p.log(refused)
+	p.identify(want)
 	next := diff(p.have, want, setBytesMax)
 	managers := d.managerList()
 	if managers == p.managers {

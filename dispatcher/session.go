@@ -42,6 +42,8 @@ type session struct {
 	renewKick chan struct{} // capacity 1; tells renew that the store has changed
 	warned    warnings      // used only by the goroutine that receives answers
 
+	identity atomic.Pointer[api.IdentityState] // nil while no task of the node has an identity
+
 	mu          sync.Mutex // guards the fields below; never held across I/O
 	seen        time.Time  // time of the last answer; zero before the first
 	skew        time.Duration

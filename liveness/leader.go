@@ -176,6 +176,9 @@ func (l *Leader) Describe(s *api.NodeState) {
 	s.Liveness = l.Liveness(s.NodeId)
 	if c, ok := l.Claim(s.NodeId); ok {
 		s.SessionManager, s.SeenNs, s.RenewError = c.Manager, c.Seen.UnixNano(), c.RenewError
+		if s.Liveness != api.Liveness_LIVENESS_DOWN { // The tasks of a node that is down are given up.
+			s.Identity = c.Identity
+		}
 	}
 	s.Message = l.skewed(s.NodeId, s.Raft)
 	if s.WaitsAt = l.waitsAt(s.NodeId, time.Now()); s.WaitsAt != "" {

@@ -52,7 +52,8 @@ type Claim struct {
 	Seen    time.Time     // when the node last answered, by the leader's clock
 	Skew    time.Duration // how far the node's clock is ahead of that manager's
 
-	RenewError string // why the last renewal of the session failed
+	RenewError string             // why the last renewal of the session failed
+	Identity   *api.IdentityState // nil if no task of the node has an identity
 
 	session, ip string
 	patience
@@ -179,7 +180,7 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		}
 		age := time.Duration(max(0, req.TimeNs-c.SeenNs))
 		old.Seen, old.Skew, old.RenewError = now.Add(-age), time.Duration(c.SkewNs), c.RenewError
-		old.leaving, old.left = c.Leaving, c.SeenNs == 0
+		old.leaving, old.left, old.Identity = c.Leaving, c.SeenNs == 0, c.Identity
 		old.due = later(old.due, old.Seen.Add(warden.NodeDownAfter))
 		t.claims[c.NodeId] = old
 		t.notice(c.NodeId, now)
@@ -253,8 +254,8 @@ func (t *Table) alarm(nodeID string) string {
 	return fmt.Sprintf("ALARM: %s at %s", newest.What, warden.FormatTime(time.Unix(0, newest.TimeNs)))
 }
 
-// Facts counts nodes by liveness, sessions and alarms. The lock is held for one pass over the
-// nodes.
+// Facts counts nodes by liveness, sessions and alarms, and finds the earliest expiry of an SVID.
+// The lock is held for one pass over the nodes.
 func (t *Table) Facts(nodes []*api.Node, now time.Time) *api.LeaderFacts {
 	f := &api.LeaderFacts{}
 	alarmed := map[string]bool{}
@@ -265,6 +266,9 @@ func (t *Table) Facts(nodes []*api.Node, now time.Time) *api.LeaderFacts {
 		case api.Liveness_LIVENESS_READY:
 			f.NodesReady++
 			f.Sessions++
+			if at := t.claims[n.Id].Identity.GetExpiresNs(); at != 0 && (f.IdentityExpiresNs == 0 || at < f.IdentityExpiresNs) {
+				f.IdentityExpiresNs = at
+			}
 		case api.Liveness_LIVENESS_DOWN:
 			f.NodesDown++
 		default:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"warden"
@@ -50,6 +51,19 @@ type Reporter struct {
 	cfg      ReporterConfig
 	due      chan struct{} // signals Run to report at once
 	catching flight
+	told     atomic.Pointer[toldTime] // nil before the leader's first answer
+}
+
+// toldTime is the time in an answer of the leader, and when that answer arrived.
+type toldTime struct{ leader, arrived time.Time }
+
+// LeaderTime returns the present time on the leader's clock. A leader steps down if the majority
+// disagrees with its clock, but nothing stops a follower whose clock is wrong.
+func (r *Reporter) LeaderTime() time.Time {
+	if t := r.told.Load(); t != nil {
+		return t.leader.Add(time.Since(t.arrived))
+	}
+	return time.Now()
 }
 
 // NewReporter returns a Reporter. Call Run to start the periodic reports.
@@ -126,6 +140,7 @@ func (r *Reporter) sync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.told.Store(&toldTime{time.Unix(0, reply.TimeNs), time.Now()})
 	for _, id := range reply.CloseSessions {
 		r.cfg.Sessions.Close(id, "the node has a newer session with another manager")
 	}

@@ -202,6 +202,7 @@ func Start(cfg Config) (*Manager, error) {
 		Parting:  func(ctx context.Context) error { return m.reporter.CatchUp(ctx) },
 		Cloned:   m.alarms.Cloned,
 		States:   m.leaderStates,
+		Now:      func() time.Time { return m.reporter.LeaderTime() },
 		Managers: m.Managers, Refused: func(_ string, err error) { m.counts.refusal(warden.DoorNode, err) }, Logger: cfg.Logger.With("part", "dispatcher"),
 	})
 	m.reporter = liveness.NewReporter(liveness.ReporterConfig{
@@ -470,12 +471,14 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 		// the state of a restored cluster may be outdated until then.
 		g.Go(func() error { m.tidyImages(ctx); return nil })
 		g.Go(func() error { m.endRotations(ctx); return nil })
+		g.Go(func() error { m.stepWorkloadCA(ctx); return nil })
 		return m.newOrchestrator().Run(ctx)
 	})
 	g.Go(func() error { m.members.Run(ctx); return nil })
 	g.Go(func() error { return m.housekeeping(ctx) })
 	g.Go(func() error { m.leader.Run(ctx); return nil })
 	g.Go(func() error { m.rotateDue(ctx); return nil })
+	g.Go(func() error { m.tendWorkloadCA(ctx); return nil })
 	g.Go(func() error { m.clocks.Yield(ctx, m.store); return nil })
 	for m.store.IsLeader() && m.store.Term() == term && ctx.Err() == nil {
 		select {

@@ -127,7 +127,7 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 			return err
 		}
 	}
-	if err := firstError(ruleAutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next), ruleAPICA(next), ruleBackupRecipients(next)); err != nil {
+	if err := firstError(ruleAutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next), ruleAPICA(next), ruleBackupRecipients(next), ruleWorkloadCA(next)); err != nil {
 		return err
 	}
 	if old == nil {

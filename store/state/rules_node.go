@@ -45,6 +45,9 @@ func ruleNode(x *tx, old, next *api.Node) error {
 		}
 	}
 	next.WasManager = mayHaveManagerData(x, next) || old.GetWasManager() || x.catchesUp(old) && next.GetWasManager()
+	if x.version() >= warden.IdentityVersion {
+		next.HadIdentity = old.GetHadIdentity()
+	}
 	if x.version() >= warden.NetworksVersion {
 		next.Network = old.GetNetwork()
 		connectNode(x, next)
@@ -216,6 +219,9 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 		next.Issued = node.GetIssued()
 	}
 	next.RemovedNs, next.WasManager = x.now, mayHaveManagerData(x, node) || node.GetWasManager()
+	if x.version() >= warden.IdentityVersion {
+		next.HadIdentity = node.GetHadIdentity()
+	}
 	if node.EffectiveRole() == api.Role_ROLE_MANAGER {
 		x.after = append(x.after, managersRemain)
 	}

@@ -275,6 +275,7 @@ func placeTask(x *tx, next *api.Task) error {
 			return err
 		}
 	}
+	noteIdentity(x, next)
 	for _, r := range next.GetSpec().GetSecrets() {
 		expose(x, next, r)
 	}

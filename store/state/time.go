@@ -134,6 +134,9 @@ func pastTimes(r Record) []*int64 {
 		if restore := r.GetRestore(); restore != nil {
 			times = append(times, &restore.KnownNs)
 		}
+		if rotation := r.GetWorkloadCa().GetRotation(); rotation != nil {
+			times = append(times, &rotation.StepNs)
+		}
 		for _, root := range r.GetOldRoots() {
 			times = append(times, &root.LeftNs)
 		}

@@ -1,0 +1,122 @@
+package manager
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/clusterkeys"
+	"warden/identity"
+	"warden/store"
+)
+
+// tendWorkloadCA runs while this manager leads. It creates the workload CA and starts its rotations
+// when they are due. It looks after each change that can matter, and once a minute.
+func (m *Manager) tendWorkloadCA(ctx context.Context) {
+	w := m.store.Watch(api.Kind_KIND_CLUSTER, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_SERVICE)
+	defer w.Close()
+	matters := func(k store.Key) bool {
+		v := m.store.View()
+		switch k.Kind {
+		case api.Kind_KIND_SERVICE:
+			return v.Cluster().GetWorkloadCa() == nil && clusterkeys.AsksForIdentity(v.Service(k.ID))
+		case api.Kind_KIND_TOMBSTONE:
+			return identity.Exposes(v.Tombstone(k.ID))
+		}
+		return true
+	}
+	for ctx.Err() == nil {
+		pause := time.Minute
+		if err := m.keys.TendWorkloadCA(ctx); err != nil && ctx.Err() == nil {
+			m.logger.Warn("failed to make a new workload CA", "error", err)
+			pause = warden.HeartbeatPeriod
+		}
+		waiting, cancel := context.WithTimeout(ctx, pause)
+		for {
+			changes, err := w.Next(waiting)
+			if err != nil {
+				<-waiting.Done()
+			}
+			if err != nil || changes.Resync || slices.ContainsFunc(changes.Keys, matters) {
+				break
+			}
+		}
+		cancel()
+	}
+}
+
+// stepWorkloadCA runs while this manager leads. It takes each rotation of the workload CA through
+// its steps. A new leader needs nothing from the old one, because sessions repeat in each report
+// what their nodes have confirmed.
+func (m *Manager) stepWorkloadCA(ctx context.Context) {
+	leads := time.Now()
+	w := m.store.Watch(api.Kind_KIND_CLUSTER)
+	defer w.Close()
+	var step confirmations
+	for {
+		for pause := rotationLook; m.store.View().Cluster().GetWorkloadCa().GetRotation() != nil && warden.Sleep(ctx, pause); {
+			pause = rotationLook
+			if err := m.takeStep(ctx, &step, time.Since(leads)); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict {
+				m.logger.Warn("failed to go on with the rotation of the workload CA", "error", err)
+				pause = warden.HeartbeatPeriod
+			}
+		}
+		if _, err := w.Next(ctx); err != nil {
+			return
+		}
+	}
+}
+
+// takeStep commits the next step of the rotation if that step need not wait any longer.
+func (m *Manager) takeStep(ctx context.Context, step *confirmations, led time.Duration) error {
+	v, now := m.store.View(), time.Now()
+	c := v.Cluster()
+	if c.GetWorkloadCa().GetRotation() == nil {
+		return nil
+	}
+	settled := step.update(v, now, func(nodeID string) uint64 {
+		claim, _ := m.leader.Claim(nodeID)
+		return claim.Identity.GetSequence()
+	})
+	if !identity.MayStep(c, settled, led, now) {
+		return nil
+	}
+	next := api.Clone(c)
+	action := identity.Step(next.WorkloadCa, now)
+	_, err := m.store.Propose(ctx, m.command("identity", action, store.Put(next, c.Meta.Version)))
+	if err == nil {
+		m.logger.Info("took a step in the rotation of the workload CA", "step", action, "late_nodes", len(step.late))
+	}
+	return err
+}
+
+// confirmations tracks which nodes have yet to confirm one step of a rotation. A task that is placed
+// after the step has begun starts with the step's bundle and signer, so no node is ever added.
+type confirmations struct {
+	sequence uint64
+	late     map[string]int // by node ID
+	settled  time.Time      // when late became empty
+}
+
+// update returns how long ago the last node confirmed the present step, or 0 if a node is late.
+// confirmed returns the sequence that a node has confirmed. A node that is down stops being late
+// when the orchestrator gives its tasks up.
+func (c *confirmations) update(v *store.View, now time.Time, confirmed func(nodeID string) uint64) time.Duration {
+	if sequence := v.Cluster().GetWorkloadCa().GetSequence(); sequence != c.sequence {
+		*c = confirmations{sequence: sequence, late: identity.Holders(v.Tasks())}
+	}
+	for id := range c.late {
+		if confirmed(id) == c.sequence || !slices.ContainsFunc(v.TasksByNode(id), identity.Holds) {
+			delete(c.late, id)
+		}
+	}
+	if len(c.late) > 0 {
+		return 0
+	}
+	if c.settled.IsZero() {
+		c.settled = now
+	}
+	return now.Sub(c.settled)
+}
