@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"warden/internal/fairshare"
 )
 
 // FuzzQuery checks that the answer to any input matches the query, fits into a datagram, and
@@ -124,27 +126,9 @@ func TestFlood(t *testing.T) {
 	// therefore hold places until the task is stopped.
 	c.server.Stop(id("quiet"))
 	c.server.Stop(id("flooding"))
-	for _, p := range []*pool{&c.server.queries, &c.server.conns} {
-		p.mu.Lock()
-		if p.used > 0 {
-			t.Errorf("after the tasks %d of %d are in use", p.used, p.size)
-		}
-		p.mu.Unlock()
-	}
-}
-
-// TestShares checks that a task gets a share of a pool even after many other tasks have taken all
-// they can.
-func TestShares(t *testing.T) {
-	p := pool{size: queriesMax}
-	for n := range 200 {
-		c := claim{pool: &p}
-		got := 0
-		for c.take() {
-			got++
-		}
-		if got == 0 || n == 0 && got != 241 {
-			t.Fatalf("task %d gets %d", n, got)
+	for _, p := range []*fairshare.Pool{&c.server.queries, &c.server.conns} {
+		if p.Used() > 0 {
+			t.Errorf("after the tasks %d of %d are in use", p.Used(), p.Size)
 		}
 	}
 }

@@ -55,6 +55,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/fairshare"
 	"warden/network"
 )
 
@@ -71,8 +72,8 @@ type Config struct {
 type Server struct {
 	log     *slog.Logger
 	outside *resolvers
-	queries pool // forwarded queries in flight
-	conns   pool // open TCP connections
+	queries fairshare.Pool // forwarded queries in flight
+	conns   fairshare.Pool // open TCP connections
 
 	knowing sync.RWMutex // guards index
 	index   index
@@ -86,8 +87,8 @@ func New(c Config) *Server {
 	return &Server{
 		log:     c.Log,
 		outside: &resolvers{file: c.Resolvers, port: 53, turn: turn},
-		queries: pool{size: queriesMax},
-		conns:   pool{size: connsMax},
+		queries: fairshare.Pool{Size: queriesMax},
+		conns:   fairshare.Pool{Size: connsMax},
 		tasks:   map[string]*client{},
 	}
 }
@@ -150,7 +151,7 @@ type client struct {
 	address  netip.Addr
 	networks []string // IDs
 
-	queries, conns claim
+	queries, conns fairshare.Claim
 	pace           pace
 
 	ctx  context.Context // cancelled by close
@@ -172,7 +173,7 @@ func newClient(s *Server, task *api.Task) *client {
 	for _, n := range task.GetSpec().GetNetwork().GetNetworks() {
 		t.networks = append(t.networks, n.GetNetworkId())
 	}
-	t.queries.pool, t.conns.pool = &s.queries, &s.conns
+	t.queries.Pool, t.conns.Pool = &s.queries, &s.conns
 	t.ctx, t.end = context.WithCancel(context.Background())
 	return t
 }

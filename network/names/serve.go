@@ -25,10 +25,10 @@ func (t *client) datagrams(conn *net.UDPConn) {
 			if v.answer != nil {
 				_, _ = conn.WriteToUDPAddrPort(v.answer, from)
 			}
-			if v.outside != nil && t.queries.take() {
+			if v.outside != nil && t.queries.Take() {
 				// The goroutine ends when an answer arrives, the query times out, or t.ctx ends.
 				t.work.Go(func() {
-					defer t.queries.give()
+					defer t.queries.Give()
 					_, _ = conn.WriteToUDPAddrPort(t.outside.ask(t.ctx, "udp", v.outside), from)
 				})
 			}
@@ -59,13 +59,13 @@ func (t *client) accept(l *net.TCPListener) {
 		began := time.Now()
 		if err != nil { // probably out of file descriptors; back off until some are freed
 			began = began.Add(-burst)
-		} else if !t.conns.take() {
+		} else if !t.conns.Take() {
 			_ = conn.SetLinger(0) // reset the connection, so that the kernel keeps no state for it
 			conn.Close()
 		} else {
 			// The goroutine ends when the connection is closed or idle, or when t.ctx ends.
 			t.work.Go(func() {
-				defer t.conns.give()
+				defer t.conns.Give()
 				t.stream(conn)
 			})
 		}
@@ -94,9 +94,9 @@ func (t *client) stream(conn *net.TCPConn) {
 			return
 		}
 		v := t.judge(query, dns.MaxMsgSize)
-		if v.outside != nil && t.queries.take() {
+		if v.outside != nil && t.queries.Take() {
 			v.answer = t.outside.ask(t.ctx, "tcp", v.outside)
-			t.queries.give()
+			t.queries.Give()
 			began = time.Now()
 		}
 		if v.answer == nil {
