@@ -18,6 +18,7 @@ import (
 	"warden"
 	"warden/executor/docker"
 	"warden/executor/process"
+	"warden/identity/workloadapi"
 	"warden/internal/manpage"
 	"warden/network/plane"
 )
@@ -26,7 +27,7 @@ import (
 var version = "dev"
 
 func main() {
-	if process.Main(os.Args) || docker.Main(os.Args) || plane.Main(os.Args) {
+	if process.Main(os.Args) || docker.Main(os.Args) || plane.Main(os.Args) || workloadapi.Main(os.Args) {
 		return
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
