@@ -37,6 +37,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/executor"
+	"warden/identity/keeper"
 	"warden/internal/sensitive"
 	"warden/readapi"
 )
@@ -54,17 +55,18 @@ const (
 	textMax      = 1 << 10 // maximum bytes of a report's message, and of its error
 )
 
-// Config holds the dependencies of an Agent. All fields except Network, Offline and ReadAPI are
-// required. The functions must be safe for concurrent use.
+// Config holds the dependencies of an Agent. All fields except Network, Offline, ReadAPI and
+// WorkloadAPI are required. The functions must be safe for concurrent use.
 type Config struct {
-	NodeID    string
-	ClusterID string
-	Zone      func() string // returns the zone in the node's current leaf certificate
-	Executor  executor.Executor
-	Network   Network         // nil if this node cannot connect tasks to networks
-	Offline   Offline         // if nil, tasks keep running indefinitely without a manager
-	ReadAPI   *readapi.Server // if nil, tasks that need the read-only API are rejected
-	Describe  func() *api.NodeDescription
+	NodeID      string
+	ClusterID   string
+	Zone        func() string // returns the zone in the node's current leaf certificate
+	Executor    executor.Executor
+	Network     Network         // nil if this node cannot connect tasks to networks
+	Offline     Offline         // if nil, tasks keep running indefinitely without a manager
+	ReadAPI     *readapi.Server // if nil, tasks that need the read-only API are rejected
+	WorkloadAPI WorkloadAPI     // if nil, tasks get their identities only as files
+	Describe    func() *api.NodeDescription
 	// Dial connects to the next manager and returns its node ID. The agent handles backoff. silent
 	// is the ID of the manager that has just stopped answering, or "".
 	Dial func(ctx context.Context, silent string) (net.Conn, string, error)
@@ -87,6 +89,8 @@ type Agent struct {
 	lives   sync.WaitGroup // counts the goroutines of tasks
 	parted  chan struct{}  // closed when the leader knows that this node has left
 	secrets heldSecrets    // the secrets and configs of this node's tasks
+
+	identities keeper.Keeper // its lock is taken after mu
 
 	partOnce sync.Once     // closes parted
 	sessions atomic.Uint64 // number of sessions opened so far
@@ -133,6 +137,9 @@ func New(cfg Config) *Agent {
 	if cfg.Offline == nil {
 		cfg.Offline = forEver{}
 	}
+	if cfg.WorkloadAPI == nil {
+		cfg.WorkloadAPI = onlyFiles{}
+	}
 	return &Agent{cfg: cfg, starts: make(chan struct{}, startsMax), changed: make(chan struct{}), parted: make(chan struct{}),
 		tasks: map[string]*task{}, secrets: heldSecrets{values: map[string]sensitive.Bytes{}}, watchers: map[*watcher]struct{}{}, connection: &api.NetworkReport{}}
 }
@@ -165,6 +172,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.life, a.runEnded = life, ended
 	a.mu.Unlock()
 	stopReadAPI := a.resumeReadAPI(ctx)
+	a.resumeIdentities(ctx)
 	a.mu.Lock()
 	for _, t := range a.tasks {
 		a.spawn(t)
@@ -178,6 +186,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	cancel()
 	a.lives.Wait()
 	stopReadAPI()
+	a.cfg.WorkloadAPI.Close()
 	a.mu.Lock()
 	a.life = nil
 	a.secrets.keep(nil)
@@ -360,6 +369,7 @@ func (a *Agent) spawn(t *task) {
 		return
 	}
 	t.living = true
+	t.wantIdentity() // An earlier call of live may have dropped the identity.
 	life := a.life
 	a.lives.Go(func() { // ends when life is cancelled or the task is removed
 		t.live(life)

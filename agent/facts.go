@@ -5,8 +5,8 @@ import (
 	"warden/internal/tally"
 )
 
-// Facts fills f with the number of tasks in each state, the state of the network, and whether and
-// since when the node has a session.
+// Facts fills f with the number of tasks in each state, the state of the network, the earliest
+// expiry of an SVID, and whether and since when the node has a session.
 func (a *Agent) Facts(f *api.NodeFacts) {
 	n := map[api.TaskState]uint64{}
 	a.mu.Lock()
@@ -18,5 +18,5 @@ func (a *Agent) Facts(f *api.NodeFacts) {
 	}
 	f.Connects, f.NetworkTrouble = len(a.connection.GetKeys()) > 0, a.connection.GetTrouble() != ""
 	a.mu.Unlock()
-	f.Tasks = tally.Tasks(n)
+	f.Tasks, f.IdentityExpiresNs = tally.Tasks(n), a.identities.Expires()
 }

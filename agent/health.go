@@ -63,6 +63,8 @@ func (t *task) problem() string {
 		return reportable(t.health.Failure)
 	case t.stale != "":
 		return t.stale
+	case t.unrenewed != "":
+		return t.unrenewed
 	}
 	return t.silence()
 }

@@ -365,6 +365,7 @@ func (a *Agent) put(record *api.Task) {
 	if record.GetDesiredState() == api.TaskState_TASK_SHUTDOWN {
 		t.order(false)
 	}
+	t.wantIdentity()
 	t.poke()
 	a.spawn(t)
 }

@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/executor"
+	"warden/identity/keeper"
 	"warden/taskspec"
 )
 
@@ -45,6 +46,7 @@ type task struct {
 	beginOnce, exitOnce sync.Once // close begun and exited
 
 	inputEnded atomic.Bool // a client has ended the program's input; see onlyInput
+	unresumed  bool        // resumeIdentity has failed; set before live runs
 
 	// The fields below are guarded by Agent.mu.
 	record             *api.Task       // nil for an adopted task until a manager assigns it
@@ -68,6 +70,9 @@ type task struct {
 	released bool // the program has waited for a client, and is about to run
 	signals  signals
 	exposed  []*api.HostPort // the ports that the image declares, if the record asks for them
+
+	identity  *keeper.Task // nil if the task has no identity or has ended
+	unrenewed string       // why the task lacks the newest SVID or bundle
 }
 
 // order tells the task to stop. If drop is true, the task is also wiped and removed. The caller
@@ -76,6 +81,7 @@ func (t *task) order(drop bool) {
 	if !t.stopping {
 		t.stopping = true
 		close(t.stop)
+		t.wantIdentity()
 	}
 	if drop && !t.dropping {
 		t.dropping = true
@@ -106,6 +112,7 @@ func (t *task) live(ctx context.Context) {
 	if !t.ended() && t.exec != nil {
 		t.attend(ctx)
 	}
+	t.dropIdentity()
 	if t.ended() {
 		t.closeReadAPI()
 		t.detach(ctx)
@@ -136,6 +143,9 @@ func (t *task) begin(ctx context.Context) {
 		return
 	}
 	t.set(api.TaskState_TASK_ACCEPTED, "accepted", "")
+	if !t.awaitIdentity(ctx) {
+		return
+	}
 	select {
 	case t.a.starts <- struct{}{}:
 	case <-t.stop:
@@ -205,6 +215,11 @@ func (t *task) start(life context.Context, yield func()) (executor.Task, error) 
 	if err := t.openReadAPI(&spec, record, policy); err != nil {
 		return nil, err
 	}
+	wipeKey, err := t.addIdentity(&spec, record)
+	if err != nil {
+		return nil, err
+	}
+	defer wipeKey()
 	if record.GetSpec().OwnNetwork() {
 		spec.Connect = t.connect
 	}
@@ -248,6 +263,8 @@ func (t *task) attend(ctx context.Context) {
 	defer beside.Wait()
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	beside.Go(func() { t.followIdentity(waitCtx) }) // ends with waitCtx at the latest
+
 	beside.Go(func() { t.follow(waitCtx) }) // ends with waitCtx
 	beside.Go(func() { t.check(waitCtx) })  // ends with waitCtx, or when the task is unhealthy
 	beside.Go(func() { t.expose(waitCtx) }) // ends with waitCtx at the latest

@@ -185,8 +185,10 @@ func (i *identifier) request(ctx context.Context) (*api.IdentifyRequest, error) 
 		TtlNs: int64(identity.TTL(v.Cluster(), v.Zone(i.s.peer.Zone))), TimeNs: now.UnixNano(), Svids: i.sign(signer, v, now)}, nil
 }
 
-// sign answers each of i.keys with an SVID or a refusal.
+// sign answers each of i.keys with an SVID or a refusal. It stops when the request is full, and the
+// node sends the remaining keys again.
 func (i *identifier) sign(signer *identity.Signer, v *store.View, now time.Time) (answers []*api.TaskSVID) {
+	room := warden.MessageMax / 2
 	for _, key := range i.keys {
 		cert, err := signer.Sign(v, i.s.peer.NodeID, key, now)
 		answer := &api.TaskSVID{TaskId: key.GetTaskId(), Cert: cert}
@@ -197,6 +199,9 @@ func (i *identifier) sign(signer *identity.Signer, v *store.View, now time.Time)
 			}
 		}
 		answers = append(answers, answer)
+		if room -= len(cert); room < 0 {
+			break
+		}
 	}
 	return answers
 }

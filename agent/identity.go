@@ -1,0 +1,207 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/executor"
+	"warden/identity/keeper"
+	"warden/taskspec"
+)
+
+// socketVariable tells SPIFFE's clients where the Workload API is.
+const socketVariable = "SPIFFE_ENDPOINT_SOCKET="
+
+// WorkloadAPI serves the SPIFFE Workload API on the sockets of tasks. Package identity/workloadapi
+// implements and describes it.
+type WorkloadAPI interface {
+	Serve(taskID string, listener *os.File, files executor.IdentityFiles)
+	Update(ctx context.Context, taskID string, files executor.IdentityFiles) error
+	Drop(taskID string)
+	Close()
+}
+
+// onlyFiles is a WorkloadAPI that closes each socket.
+type onlyFiles struct{}
+
+func (onlyFiles) Serve(_ string, listener *os.File, _ executor.IdentityFiles)  { listener.Close() }
+func (onlyFiles) Update(context.Context, string, executor.IdentityFiles) error { return nil }
+func (onlyFiles) Drop(string)                                                  {}
+func (onlyFiles) Close()                                                       {}
+
+// Identify takes SVIDs and the trust bundle, and returns the keys that need an SVID.
+func (s *session) Identify(_ context.Context, req *api.IdentifyRequest) (*api.IdentifyReply, error) {
+	s.a.mu.Lock()
+	current := s.a.session == s && s.assigned.Complete
+	s.a.mu.Unlock()
+	if !current {
+		return nil, warden.Errorf(warden.CodeUnavailable, "taking the identities of tasks", "this session has not delivered the node's tasks")
+	}
+	return s.a.identities.Identify(req, time.Now())
+}
+
+// wantIdentity tells the keeper whether the task needs SVIDs. It runs before the assignment set is
+// acknowledged, so that the manager's next call of Identify finds the task. The caller holds
+// Agent.mu.
+func (t *task) wantIdentity() {
+	asks := t.record.GetSpec().GetIdentity() != nil && !t.stopping && !t.status.GetState().Ended()
+	if asks && t.identity == nil {
+		t.identity = t.a.identities.Add(t.id)
+	}
+	if t.identity != nil {
+		t.identity.Want(asks)
+	}
+}
+
+// awaitIdentity waits for the first SVID of a task that asks for one. It returns false if the task
+// is told to stop, if ctx ends, or if it has failed the task because of a wrong clock. Another node
+// may then run the task.
+func (t *task) awaitIdentity(ctx context.Context) bool {
+	id := t.keptIdentity()
+	if id == nil {
+		return true
+	}
+	t.set(api.TaskState_TASK_PREPARING, "preparing its identity", "")
+	for {
+		switch ready, trouble := id.State(); {
+		case ready:
+			return true
+		case warden.CodeOf(trouble) == warden.CodeClock:
+			t.set(api.TaskState_TASK_FAILED, "could not be started", "it gets no certificate: "+trouble.Error())
+			return false
+		case trouble != nil:
+			t.a.cfg.Logger.Warn("task waits for its SVID", "task_id", t.id, "error", trouble)
+		}
+		select {
+		case <-id.News():
+		case <-t.stop:
+			t.set(api.TaskState_TASK_SHUTDOWN, "stopped before it was started", "")
+			return false
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// addIdentity adds the identity to the spec of a task that has its first SVID. The caller calls
+// wipe after the start.
+func (t *task) addIdentity(spec *executor.Spec, record *api.Task) (wipe func(), err error) {
+	asked, id := record.GetSpec().GetIdentity(), t.keptIdentity()
+	if asked == nil || id == nil {
+		return func() {}, nil
+	}
+	values := record.GetSpec().Values(0)
+	values.Program = spec.Program // A placeholder may have changed the target of a mount.
+	if err := taskspec.CheckIdentity(record.GetServiceName(), values); err != nil {
+		return nil, err
+	}
+	files := id.First()
+	spec.Identity = &executor.Identity{Files: files, UID: asked.Uid, GID: asked.Gid, Mode: cmp.Or(asked.Mode, taskspec.SecretFileMode),
+		Serve: func(listener *os.File) { t.a.cfg.WorkloadAPI.Serve(t.id, listener, files) }}
+	if !slices.ContainsFunc(spec.Env, func(e string) bool { return strings.HasPrefix(e, socketVariable) }) {
+		spec.Env = append(slices.Clip(spec.Env), socketVariable+"unix://"+warden.IdentitySocket)
+	}
+	return files.Key.Wipe, nil
+}
+
+// resumeIdentities takes over the identities of the adopted tasks. It needs no manager, and ends
+// before the first session, so that a restart of the daemon renews no SVID.
+func (a *Agent) resumeIdentities(ctx context.Context) {
+	a.mu.Lock()
+	adopted := slices.DeleteFunc(slices.Collect(maps.Values(a.tasks)), func(t *task) bool { return t.exec == nil })
+	a.mu.Unlock()
+	for _, t := range adopted {
+		t.unresumed = t.resumeIdentity(ctx) != nil // followIdentity tries again, and logs the error
+	}
+}
+
+// resumeIdentity reads the files of an adopted task, and serves the task's socket again.
+func (t *task) resumeIdentity(ctx context.Context) error {
+	holder, ok := t.exec.(executor.Identified)
+	if !ok {
+		return nil
+	}
+	files, listener, err := holder.ResumeIdentity(ctx)
+	if warden.CodeOf(err) == warden.CodeNotFound {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer files.Key.Wipe()
+	t.a.cfg.WorkloadAPI.Serve(t.id, listener, files)
+	t.a.mu.Lock()
+	defer t.a.mu.Unlock()
+	if t.identity == nil {
+		t.identity = t.a.identities.Add(t.id)
+	}
+	return t.identity.Resume(files)
+}
+
+// followIdentity gives the running task each new SVID and bundle, until ctx ends. A task that is
+// stopping still gets new bundles.
+func (t *task) followIdentity(ctx context.Context) {
+	if t.unresumed {
+		t.insist(ctx, "taking over the identity of a task", func() error { return t.noteIdentity(ctx, t.resumeIdentity(ctx)) })
+	}
+	id := t.keptIdentity()
+	holder, ok := t.exec.(executor.Identified)
+	if id == nil || !ok {
+		return
+	}
+	give := func(files executor.IdentityFiles) error {
+		t.a.mu.Lock()
+		signal := t.record.GetSpec().GetIdentity().GetSignal()
+		t.a.mu.Unlock()
+		// Both calls run, so that trouble with one way does not hold up the other.
+		return cmp.Or(t.a.cfg.WorkloadAPI.Update(ctx, t.id, files), holder.RenewIdentity(ctx, files, signal))
+	}
+	for {
+		select {
+		case <-id.News():
+		case <-ctx.Done():
+			return
+		}
+		t.insist(ctx, "giving a task its new SVID or trust bundle", func() error {
+			err := id.Deliver(give)
+			_, trouble := id.State()
+			_ = t.noteIdentity(ctx, cmp.Or(err, trouble))
+			return err
+		})
+	}
+}
+
+// noteIdentity puts the trouble, which may be nil, into the task's status, and returns it.
+func (t *task) noteIdentity(ctx context.Context, trouble error) error {
+	t.a.mu.Lock()
+	defer t.a.mu.Unlock()
+	if t.unrenewed = ""; trouble != nil && ctx.Err() == nil {
+		t.unrenewed = reportable("its identity is not renewed: " + trouble.Error())
+	}
+	t.retell()
+	return trouble
+}
+
+// dropIdentity wipes this daemon's copies of the task's key, and closes the task's socket.
+func (t *task) dropIdentity() {
+	t.a.mu.Lock()
+	id := t.identity
+	t.identity = nil
+	t.a.mu.Unlock()
+	if id != nil {
+		id.Drop()
+		t.a.cfg.WorkloadAPI.Drop(t.id)
+	}
+}
+
+func (t *task) keptIdentity() *keeper.Task {
+	t.a.mu.Lock()
+	defer t.a.mu.Unlock()
+	return t.identity
+}

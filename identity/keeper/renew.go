@@ -1,0 +1,147 @@
+package keeper
+
+import (
+	"bytes"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/internal/sensitive"
+)
+
+// svid is a certificate with its key. Apart from the wiping of the key, it never changes.
+type svid struct {
+	cert            []byte          // in PEM
+	key             sensitive.Bytes // in PEM
+	issuer          []byte          // the key identifier of the CA
+	issued, expires time.Time
+}
+
+func newSVID(cert *x509.Certificate, key sensitive.Bytes) *svid {
+	return &svid{certPEM(cert.Raw), key, bytes.Clone(cert.AuthorityKeyId), cert.NotBefore.Add(warden.LeafBackdate), cert.NotAfter}
+}
+
+// due returns when s must be renewed, in the managers' time. s may be nil. An SVID is due just
+// before a third of its lifetime has passed, so that a task always has two thirds left.
+func (s *svid) due(req *api.IdentifyRequest) time.Time {
+	now, ttl := time.Unix(0, req.TimeNs), time.Duration(req.TtlNs)
+	if s == nil || !bytes.Equal(s.issuer, req.SignerKeyId) || s.expires.Sub(s.issued) != ttl || s.issued.Sub(now) > warden.LeafBackdate {
+		return now
+	}
+	return s.issued.Add(ttl/3 - ttl/100)
+}
+
+// pendingKey is a key whose SVID has not arrived yet.
+type pendingKey struct {
+	public  []byte          // an uncompressed point
+	private sensitive.Bytes // in PEM
+}
+
+func newKey() (*pendingKey, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	public, err := key.PublicKey.Bytes()
+	if err != nil {
+		return nil, err
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	defer clear(der)
+	return &pendingKey{public, sensitive.New(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))}, err
+}
+
+func (p *pendingKey) matches(cert *x509.Certificate) bool {
+	pub, ok := cert.PublicKey.(*ecdsa.PublicKey)
+	if !ok {
+		return false
+	}
+	point, err := pub.Bytes()
+	return err == nil && bytes.Equal(point, p.public)
+}
+
+// review adds the task's part to the reply. The caller holds Keeper.mu.
+func (t *Task) review(req *api.IdentifyRequest, reply *api.IdentifyReply, now time.Time) (err error) {
+	defer t.wake()
+	// SVIDs that are nearly due are renewed too, so that one call serves many tasks.
+	due, soon := t.svid.due(req), time.Unix(0, req.TimeNs+req.TtlNs/30)
+	if !t.wanted || due.After(soon) {
+		t.dropPending()
+		if t.trouble = nil; t.wanted {
+			reply.DueNs = earlier(reply.DueNs, due)
+		}
+		reply.Settled = reply.Settled && (t.svid == nil || bytes.Equal(t.svid.issuer, req.SignerKeyId) && !t.outdated())
+		return nil
+	}
+	reply.Settled = false
+	if err := checkClock(req, now, t.svid != nil); err != nil {
+		t.dropPending()
+		t.trouble = err
+		return nil
+	}
+	if now.Before(t.retry) || len(reply.Keys) == warden.IdentityBatchMax {
+		return nil
+	}
+	// A key is sent again until its answer arrives, because a session can end at any moment.
+	if t.pending == nil {
+		if t.pending, err = newKey(); err != nil {
+			return warden.Recode(warden.CodeInternal, "creating a key", err)
+		}
+	}
+	reply.Keys = append(reply.Keys, &api.TaskKey{TaskId: t.id, PublicKey: t.pending.public})
+	return nil
+}
+
+// checkClock returns CodeClock if this node's clock and the managers' clock differ too much for a
+// new SVID. Either clock may be the wrong one, so a running task keeps its SVID unless the new one
+// would be valid by both clocks until its renewal.
+func checkClock(req *api.IdentifyRequest, now time.Time, renews bool) error {
+	skew, aheadMax := now.Sub(time.Unix(0, req.TimeNs)), warden.LeafBackdate
+	if renews {
+		aheadMax = max(aheadMax, time.Duration(req.TtlNs)/2)
+	}
+	if skew >= -warden.LeafBackdate && skew <= aheadMax {
+		return nil
+	}
+	// The text has no exact skew, because each change of a task's status goes into the log.
+	side := "behind"
+	if skew > 0 {
+		side = "ahead of"
+	}
+	return warden.Errorf(warden.CodeClock, "", "the node's clock is more than %s %s the leader's clock: correct the wrong clock", warden.FormatSpan(warden.LeafBackdate), side)
+}
+
+// install takes a manager's answer to the pending key. The caller holds Keeper.mu.
+func (t *Task) install(answer *api.TaskSVID, now time.Time) {
+	if t.pending == nil {
+		return
+	}
+	cert, err := parseCert(answer.Cert)
+	switch {
+	case len(answer.Cert) == 0:
+		err = warden.Errorf(warden.CodeDenied, "", "the manager refused: %s", answer.Refusal)
+	case err == nil && !t.pending.matches(cert):
+		err = warden.Errorf(warden.CodeInvalid, "", "the manager sent a certificate for another key")
+	}
+	if t.trouble = err; err != nil {
+		t.dropPending()
+		t.retry = now.Add(refusalPause)
+		return
+	}
+	if t.svid != nil {
+		t.svid.key.Wipe()
+	}
+	t.svid, t.pending = newSVID(cert, t.pending.private), nil
+}
+
+func (t *Task) dropPending() {
+	if t.pending != nil {
+		t.pending.private.Wipe()
+		t.pending = nil
+	}
+}

@@ -1,0 +1,152 @@
+package keeper
+
+import (
+	"bytes"
+	"encoding/pem"
+	"time"
+
+	"warden"
+	"warden/executor"
+	"warden/internal/sensitive"
+)
+
+// Task is the identity of one task. Only one goroutine at a time may call First and Deliver.
+type Task struct {
+	k    *Keeper
+	id   string
+	news chan struct{} // capacity 1
+
+	wanted  bool // the task is meant to run, so its SVID is renewed
+	svid    *svid
+	pending *pendingKey
+	given   files     // what the task has; zero before First or Resume
+	trouble error     // why the task does not get the SVID that is due
+	told    error     // the value of trouble when news was last signalled
+	retry   time.Time // no key is sent before this time
+}
+
+// files is one version of a task's files.
+type files struct {
+	svid   *svid
+	bundle []byte
+}
+
+// Add starts to keep the identity of a task. The caller must call Drop when the task has ended.
+func (k *Keeper) Add(taskID string) *Task {
+	t := &Task{k: k, id: taskID, news: make(chan struct{}, 1)}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.tasks == nil {
+		k.tasks = map[string]*Task{}
+	}
+	k.tasks[taskID] = t
+	return t
+}
+
+// Drop wipes the task's keys and forgets the task.
+func (t *Task) Drop() {
+	t.k.mu.Lock()
+	defer t.k.mu.Unlock()
+	delete(t.k.tasks, t.id)
+	if t.dropPending(); t.svid != nil {
+		t.svid.key.Wipe()
+	}
+	t.svid = nil
+}
+
+// Want says whether the task is meant to run. Managers sign only for such a task.
+func (t *Task) Want(runs bool) {
+	t.k.mu.Lock()
+	defer t.k.mu.Unlock()
+	t.wanted = runs
+}
+
+// Resume copies the files that an earlier daemon gave the task. The files count as outdated once a
+// manager has called, because that daemon may have died before it sent the signal.
+func (t *Task) Resume(has executor.IdentityFiles) error {
+	block, _ := pem.Decode(has.SVID)
+	if block == nil {
+		return warden.Errorf(warden.CodeInvalid, "", "the task's SVID is not in PEM")
+	}
+	cert, err := parseCert(block.Bytes)
+	if err != nil {
+		return err
+	}
+	t.k.mu.Lock()
+	defer t.k.mu.Unlock()
+	if t.given = (files{svid: newSVID(cert, sensitive.Bytes{})}); t.svid == nil {
+		t.svid = newSVID(cert, copyKey(has.Key))
+	}
+	t.wake()
+	return nil
+}
+
+// News signals that the result of State may have changed, or that Deliver has work.
+func (t *Task) News() <-chan struct{} { return t.news }
+
+// State reports whether an SVID has arrived for the task, and why the SVID that is due has not. The
+// code of the trouble is CodeClock if the cause is a wrong clock.
+func (t *Task) State() (ready bool, trouble error) {
+	t.k.mu.Lock()
+	defer t.k.mu.Unlock()
+	return t.svid != nil, t.trouble
+}
+
+// First returns the files with which a ready task starts. The caller wipes the key.
+func (t *Task) First() executor.IdentityFiles {
+	t.k.mu.Lock()
+	defer t.k.mu.Unlock()
+	t.given = files{t.svid, t.k.bundle}
+	return t.given.contents()
+}
+
+// Deliver calls give with the newest files, unless the task has them. The files count as delivered
+// when give returns nil.
+func (t *Task) Deliver(give func(executor.IdentityFiles) error) error {
+	t.k.mu.Lock()
+	if !t.deliverable() {
+		t.k.mu.Unlock()
+		return nil
+	}
+	next := files{t.svid, t.k.bundle}
+	contents := next.contents()
+	t.k.mu.Unlock()
+	defer contents.Key.Wipe()
+	if err := give(contents); err != nil {
+		return err
+	}
+	t.k.mu.Lock()
+	defer t.k.mu.Unlock()
+	t.given = next
+	return nil
+}
+
+// deliverable reports whether newer files exist than those that the task has. A new bundle waits
+// for an SVID that is on its way, because the bundle may lack the CA of the present SVID.
+func (t *Task) deliverable() bool {
+	return t.svid != nil && t.k.bundle != nil && t.pending == nil && (t.given.svid != t.svid || !bytes.Equal(t.given.bundle, t.k.bundle))
+}
+
+// outdated is like deliverable, but false for a task that has yet to take its first files.
+func (t *Task) outdated() bool { return t.given.svid != nil && t.deliverable() }
+
+// wake signals news if there is any. The caller holds Keeper.mu.
+func (t *Task) wake() {
+	if !t.deliverable() && t.told == t.trouble {
+		return
+	}
+	t.told = t.trouble
+	select {
+	case t.news <- struct{}{}:
+	default:
+	}
+}
+
+func (f files) contents() executor.IdentityFiles {
+	return executor.IdentityFiles{SVID: f.svid.cert, Bundle: f.bundle, Key: copyKey(f.svid.key)}
+}
+
+func copyKey(key sensitive.Bytes) (own sensitive.Bytes) {
+	_ = key.Use(func(b []byte) error { own = sensitive.New(bytes.Clone(b)); return nil })
+	return own
+}
