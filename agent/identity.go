@@ -94,8 +94,10 @@ func (t *task) awaitIdentity(ctx context.Context) bool {
 // wipe after the start.
 func (t *task) addIdentity(spec *executor.Spec, record *api.Task) (wipe func(), err error) {
 	asked, id := record.GetSpec().GetIdentity(), t.keptIdentity()
-	if asked == nil || id == nil {
+	if asked == nil {
 		return func() {}, nil
+	} else if id == nil {
+		return nil, invalid("this node has not received the task's SVID")
 	}
 	values := record.GetSpec().Values(0)
 	values.Program = spec.Program // A placeholder may have changed the target of a mount.

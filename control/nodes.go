@@ -226,6 +226,7 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 			return nil, err
 		}
 	}
+	s.afterIdentities(ctx, reply)
 	reply.SilentManagers = s.cfg.Cluster.AwaitManagers(ctx, e.index)
 	if e.knew {
 		reply.AllSecrets = true

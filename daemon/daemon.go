@@ -35,6 +35,7 @@ import (
 	"warden/discovery"
 	"warden/dockertls"
 	"warden/executor"
+	"warden/identity/workloadapi"
 	"warden/internal/courier"
 	"warden/internal/cpulevel"
 	"warden/internal/durable"
@@ -430,6 +431,7 @@ func (d *Daemon) startAgent() {
 			}
 		},
 		Evicted: d.evicted, Offline: heartbeats{offline, i}, ReadAPI: d.newReadAPI(id.NodeID, id.ClusterID), Logger: d.logger.With("part", "agent"),
+		WorkloadAPI: workloadapi.New(d.logger.With("part", "workload-api")),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})

@@ -32,6 +32,9 @@ func (s *scene) theftOf(n *api.Node) theft {
 	case isManager(n):
 		t.Summary = "This node has joined as a manager, but has never connected. Until the node is removed, a thief can connect with its key and get the whole state."
 	}
+	if !t.Everything && n.GetHadIdentity() {
+		t.Summary += " With the SVIDs of its tasks, the thief can pass as their services until the SVIDs expire or the workload CA is replaced."
+	}
 	if !s.holds(policy.View, "") {
 		t.Limit = "The node may also have had secrets, and may reach services, that your roles do not show."
 	}

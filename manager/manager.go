@@ -228,8 +228,8 @@ func Start(cfg Config) (*Manager, error) {
 		Resolve: cfg.Mirrors.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
 		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, KeepsHistory: m.members.KeepsHistory, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
 		Forecast: m.forecast, Reconcile: func(ctx context.Context) error { return m.newOrchestrator().Once(ctx) },
-		Signal: (&peers.Signals{Peers: m.peers, Own: m.dispatcher.Signal}).Send,
-		Audit:  control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies}, DockerPort: m.describeDocker,
+		Signal: (&peers.Signals{Peers: m.peers, Own: m.dispatcher.Signal}).Send, TendWorkloadCA: m.keys.TendWorkloadCA,
+		Audit: control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies}, DockerPort: m.describeDocker,
 	})
 	m.backups = &backup.Schedule{
 		Plan: cfg.Backups, ClusterID: cfg.ClusterID, NodeID: cfg.NodeID, Store: m.store, CatchUp: m.reporter.CatchUp, Note: m.control.Note, Logger: cfg.Logger.With("part", "backup"),

@@ -27,6 +27,7 @@ import (
 	"warden/autolock"
 	"warden/ca"
 	"warden/clusterkeys"
+	"warden/identity"
 	"warden/store"
 )
 
@@ -178,6 +179,14 @@ func (r *restorer) takeOver(ctx context.Context) error {
 	}
 	if kept != nil {
 		r.warnOfIssuer(c, kept)
+	}
+	// The workload CA of the backup may have been retired since, so it is not trusted even briefly.
+	if c.WorkloadCa != nil {
+		if err := identity.Create(c, v.Index(), r.Now); err != nil {
+			return err
+		}
+		r.Warnings = append(r.Warnings, "the workload CA is new. Before the resume, give the output of `wardenctl identity bundle` to all outside the cluster who trust its tasks. "+
+			"Each host with a certificate from `wardenctl identity issue` needs a new one")
 	}
 	self, err := r.certifySelf(authority, c)
 	if err != nil {

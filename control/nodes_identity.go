@@ -1,0 +1,29 @@
+package control
+
+import (
+	"context"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/identity"
+)
+
+// afterIdentities starts the rotation of the workload CA if the removed node calls for one, and
+// tells the operator. The leader would start the rotation by itself a moment later.
+func (s *call) afterIdentities(ctx context.Context, reply *api.RemoveNodeReply) {
+	v := s.cfg.Store.View()
+	if v.Cluster().GetWorkloadCa() == nil || !identity.Exposes(v.Tombstone(reply.Id)) || s.cfg.TendWorkloadCA == nil {
+		return
+	}
+	if err := s.cfg.TendWorkloadCA(ctx); err != nil {
+		reply.Todo = append(reply.Todo, "check with `wardenctl identity status` that the workload CA is being replaced: the leader keeps trying after this error: "+err.Error())
+	} else if overlap := time.Duration(s.cfg.Store.View().Cluster().GetWorkloadCa().GetRotation().GetOverlapNs()); overlap > 0 {
+		reply.Done = append(reply.Done, "began to replace the workload CA, whose key the node knows. The old CA stays trusted for "+warden.FormatSpan(overlap)+
+			"; `wardenctl identity rotate --overlap 0` ends that sooner")
+	} else {
+		reply.Done = append(reply.Done, "began to replace the workload CA without an overlap. The node's SVIDs count until `wardenctl identity status` shows that the rotation has ended")
+	}
+	reply.Todo = append(reply.Todo, "give the output of `wardenctl identity bundle` to all outside the cluster who trust its tasks, now and again when the rotation has ended. "+
+		"Each host with a certificate from `wardenctl identity issue` needs a new one")
+}
