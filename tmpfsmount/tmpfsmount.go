@@ -1,4 +1,5 @@
-// Package tmpfsmount creates the read-only tmpfs on which a task finds its secrets or configs.
+// Package tmpfsmount creates the read-only tmpfs on which a task finds its secrets, its configs or
+// its identity.
 //
 // The mount is built detached. It has no path on the host and belongs to no mount namespace, so
 // nobody sees it until Attach moves it into its task's namespace. That needs fsopen(2), fsmount(2)
@@ -10,7 +11,7 @@
 // Invariants:
 //   - A mount is nosuid, nodev and read-only before anyone else sees it. The mount of a plan from
 //     NewPlan is also noexec.
-//   - The plan limits the mount's size and inodes.
+//   - The plan limits the mount's size and inodes. A Folder has fixed limits.
 //   - The mount is noswap if the kernel supports that (Linux 6.4).
 //   - A file gets its owner and mode before its content.
 //   - A failed mount leaves nothing behind.
@@ -66,40 +67,51 @@ func Probe() string {
 // Errors: CodeUnsupported if the kernel lacks support; otherwise CodeInternal.
 func Build(p Plan) (*os.File, error) {
 	const op = "building a detached tmpfs"
-	fs, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
-	if err != nil {
-		return nil, fail(op, err)
-	}
-	defer unix.Close(fs)
 	bytes, inodes := p.Bounds(int64(os.Getpagesize()))
-	for _, option := range [][2]string{
-		{"size", strconv.FormatInt(bytes, 10)}, {"nr_inodes", strconv.FormatInt(inodes, 10)}, {"mode", "0755"}, {"source", "warden"},
-	} {
-		if err := unix.FsconfigSetString(fs, option[0], option[1]); err != nil {
-			return nil, fail(op, err)
-		}
-	}
-	_ = unix.FsconfigSetFlag(fs, "noswap") // since Linux 6.4
-	if err := unix.FsconfigCreate(fs); err != nil {
-		return nil, fail(op, err)
-	}
-	fd, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, p.attributes())
+	mount, err := create(bytes, inodes, p.attributes())
 	if err != nil {
 		return nil, fail(op, err)
 	}
-	mount := os.NewFile(uintptr(fd), "detached tmpfs")
-	if err := write(fd, p); err != nil {
-		mount.Close()
-		return nil, fail(op, err)
+	if err = write(int(mount.Fd()), p); err == nil {
+		err = seal(int(mount.Fd()))
 	}
-	err = afterWriters(func() error {
-		return unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
-	})
 	if err != nil {
 		mount.Close()
 		return nil, fail(op, err)
 	}
 	return mount, nil
+}
+
+// create returns a detached, empty and writable tmpfs with the given limits and mount attributes.
+func create(bytes, inodes int64, attributes int) (*os.File, error) {
+	fs, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(fs)
+	for _, option := range [][2]string{
+		{"size", strconv.FormatInt(bytes, 10)}, {"nr_inodes", strconv.FormatInt(inodes, 10)}, {"mode", "0755"}, {"source", "warden"},
+	} {
+		if err := unix.FsconfigSetString(fs, option[0], option[1]); err != nil {
+			return nil, err
+		}
+	}
+	_ = unix.FsconfigSetFlag(fs, "noswap") // since Linux 6.4
+	if err := unix.FsconfigCreate(fs); err != nil {
+		return nil, err
+	}
+	fd, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, attributes)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), "detached tmpfs"), nil
+}
+
+// seal makes a detached mount read-only.
+func seal(mount int) error {
+	return afterWriters(func() error {
+		return unix.MountSetattr(mount, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
+	})
 }
 
 // BuildFile is like Build, but the mount is the file f itself, for mounting on a file. The file
@@ -229,25 +241,30 @@ func write(fd int, p Plan) error {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	for _, dir := range p.folders() {
-		// The second call undoes the umask.
-		if err := errors.Join(unix.Mkdirat(fd, dir, 0o755), unix.Fchmodat(fd, dir, 0o755, 0)); err != nil {
+		if err := mkdir(fd, dir); err != nil {
 			return err
 		}
 	}
 	for _, f := range p.files {
-		file, err := unix.Openat(fd, f.Name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
-		if err != nil {
-			return err
-		}
-		err = fill(file, f)
-		if closed := unix.Close(file); err == nil {
-			err = closed
-		}
-		if err != nil {
+		if err := writeFile(fd, f.Name, f); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// mkdir creates a directory that every user can read, whatever the umask is.
+func mkdir(dir int, name string) error {
+	return errors.Join(unix.Mkdirat(dir, name, 0o755), unix.Fchmodat(dir, name, 0o755, 0))
+}
+
+// writeFile creates the file name in dir, with the owner, mode and content of f.
+func writeFile(dir int, name string, f File) error {
+	file, err := unix.Openat(dir, name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(fill(file, f), unix.Close(file))
 }
 
 func fill(file int, f File) error {

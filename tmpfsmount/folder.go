@@ -1,0 +1,178 @@
+package tmpfsmount
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"warden/internal/sensitive"
+)
+
+// Folder is a detached, writable mount of a tmpfs whose files change while a task has the tmpfs.
+// Unlike with Replace, the task keeps its mount, so sockets and inotify watches there keep working.
+// The caller must close Mount, and must not change one tmpfs from two goroutines at a time.
+//
+// Each file is a link into current, which is a link to one of two directories. An update fills the
+// other directory and then replaces current. No name ever disappears, so even a slow reader finds
+// every file.
+type Folder struct{ Mount *os.File }
+
+// The names in a Folder. A new entry starts as draft in one of the two directories, where a watcher
+// of the root does not see the entry.
+const (
+	current      = "current"
+	sideA, sideB = ".a", ".b"
+	draft        = ".draft"
+)
+
+// The limits of a Folder. Two versions need a few pages. The rest is for older files that the task
+// still has open.
+const (
+	folderBytes  = 4 << 20
+	folderInodes = 1 << 10
+)
+
+// backlog is the number of connections that can wait at a socket.
+const backlog = 128
+
+// NewFolder returns a new tmpfs with the files, whose names must have no slash. Errors: those of
+// Build.
+func NewFolder(files []File) (Folder, error) {
+	const op = "building a detached tmpfs"
+	mount, err := create(folderBytes, folderInodes, Plan{}.attributes())
+	if err != nil {
+		return Folder{}, fail(op, err)
+	}
+	d := Folder{mount}
+	syscall.ForkLock.RLock() // for the same reason as in write
+	defer syscall.ForkLock.RUnlock()
+	err = errors.Join(mkdir(d.fd(), sideA), mkdir(d.fd(), sideB), d.publish(sideA, files))
+	for _, f := range files {
+		err = errors.Join(err, unix.Symlinkat(path.Join(current, f.Name), d.fd(), f.Name))
+	}
+	if err != nil {
+		mount.Close()
+		return Folder{}, fail(op, err)
+	}
+	return d, nil
+}
+
+// ReopenFolder returns a writable mount of a sealed Folder. root is the open root of the sealed
+// mount, which must be in the calling thread's mount namespace. The result does not include what is
+// mounted below root.
+func ReopenFolder(root int) (Folder, error) {
+	const op = "opening a tmpfs for writing"
+	fd, err := unix.OpenTree(root, "", unix.AT_EMPTY_PATH|unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+	if err != nil {
+		return Folder{}, fail(op, err)
+	}
+	if err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_clr: unix.MOUNT_ATTR_RDONLY}); err != nil {
+		unix.Close(fd)
+		return Folder{}, fail(op, err)
+	}
+	return Folder{os.NewFile(uintptr(fd), "detached tmpfs")}, nil
+}
+
+func (d Folder) fd() int { return int(d.Mount.Fd()) }
+
+// path returns a path to the entry name, for a thread that sees this process in /proc.
+func (d Folder) path(name string) string { return fmt.Sprintf("/proc/self/fd/%d/%s", d.fd(), name) }
+
+// Seal gives the files to a user and a group of the host, and makes the mount read-only. Only then
+// may a task get the mount.
+func (d Folder) Seal(uid, gid uint32) error {
+	entries, err := os.ReadDir(d.path(current))
+	for _, e := range entries {
+		err = errors.Join(err, unix.Fchownat(d.fd(), path.Join(current, e.Name()), int(uid), int(gid), 0))
+	}
+	if err == nil {
+		err = seal(d.fd())
+	}
+	return fail("making a tmpfs read-only", err)
+}
+
+// Read returns the current version of a file. The caller must wipe its Data.
+func (d Folder) Read(name string) (File, error) {
+	op := "reading " + name
+	// Without O_NONBLOCK, the file's owner could hold the call up with a lease.
+	fd, err := unix.Openat(d.fd(), path.Join(current, name), unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return File{}, fail(op, err)
+	}
+	file := os.NewFile(uintptr(fd), name)
+	defer file.Close()
+	var st unix.Stat_t
+	if err := unix.Fstat(fd, &st); err != nil {
+		return File{}, fail(op, err)
+	}
+	data := make([]byte, min(st.Size, folderBytes))
+	if _, err := io.ReadFull(file, data); err != nil {
+		clear(data)
+		return File{}, fail(op, err)
+	}
+	return File{Name: name, UID: st.Uid, GID: st.Gid, Mode: st.Mode & 0o777, Data: sensitive.New(data)}, nil
+}
+
+// Update replaces all files with one rename. Their previous version stays until the next update. A
+// file that NewFolder did not get has no link. After an error, the current files are unchanged.
+func (d Folder) Update(files []File) error {
+	const op = "replacing the files of a tmpfs"
+	switch side, err := os.Readlink(d.path(current)); {
+	case err != nil:
+		return fail(op, err)
+	case side == sideA:
+		return fail(op, d.publish(sideB, files))
+	}
+	return fail(op, d.publish(sideA, files))
+}
+
+// Remove deletes a file that has no link from the current version.
+func (d Folder) Remove(name string) error {
+	return fail("removing "+name, unix.Unlinkat(d.fd(), path.Join(current, name), 0))
+}
+
+// Listen returns a listening stream socket to which every user can connect. The socket replaces an
+// earlier one with that name.
+func (d Folder) Listen(name string) (*os.File, error) {
+	op := "creating the socket " + name
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, fail(op, err)
+	}
+	err = d.put(sideA, name, func(at string) error {
+		if err := unix.Bind(fd, &unix.SockaddrUnix{Name: d.path(at)}); err != nil {
+			return err
+		}
+		return errors.Join(unix.Fchmodat(d.fd(), at, 0o666, 0), unix.Listen(fd, backlog))
+	})
+	if err != nil {
+		unix.Close(fd)
+		return nil, fail(op, err)
+	}
+	return os.NewFile(uintptr(fd), name), nil
+}
+
+// publish writes the files to the directory side, and makes that directory the current one.
+func (d Folder) publish(side string, files []File) error {
+	for _, f := range files {
+		if err := d.put(side, path.Join(side, f.Name), func(at string) error { return writeFile(d.fd(), at, f) }); err != nil {
+			return err
+		}
+	}
+	return d.put(side, current, func(at string) error { return unix.Symlinkat(side, d.fd(), at) })
+}
+
+// put calls add to create a draft in the directory side, and renames the draft to name.
+func (d Folder) put(side, name string, add func(at string) error) error {
+	at := path.Join(side, draft)
+	_ = unix.Unlinkat(d.fd(), at, 0) // An interrupted call may have left a draft.
+	if err := add(at); err != nil {
+		return err
+	}
+	return unix.Renameat(d.fd(), at, d.fd(), name)
+}
