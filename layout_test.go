@@ -87,7 +87,7 @@ var may = map[string]string{
 	"executor/confine":     "",
 	"executor/health":      ". executor executor/confine taskspec internal/drain",
 	"executor/mounts":      ". executor/confine taskspec internal/durable internal/thread",
-	"executor/refresh":     ". executor executor/mounts taskspec tmpfsmount internal/durable internal/thread",
+	"executor/refresh":     ". executor executor/mounts taskspec tmpfsmount internal/durable internal/sensitive internal/thread",
 	"executor/process":     ". executor executor/confine executor/health executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain internal/sensitive internal/durable internal/netns internal/systemd internal/thread",
 	"executor/docker":      ". executor executor/confine executor/health executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns internal/sensitive internal/thread internal/cpulevel",
 	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel",

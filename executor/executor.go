@@ -7,7 +7,7 @@
 // it end once, and removes it.
 //
 // Every implementation keeps these invariants:
-//   - Secrets and configs are in place before the program's first instruction.
+//   - Secrets, configs and the identity are in place before the program's first instruction.
 //   - A secret is visible only to its task, and disappears when the task ends.
 //   - A secret never appears in an argument, environment variable, log, error or file on disk.
 //   - Tasks and their secrets are unaffected if the daemon dies.

@@ -85,18 +85,24 @@ func serveName(t *testing.T, dir, name string) (path string, stop func()) {
 		t.Fatal(err)
 	}
 	l.SetUnlinkOnClose(false)
-	var serving sync.WaitGroup
-	serving.Go(func() { // ends when l is closed
-		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
-			fmt.Fprint(c, name)
-			c.Close()
-		}
-	})
-	stop = func() { l.Close(); serving.Wait() }
-	t.Cleanup(stop)
+	stop = answer(t, l, name)
 	path = filepath.Join(dir, name)
 	if err := os.Chmod(path, 0o666); err != nil {
 		t.Fatal(err)
 	}
 	return path, stop
+}
+
+// answer sends text to each client of l, until stop is called or the test ends.
+func answer(t testing.TB, l net.Listener, text string) (stop func()) {
+	var serving sync.WaitGroup
+	serving.Go(func() { // ends when l is closed
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			fmt.Fprint(c, text)
+			c.Close()
+		}
+	})
+	stop = func() { l.Close(); serving.Wait() }
+	t.Cleanup(stop)
+	return stop
 }

@@ -38,8 +38,8 @@ const (
 	runBytes    = 16 << 20 // size of /run
 	filesMax    = 64 << 10 // inodes in each tmpfs above
 	imageRefMax = 512      // length of an image name, in bytes
-	// placeholder holds the options of the tmpfs that occupies /run/secrets until the secrets are
-	// mounted. A symlink in the image can lead a file into that directory, and the engine then
+	// placeholder holds the options of the tmpfs that occupies each of ownFolders until its files
+	// are mounted. A symlink in the image can lead a file into that directory, and the engine then
 	// creates a mount point there. Without spare inodes, the engine would fail before Warden could
 	// explain the conflict.
 	placeholder = "size=4k,mode=0755,nr_inodes=1024"
@@ -285,8 +285,8 @@ func tmpfs(spec executor.Spec, img image) map[string]string {
 	if spec.Container.IsStrict() {
 		all["/tmp"], all["/var/tmp"], all["/run"] = options("exec", tmpBytes), options("exec", tmpBytes), options("noexec", runBytes)
 	}
-	if hasSecretsDir(spec) {
-		all[warden.SecretsDir] = placeholder
+	for _, dir := range ownFolders(spec) {
+		all[dir] = placeholder
 	}
 	for _, v := range img.volumes {
 		delete(all, filepath.Clean(v))

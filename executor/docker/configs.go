@@ -12,6 +12,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/executor/mounts"
 )
 
 // configFile returns the path of the task's nth config in the task's directory. Configs are not
@@ -64,8 +65,11 @@ func (e *Executor) giveConfigs(g *gateConn, spec executor.Spec) error {
 }
 
 // misplaced returns a clearer error if err means that the engine could not mount a config, or the
-// placeholder of a secret, at its target. Otherwise it returns err.
+// placeholder of a secret or an identity, at its target. Otherwise it returns err.
 func misplaced(spec executor.Spec, err error) error {
+	if text := err.Error(); spec.Identity != nil && strings.Contains(text, warden.IdentityDir) && (strings.Contains(text, "not a directory") || strings.Contains(text, "inside /proc")) {
+		return mounts.ErrIdentityPath
+	}
 	_, apart := executor.SplitSecrets(spec.Secrets)
 	for _, f := range slices.Concat(spec.Configs, apart) {
 		if strings.Contains(err.Error(), "not a directory") && strings.Contains(err.Error(), f.Target) {

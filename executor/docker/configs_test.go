@@ -22,6 +22,7 @@ func TestConfigs(t *testing.T) {
 		conformance.Configs(t, own.executor(t, tasksDir(t)), host)
 		if options != nil { // mounts without remapping are tested on the machine's own engine
 			conformance.Mounts(t, own.executor(t, tasksDir(t)), host)
+			conformance.Identity(t, own.executor(t, tasksDir(t)), host)
 			pings := start(t, own.executor(t, tasksDir(t)), executor.Spec{Program: taskspec.Program{Image: own.base, Network: taskspec.NetworkNone,
 				Command: script(`perl -e 'socket S, 2, 2, 1 or die $!'`)}})
 			if exit := wait(t, pings); exit.Code != 0 {

@@ -57,6 +57,7 @@ import (
 	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/mounts"
+	"warden/executor/refresh"
 	"warden/internal/netns"
 	"warden/taskspec"
 	"warden/tmpfsmount"
@@ -152,6 +153,9 @@ func (e *Executor) SecretMounts() string { return e.mounts }
 func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
 	op := "starting task " + spec.TaskID
 	plan, err := check(spec)
+	if err == nil {
+		err = refresh.CheckIdentity(spec.Identity, e.mounts)
+	}
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
@@ -358,6 +362,9 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 		return err
 	}
 	if err := plan.inject(g); err != nil {
+		return err
+	}
+	if err := e.giveIdentity(g, spec, places); err != nil {
 		return err
 	}
 	if err := e.placeFiles(g, spec, places); err != nil {

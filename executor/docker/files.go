@@ -13,10 +13,15 @@ import (
 	"warden/tmpfsmount"
 )
 
-// hasSecretsDir reports whether the task has secrets below warden.SecretsDir.
-func hasSecretsDir(spec executor.Spec) bool {
-	together, _ := executor.SplitSecrets(spec.Secrets)
-	return len(together) > 0
+// ownFolders returns the folders in which the daemon mounts the task's secrets and its identity.
+func ownFolders(spec executor.Spec) (all []string) {
+	if together, _ := executor.SplitSecrets(spec.Secrets); len(together) > 0 {
+		all = append(all, warden.SecretsDir)
+	}
+	if spec.Identity != nil {
+		all = append(all, warden.IdentityDir)
+	}
+	return all
 }
 
 // followLinks returns the spec and its plan after moving each secret that the image's symlinks lead
@@ -54,7 +59,7 @@ func (e *Executor) placeFiles(g *gateConn, spec executor.Spec, places *mounts.Ta
 		return nil
 	}
 	// The engine has placed the configs, and those of an older service need no further check.
-	if len(apart)+len(spec.Mounts) == 0 && spec.Container.Edition < warden.EditionsVersion {
+	if len(apart)+len(spec.Mounts) == 0 && spec.Identity == nil && spec.Container.Edition < warden.EditionsVersion {
 		return nil
 	}
 	o, err := g.owner()

@@ -57,7 +57,7 @@ func (e *Executor) targets(spec executor.Spec, sources mounts.Sources) (all []mo
 	return all
 }
 
-// holdsFiles reports whether m is a tmpfs with secrets or configs below it. The daemon keeps the
+// holdsFiles reports whether m is a tmpfs with files of Warden below it. The daemon keeps the
 // tmpfs that the engine mounted for such an m instead of replacing it. That is not possible inside
 // a volume or a bind mount, whose placeholder takes the tmpfs with it.
 func holdsFiles(spec executor.Spec, m taskspec.Mount) bool {
@@ -66,7 +66,7 @@ func holdsFiles(spec executor.Spec, m taskspec.Mount) bool {
 	}
 	below := func(path string) bool { return strings.HasPrefix(path, m.Target+"/") }
 	_, apart := executor.SplitSecrets(spec.Secrets)
-	return hasSecretsDir(spec) && below(warden.SecretsDir) || slices.ContainsFunc(slices.Concat(spec.Configs, apart), func(f executor.SecretFile) bool { return below(f.Target) })
+	return slices.ContainsFunc(ownFolders(spec), below) || slices.ContainsFunc(slices.Concat(spec.Configs, apart), func(f executor.SecretFile) bool { return below(f.Target) })
 }
 
 // isInVolume reports whether path is inside a volume or a bind mount of the spec.
@@ -189,11 +189,7 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, places *mo
 
 // newTargets returns the checker of the task's mount points.
 func newTargets(spec executor.Spec) *mounts.Targets {
-	places := &mounts.Targets{Above: true}
-	if hasSecretsDir(spec) {
-		places.Files = []string{warden.SecretsDir}
-	}
-	return places
+	return &mounts.Targets{Above: true, Files: ownFolders(spec)}
 }
 
 // inside calls f on a thread that has the container's mount namespace and root.

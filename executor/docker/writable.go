@@ -36,7 +36,7 @@ func (g *gateConn) makeWritable(ctx context.Context, volumes []string, tmpfs map
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	for _, path := range slices.Concat(volumes, slices.Collect(maps.Keys(tmpfs))) {
-		if path = filepath.Clean(path); path == warden.SecretsDir {
+		if path = filepath.Clean(path); path == warden.SecretsDir || tmpfs[path] == placeholder {
 			continue
 		}
 		// Resolve the path as the engine did: symlinks in the image stay inside the container.

@@ -96,7 +96,7 @@ func (j initJob) enterImage() error {
 			b.do("giving the task its volume "+path, give(path, j.User.UID, j.User.GID))
 		}
 	}
-	b.mounts(j.Mounted, j.User, j.Container.IsStrict(), m.secrets != nil)
+	b.mounts(j, j.User, j.Container.IsStrict(), m.secrets != nil)
 	if m.secrets != nil {
 		b.mkdir(warden.SecretsDir, 0o755)
 		b.attach(m.secrets, warden.SecretsDir)

@@ -64,14 +64,18 @@ func closeAll(files []*os.File) {
 	}
 }
 
-// mounts attaches the task's mounts. The calling process must already have the task's root. With
-// strict confinement, owner becomes the owner of new volumes and tmpfs mounts, because such a task
-// cannot change owners itself. hasSecrets says whether warden.SecretsDir will be mounted.
-func (b *builder) mounts(all []mounted, owner user, isStrict, hasSecrets bool) {
+// mounts attaches the task's mounts, and then its identity. The calling process must already have
+// the task's root. With strict confinement, owner becomes the owner of new volumes and tmpfs
+// mounts, because such a task cannot change owners itself. hasSecrets says whether
+// warden.SecretsDir will be mounted.
+func (b *builder) mounts(j initJob, owner user, isStrict, hasSecrets bool) {
 	if hasSecrets {
 		b.targets.Files = []string{warden.SecretsDir}
 	}
-	for _, m := range all {
+	if j.IdentityFD != 0 {
+		b.targets.Files = append(b.targets.Files, warden.IdentityDir)
+	}
+	for _, m := range j.Mounted {
 		if b.err != nil {
 			return
 		}
@@ -91,6 +95,7 @@ func (b *builder) mounts(all []mounted, owner user, isStrict, hasSecrets bool) {
 			b.err = mounts.Memory(m.Mount, 0, 0)
 		}
 	}
+	b.identity(j)
 }
 
 func (m mounted) attach(owner user, isStrict bool) error {

@@ -67,6 +67,7 @@ import (
 	"warden/executor/health"
 	"warden/executor/internal/runner"
 	"warden/executor/mounts"
+	"warden/executor/refresh"
 	"warden/internal/cgroups"
 	"warden/internal/netns"
 	"warden/taskspec"
@@ -299,6 +300,9 @@ func (e *Executor) job(spec executor.Spec) (job, error) {
 	if err := e.checkContainer(spec.Program); err != nil {
 		return job{}, err
 	}
+	if err := refresh.CheckIdentity(spec.Identity, e.mounts); err != nil {
+		return job{}, err
+	}
 	if len(spec.Mounts) > 0 && e.mounts != tmpfsmount.Detached {
 		return job{}, warden.Errorf(warden.CodeUnsupported, op, "mounts need Linux 5.12 or later")
 	}
@@ -412,6 +416,14 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		return nil, err
 	}
 	defer commands.Close()
+	var identity tmpfsmount.Folder
+	if id := spec.Identity; id != nil {
+		if identity, err = refresh.NewIdentity(j.Dir, id); err != nil {
+			return nil, err
+		}
+		defer identity.Mount.Close()
+		j.IdentityOwner = &identityOwner{id.UID, id.GID}
+	}
 	jobR, jobW, err := os.Pipe()
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
@@ -426,7 +438,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		hold = lock
 	}
 	cmd := &exec.Cmd{Path: e.self, Args: []string{"warden", superviseVerb, j.TaskID}, Dir: "/", Env: []string{"GOMAXPROCS=1"}, Stderr: stderr,
-		ExtraFiles: []*os.File{jobR, reportW, lock, hold, checks, commands}, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
+		ExtraFiles: []*os.File{jobR, reportW, lock, hold, checks, commands, identity.Mount}, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	err = cmd.Start()
 	jobR.Close()
 	reportW.Close()

@@ -107,7 +107,7 @@ func (j initJob) enterHost() error {
 	}
 	b.base = ""
 	b.leaveHost()
-	b.mounts(j.Mounted, user{UID: j.ID, GID: j.ID}, true, secrets != nil || secretsDir != "")
+	b.mounts(j, user{UID: j.ID, GID: j.ID}, true, secrets != nil || secretsDir != "")
 	// Secrets are attached after the task's mounts, because their directory may be inside one of
 	// the task's tmpfs mounts.
 	if secrets != nil {

@@ -27,12 +27,13 @@ import (
 
 // File descriptors that a supervisor inherits, in addition to 0, 1 and 2.
 const (
-	jobFD    = 3 // carries the job from the daemon
-	reportFD = 4 // carries reports to the daemon
-	lockFD   = 5 // the lock file, already locked
-	holdFD   = 6 // Unpacked.Hold
-	checksFD = 7 // the socket for health checks, if any
-	execFD   = 8 // the socket for commands
+	jobFD      = 3 // carries the job from the daemon
+	reportFD   = 4 // carries reports to the daemon
+	lockFD     = 5 // the lock file, already locked
+	holdFD     = 6 // Unpacked.Hold
+	checksFD   = 7 // the socket for health checks, if any
+	execFD     = 8 // the socket for commands
+	identityFD = 9 // the detached mount with the identity, if any
 )
 
 // drainTime is how long a supervisor keeps reading output after the task's processes have ended. It
@@ -47,7 +48,7 @@ func supervise() int {
 	signal.Notify(orders, unix.SIGTERM, scopeSignal)
 	_ = unix.Umask(0o077)
 	daemon := os.NewFile(reportFD, "report")
-	for _, fd := range []int{jobFD, reportFD, lockFD, holdFD, checksFD, execFD} {
+	for _, fd := range []int{jobFD, reportFD, lockFD, holdFD, checksFD, execFD, identityFD} {
 		unix.CloseOnExec(fd)
 	}
 	if err := hide(); err != nil {
@@ -171,7 +172,15 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 		checks = os.NewFile(checksFD, "checks")
 	}
 	commands := os.NewFile(execFD, "commands")
-	toInit, err := s.spawn(log, append([]*os.File{passed, configs, checks, commands}, trees...)...)
+	inherited := append([]*os.File{passed, configs, checks, commands}, trees...)
+	var identity *os.File
+	if s.job.IdentityOwner != nil {
+		identity = os.NewFile(identityFD, "identity")
+		defer identity.Close()
+		ij.IdentityFD = initMountFD + len(inherited)
+		inherited = append(inherited, identity)
+	}
+	toInit, err := s.spawn(log, inherited...)
 	closeAll(trees)
 	commands.Close()
 	checks.Close() // closing a nil file is harmless
@@ -192,6 +201,9 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 			return err
 		}
 		defer m.close()
+	}
+	if err := s.job.sealIdentity(identity, ij.User); err != nil {
+		return err
 	}
 	for _, c := range s.job.Configs {
 		ij.Configs = append(ij.Configs, c.Target)

@@ -49,6 +49,8 @@ type job struct {
 	AwaitClient  bool           // whether the daemon attaches clients before the program starts
 	Exposed      []string       // the ports that the image declares
 
+	IdentityOwner *identityOwner // nil if the task has no identity
+
 	hold      *os.File // keeps the image on the node while the supervisor has it open
 	FromImage bool     // whether the root is an image rather than the host's files
 	Layers    []string // the image's layer directories, lowest first
@@ -84,6 +86,7 @@ type initJob struct {
 	SecretsFD  bool
 	SecretsDir string
 	ConfigsFD  bool
+	IdentityFD int // init's descriptor of the mount with the identity, or 0
 	// Configs lists the targets of the configs. In the mount with the configs, each file is named
 	// after its index in this list.
 	Configs      []string

@@ -1,11 +1,12 @@
-// Package refresh gives a running task new versions of its secrets and configs, and signals its
-// program.
+// Package refresh gives a running task new versions of its secrets, its configs and its identity,
+// and signals its program.
 //
 // The package works from outside the task: it enters the task's mount namespace and replaces the
 // old mount with a new one. Neither the program nor its supervisor takes part, so tasks that an
 // older daemon started can be refreshed too. The secrets below warden.SecretsDir share one mount,
 // so that a key and its certificate change together. Each other secret and each config is a
-// separate mount, so these files change one after another.
+// separate mount, so these files change one after another. The mount of an identity stays, and its
+// files change through a second, writable mount that only the daemon has (identity.go).
 //
 // Invariants:
 //   - A reader sees either the whole old file or the whole new one, with the same owner and mode.
@@ -13,7 +14,7 @@
 //   - The program gets each signal after all files are in place, even if the daemon dies in
 //     between.
 //   - Nothing that the task can change, such as a symlink in a path, can redirect the refresh to a
-//     mount other than the task's own secret or config.
+//     mount other than the task's own secret, config or identity.
 //
 // The package trusts the executor to identify the task's process. References: move_mount(2),
 // openat2(2), mount_namespaces(7).

@@ -1,0 +1,52 @@
+package process
+
+import (
+	"cmp"
+	"context"
+	"os"
+
+	"warden/executor"
+	"warden/executor/refresh"
+	"warden/tmpfsmount"
+)
+
+// The daemon builds the folder of a task's identity, so the key is never in the memory of the
+// supervisor or of init. The supervisor seals the folder, because only the supervisor learns the
+// image's user. Init attaches the folder.
+
+// identityOwner holds the UID and GID of an executor.Identity.
+type identityOwner struct{ UID, GID *uint32 }
+
+// sealIdentity sets the owner of the identity's files and makes their mount read-only. u is the
+// user that the program starts as.
+func (j job) sealIdentity(mount *os.File, u user) error {
+	if j.IdentityOwner == nil {
+		return nil
+	}
+	uid, uidErr := j.hostID(*cmp.Or(j.IdentityOwner.UID, new(uint32(u.UID))))
+	gid, gidErr := j.hostID(*cmp.Or(j.IdentityOwner.GID, new(uint32(u.GID))))
+	if err := cmp.Or(uidErr, gidErr); err != nil {
+		return err
+	}
+	return tmpfsmount.Folder{Mount: mount}.Seal(uid, gid)
+}
+
+// identity attaches the folder of the task's identity, if the task has one. The calling process
+// must already have the task's root and mounts.
+func (b *builder) identity(j initJob) {
+	if b.err == nil && j.IdentityFD != 0 {
+		mount := os.NewFile(uintptr(j.IdentityFD), "identity")
+		defer mount.Close()
+		b.err = b.targets.AttachIdentity(mount, b.unlock)
+	}
+}
+
+// ResumeIdentity implements executor.Identified.
+func (t *task) ResumeIdentity(ctx context.Context) (executor.IdentityFiles, *os.File, error) {
+	return refresh.Identity{Dir: t.dir, WithInit: t.refresh}.Resume(ctx)
+}
+
+// RenewIdentity implements executor.Identified.
+func (t *task) RenewIdentity(ctx context.Context, files executor.IdentityFiles, signal string) error {
+	return refresh.Identity{Dir: t.dir, WithInit: t.refresh}.Renew(ctx, files, signal)
+}
