@@ -243,7 +243,8 @@ func IdentityMoved(t *testing.T, e executor.Executor, h Host) {
 	id := as[executor.Identified](t, task)
 	for _, change := range []string{
 		`perl -e 'rename "/run", "/moved" or die $!'; mkdir /run; cp -a /moved/identity /run`,
-		`rm -r /run/identity; perl -e 'symlink "/moved/secrets", "/run/identity" or die $!'`, // another read-only tmpfs
+		// The secrets are a read-only tmpfs too, and have the same names.
+		`rm -r /run/identity; perl -e 'symlink "/moved/secrets", "/run/identity" or die $!'`,
 	} {
 		says(t, task, change, "")
 		_, _, resumed := id.ResumeIdentity(t.Context())
