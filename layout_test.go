@@ -94,7 +94,7 @@ var may = map[string]string{
 	"image":                ". internal/cpulevel internal/durable internal/sensitive",
 	"agent":                ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally",
 	"orchestrator":         ". api store scheduler taskspec internal/tally",
-	"control":              ". api audit taskspec autolock store store/auditlog policy scheduler secrets servicespec tokens internal/sensitive internal/tally ca/subject clusterhealth backup backup/backupkey",
+	"control":              ". api audit taskspec autolock store store/auditlog policy scheduler secrets servicespec tokens internal/sensitive internal/tally ca/subject clusterhealth identity backup backup/backupkey",
 	"internal/allowance":   ".",
 	"liveness":             ". api ca clusterhealth store store/rafttransport internal/allowance",
 	"clusterkeys":          ". api audit ca ca/hsm identity secrets store internal/sensitive",

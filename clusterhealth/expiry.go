@@ -30,6 +30,14 @@ func NotAfter(der []byte) int64 {
 	return warden.Nanos(c.NotAfter)
 }
 
+// Earlier returns the earlier of two expiries in Unix nanoseconds, where 0 stands for none.
+func Earlier(a, b int64) int64 {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}
+
 // TokenValid is the status of a token or an invitation that can still be used.
 const TokenValid = "valid"
 

@@ -24,6 +24,7 @@ const (
 	ClassNeedsApproval = "needs-approval" // An operator must approve the node's renewal.
 	ClassNotYetValid   = "not-yet-valid"  // The node's certificate begins in the future.
 	ClassExpired       = "expired"        // The node's certificate has expired.
+	ClassSVIDExpired   = "svid-expired"   // The SVID of a task on the node has expired.
 	ClassCluster       = "cluster"        // The manager reports a problem of the cluster.
 )
 
@@ -123,7 +124,7 @@ func NotServing(info *api.InfoReply) error {
 	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "the daemon is %s", info.GetState()), "see `wardenctl status`")
 }
 
-// judgeNode adds the findings about the session and the certificate of a running daemon.
+// judgeNode adds the findings about the session and the certificates of a running daemon.
 func judgeNode(info *api.InfoReply, now time.Time, add func(class, text, hint string)) {
 	if info.GetSessionManager() == "" && info.GetRole() == api.Role_ROLE_WORKER {
 		add(ClassDisconnected, "this node is not connected to any manager",
@@ -140,6 +141,9 @@ func judgeNode(info *api.InfoReply, now time.Time, add func(class, text, hint st
 	}
 	if end := time.Unix(0, info.GetLeafNotAfterNs()); info.GetLeafNotAfterNs() != 0 && end.Before(now) {
 		add(ClassExpired, "this node's certificate expired at "+warden.FormatTime(end)+"; this host's clock says "+warden.FormatTime(now), "")
+	}
+	if end := info.GetFacts().GetNode().GetIdentityExpiresNs(); end != 0 && end <= now.UnixNano() {
+		add(ClassSVIDExpired, "the SVID of a task on this node expired at "+warden.FormatTime(time.Unix(0, end))+"; its renewal needs a session with a manager that has a leader", "")
 	}
 }
 

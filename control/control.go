@@ -113,6 +113,7 @@ type Server struct {
 	// concurrent checks would both pass.
 	managers sync.Mutex
 	resuming sync.Mutex // held across endHold, so that only one orchestrator runs at a time
+	issuing  sync.Mutex // held across issueIdentity, whose concurrent calls would all conflict
 
 	resolving chan struct{} // semaphore for calls that contact a registry
 	checking  chan struct{} // semaphore for calls of CheckPlan

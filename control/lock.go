@@ -31,8 +31,12 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 		}
 		to = &parsed
 	}
+	var warnings []string
 	reply, err := s.changeCluster(ctx, "update cluster", func(c *api.Cluster) (changed bool, err error) {
 		if done, err := s.checkBasis(op, c.Meta, r.Version); done || err != nil {
+			return false, err
+		}
+		if changed, warnings, err = setIdentities(op, s.view(), c, r); err != nil {
 			return false, err
 		}
 		if ttl != 0 && c.LeafTtlNs != r.LeafTtlNs {
@@ -89,6 +93,9 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 		relock(c, to)
 		return true, recordShares(op, c, r.UnlockShares)
 	})
+	if err == nil {
+		reply.Warnings = append(reply.Warnings, warnings...)
+	}
 	return reply, err
 }
 

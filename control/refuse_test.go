@@ -303,6 +303,12 @@ func TestRefusals(t *testing.T) {
 		{method: "SignalTask", req: &api.SignalRequest{Reference: "task", Signal: "65"}, code: warden.CodeInvalid, text: `no signal "65"`},
 		{method: "SignalTask", req: &api.SignalRequest{Reference: "task", Stop: true, GraceNs: int64(warden.StopGraceMax) + 1}, code: warden.CodeInvalid, text: "the limit is 10m"},
 		{method: "Images", req: &api.NodeImagesRequest{Reference: "nobody"}, code: warden.CodeNotFound, text: "nobody"},
+		{method: "RotateIdentity", req: &api.RotateIdentityRequest{OverlapNs: new(int64(warden.IdentityOverlapMax) + 1)}, code: warden.CodeInvalid, text: "90 days"},
+		{method: "RotateIdentity", req: &api.RotateIdentityRequest{OverlapNs: new(int64(1)), Compromised: true}, code: warden.CodeInvalid, text: "without an overlap"},
+		{method: "IssueIdentity", req: &api.IssueIdentityRequest{Name: "a/b"}, code: warden.CodeInvalid, text: "a/b"},
+		{method: "UpdateCluster", req: &api.UpdateClusterRequest{TrustDomain: "Example.org"}, code: warden.CodeInvalid, text: "lower case"},
+		{method: "UpdateCluster", req: &api.UpdateClusterRequest{IdentityTtlNs: int64(warden.IdentityTTLMin) - 1}, code: warden.CodeInvalid, text: "SVID lifetime"},
+		{method: "UpdateCluster", req: &api.UpdateClusterRequest{IdentityTtlNs: int64(warden.IdentityTTLMax) + 1}, code: warden.CodeInvalid, text: "SVID lifetime"},
 		{method: "AddBackupRecipient", req: &api.AddBackupRecipientRequest{Key: "age1typo"}, code: warden.CodeInvalid, text: "mistyped"},
 		{method: "RemoveBackupRecipient", req: ref("safe"), code: warden.CodeNotFound, text: "no recipient"},
 		{method: "LogIn", req: &api.LogInRequest{Registry: "registry.example", Data: []byte("x")}, code: warden.CodeInvalid, text: "a user has a name"},
@@ -331,7 +337,7 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	for _, m := range api.Control_ServiceDesc.Methods {
-		if !slices.Contains([]string{"Status", "RotateDEK", "ResetTime", "Resume", "RotateTunnelKeys", "ResolveImage", "WhoAmI", "CheckAudit"}, m.MethodName) && !methods[m.MethodName] {
+		if !slices.Contains([]string{"Status", "IdentityStatus", "RotateDEK", "ResetTime", "Resume", "RotateTunnelKeys", "ResolveImage", "WhoAmI", "CheckAudit"}, m.MethodName) && !methods[m.MethodName] {
 			t.Errorf("no refusal of %s is in the table", m.MethodName)
 		}
 	}

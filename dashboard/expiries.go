@@ -36,6 +36,14 @@ func (s *scene) expiryRows() map[string]any {
 	for id, n := range s.nodes {
 		add(id, n.GetLeafNotAfterNs(), clusterhealth.LeafWarning(n), s.leafRow(n))
 	}
+	add("", clusterhealth.NotAfter(c.GetWorkloadCa().GetCert()), clusterhealth.CAWarning,
+		expiryRow{Kind: "workload CA", Name: "workload CA", Detail: "signs the identities of tasks", Renews: true})
+	for e, state := range clusterhealth.Externals(c.GetWorkloadCa(), s.now) {
+		if state != clusterhealth.ExternalExpired {
+			add(e.GetName(), e.GetNotAfterNs(), clusterhealth.ExternalWarning, expiryRow{Kind: "outside host", Name: e.GetName(), Detail: string(state),
+				Step: new(s.step("See how to renew its certificate", "identity issue --help"))})
+		}
+	}
 	names := map[string]string{}
 	for _, o := range s.operators {
 		names[o.GetId()] = o.GetName()

@@ -181,7 +181,8 @@ type step struct {
 
 // expiryRow is a certificate, a key or a token that can still be used, or that should be usable.
 type expiryRow struct {
-	// Kind is "root CA", "issuing CA", "node", "operator key", "join token" or "invitation".
+	// Kind is "root CA", "issuing CA", "workload CA", "node", "outside host", "operator key",
+	// "join token" or "invitation".
 	Kind    string `json:"kind"`
 	Name    string `json:"name"`
 	Detail  string `json:"detail,omitempty"`

@@ -56,6 +56,7 @@ var families = []family{
 				set(float64(t.Count), t.State)
 			}
 		}},
+	{name: "warden_node_svid_not_after_timestamp_seconds", help: "Earliest expiry among the SVIDs of this node's tasks; no series if they have none.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetNode().GetIdentityExpiresNs() })},
 	{name: "warden_network_connects", help: "Whether this node can connect tasks to networks.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return truth(n.Connects) })},
 	{name: "warden_network_trouble", help: "Whether something is wrong with this node's network; `wardenctl network check` says what.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return truth(n.NetworkTrouble) })},
 
@@ -181,6 +182,7 @@ var families = []family{
 		}},
 	{name: "warden_leader_reachable_managers", help: "Managers with a vote that report to the leader, including the leader.", kind: gauge, read: leader(func(l *api.LeaderFacts) float64 { return float64(l.ManagersReachable) })},
 	{name: "warden_leader_alarms", help: "Nodes and operators' keys about which any manager has raised an alarm.", kind: gauge, read: leader(func(l *api.LeaderFacts) float64 { return float64(l.Alarms) })},
+	{name: "warden_leader_svid_not_after_timestamp_seconds", help: "Earliest expiry among the SVIDs that nodes have reported; no series if there is none.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetLeader().GetIdentityExpiresNs() })},
 	{name: "warden_leader_manager_lock_state", help: "State of each manager's own keys by its last report: 1 for the current state, 0 for the others.", kind: gauge, labels: []string{"node_id", "state"},
 		read: func(f *api.Facts, set func(float64, ...string)) {
 			for _, m := range f.GetLeader().GetManagers() {

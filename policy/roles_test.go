@@ -44,7 +44,7 @@ func grant(text string) *api.Grant {
 func TestWhoMayCallWhat(t *testing.T) {
 	want := map[string]string{
 		"none viewer deployer maintainer backup auditor admin": "ExportKey RenewKey WhoAmI",
-		"viewer deployer maintainer auditor admin":             "Browse Events ExplainPlacement Images List Status",
+		"viewer deployer maintainer auditor admin":             "Browse Events ExplainPlacement IdentityStatus Images List Status",
 		"deployer maintainer admin": "Attach CheckPlan CreateConfig CreateNetwork CreateSecret CreateService CreateVolume DiagnoseNetwork Exec LogIn Logs RebalanceService " +
 			"RemoveConfig RemoveNetwork RemoveSecret RemoveService RemoveTask RemoveVolume ResolveImage RollBackService RotateConfig RotateSecret ScaleService SignalTask UpdateConfig UpdateSecret UpdateService",
 		"maintainer admin": "ApproveNode CreateToken RemoveNode RevokeToken UpdateNode",

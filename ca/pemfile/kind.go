@@ -87,6 +87,8 @@ func labelOf(der []byte) string {
 func wrongKind(got, want kind) error {
 	hint := "name the file that contains the " + string(want)
 	switch {
+	case want == request:
+		hint = "make a request from the private key with `openssl req -new -key KEY -subj /CN=host -out host.csr`"
 	case got == pkcs12:
 		hint = "convert it with `openssl pkcs12 -in FILE -out ca.pem`"
 	case got == pkcs7 && want == certificate:

@@ -47,6 +47,24 @@ func Certificates(data []byte) ([]*x509.Certificate, error) {
 	return certs, nil
 }
 
+// Request returns the only certificate signing request of a file, and ignores other blocks. Errors:
+// CodeInvalid, CodeTooLarge. The caller adds the name of the file.
+func Request(data []byte) (*x509.CertificateRequest, error) {
+	blocks, err := find(data, request)
+	if err != nil {
+		return nil, err
+	}
+	b := blocks[0]
+	if slices.ContainsFunc(blocks, func(other block) bool { return !slices.Equal(other.der, b.der) }) {
+		return nil, fail(warden.CodeInvalid, "name a file with only one", "the file contains %d certificate signing requests", len(blocks))
+	}
+	csr, err := x509.ParseCertificateRequest(b.der)
+	if err != nil {
+		return nil, fail(warden.CodeInvalid, hintCopy, "%s is damaged or breaks the rules of PKCS#10", b)
+	}
+	return csr, nil
+}
+
 const hintCopy = "copy the whole file again from its source"
 
 func fail(code warden.Code, hint, format string, args ...any) error {

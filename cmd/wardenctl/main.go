@@ -112,7 +112,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 	root.PersistentFlags().DurationVar(&c.timeout, "timeout", time.Minute, "stop waiting after this time, 0 for never; events and logs --follow end only if it is given")
 	root.PersistentFlags().StringVar(&c.requestID, "request-id", "", "repeat a command safely: with the same `ID`, a change is made only once (default: a random ID for each run)")
 	root.AddCommand(swarmCommand(c), nodeCommand(c), serviceCommand(c), stackCommand(c), secretCommand(c), configCommand(c), volumeCommand(c), registryCommand(c), imageCommand(c), networkCommand(c), zoneCommand(c), taskCommand(c),
-		loginCommand(c), whoamiCommand(c), contextCommand(c), dockerCommand(c), operatorCommand(c), auditCommand(c), backupCommand(c), eventsCommand(c), statusCommand(c), dashboardCommand(c), versionCommand(c), dialStdioCommand(c), manpage.Command("wardenctl", version))
+		loginCommand(c), whoamiCommand(c), contextCommand(c), dockerCommand(c), operatorCommand(c), auditCommand(c), backupCommand(c), identityCommand(c), eventsCommand(c), statusCommand(c), dashboardCommand(c), versionCommand(c), dialStdioCommand(c), manpage.Command("wardenctl", version))
 	addDockerFlags(root)
 	keepToHosts(c, root)
 	completes(c, root)

@@ -220,6 +220,7 @@ func (h *health) write(w io.Writer, now time.Time) error {
 		h.writeCounts(line, st)
 		line("Last backup", "%s", lastBackupText(st.GetFacts().GetCluster(), now))
 	}
+	line("SVIDs", "%s", svidExpiryText(h.identityExpires(), now))
 	if err := tw.Flush(); err != nil {
 		return writeFailed(err)
 	}
@@ -233,6 +234,12 @@ func (h *health) write(w io.Writer, now time.Time) error {
 	writeLines(w, "\nNotes:", h.notes())
 	writeLines(w, "\nUnwell:", h.unwell(now))
 	return nil
+}
+
+// identityExpires returns the earliest expiry of a task's SVID that the daemon knows of, or 0. A
+// worker knows only its own tasks.
+func (h *health) identityExpires() int64 {
+	return clusterhealth.Earlier(h.cluster.GetIdentityExpiresNs(), h.info.GetFacts().GetNode().GetIdentityExpiresNs())
 }
 
 func leafText(info *api.InfoReply, now time.Time) string {
@@ -358,6 +365,7 @@ func (h *health) view(now time.Time) dockerview.Object {
 		{"Notes", dockerview.List(h.notes())},
 		{"UnlockSharesGiven", len(info.GetUnlockProgress().GetNumbers())},
 		{"UnlockSharesNeeded", info.GetUnlockProgress().GetThreshold()},
+		{"IdentityExpires", dockerview.Stamp(h.identityExpires())},
 		{"Facts", factsView(cmp.Or(st.GetFacts(), info.GetFacts()))},
 	}
 }

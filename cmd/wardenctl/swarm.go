@@ -28,6 +28,8 @@ func swarmUpdateCommand(c *cli) *cobra.Command {
 		place  api.PlacementStrategy
 		port   uint32
 		keep   time.Duration
+		domain string
+		ttl    time.Duration
 	)
 	cmd := &cobra.Command{
 		Use:   "update",
@@ -51,6 +53,12 @@ the clock prunes nothing. After you shorten the retention, the older records are
 
 --data-path-port moves the traffic between nodes to this UDP port and the next one. Open both ports in all firewalls first. Open connections
 continue: each node creates a new tunnel key on a new port, and keeps its old port until its peers have reached the new one.
+
+--trust-domain sets the DOMAIN in the SPIFFE IDs of tasks. Set it before the first service gets an identity. Later it can change only while no service
+or task has an identity, and the change discards the workload CA.
+
+--identity-ttl sets the lifetime of the tasks' SVIDs, from 10m to 30d. An SVID is renewed after a third of its lifetime, so tasks can do without
+managers for the other two thirds.
 
 --placement-strategy says which node gets a task where several fit, for services that choose no strategy themselves: "spread" takes the one with the
 fewest tasks of the service, "binpack" the one with the most tasks, so that others stay empty, and "random" any. Tasks that run stay where they are.`,
@@ -85,11 +93,24 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 						return err
 					}
 				}
+				if request.TrustDomain = domain; cmd.Flags().Changed("trust-domain") {
+					if domain == "" {
+						return usage(cmd, "--trust-domain is empty")
+					}
+					if err := d.needs(ctx, warden.IdentityVersion, "--trust-domain"); err != nil {
+						return err
+					}
+				}
+				if request.IdentityTtlNs = int64(ttl); ttl != 0 {
+					if err := d.needs(ctx, warden.IdentityVersion, "--identity-ttl"); err != nil {
+						return err
+					}
+				}
 				if cmd.Flags().Changed("autolock") {
 					return updateAutolock(c, ctx, d, request, lock, &split)
 				}
-				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 && auto == nil {
-					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port or --placement-strategy")
+				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 && auto == nil && domain == "" && ttl == 0 {
+					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port, --placement-strategy, --trust-domain or --identity-ttl")
 				}
 				reply, err := d.control.UpdateCluster(ctx, request)
 				if err != nil {
@@ -107,6 +128,8 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 	flagOf(cmd.Flags(), &expiry, "cert-expiry", "duration", "lifetime of node certificates, such as 12h or 90d", parseDuration)
 	cmd.Flags().BoolVar(&lock, "autolock", false, "lock each manager after a restart until it gets the unlock key")
 	flagOf(cmd.Flags(), &keep, "audit-retention", "duration", "how long the audit log keeps a record, such as 90d (a new cluster has 400d)", parseDuration)
+	cmd.Flags().StringVar(&domain, "trust-domain", "", "`DOMAIN` of the tasks' SPIFFE IDs, such as prod.example.org")
+	flagOf(cmd.Flags(), &ttl, "identity-ttl", "duration", "lifetime of the tasks' SVIDs, such as 7d (a new cluster has 72h)", parseDuration)
 	split.Add(cmd.Flags())
 	dataPathFlag(cmd.Flags(), &port, "")
 	flagOf(cmd.Flags(), &auto, "auto-unlock", "allow|forbid", "whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)", parseAutoUnlock)

@@ -149,7 +149,8 @@ func updateAutolock(c *cli, ctx context.Context, d *daemon, request *api.UpdateC
 		split: split, taken: d.hasKey,
 		send: func(recipient []byte, record *api.KeyShares) error {
 			request.UnlockRecipient, request.UnlockShares = recipient, record
-			_, err := d.control.UpdateCluster(ctx, request)
+			reply, err := d.control.UpdateCluster(ctx, request)
+			c.changed(reply)
 			return err
 		},
 		announce: func(string) { fmt.Fprintln(c.stdout, "Swarm updated.") },

@@ -95,6 +95,9 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 	if next != nil {
 		f.add("variables", changedVariables(as[*api.Service](old), as[*api.Service](next))...)
 		f.add("labels", changedKeys(as[*api.Node](old).GetLabels(), as[*api.Node](next).GetLabels())...)
+		if c := as[*api.Cluster](next); c.GetApplyVersion() >= warden.IdentityVersion {
+			f.issued(as[*api.Cluster](old).GetWorkloadCa(), c.GetWorkloadCa())
+		}
 		if old != nil {
 			f.add("changed", knownParts(changedParts(old, next), x.version())...)
 		}
@@ -150,9 +153,11 @@ func (f *facts) seconds(name string, ns int64) {
 }
 
 // digest adds the SHA-256 sum of a certificate.
-func (f *facts) digest(name string, der []byte) {
+func (f *facts) digest(name string, der []byte) { f.add(name, digestText(der)) }
+
+func digestText(der []byte) string {
 	sum := sha256.Sum256(der)
-	f.add(name, hex.EncodeToString(sum[:]))
+	return hex.EncodeToString(sum[:])
 }
 
 func timeText(ns int64) string { return time.Unix(0, ns).UTC().Format(time.RFC3339) }
@@ -293,6 +298,45 @@ func (f *facts) cluster(c *api.Cluster) {
 	if c.GetApplyVersion() >= warden.BackupVersion {
 		f.add("backup_recipients", c.BackupKeyIDs()...)
 	}
+	if c.GetApplyVersion() >= warden.IdentityVersion {
+		f.add("trust_domain", c.GetTrustDomain())
+		f.seconds("identity_ttl_seconds", c.GetIdentityTtlNs())
+		f.workloadCA(c.GetWorkloadCa())
+	}
+}
+
+func (f *facts) workloadCA(w *api.WorkloadCA) {
+	if w == nil {
+		return
+	}
+	f.digest("workload_ca", w.GetCert())
+	if next := w.GetNextCert(); len(next) > 0 {
+		f.digest("next_workload_ca", next)
+	}
+	f.add("retired_workload_cas", texts(w.GetOldCerts(), digestText)...)
+	f.add("rotation_reason", w.GetRotation().GetReason())
+	f.seconds("rotation_overlap_seconds", w.GetRotation().GetOverlapNs())
+	f.flag("rotation_compromised", w.GetRotation().GetCompromised())
+}
+
+// issued describes the certificates for outside hosts that next has and old lacks.
+func (f *facts) issued(old, next *api.WorkloadCA) {
+	known := map[string]bool{}
+	for _, e := range old.GetExternals() {
+		known[string(e.GetSerial())] = true
+	}
+	var names, dns, serials, ends, keys []string
+	for _, e := range next.GetExternals() {
+		if !known[string(e.GetSerial())] {
+			names, dns, ends = append(names, e.GetName()), append(dns, e.GetDnsNames()...), append(ends, timeText(e.GetNotAfterNs()))
+			serials, keys = append(serials, hex.EncodeToString(e.GetSerial())), append(keys, hex.EncodeToString(e.GetKeyHash()))
+		}
+	}
+	f.add("issued_name", names...)
+	f.add("issued_dns_names", dns...)
+	f.add("issued_serial", serials...)
+	f.add("issued_expires", ends...)
+	f.add("issued_key_hash", keys...)
 }
 
 func (f *facts) zone(z *api.Zone, version uint32) {

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/ca/pemfile"
+)
+
+func identityIssueCommand(c *cli) *cobra.Command {
+	var (
+		path string
+		ttl  time.Duration
+		dns  []string
+		csr  *x509.CertificateRequest
+	)
+	cmd := &cobra.Command{
+		Use:   "issue NAME --csr FILE",
+		Short: "Sign a certificate for a host outside the cluster",
+		Long: `Sign a certificate for spiffe://DOMAIN/external/NAME, and print it. With this certificate and "wardenctl identity bundle", a host outside the cluster speaks mutual TLS with tasks.
+
+Make the key and the CSR on that host:
+  openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=host \
+    -keyout key.pem -out host.csr
+
+Only the public key of the CSR is used. Nothing renews the certificate, and only a rotation of the CA ends it early. Only admins may issue certificates, and the audit log records each one.`,
+		Example: "  wardenctl identity issue billing --csr host.csr > svid.pem\n  wardenctl identity issue db --csr - --ttl 90d --dns db.example.org < db.csr",
+		Args:    takes(1, 1),
+		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if path == "" {
+				return usage(cmd, "--csr is missing: name the file with the host's certificate signing request")
+			}
+			for i, name := range dns {
+				dns[i] = strings.ToLower(strings.TrimSuffix(strings.TrimSpace(name), "."))
+			}
+			csr, err = c.readCSR(path)
+			return err
+		},
+		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
+			if err := d.needs(ctx, warden.IdentityVersion, "identity"); err != nil {
+				return err
+			}
+			reply, err := d.control.IssueIdentity(ctx, &api.IssueIdentityRequest{Name: args[0], Csr: csr.Raw, TtlNs: int64(ttl), DnsNames: dns})
+			if err != nil {
+				return err
+			}
+			cert, err := x509.ParseCertificate(reply.GetCert())
+			if err != nil {
+				return warden.Recode(warden.CodeCorrupt, "reading the manager's reply", err)
+			}
+			for _, warning := range reply.GetWarnings() {
+				c.warn("%s", warning)
+			}
+			c.warnOfDroppedNames(csr, cert)
+			for _, id := range cert.URIs {
+				fmt.Fprintf(c.stderr, "wardenctl: note: the certificate of %s is valid until %s\n", clean(id.String()), warden.FormatTime(cert.NotAfter))
+			}
+			return c.writePEM("CERTIFICATE", cert.Raw)
+		}),
+	}
+	cmd.Flags().StringVar(&path, "csr", "", "`FILE` with the certificate signing request in PEM or DER, or - for standard input")
+	flagOf(cmd.Flags(), &ttl, "ttl", "duration", "lifetime of the certificate, at most 366d (default 30d)", parseDuration)
+	cmd.Flags().StringSliceVar(&dns, "dns", nil, "DNS `NAME` of the host, for clients that do not read SPIFFE IDs (repeatable)")
+	return cmd
+}
+
+// readCSR reads the CSR in a file, or on standard input if path is "-". The CSR is parsed here, so
+// that a private key in the file never leaves this machine.
+func (c *console) readCSR(path string) (csr *x509.CertificateRequest, err error) {
+	const op = "reading the CSR"
+	var data []byte
+	if path == "-" {
+		path = "standard input"
+		data, err = readLimited(op+" from "+path, c.stdin, pemfile.BytesMax)
+	} else {
+		data, err = readFile(op, path, pemfile.BytesMax)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer clear(data)
+	csr, err = pemfile.Request(data)
+	return csr, warden.Wrap(op+" from "+path, err)
+}
+
+// warnOfDroppedNames warns of each name that the CSR asks for and that the certificate lacks.
+func (c *console) warnOfDroppedNames(csr *x509.CertificateRequest, cert *x509.Certificate) {
+	for _, name := range csr.DNSNames {
+		if cert.VerifyHostname(name) != nil {
+			c.warn("the certificate lacks the CSR's DNS name %s: only the names of --dns count", name)
+		}
+	}
+	for _, address := range csr.IPAddresses {
+		c.warn("the certificate lacks the CSR's IP address %s: only the names of --dns count", address)
+	}
+}
