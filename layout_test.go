@@ -64,7 +64,7 @@ var may = map[string]string{
 	"store/rafttransport":  ".",
 	"store":                ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/tally",
 	"store/state":          ". api audit policy taskspec",
-	"store/storetest":      ". api secrets store internal/keyset internal/sensitive",
+	"store/storetest":      ". api identity secrets store internal/keyset internal/sensitive",
 	"door":                 ". ca",
 	"join":                 ". advertise api ca tokens",
 	"dispatcher":           ". api taskspec store policy network/feed zoneview/feed identity internal/allowance internal/sensitive internal/tally",

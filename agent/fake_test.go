@@ -76,6 +76,9 @@ func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Tas
 			return nil, err
 		}
 	}
+	if s.Identity != nil {
+		t.identity = s.Identity.Files
+	}
 	if s.Image == "missing" {
 		return nil, &executor.ProgramError{Code: executor.CodeNotFound, Err: warden.Errorf(warden.CodeInvalid, "starting", "no such program")}
 	}
@@ -135,7 +138,10 @@ type fakeTask struct {
 	big      bool          // leaves much output behind
 	own      time.Duration // the grace period in the task's spec
 	grace    time.Duration // grace period of the last Stop; guarded by e.mu
-	signals  []string      // signals sent by Refresh; guarded by e.mu
+	signals  []string      // signals sent by Refresh and RenewIdentity; guarded by e.mu
+
+	identity executor.IdentityFiles // guarded by e.mu
+	jammed   error                  // the error of each access to identity; guarded by e.mu
 
 	health chan executor.Health // results of health checks; nil unless the image is "checked"
 	known  executor.Health      // the latest result; guarded by e.mu

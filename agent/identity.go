@@ -53,7 +53,7 @@ func (s *session) Identify(_ context.Context, req *api.IdentifyRequest) (*api.Id
 func (t *task) wantIdentity() {
 	asks := t.record.GetSpec().GetIdentity() != nil && !t.stopping && !t.status.GetState().Ended()
 	if asks && t.identity == nil {
-		t.identity = t.a.identities.Add(t.id)
+		t.identity = t.a.identities.Add(t.id, t.exec != nil)
 	}
 	if t.identity != nil {
 		t.identity.Want(asks)
@@ -141,7 +141,7 @@ func (t *task) resumeIdentity(ctx context.Context) error {
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()
 	if t.identity == nil {
-		t.identity = t.a.identities.Add(t.id)
+		t.identity = t.a.identities.Add(t.id, true)
 	}
 	return t.identity.Resume(files)
 }

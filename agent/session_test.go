@@ -39,6 +39,8 @@ type cluster struct {
 	offlineLimit  time.Duration // the zone's offline limit
 	version       uint32        // the apply version; 0 means the newest
 	nodeVersion   uint32        // the apply version that the node reports
+	record        *api.Cluster  // replaces the default record of the cluster
+	managerAhead  time.Duration // of the clock that dates SVIDs
 
 	dispatcher *dispatcher.Dispatcher
 	agent      *agent.Agent
@@ -67,7 +69,7 @@ func newCluster(t *testing.T, seed func(*cluster) []*api.Object) *cluster {
 		peer: dispatcher.Peer{NodeID: node.Id, Zone: "default", NotBefore: now, NotAfter: now.Add(warden.LeafTTLDefault), IP: "192.0.2.7"}}
 	objects := seed(c)
 	objects = append(objects, store.Wrap(node), store.Wrap(&api.Zone{Id: warden.NewID(), Name: "default", HostNetworkForbidden: c.hostForbidden, TaskPolicy: c.taskPolicy, OfflineLimitNs: int64(c.offlineLimit)}), store.Wrap(&api.Zone{Id: warden.NewID(), Name: "pci"}),
-		store.Wrap(&api.Cluster{Id: warden.NewID(), ApplyVersion: cmp.Or(c.version, warden.ApplyVersion), IssuingGeneration: 1, LeafTtlNs: int64(warden.LeafTTLDefault)}))
+		store.Wrap(cmp.Or(c.record, &api.Cluster{Id: warden.NewID(), ApplyVersion: cmp.Or(c.version, warden.ApplyVersion), IssuingGeneration: 1, LeafTtlNs: int64(warden.LeafTTLDefault)})))
 	c.store = storetest.New(t, objects...)
 	c.serve, c.cut = context.WithCancelCause(t.Context())
 	c.dispatcher = dispatcher.New(dispatcher.Config{
@@ -93,6 +95,7 @@ func newCluster(t *testing.T, seed func(*cluster) []*api.Object) *cluster {
 			_, err := c.store.Propose(ctx, storetest.Command(store.Put(next, n.Meta.Version)))
 			return err
 		},
+		Now:     func() time.Time { return time.Now().Add(c.managerAhead) },
 		Report:  c.report,
 		Parting: c.parting,
 		MayPush: func() bool { c.mu.Lock(); defer c.mu.Unlock(); return c.lease },

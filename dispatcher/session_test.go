@@ -31,6 +31,7 @@ type node struct {
 	watch    func(*reporter) error
 	renew    func(*api.RenewRequest) ([]byte, error)
 	evict    func(context.Context, *api.EvictRequest) error
+	identify func(*api.IdentifyRequest) *api.IdentifyReply
 	wipe     func(context.Context) error
 	network  func(grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error
 }

@@ -60,6 +60,9 @@ func FuzzCSR(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, der []byte) {
 		csr, err := ca.ParseCSR(der)
+		if pub, outside := ca.ParseOutsideCSR(der); err == nil && (outside != nil || !ca.SameKey(pub, csr.Public)) {
+			t.Fatalf("ParseOutsideCSR = %v, want the key that ParseCSR returns", outside)
+		}
 		if err != nil {
 			switch code := warden.CodeOf(err); code {
 			case warden.CodeInvalid, warden.CodeTooLarge, warden.CodeUnauthentic:

@@ -86,7 +86,7 @@ type Records interface {
 // Errors: CodeForeign if the node has no such task; CodeDenied if the task has no identity;
 // CodeConflict if the task must stop, which an honest node may not know yet; CodeInvalid.
 func (s *Signer) Sign(v Records, nodeID string, k *api.TaskKey, now time.Time) ([]byte, error) {
-	op := "signing for task " + warden.Clip(strings.ToValidUTF8(k.GetTaskId(), ""))
+	op := "signing for task " + warden.Clip(k.GetTaskId())
 	task, node := v.Task(k.GetTaskId()), v.Node(nodeID)
 	name, zone := task.GetServiceName(), v.Zone(task.GetSpec().GetZone())
 	switch {

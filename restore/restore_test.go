@@ -18,6 +18,7 @@ import (
 	"warden/backup/backupkey"
 	"warden/ca"
 	"warden/clusterkeys"
+	"warden/identity"
 	"warden/restore"
 	"warden/store"
 	"warden/store/auditlog"
@@ -155,6 +156,8 @@ func TestNothingOfTheBackupLetsAnybodyIn(t *testing.T) {
 	must(c.Propose(t.Context(), store.Command(&api.Actor{Kind: "operator", Name: "alice", Id: alice.Id},
 		&api.Operation{Of: &api.Operation_AcceptInvitation{AcceptInvitation: &api.AcceptInvitation{TokenId: invitation.Id, KeyHash: storetest.Hash()}}})))
 
+	edit(c, c.View().Cluster(), func(c *api.Cluster) { must(0, identity.Create(c, 1, time.Now())) })
+
 	v, _ := prepare(t, input(c.backUp(), ""))
 	was, is, self, o := c.View().Cluster(), v.Cluster(), v.Node(c.NodeID), v.Operator(alice.Id)
 	wantAll(t, map[string]bool{
@@ -167,7 +170,8 @@ func TestNothingOfTheBackupLetsAnybodyIn(t *testing.T) {
 		"the old issuing CA is distrusted":      bytes.Equal(is.DistrustedIssuers, is.Restore.IssuerSums[0]),
 		"the keyset and the API CA are new":     is.KeysetGeneration > was.KeysetGeneration && !bytes.Equal(is.ApiCaCert, was.ApiCaCert),
 		"the audit log has a new epoch":         is.AuditEpoch == 1,
-		"no second rotation of the keys is due": is.RotatedIndex >= v.ManagerEvicted(),
+		"no second rotation of the keys is due": is.RotatedIndex >= v.ManagerEvicted() && identity.Due(is.WorkloadCa, v.Tombstones(), time.Now()) == nil,
+		"the only workload CA is new":           len(identity.Bundle(is.WorkloadCa)) == 1 && !bytes.Equal(must(identity.Open(is)).Cert.Raw, was.WorkloadCa.Cert),
 	})
 }
 

@@ -16,6 +16,7 @@ type Task struct {
 	id   string
 	news chan struct{} // capacity 1
 
+	adopted bool // an earlier daemon gave the task its first files
 	wanted  bool // the task is meant to run, so its SVID is renewed
 	svid    *svid
 	pending *pendingKey
@@ -31,9 +32,10 @@ type files struct {
 	bundle []byte
 }
 
-// Add starts to keep the identity of a task. The caller must call Drop when the task has ended.
-func (k *Keeper) Add(taskID string) *Task {
-	t := &Task{k: k, id: taskID, news: make(chan struct{}, 1)}
+// Add starts to keep the identity of a task. adopted says that the task runs already. The caller
+// must call Drop when the task has ended.
+func (k *Keeper) Add(taskID string, adopted bool) *Task {
+	t := &Task{k: k, adopted: adopted, id: taskID, news: make(chan struct{}, 1)}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.tasks == nil {
@@ -128,7 +130,7 @@ func (t *Task) deliverable() bool {
 }
 
 // outdated is like deliverable, but false for a task that has yet to take its first files.
-func (t *Task) outdated() bool { return t.given.svid != nil && t.deliverable() }
+func (t *Task) outdated() bool { return (t.adopted || t.given.svid != nil) && t.deliverable() }
 
 // wake signals news if there is any. The caller holds Keeper.mu.
 func (t *Task) wake() {

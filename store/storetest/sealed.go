@@ -2,9 +2,11 @@ package storetest
 
 import (
 	"testing"
+	"time"
 
 	"warden"
 	"warden/api"
+	"warden/identity"
 	"warden/internal/sensitive"
 	"warden/secrets"
 	"warden/store"
@@ -38,4 +40,20 @@ func Reveals(t testing.TB, open func(secretID string, version uint64) (sensitive
 		}
 		return nil
 	})
+}
+
+// WithWorkloadCA gives a cluster record a new keyset and a real workload CA, and returns it.
+func WithWorkloadCA(t testing.TB, c *api.Cluster) *api.Cluster {
+	t.Helper()
+	ks, err := secrets.NewKeyset()
+	if err == nil {
+		c.Keyset, err = ks.Bytes()
+	}
+	if err == nil {
+		err = identity.Create(c, 1, time.Now())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
 }

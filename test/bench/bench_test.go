@@ -214,27 +214,31 @@ func BenchmarkDispatch(b *testing.B) {
 	f.open()
 	c.awaitReady(f.ids)
 	reply := call[api.ChangeReply](c, api.Control_CreateService_FullMethodName, service("d", 0, watchedImage))
-	s := c.leader().m.Store()
-	spec := s.View().Service(reply.GetId())
 	var starts, runs []float64
-	slot := uint64(0)
 	for b.Loop() {
-		slot++
-		scaled := api.Clone(s.View().Service(spec.GetId()))
-		scaled.Spec.Replicas = slot
-		t := &api.Task{Id: warden.NewID(), ServiceId: spec.GetId(), ServiceName: "d", Slot: slot, NodeId: f.ids[int(slot)%len(f.ids)],
-			DesiredState: api.TaskState_TASK_RUNNING, Status: &api.TaskStatus{State: api.TaskState_TASK_ASSIGNED, TimeNs: 1},
-			Spec: spec.GetSpec().GetTask(), SpecVersion: spec.GetSpecVersion()}
-		c.propose(store.Put(scaled, scaled.GetMeta().GetVersion()), store.Put(t, 0))
-		committed := time.Now()
-		c.awaitTasks(spec.GetId(), int(slot), running)
-		runs = append(runs, time.Since(committed).Seconds()*1e3)
-		var at int64
-		f.call("Started", [2]string{t.GetNodeId(), t.GetId()}, &at)
-		starts = append(starts, float64(at-committed.UnixNano())/1e6)
+		start, run := dispatch(f, c, reply.GetId())
+		starts, runs = append(starts, start), append(runs, run)
 	}
 	b.ReportMetric(median(starts), "ms/start")
 	b.ReportMetric(median(runs), "ms/running")
+}
+
+// dispatch places one more task of a service. It returns the milliseconds from the commit to the
+// executor's start, and until the store shows the task running.
+func dispatch(f *fleet, c *cluster, serviceID string) (start, run float64) {
+	scaled := api.Clone(c.leader().m.Store().View().Service(serviceID))
+	scaled.Spec.Replicas++
+	slot := scaled.Spec.Replicas
+	t := &api.Task{Id: warden.NewID(), ServiceId: serviceID, ServiceName: scaled.Spec.Name, Slot: slot, NodeId: f.ids[int(slot)%len(f.ids)],
+		DesiredState: api.TaskState_TASK_RUNNING, Status: &api.TaskStatus{State: api.TaskState_TASK_ASSIGNED, TimeNs: 1},
+		Spec: scaled.Spec.Task, SpecVersion: scaled.SpecVersion}
+	c.propose(store.Put(scaled, scaled.GetMeta().GetVersion()), store.Put(t, 0))
+	committed := time.Now()
+	c.awaitTasks(serviceID, int(slot), running)
+	run = time.Since(committed).Seconds() * 1e3
+	var at int64
+	f.call("Started", [2]string{t.GetNodeId(), t.GetId()}, &at)
+	return float64(at-committed.UnixNano()) / 1e6, run
 }
 
 // BenchmarkEvict removes one of 1,000 nodes with sessions over 3 managers at a time. ms/frame is

@@ -452,6 +452,8 @@ type task struct {
 	ended chan struct{}
 	value string          // sum of what Refresh brought last; guarded by node.mu, as had
 	had   map[string]bool // sums of all values
+
+	identity executor.IdentityFiles // what RenewIdentity brought last; guarded by node.mu
 }
 
 func sumOf(f executor.SecretFile) (text string) {

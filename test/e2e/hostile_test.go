@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -8,6 +9,10 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/spiffe/go-spiffe/v2/bundle/x509bundle"
+	"github.com/spiffe/go-spiffe/v2/spiffeid"
+	"github.com/spiffe/go-spiffe/v2/svid/x509svid"
 
 	"warden"
 	"warden/join"
@@ -152,6 +157,7 @@ func TestDoors(t *testing.T) {
 			t.Errorf("a client that offers %q stays", protocols)
 		}
 	}
+	tasksAndNodesStayApart(t, m1, worker, manager)
 	// Two managers: demoting one leaves a majority of one.
 	c.m[0] = m1
 	m1.Ctl("node", "demote", "m2")
@@ -192,4 +198,40 @@ func TestDoors(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// tasksAndNodesStayApart takes a task's SVID to every door, and shows the certificates of nodes to
+// a task's peer. The task's service is named after the ID of a manager.
+func tasksAndNodesStayApart(t *testing.T, m *testcluster.Host, worker, manager thief.Member) {
+	t.Helper()
+	m.Ctl("service", "create", "--detach=false", "--name", manager.NodeID, "--identity", "host", "sleep", "1000")
+	files := []byte(m.Ctl("service", "exec", manager.NodeID, "cat", "/run/identity/svid.pem", "/run/identity/bundle.pem", "/run/identity/key.pem"))
+	cert, err := tls.X509KeyPair(files, files)
+	if err != nil {
+		t.Fatal(err)
+	}
+	svid := cert.Certificate[0]
+	for i, chain := range [][][]byte{{svid}, cert.Certificate, append([][]byte{svid}, manager.Cert.Certificate[1:]...)} {
+		task := thief.Member{Cert: &tls.Certificate{Certificate: chain, PrivateKey: cert.PrivateKey}}
+		for _, door := range []string{warden.DoorRaft, warden.DoorPeer, warden.DoorNode, warden.DoorControl} {
+			if err := task.Refused(m.Address, door); err == nil {
+				t.Errorf("chain %d of a task's certificate stays at %s", i, door)
+			}
+		}
+	}
+	// The bundle is tried under the nodes' trust domain too, so that only the signatures decide.
+	bundles := x509bundle.NewSet()
+	for _, domain := range []string{cert.Leaf.URIs[0].Host, manager.ClusterID} {
+		bundle, err := x509bundle.Parse(spiffeid.RequireTrustDomainFromString(domain), []byte(m.Ctl("identity", "bundle")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		bundles.Add(bundle)
+	}
+	for who, chain := range map[string][][]byte{"task": {svid}, "worker": worker.Cert.Certificate, "manager": manager.Cert.Certificate} {
+		if _, _, err := x509svid.ParseAndVerify(chain, bundles); (err == nil) != (who == "task") {
+			t.Errorf("verifying a %s's certificate as an SVID = %v", who, err)
+		}
+	}
+	m.Ctl("service", "rm", manager.NodeID)
 }

@@ -1,4 +1,4 @@
-// Package outsider verifies the certificates of nodes as programs outside the cluster do: with the
+// Package outsider verifies the certificates of nodes and tasks as other programs do: with the
 // real OpenSSL and GnuTLS. Tests that use it are skipped if one of the two is missing.
 package outsider
 
@@ -11,10 +11,12 @@ import (
 	"testing"
 )
 
-// Trust is what such a program was given. All fields are PEM.
+// Trust is what such a program was given. Roots and Lists are PEM.
 type Trust struct {
-	Roots string
-	Lists string // revocation lists; if there are any, OpenSSL wants one for each CA of the chain
+	Roots  string
+	Lists  string // revocation lists; if there are any, OpenSSL wants one for each CA of the chain
+	Host   string // the DNS name that the leaf must have, or ""
+	Strict bool   // use the strict modes of both programs
 }
 
 // Accepts fails the test unless both programs accept the chain, leaf first, for clients and
@@ -64,6 +66,12 @@ func (tr Trust) verify(t testing.TB, chain string, server bool) (verdicts []verd
 	}
 	if tr.Lists != "" {
 		openssl, certtool = openssl+" -crl_check_all -CRLfile warden.crl", certtool+" --load-crl warden.crl"
+	}
+	if tr.Host != "" {
+		openssl, certtool = openssl+" -verify_hostname "+tr.Host, certtool+" --verify-hostname "+tr.Host
+	}
+	if tr.Strict {
+		openssl, certtool = openssl+" -x509_strict -check_ss_sig -auth_level 2", certtool+" --verify-profile medium"
 	}
 	for _, command := range []string{
 		"openssl verify -no-CApath -no-CAstore -CAfile root.pem -untrusted chain.pem " + openssl + " chain.pem",

@@ -1,0 +1,87 @@
+package clusterkeys
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"warden"
+	"warden/api"
+	"warden/identity"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+// A sealed field that sealedKeys lacks would be lost at the next rotation of the keyset.
+func TestEverySealedFieldIsResealed(t *testing.T) {
+	var want, got []string
+	var fill func(protoreflect.Message)
+	fill = func(m protoreflect.Message) {
+		for i := range m.Descriptor().Fields().Len() {
+			switch f := m.Descriptor().Fields().Get(i); {
+			case strings.HasPrefix(string(f.Name()), "sealed_"):
+				want = append(want, string(f.FullName()))
+				m.Set(f, protoreflect.ValueOfBytes([]byte(f.FullName())))
+			case f.Message() == nil || f.IsMap():
+			case f.IsList():
+				fill(m.Mutable(f).List().AppendMutable().Message())
+			default:
+				fill(m.Mutable(f).Message())
+			}
+		}
+	}
+	c := &api.Cluster{}
+	fill(c.ProtoReflect())
+	for _, k := range sealedKeys(c) {
+		got = append(got, string(*k.sealed))
+	}
+	slices.Sort(want)
+	if slices.Sort(got); !slices.Equal(got, want) {
+		t.Errorf("sealedKeys = %q, want %q", got, want)
+	}
+}
+
+func TestTendWorkloadCA(t *testing.T) {
+	token := storetest.Token(api.Role_ROLE_WORKER)
+	manager, idle, stolen := storetest.Manager(warden.NewID()), storetest.Node("idle", token), storetest.Node("stolen", token)
+	c := newCluster(t, storetest.Manager(warden.NewID()), manager, idle, stolen)
+	expect := func(when string, cas int, urgent bool) {
+		t.Helper()
+		err := c.keys.TendWorkloadCA(t.Context())
+		if w := c.store.View().Cluster().WorkloadCa; err != nil || len(identity.Bundle(w)) != cas || w.GetRotation().GetCompromised() != urgent {
+			t.Fatalf("%s: %d CAs and the rotation %v (%v), want %d CAs, urgent: %t", when, len(identity.Bundle(w)), w.GetRotation(), err, cas, urgent)
+		}
+	}
+	bury := func(n *api.Node, compromised bool) {
+		storetest.Propose(t, c.store, store.Put(&api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone, Compromised: compromised}, 0), store.Delete(c.store.View().Node(n.Id)))
+	}
+	expect("without a service", 0, false)
+	service := storetest.Service("db", warden.DefaultZone)
+	service.Spec.Task.Identity = &api.TaskIdentity{}
+	task := storetest.Placed(storetest.Task(service, 1), stolen.Id)
+	unmarked := api.Clone(c.store.View().Node(stolen.Id))
+	storetest.Propose(t, c.store, store.Put(service, 0), store.Put(task, 0))
+	expect("with a service", 1, false)
+	bury(idle, true)
+	expect("after the theft of a node without SVIDs", 1, false)
+
+	bury(manager, false)
+	expel := c.keys.cfg.Expel
+	c.keys.cfg.Expel = func(context.Context) error { return errors.New("no quorum") }
+	if err := c.keys.TendWorkloadCA(t.Context()); err == nil || c.store.View().Cluster().WorkloadCa.Rotation != nil {
+		t.Fatal("a new key entered the log while the removed manager was a member of raft")
+	}
+	c.keys.cfg.Expel = expel
+	expect("after the removal of a manager", 2, false)
+	c.keys.Resume(t.Context())
+	must[*identity.Signer](t)(identity.Open(c.store.View().Cluster()))
+
+	// Neither the end of the task nor a write of the node's record hides that the node had an SVID.
+	storetest.Propose(t, c.store, storetest.Report(task, api.TaskState_TASK_FAILED), store.Put(unmarked, unmarked.GetMeta().GetVersion()))
+	bury(stolen, true)
+	expect("after the theft of a node that had an SVID", 2, true)
+}

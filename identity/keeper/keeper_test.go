@@ -1,0 +1,208 @@
+package keeper_test
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+	"warden/executor"
+	"warden/identity/keeper"
+	"warden/test/leaktest"
+)
+
+func TestMain(m *testing.M) { leaktest.Main(m) }
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// pair is a keeper with one task, and a manager that signs every key.
+type pair struct {
+	keeper.Keeper
+	task   *keeper.Task
+	req    *api.IdentifyRequest
+	skew   time.Duration // of the node's clock
+	cert   *x509.Certificate
+	key    crypto.Signer
+	signed int
+}
+
+func newPair() *pair {
+	p := &pair{req: &api.IdentifyRequest{TtlNs: int64(warden.IdentityTTL), TimeNs: time.Now().UnixNano()}}
+	p.task = p.Add("t", false)
+	p.task.Want(true)
+	p.replaceCA()
+	return p
+}
+
+func (p *pair) now() time.Time { return time.Unix(0, p.req.TimeNs) }
+
+func (p *pair) replaceCA() {
+	der, key, err := ca.NewWorkloadCA("cluster", "example.org", p.now())
+	p.cert, p.key = must(x509.ParseCertificate(must(der, err))), key
+	p.req.Sequence, p.req.Bundle, p.req.SignerKeyId = p.req.Sequence+1, [][]byte{der}, p.cert.SubjectKeyId
+}
+
+// call makes one call, and puts the SVIDs for its keys into the next request.
+func (p *pair) call() *api.IdentifyReply {
+	reply := must(p.Identify(p.req, p.now().Add(p.skew)))
+	p.req.Svids = nil
+	for _, k := range reply.Keys {
+		pub := must(ecdsa.ParseUncompressedPublicKey(elliptic.P256(), k.PublicKey))
+		p.req.Svids = append(p.req.Svids, &api.TaskSVID{TaskId: k.TaskId, Cert: must(ca.IssueSVID(p.cert, p.key, pub, ca.SVIDNames{Path: "/t"}, p.now(), time.Duration(p.req.TtlNs)))})
+		p.signed++
+	}
+	return reply
+}
+
+func (p *pair) serve() *api.IdentifyReply {
+	for {
+		if reply := p.call(); len(reply.Keys) == 0 {
+			return reply
+		}
+	}
+}
+
+// deliver returns the SVID that the task gets, or nil. The key, the SVID and the bundle must fit.
+func (p *pair) deliver() (leaf *x509.Certificate) {
+	must(0, p.task.Deliver(func(f executor.IdentityFiles) error {
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(f.Bundle)
+		return f.Key.Use(func(key []byte) error {
+			leaf = must(tls.X509KeyPair(f.SVID, key)).Leaf
+			_, err := leaf.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: p.now()})
+			return err
+		})
+	}))
+	return leaf
+}
+
+func TestATaskAlwaysHasTwoDaysLeft(t *testing.T) {
+	p, keys := newPair(), map[string]bool{}
+	for range 10 {
+		p.serve()
+		leaf := p.deliver()
+		keys[string(leaf.RawSubjectPublicKeyInfo)] = true
+		p.req.TimeNs += int64(20 * time.Hour)
+		reply := p.serve()
+		p.req.TimeNs = reply.DueNs
+		if left := leaf.NotAfter.Sub(p.now()); left < 48*time.Hour || !reply.Settled || reply.ExpiresNs != leaf.NotAfter.UnixNano() {
+			t.Fatalf("the SVID is due with %s left, and the reply is %v", left, reply)
+		}
+	}
+	if len(keys) != 10 || p.signed != 10 {
+		t.Errorf("10 renewals made %d keys and %d SVIDs", len(keys), p.signed)
+	}
+	p.req.TtlNs = int64(30 * 24 * time.Hour)
+	if p.serve(); p.deliver() == nil {
+		t.Error("a new lifetime renewed nothing")
+	}
+}
+
+func TestANodeIsSettledOnlyAfterTheDelivery(t *testing.T) {
+	p := newPair()
+	p.serve()
+	p.task.First()
+	p.req.Bundle = append(p.req.Bundle, newPair().cert.Raw)
+	p.serve()
+	if p.task.Deliver(func(executor.IdentityFiles) error { return errors.New("no signal") }); p.serve().Settled {
+		t.Error("the node is settled although its task lacks the new bundle")
+	}
+	if p.deliver() == nil || !p.serve().Settled || p.signed != 1 {
+		t.Error("a new bundle did not settle with the old SVID")
+	}
+
+	p.replaceCA() // The node has missed a whole rotation.
+	if p.call(); p.deliver() != nil {
+		t.Error("the task got a bundle before the SVID that fits it")
+	}
+	expires := p.Expires()
+	p.req.Svids = nil // The session ends before the answer.
+	p.req.TimeNs += int64(time.Hour)
+	if reply := p.serve(); reply.Settled || reply.ExpiresNs != expires || p.deliver() == nil || !p.serve().Settled {
+		t.Errorf("before the delivery the reply is %v, want the old expiry, and a settled node only afterwards", reply)
+	}
+
+	p.task.Want(false)
+	p.replaceCA()
+	if reply := p.call(); len(reply.Keys) > 0 || reply.Settled {
+		t.Errorf("with a stopping task the reply is %v, want no key, and no confirmation", reply)
+	}
+	if p.task.Drop(); !p.serve().Settled || p.Expires() != 0 {
+		t.Error("an ended task still counts")
+	}
+}
+
+func TestALaggingManagerUndoesNoStep(t *testing.T) {
+	p := newPair()
+	old := api.Clone(p.req)
+	p.replaceCA()
+	p.serve()
+	for _, after := range []time.Duration{warden.LeasePush, warden.LeaseHold} {
+		if _, err := p.Identify(old, p.now().Add(after)); (err == nil) != (after == warden.LeaseHold) {
+			t.Errorf("Identify(an older bundle after %s) = %v", after, err)
+		}
+	}
+}
+
+func TestWrongClock(t *testing.T) {
+	for skew, want := range map[time.Duration]struct{ starts, renews bool }{
+		-6 * time.Minute: {}, -4 * time.Minute: {true, true}, 4 * time.Minute: {true, true}, time.Hour: {false, true}, 40 * time.Hour: {},
+	} {
+		p := newPair()
+		p.serve()
+		p.deliver()
+		fresh := p.Add("fresh", false)
+		fresh.Want(true)
+		p.skew, p.req.TimeNs = skew, p.req.TimeNs+int64(24*time.Hour)
+		p.serve()
+		starts, trouble := fresh.State()
+		if renews := p.deliver() != nil; starts != want.starts || renews != want.renews || !starts && warden.CodeOf(trouble) != warden.CodeClock {
+			t.Errorf("with a skew of %s: starts %t (%v), renews %t, want %+v", skew, starts, trouble, renews, want)
+		}
+	}
+}
+
+func TestBadAnswers(t *testing.T) {
+	for name, cert := range map[string][]byte{"a refusal": nil, "garbage": []byte("x"), "another key": newPair().cert.Raw, "too long": bytes.Repeat([]byte("x"), 1<<20)} {
+		p := newPair()
+		p.call()
+		p.req.Svids[0].Cert = cert
+		reply := p.call()
+		if ready, trouble := p.task.State(); ready || trouble == nil || len(reply.Keys) > 0 {
+			t.Errorf("after %s: ready %t, trouble %v, reply %v", name, ready, trouble, reply)
+		}
+		p.req.TimeNs += int64(time.Minute)
+		if p.serve(); p.deliver() == nil {
+			t.Errorf("after %s, the task did not ask again", name)
+		}
+	}
+	p := newPair()
+	p.req.Bundle = nil
+	if _, err := p.Identify(p.req, p.now()); warden.CodeOf(err) != warden.CodeInvalid {
+		t.Errorf("Identify(an empty bundle) = %v", err)
+	}
+}
+
+func TestBatches(t *testing.T) {
+	p := newPair()
+	for i := range warden.IdentityBatchMax {
+		p.Add(fmt.Sprint(i), false).Want(true)
+	}
+	if first := p.call(); len(first.Keys) != warden.IdentityBatchMax || !p.serve().Settled || p.signed != warden.IdentityBatchMax+1 {
+		t.Errorf("the first reply has %d keys, and %d were signed in all", len(first.Keys), p.signed)
+	}
+}

@@ -1,0 +1,98 @@
+package identity_test
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/identity"
+)
+
+const day = 24 * time.Hour
+
+func TestDue(t *testing.T) {
+	w, later := newWorld().cluster.WorkloadCa, &api.Meta{Index: 11}
+	const none = -1
+	for name, c := range map[string]struct {
+		removed *api.Tombstone
+		age     time.Duration
+		overlap time.Duration
+	}{
+		"a worker":                         {&api.Tombstone{Meta: later, HadIdentity: true}, 0, none},
+		"a stolen worker without SVIDs":    {&api.Tombstone{Meta: later, Compromised: true}, 0, none},
+		"a stolen worker":                  {&api.Tombstone{Meta: later, Compromised: true, HadIdentity: true}, 0, 0},
+		"a manager":                        {&api.Tombstone{Meta: later, WasManager: true}, 0, day},
+		"a stolen manager":                 {&api.Tombstone{Meta: later, WasManager: true, Compromised: true}, 0, 0},
+		"a manager from before the CA":     {&api.Tombstone{Meta: &api.Meta{Index: 10}, WasManager: true}, 0, none},
+		"a CA before half of its lifetime": {nil, 910 * day, none},
+		"a CA after half of its lifetime":  {nil, 915 * day, 30 * day},
+		"an expired CA":                    {nil, 2000 * day, 0},
+		"a CA from the future":             {nil, -time.Hour, 0},
+	} {
+		r := identity.Due(w, []*api.Tombstone{c.removed}, time.Now().Add(c.age))
+		if (r == nil) != (c.overlap == none) || r != nil && (r.OverlapNs != int64(c.overlap) || r.Compromised != c.removed.GetCompromised()) {
+			t.Errorf("Due(%s) = %v, want the overlap %s", name, r, c.overlap)
+		}
+	}
+}
+
+func TestMayStep(t *testing.T) {
+	const long = time.Hour
+	for name, c := range map[string]struct {
+		switched, compromised bool
+		after, settled, led   time.Duration
+		want                  bool
+	}{
+		"within the overlap":     {false, false, day - 1, long, long, false},
+		"after the overlap":      {false, false, day, long, long, true},
+		"programs are reloading": {false, false, day, time.Second, long, false},
+		"a node is late":         {false, false, 3*day - 1, 0, long, false},
+		"late for a lifetime":    {false, false, 3 * day, 0, long, true},
+		"just after an outage":   {false, false, 9 * day, 0, time.Second, false},
+		"the old CA lingers":     {true, false, 9 * time.Minute, long, long, false},
+		"the old CA leaves":      {true, false, 10 * time.Minute, long, long, true},
+		"urgent":                 {false, true, 3 * time.Second, 2 * time.Second, long, true},
+		"urgent and late":        {true, true, 59 * time.Second, 0, long, false},
+		"urgent and too late":    {true, true, time.Minute, 0, long, true},
+	} {
+		cluster, now := newWorld().cluster, time.Now()
+		must(0, identity.Rotate(cluster, &api.IdentityRotation{OverlapNs: int64(day), Compromised: c.compromised}, 11, now))
+		if c.switched {
+			identity.Step(cluster.WorkloadCa, now)
+		}
+		if got := identity.MayStep(cluster, c.settled, c.led, now.Add(c.after)); got != c.want {
+			t.Errorf("MayStep(%s) = %t", name, got)
+		}
+	}
+}
+
+func TestRotationsThatMeet(t *testing.T) {
+	c, now := newWorld().cluster, time.Now()
+	w, slow := c.WorkloadCa, &api.IdentityRotation{OverlapNs: int64(day)}
+	must(0, identity.Rotate(c, slow, 11, now))
+	announced := w.NextCert
+	must(0, identity.Rotate(c, &api.IdentityRotation{OverlapNs: 5}, 12, now))
+	if !bytes.Equal(w.NextCert, announced) || w.Rotation.OverlapNs != 5 {
+		t.Errorf("a second rotation gives %v, want the announced CA with the new overlap", w.Rotation)
+	}
+
+	removed := []*api.Tombstone{{Meta: &api.Meta{Index: 12}, WasManager: true}}
+	must(0, identity.Start(c, identity.Due(w, removed, now), 13, now))
+	if bytes.Equal(w.NextCert, announced) || w.Rotation.OverlapNs != 5 || identity.Due(w, removed, now) != nil {
+		t.Errorf("the removal of a manager gives %v, want one rotation to a CA that the manager does not know", w.Rotation)
+	}
+
+	must(0, identity.Rotate(c, &api.IdentityRotation{Compromised: true}, 14, now))
+	for range 2 * warden.IdentityBundleMax {
+		must(0, identity.Rotate(c, slow, 15, now))
+		if n := len(identity.Bundle(w)); !w.Rotation.Compromised || w.Rotation.OverlapNs != 0 || n > warden.IdentityBundleMax {
+			t.Fatalf("an interrupted urgent rotation is %v with %d CAs, want it urgent and bounded", w.Rotation, n)
+		}
+		identity.Step(w, now)
+	}
+	if identity.Step(w, now); len(identity.Bundle(w)) != 1 || w.Rotation != nil {
+		t.Errorf("the last step leaves %d CAs and %v", len(identity.Bundle(w)), w.Rotation)
+	}
+}
