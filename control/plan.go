@@ -154,8 +154,8 @@ func (p *rehearsal) in(trial *store.Trial) *call {
 func (p *rehearsal) try(ctx context.Context, step *api.PlanStep) outcome {
 	s := p.in(p.state)
 	// value returns the value to use for a secret or config.
-	value := func(given []byte) []byte {
-		if len(given) > 0 {
+	value := func(given []byte, generate *api.SecretRecipe) []byte {
+		if len(given) > 0 || generate != nil {
 			return given
 		}
 		return bytes.Repeat([]byte{'x'}, int(step.GetSizeBytes()))
@@ -164,11 +164,11 @@ func (p *rehearsal) try(ctx context.Context, step *api.PlanStep) outcome {
 	var err error
 	create := func(kind api.Kind, r *api.CreateSecretRequest) {
 		r = api.Shallow(r)
-		r.Data = value(r.Data)
+		r.Data = value(r.Data, r.Generate)
 		reply, err = s.createFile(ctx, kind, r)
 	}
 	rotate := func(kind api.Kind, r *api.RotateSecretRequest) {
-		_, err = s.rotateFile(ctx, kind, &api.RotateSecretRequest{Reference: r.Reference, Data: value(r.Data)})
+		_, err = s.rotateFile(ctx, kind, &api.RotateSecretRequest{Reference: r.Reference, Data: value(r.Data, r.Generate), Generate: r.Generate})
 	}
 	switch {
 	case step.GetCreateNetwork() != nil:

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -26,15 +27,15 @@ func (s *call) createConfig(ctx context.Context, r *api.CreateSecretRequest) (*a
 	return s.createFile(ctx, api.Kind_KIND_CONFIG, r)
 }
 
-// createFile stores a value as version 1. The value of a secret is sealed under a data key of its
-// own, and is in no reply, log or error.
+// createFile stores a given or generated value as version 1. The value of a secret is sealed under
+// a data key of its own, and is in no reply, log or error.
 func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
 	noun := store.Noun(kind)
 	if err := warden.CheckNameAnyCase(noun, r.Name); err != nil {
 		return nil, err
 	}
 	op := "creating " + noun + " " + r.Name
-	if err := checkValue(op, kind, r.Data); err != nil {
+	if err := checkSource(op, kind, r.Data, r.Generate); err != nil {
 		return nil, err
 	}
 	if len(r.Zones) > warden.ZonesMax {
@@ -74,7 +75,12 @@ func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecre
 				return c, noZone(op, z)
 			}
 		}
-		version, err := seal(v, record, 1, r.Data)
+		value, err := newValue(v, op, record, r.Data, r.Generate)
+		if err != nil {
+			return c, err
+		}
+		defer clear(value)
+		version, err := seal(v, record, 1, value)
 		if err != nil {
 			return c, warden.Wrap(op, err)
 		}
@@ -106,11 +112,11 @@ func checkValue(op string, kind api.Kind, data []byte) error {
 }
 
 // seal returns a new version of a secret or config. It encrypts a secret's value under the
-// cluster's keyset, and leaves a config's value in plain text.
+// cluster's keyset, and leaves a config's value in plain text. The caller may then wipe data.
 func seal(v *store.View, of *api.Secret, version uint64, data []byte) (*api.SecretVersion, error) {
 	secretID := of.Id
 	if of.Config {
-		return &api.SecretVersion{Id: store.SecretVersionID(secretID, version), SecretId: secretID, Version: version, Data: data, SizeBytes: uint64(len(data)), Config: true}, nil
+		return &api.SecretVersion{Id: store.SecretVersionID(secretID, version), SecretId: secretID, Version: version, Data: bytes.Clone(data), SizeBytes: uint64(len(data)), Config: true}, nil
 	}
 	cluster := v.Cluster()
 	ks, err := secrets.ParseKeyset(cluster.Keyset)
@@ -140,7 +146,7 @@ func (s *call) rotateConfig(ctx context.Context, r *api.RotateSecretRequest) (*a
 // file; services that pin a version keep that. The value of a secret is in no reply, log or error.
 func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
 	op := "rotating " + store.Noun(kind) + " " + r.Reference
-	if err := checkValue(op, kind, r.Data); err != nil {
+	if err := checkSource(op, kind, r.Data, r.Generate); err != nil {
 		return nil, err
 	}
 	full := "" // the secret's ID, if it has reached the limit of versions
@@ -160,7 +166,7 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 		if err := noLogin(op, now); err != nil {
 			return c, err
 		}
-		version, err := nextVersion(v, op, next, r.Data)
+		version, err := nextVersion(v, op, next, r.Data, r.Generate)
 		if err != nil {
 			if len(v.SecretVersions(id)) >= warden.SecretVersionsMax {
 				full = id
@@ -188,8 +194,14 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 }
 
 // nextVersion checks data as the value of next's current version, which does not exist yet, and
-// returns the operation that stores the version.
-func nextVersion(v *store.View, op string, next *api.Secret, data []byte) (*api.Operation, error) {
+// returns the operation that stores the version. If asked is set, it generates the value instead.
+// It sets or clears next.Recipe.
+func nextVersion(v *store.View, op string, next *api.Secret, data []byte, asked *api.SecretRecipe) (*api.Operation, error) {
+	data, err := newValue(v, op, next, data, asked)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(data)
 	now := v.File(next.Id)
 	if err := mayRotate(v, op, now, uint64(len(data))); err != nil {
 		return nil, err

@@ -54,7 +54,7 @@ func (s *call) updateFile(ctx context.Context, kind api.Kind, r *api.UpdateSecre
 			return c, warden.Wrap(op, err)
 		} else if differs {
 			next.CurrentVersion++
-			put, err := nextVersion(v, op, next, r.Data)
+			put, err := nextVersion(v, op, next, r.Data, nil)
 			if err != nil {
 				return c, err
 			}

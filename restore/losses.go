@@ -21,7 +21,7 @@ var settings = map[api.Kind][]string{
 }
 
 // noise lists the fields whose changes are no loss, or are reported in other words.
-var noise = []string{"keys", "next_keys", "update_state", "current_version", "platforms"}
+var noise = []string{"keys", "next_keys", "update_state", "current_version", "generated", "recipe", "platforms"}
 
 // outdatedFiles returns the secrets and configs of the backup that got another value afterwards.
 func (r *restorer) outdatedFiles() (outdated []*api.OutdatedFile) {

@@ -227,6 +227,7 @@ func (x *tx) facts(r Record) facts {
 		f.number("current_version", r.GetCurrentVersion())
 		f.add("allowed_zones", r.GetZones()...)
 		f.add("registry", r.GetLogin().GetRegistry())
+		f.flag("generated", x.version() >= warden.GenerateVersion && r.GetRecipe() != nil)
 	case *api.SecretVersion:
 		f.add("secret", r.GetSecretId())
 		f.number("secret_version", r.GetVersion())

@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/secrets/recipe"
 	"warden/taskspec"
 )
 
@@ -38,7 +39,7 @@ func ruleSecret(x *tx, kind api.Kind, old, next *api.Secret) error {
 			return err
 		}
 	}
-	if err := ruleTemplateDriver(x, old, next); err != nil {
+	if err := firstError(ruleTemplateDriver(x, old, next), ruleRecipe(x, old, next)); err != nil {
 		return err
 	}
 	x.after = append(x.after, func(x *tx) error {
@@ -65,6 +66,22 @@ func ruleSecret(x *tx, kind api.Kind, old, next *api.Secret) error {
 		updateFollowers(x, next.GetId())
 	}
 	return nil
+}
+
+// ruleRecipe checks the recipe of a generated secret. A recipe describes the current version, so it
+// changes only together with that version.
+func ruleRecipe(x *tx, old, next *api.Secret) error {
+	switch {
+	case x.version() < warden.GenerateVersion:
+		return nil
+	case old != nil && old.GetCurrentVersion() == next.GetCurrentVersion() && !same(old.GetRecipe(), next.GetRecipe()):
+		return invalid("the recipe changes only with a new version")
+	case next.GetRecipe() == nil:
+		return nil
+	case next.GetConfig() || next.GetLogin() != nil || next.GetTemplateDriver() != "":
+		return invalid("a config, a registry login or a template cannot be generated")
+	}
+	return recipe.Check(next.GetRecipe())
 }
 
 // ruleLogin checks that a login for a registry has the name under which loginFor looks it up. It
