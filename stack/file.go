@@ -35,6 +35,7 @@ func declaredFiles(s *compose.Stack) (all []*fileChange) {
 	for _, v := range s.Secrets {
 		f := &fileChange{Change: Change{Kind: api.Kind_KIND_SECRET, Name: v.Spec.Name}, origin: &v.Origin, external: v.External, namesZones: v.Spec.Labels[dockerspec.ZonesLabel] != ""}
 		f.request, f.found = dockerspec.ParseSecret(&v.Spec, dockerspec.Options{})
+		f.request.Generate = v.Generate
 		all = append(all, f)
 	}
 	for _, v := range s.Configs {
@@ -59,7 +60,12 @@ func (p *planner) planFiles(ctx context.Context, declared []*fileChange, compare
 		if !ours || f.found.Err("") != nil {
 			continue
 		}
-		if len(f.request.Data) == 0 { // In an update, empty data means "keep the value".
+		if f.request.Generate != nil && p.now.version < warden.GenerateVersion {
+			p.report(f.origin, "Generate", warden.CodeUnsupported, "older managers cannot generate secrets", "upgrade all managers first: `wardenctl status` names the others")
+			continue
+		}
+		// In an update, empty data means "keep the value", which is right for a generated secret.
+		if len(f.request.Data) == 0 && f.request.Generate == nil {
 			p.report(f.origin, "Data", warden.CodeInvalid, "the value is empty", "give the "+f.Noun()+" a value, or leave it out")
 			continue
 		}
@@ -148,6 +154,7 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 	default:
 		p.refuse(f.origin, "", err)
 	}
+	p.compareRecipe(f)
 	if f.rotates {
 		f.Fields = append([]Field{{"value", fmt.Sprintf("changes, and becomes version %d", f.stored.CurrentVersion+1)}}, f.Fields...)
 	}
@@ -155,6 +162,22 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 		f.Action = Update
 	}
 	return nil
+}
+
+// compareRecipe warns if the files and the cluster disagree on how a secret gets its value. A
+// deploy never generates a second value, because a database may know only the first one.
+func (p *planner) compareRecipe(f *fileChange) {
+	asked, has := f.request.Generate, f.stored.Recipe
+	rotate := "`wardenctl secret rotate " + f.Name + " --generate`, with --length and --alphabet as in the file, makes a new value"
+	switch {
+	case asked == nil && has != nil && f.rotates:
+		p.report(f.origin, "Data", "", "this value replaces the generated value of secret "+f.Name, "to keep a generated value, write `x-warden: {generate: true}` instead")
+	case asked == nil:
+	case has == nil:
+		p.report(f.origin, "Generate", "", "secret "+f.Name+" keeps its value, which was not generated", rotate)
+	case cmp.Or(asked.Length, has.Length) != has.Length || cmp.Or(asked.Alphabet, has.Alphabet) != has.Alphabet:
+		p.report(f.origin, "Generate", "", "secret "+f.Name+" keeps its value, which has another length or alphabet", rotate)
+	}
 }
 
 // ofKind chooses between the call for secrets and that for configs.

@@ -135,6 +135,8 @@ type Secret struct {
 	Origin
 	External bool
 	Spec     swarm.SecretSpec
+	// Generate is set if the leader makes the value. Spec then has no data.
+	Generate *api.SecretRecipe
 }
 
 // Config is a config of a stack. Of an external config, only the name is set.

@@ -129,7 +129,7 @@ var fileShape = sync.OnceValue(func() *shape {
 		})),
 		"secrets": namesOf(declared(keys{
 			"file": aPath, "environment": aText.compose(), "driver": aText, "driver_opts": options,
-			"template_driver": aText, "x-warden": zonesShape(),
+			"template_driver": aText, "x-warden": secretExtensionShape(),
 		})),
 		"configs": namesOf(declared(keys{
 			"file": aPath, "environment": aText.compose(), "content": aText.compose(),

@@ -197,6 +197,10 @@ func (c *converter) secret(key string, n *node) *Secret {
 	if s.Spec.Annotations, s.Spec.Templating, s.External = c.fileObject("secrets", s.Origin, n); s.External {
 		return s
 	}
+	if s.Generate = c.recipe(s.Origin, n); s.Generate != nil {
+		s.Spec.Templating = nil // A template driver was reported already.
+		return s
+	}
 	if driver := s.from("Driver", n.get("driver")); !driver.empty() {
 		s.Spec.Driver = &swarm.Driver{Name: driver.text, Options: s.pairs("Driver.Options", n.get("driver_opts"))}
 		if file := n.get("file"); file != nil {
