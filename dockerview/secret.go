@@ -4,14 +4,19 @@ import (
 	"encoding/base64"
 
 	"warden/api"
+	"warden/secrets/recipe"
 )
 
 // Secret shows a secret and who uses its versions, never a value.
 func Secret(s *api.Secret, uses []*api.SecretUse) Object {
+	var spec []Member
 	if l := s.GetLogin(); l != nil {
-		return file(s, uses, Member{"Login", Object{{"Registry", l.GetRegistry()}, {"User", l.GetUser()}}})
+		spec = append(spec, Member{"Login", Object{{"Registry", l.GetRegistry()}, {"User", l.GetUser()}}})
 	}
-	return file(s, uses)
+	if r := s.GetRecipe(); r != nil {
+		spec = append(spec, Member{"Generated", Object{{"Length", r.GetLength()}, {"Alphabet", recipe.FormatAlphabet(r.GetAlphabet())}}})
+	}
+	return file(s, uses, spec...)
 }
 
 // Config shows a config, the content of one of its versions in base64, and who uses its versions.

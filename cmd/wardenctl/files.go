@@ -41,20 +41,22 @@ func (k fileKind) known(ctx context.Context, d *daemon, command string) error {
 // text.
 func creates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 	request, labels := &api.CreateSecretRequest{}, pairs{}
-	cmd.Use, cmd.Args = "create [flags] NAME FILE|-", takes(2, 2)
+	cmd.Use = "create [flags] NAME FILE|-"
+	source := &valueSource{of: k}
+	source.add(cmd)
 	cmd.ValidArgsFunction = func(_ *cobra.Command, given []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		// NAME is new and has no completions. FILE completes to file names.
 		return nil, map[bool]cobra.ShellCompDirective{true: noFiles, false: files}[len(given) == 0]
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		data, err := k.read(c, cmd.Context(), "value of the "+k.noun, args[1])
+		data, asked, err := source.read(c, cmd, "value of the "+k.noun, args)
 		if err != nil {
 			return err
 		}
 		defer clear(data)
-		request.Name, request.Data, request.Labels = args[0], data, labels
+		request.Name, request.Data, request.Generate, request.Labels = args[0], data, asked, labels
 		return c.with(func(ctx context.Context, d *daemon, _ []string) error {
-			if err := k.known(ctx, d, "create"); err != nil {
+			if err := source.known(ctx, d, "create"); err != nil {
 				return err
 			}
 			if request.TemplateDriver != "" {
@@ -79,18 +81,20 @@ func creates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 
 // rotates adds the arguments and action to a "rotate" command that already has its help text.
 func rotates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
-	cmd.Use, cmd.Args, cmd.ValidArgsFunction = "rotate NAME FILE|-", takes(2, 2), name(c, k.kind, files)
+	cmd.Use, cmd.ValidArgsFunction = "rotate NAME FILE|-", name(c, k.kind, files)
+	source := &valueSource{of: k}
+	source.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		data, err := k.read(c, cmd.Context(), "new value of the "+k.noun, args[1])
+		data, asked, err := source.read(c, cmd, "new value of the "+k.noun, args)
 		if err != nil {
 			return err
 		}
 		defer clear(data)
 		return c.with(func(ctx context.Context, d *daemon, _ []string) error {
-			if err := k.known(ctx, d, "rotate"); err != nil {
+			if err := source.known(ctx, d, "rotate"); err != nil {
 				return err
 			}
-			reply, err := k.rotate(d.control, ctx, &api.RotateSecretRequest{Reference: args[0], Data: data})
+			reply, err := k.rotate(d.control, ctx, &api.RotateSecretRequest{Reference: args[0], Data: data, Generate: asked})
 			if err != nil {
 				return err
 			}
@@ -122,7 +126,7 @@ func lists(c *cli, k fileKind, example string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return flags.print(c, secretListing(found.only(isNoLogin), time.Now()))
+			return flags.print(c, secretListing(k.kind, found.only(isNoLogin), time.Now()))
 		}),
 	}
 	flags.add(cmd, api.FilterKeys(k.kind)...)

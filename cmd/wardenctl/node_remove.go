@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"warden"
 	"warden/api"
 )
 
@@ -29,8 +28,9 @@ never accepted again.
 A node that is not down is removed only with --force. --compromised implies --force and assumes that an attacker knows the node's keys and
 everything that it held. It lists every secret version that the node was ever assigned, what Warden has done, and what you have to do.
 
---rotate then sets a new value for each secret whose current value the node had; for a removed manager these are all secrets. It asks for each
-value on the terminal, without showing it. If the answer is empty, it creates a random value; with --generate it does so for all secrets, without
+--rotate then sets a new value for each secret whose current value the node had; for a removed manager these are all secrets. The leader
+generates a generated secret again, which needs no terminal. For each other secret, the command asks for the value without showing it.
+If the answer is empty, it creates a random value; with --generate it does so for all of these secrets, without
 asking. A random value has 32 bytes, written as base64url text, and is not shown. Services that follow these secrets replace their tasks.`,
 		Example: `  wardenctl node rm worker-3
   wardenctl node rm --force --compromised worker-2
@@ -54,8 +54,9 @@ func removeNodes(c *cli, cmd *cobra.Command, args []string, f *removeFlags) erro
 	case f.generate && !f.rotate:
 		return usage(cmd, "--generate requires --rotate")
 	case f.rotate && !f.generate && c.terminal() == nil:
-		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--rotate needs a terminal to ask for the new values; nothing was done"),
-			"add --generate to create random values, or run the command at a terminal")
+		if err := mayRotateUnasked(c, cmd); err != nil {
+			return err
+		}
 	}
 	var evicted []*api.RemoveNodeReply
 	err := c.with(func(ctx context.Context, d *daemon, args []string) error {

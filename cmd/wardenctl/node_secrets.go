@@ -6,6 +6,8 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,12 +16,10 @@ import (
 	"warden/clusterhealth"
 )
 
-// rotateSeen rotates each secret whose current value an evicted node had, and reports the services
-// that still use an old value. It continues after a failure, and names the command that completes
-// each failed step.
-func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, generate bool) error {
+// allSecrets returns the records of the secrets and logins that the caller may see.
+func allSecrets(c *cli, cmd *cobra.Command) ([]*api.Secret, error) {
 	var secrets []*api.Secret
-	if err := c.with(func(ctx context.Context, d *daemon, _ []string) error {
+	err := c.with(func(ctx context.Context, d *daemon, _ []string) error {
 		found, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SECRET})
 		if err != nil {
 			return err
@@ -31,7 +31,27 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 			secrets = append(secrets, line.GetObject().GetSecret())
 		}
 		return nil
-	})(cmd, nil); err != nil {
+	})(cmd, nil)
+	return secrets, err
+}
+
+// mayRotateUnasked refuses --rotate without a terminal if there is no generated secret, because the
+// command could then replace nothing.
+func mayRotateUnasked(c *cli, cmd *cobra.Command) error {
+	secrets, err := allSecrets(c, cmd)
+	if err != nil || slices.ContainsFunc(secrets, func(s *api.Secret) bool { return s.GetRecipe() != nil }) {
+		return err
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--rotate needs a terminal to ask for the new values; nothing was done"),
+		"add --generate to create random values, or run the command at a terminal")
+}
+
+// rotateSeen rotates each secret whose current value an evicted node had, and reports the services
+// that still use an old value. It continues after a failure, and names the command that completes
+// each failed step.
+func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, generate bool) error {
+	secrets, err := allSecrets(c, cmd)
+	if err != nil {
 		return leftToDo(err, "the nodes were removed, but no secret has a new value yet: run `wardenctl secret rotate NAME FILE` for each secret listed above")
 	}
 	seen := clusterhealth.SeenBy(evicted, secrets)
@@ -39,15 +59,19 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 		return nil
 	}
 	fmt.Fprintln(c.stdout, "\nNew values:")
-	var failed several
+	renewed, failed := regenerate(c, cmd, seen) // first, so that no prompt delays these secrets
 	made := false
 	for _, s := range seen {
+		generated := s.Secret.GetRecipe() != nil
+		if generated && s.Current() {
+			continue
+		}
 		name, login := s.Secret.GetName(), s.Secret.GetLogin()
 		if login != nil && !s.Current() { // the old password is destroyed, so it cannot be compared
 			fmt.Fprintf(c.stdout, "  %s: the node had an earlier password for this registry; if it is still valid, change it at the registry\n", clean(login.GetRegistry()))
 			continue
 		}
-		if s.Earlier {
+		if s.Earlier && !generated {
 			failed = append(failed, warden.Hint(warden.Errorf(warden.CodeDenied, "", "the node had a secret %s that was removed since, and the present one may have the same value", name),
 				fmt.Sprintf("if it has, run `wardenctl secret rotate %s FILE`", name)))
 			continue
@@ -63,7 +87,7 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 		}
 		value, random, err := newValue(c, cmd.Context(), name, generate)
 		if err == nil {
-			err = rotateOne(c, cmd, name, value)
+			err = rotateOne(c, cmd, &api.RotateSecretRequest{Reference: name, Data: value})
 			clear(value)
 		}
 		if err != nil {
@@ -72,10 +96,31 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 		}
 		made = made || random
 	}
+	if len(renewed) > 0 {
+		fmt.Fprintf(c.stdout, "Generated again, and not shown: %s.\n", clean(strings.Join(renewed, ", ")))
+		fmt.Fprintln(c.stdout, "The other side, such as a database, must learn each new value. Until then, it accepts the value that the node had.")
+	}
 	if made {
 		fmt.Fprintln(c.stdout, "Random values are not shown: only tasks need them.")
 	}
 	return join(append(failed, stillPinned(c, cmd, seen))...)
+}
+
+// regenerate has the leader replace each generated secret whose current value an evicted node had.
+// It returns the names of the replaced secrets, and the errors of the others.
+func regenerate(c *cli, cmd *cobra.Command, seen []*clusterhealth.SeenSecret) (renewed []string, failed several) {
+	for _, s := range seen {
+		if s.Secret.GetRecipe() == nil || !s.Current() {
+			continue
+		}
+		name := s.Secret.GetName()
+		if err := rotateOne(c, cmd, &api.RotateSecretRequest{Reference: name, Generate: &api.SecretRecipe{}}); err != nil {
+			failed = append(failed, leftToDo(err, fmt.Sprintf("secret %s still has the value that the node had: run `wardenctl secret rotate %s --generate`", name, name)))
+			continue
+		}
+		renewed = append(renewed, name)
+	}
+	return renewed, failed
 }
 
 // newValue prompts for a value at the terminal. It generates a random value if generate is set or
@@ -84,7 +129,7 @@ func newValue(c *cli, ctx context.Context, name string, generate bool) (value []
 	if !generate {
 		t := c.terminal()
 		if t == nil {
-			return nil, false, warden.Errorf(warden.CodeUsage, "", "there is no terminal to ask for the value")
+			return nil, false, warden.Errorf(warden.CodeDenied, "", "secret %s is not generated, and there is no terminal to ask for its new value", name)
 		}
 		for {
 			value, err = t.Ask(ctx, "new value of secret "+name+" (leave empty for a random one)", warden.SecretBytesMax)
@@ -106,11 +151,11 @@ func newValue(c *cli, ctx context.Context, name string, generate bool) (value []
 	return base64.RawURLEncoding.AppendEncode(nil, raw), true, nil
 }
 
-func rotateOne(c *cli, cmd *cobra.Command, name string, value []byte) error {
+func rotateOne(c *cli, cmd *cobra.Command, r *api.RotateSecretRequest) error {
 	return c.with(func(ctx context.Context, d *daemon, _ []string) error {
-		reply, err := d.control.RotateSecret(ctx, &api.RotateSecretRequest{Reference: name, Data: value})
+		reply, err := d.control.RotateSecret(ctx, r)
 		if err == nil {
-			fmt.Fprintf(c.stdout, "  %s: %s\n", clean(name), rotated(reply))
+			fmt.Fprintf(c.stdout, "  %s: %s\n", clean(r.Reference), rotated(reply))
 		}
 		return err
 	})(cmd, nil)

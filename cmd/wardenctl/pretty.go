@@ -88,6 +88,7 @@ var (
 		{label: "Zones", path: "Spec.Zones"},
 		{label: "Registry", path: "Spec.Login.Registry"},
 		{label: "User", path: "Spec.Login.User"},
+		{label: "Generated", path: "Spec.Generated", below: []fact{{path: "Length"}, {path: "Alphabet"}}},
 		{label: "Created at", path: "CreatedAt"},
 		{label: "Updated at", path: "UpdatedAt"},
 		{path: "Versions", below: []fact{{path: "Version"}, {label: "Created at", path: "CreatedAt"}, {path: "Services"}, {path: "Tasks"}}},

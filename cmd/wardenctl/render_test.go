@@ -105,9 +105,9 @@ func TestTables(t *testing.T) {
 	rolling[0].UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_PAUSED}
 	show("service ls while an update is paused", serviceListing(serviceLines(rolling, halfway, none, nil), &listFlags{}, testNow))
 	show("service ps while a service is updated", taskListing(taskLines(halfway, nodes, rolling, none, nil), &listFlags{}, testNow))
-	show("secret ls", secretListing(secretLines([]*api.Secret{
+	show("secret ls", secretListing(api.Kind_KIND_SECRET, secretLines([]*api.Secret{
 		{Id: strings.Repeat("q", 25), Meta: meta(before(48 * time.Hour)), Name: "zz", Zones: []string{"pci", "default"}, CurrentVersion: 3},
-		{Id: strings.Repeat("r", 25), Meta: meta(before(5 * time.Second)), Name: "db", CurrentVersion: 1},
+		{Id: strings.Repeat("r", 25), Meta: meta(before(5 * time.Second)), Name: "db", CurrentVersion: 1, Recipe: &api.SecretRecipe{}},
 		{Id: strings.Repeat("s", 25), Meta: meta(before(5 * time.Second)), Name: "popular", CurrentVersion: 9},
 	}, []*api.SecretUse{
 		{SecretId: strings.Repeat("q", 25), Version: 2, Tasks: 1},

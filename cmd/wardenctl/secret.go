@@ -12,6 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerview"
+	"warden/secrets/recipe"
 )
 
 func secretCommand(c *cli) *cobra.Command {
@@ -21,12 +22,17 @@ func secretCommand(c *cli) *cobra.Command {
 
 func secretCreateCommand(c *cli) *cobra.Command {
 	return creates(c, secretFiles, &cobra.Command{
-		Short: "Create a secret from a file or standard input",
+		Short: "Create a secret from a file or standard input, or generate one",
 		Long: fmt.Sprintf(`Create a secret from a file, or from standard input ("-"). The value has up to %d KiB and is stored unchanged, including a final newline such as
 echo writes. At a terminal "-" asks for the value without showing it: type or paste it, then press Enter. A paste may have many lines.
 
-With --zone only nodes in these zones can receive the secret. Without it, nodes in any zone can.`, warden.SecretBytesMax>>10),
+With --generate the leader makes a random value, which only tasks receive. The value has %d letters and digits, unless you give --length or
+--alphabet. It does not end with a newline.
+
+With --zone only nodes in these zones can receive the secret. Without it, nodes in any zone can.`, warden.SecretBytesMax>>10, recipe.DefaultLength),
 		Example: `  wardenctl secret create db-password ./password.txt
+  wardenctl secret create db-password --generate
+  wardenctl secret create session-key --generate --length 64 --alphabet hex
   head -c 32 /dev/urandom | wardenctl secret create --zone pci --label team=payments card-key -`,
 	})
 }
@@ -36,10 +42,12 @@ func secretRotateCommand(c *cli) *cobra.Command {
 		Short: "Give a secret a new value",
 		Long: fmt.Sprintf(`Give a secret a new value from a file, or from standard input ("-"), like "secret create". The value becomes a new version, which is the current one.
 
+With --generate the leader makes the value. A generated secret keeps its length and alphabet, unless you give --length or --alphabet.
+
 Services that follow the secret replace their tasks, each by its own update settings; with on-change=signal:HUP or on-change=none in --secret, running tasks get
 the new value in place instead. Services that pin a version (--secret NAME@3) keep it. Old versions stay until you remove them with "secret rm NAME@3"; a secret can have %d versions.`, warden.SecretVersionsMax),
 		Example: `  wardenctl secret rotate db-password ./password.txt
-  head -c 32 /dev/urandom | base64 | wardenctl secret rotate db-password -`,
+  wardenctl secret rotate db-password --generate`,
 	})
 }
 
@@ -69,9 +77,9 @@ func secretListCommand(c *cli) *cobra.Command {
 	return lists(c, secretFiles, "  wardenctl secret ls\n  wardenctl secret ls --filter label=team=payments -q")
 }
 
-// secretListing returns the table of secrets. As in Docker, IDs are not shortened.
-func secretListing(secrets *lines, now time.Time) listing {
-	return listing{
+// secretListing returns the table of secrets or configs. As in Docker, IDs are not shortened.
+func secretListing(kind api.Kind, secrets *lines, now time.Time) listing {
+	l := listing{
 		fields: []string{"ID", "Name", "Zones", "Version", "Versions", "Users", "Labels", "CreatedAt", "UpdatedAt"},
 		shown:  []string{"ID", "Name", "Zones", "Version", "Versions", "Users", "CreatedAt", "UpdatedAt"},
 		rows: secrets.rows(func(line *api.Line) row {
@@ -80,9 +88,15 @@ func secretListing(secrets *lines, now time.Time) listing {
 				"ID": s.GetId(), "Name": s.GetName(), "Zones": strings.Join(s.GetZones(), ","), "Version": fmt.Sprint(s.GetCurrentVersion()),
 				"Versions": fmt.Sprint(line.GetUsers().GetVersions()), "Users": users(line.GetUsers()),
 				"Labels": labelText(s.GetLabels()), "CreatedAt": ago(s.GetMeta().GetCreatedNs(), now), "UpdatedAt": ago(s.GetMeta().GetUpdatedNs(), now),
+				"Generated": map[bool]string{true: "yes"}[s.GetRecipe() != nil],
 			}
 		}),
 	}
+	if kind == api.Kind_KIND_SECRET {
+		l.fields = append(l.fields, "Generated")
+		l.shown = append(l.shown, "Generated")
+	}
+	return l
 }
 
 // users names the services that use any version of a secret or config. If only tasks use it, users
