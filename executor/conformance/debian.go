@@ -80,6 +80,7 @@ var recipes = map[string]struct {
 }{
 	"debian": {basics, Image{Workdir: "/tmp"}},
 	"tools":  {[]string{"iputils-ping", "busybox", "sudo"}, Image{}},
+	"tls":    {[]string{"postgresql", "nginx-light", "curl"}, Image{}},
 	"nginx": {[]string{"nginx-light"}, Image{Entrypoint: []string{"/usr/local/bin/entrypoint"}, Command: []string{"nginx", "-g", "daemon off;"}, StopSignal: "SIGQUIT",
 		Exposed: []string{"80/tcp", "443/udp"},
 		Health:  taskspec.Health{Test: []string{"CMD-SHELL", `perl -MIO::Socket::INET -e 'exit !IO::Socket::INET->new("127.0.0.1:80")'`}, Interval: time.Second, StartPeriod: patience}}},
