@@ -28,7 +28,8 @@ var flagsAsKeys = strings.NewReplacer(
 	"create the service with a --zone", "give the service a zone", "update the service with a --zone", "give the service a zone",
 	"add --network NAME or --publish; or --network bridge, if the service needs only the outside world", "put the service into another network",
 	"--publish", "the ports", "--subnet", "the subnet", "--health-cmd", "healthcheck.test", "--dns", "the key dns", "--cap-drop", "cap_drop:",
-	"--endpoint-mode", "deploy.endpoint_mode:", "--confinement", "x-warden.confinement:", "--template-driver", "template_driver:")
+	"--endpoint-mode", "deploy.endpoint_mode:", "--confinement", "x-warden.confinement:", "--template-driver", "template_driver:",
+	"--identity-dns", "x-warden.identity_dns")
 
 // advice returns a manager's hint in the words of a stack file. Quoted commands stay as they are.
 func advice(hint string) string {

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"strings"
 
-	"warden"
 	"warden/api"
 	"warden/taskspec"
 )
@@ -22,7 +20,7 @@ func identityFilesShape() *shape {
 
 // identity reads the keys identity, identity_files and identity_dns of a service's x-warden. The
 // last two imply the first unless they are empty. "identity: false" overrules them, so that a later
-// file can take the identity away with one key.
+// file can take the identity away with one key. The managers check the values.
 func (b *builder) identity(x *node) {
 	on, files, dns := x.get("identity"), x.get("identity_files"), x.get("identity_dns")
 	if cmp.Or(on, files, dns) == nil {
@@ -32,17 +30,12 @@ func (b *builder) identity(x *node) {
 		b.extend(func(spec *api.ServiceSpec) { spec.Task.Identity = nil })
 		return
 	}
-	b.from(IdentityField, cmp.Or(dns, on, files))
+	b.from(IdentityField, x)
 	asks := on != nil || !files.empty() || !dns.empty()
-	if asks {
-		b.refuse(cmp.Or(on, files, dns), taskspec.CheckIdentityName(b.stack+"_"+b.Key))
-	}
 	number := func(n *node) uint32 { return uint32(n.int()) }
 	settings := &api.TaskIdentity{Uid: optional(files.get("uid"), number), Gid: optional(files.get("gid"), number),
 		Mode: number(files.get("mode")), Signal: taskspec.SignalName(files.get("signal").str())}
-	b.checkIdentity(files, settings)
 	names := taskspec.ChangeDNSNames(nil, nil, dns.strings())
-	b.checkIdentity(dns, &api.TaskIdentity{DnsNames: names})
 	b.extend(func(spec *api.ServiceSpec) {
 		had := spec.Task.Identity
 		if had == nil && !asks {
@@ -58,16 +51,4 @@ func (b *builder) identity(x *node) {
 		}
 		spec.Task.Identity = id
 	})
-}
-
-// checkIdentity applies the managers' check to the part of an identity that the key n holds.
-func (b *builder) checkIdentity(n *node, part *api.TaskIdentity) {
-	b.refuse(n, (&api.TaskSpec{Identity: part}).CheckIdentity("service"))
-}
-
-// refuse reports err at the key n, unless err is nil.
-func (b *builder) refuse(n *node, err error) {
-	if err != nil {
-		b.fail(n, conceal(n, err.Error()), strings.ReplaceAll(warden.HintOf(err), "--identity-dns", "identity_dns"))
-	}
 }
