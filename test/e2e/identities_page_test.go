@@ -33,11 +33,9 @@ func TestIdentitiesPage(t *testing.T) {
 	testcluster.TakeSlot(t)
 	archive := exampleArchive(t)
 	t.Run("commands without an engine", func(t *testing.T) {
-		t.Parallel()
 		runIdentitiesExample(t, bed.New(t).Hosts([]string{"m1"})[0], "docker-archive:"+archive, "with commands")
 	})
 	t.Run("stack on an engine", func(t *testing.T) {
-		t.Parallel()
 		bed.NeedEngine(t)
 		m := bed.New(t).Hosts([]string{"m1"}, bed.WithEngine())[0]
 		if out, err := exec.Command("docker", "--host", m.EngineHost(), "load", "--input", archive).CombinedOutput(); err != nil {
