@@ -5,6 +5,7 @@ import (
 	"context"
 	"os"
 
+	"warden"
 	"warden/executor"
 	"warden/executor/refresh"
 	"warden/tmpfsmount"
@@ -43,7 +44,15 @@ func (b *builder) identity(j initJob) {
 
 // ResumeIdentity implements executor.Identified.
 func (t *task) ResumeIdentity(ctx context.Context) (executor.IdentityFiles, *os.File, error) {
-	return refresh.Identity{Dir: t.dir, WithInit: t.refresh}.Resume(ctx)
+	withInit := func(f func(refresh.Init) error) error {
+		found, err := t.withInit(f)
+		if !found && err == nil && !t.hasEnded() {
+			// The supervisor may still be finishing a start that the previous daemon began.
+			return warden.Errorf(warden.CodeUnavailable, "", "the task is just starting or ending")
+		}
+		return err
+	}
+	return refresh.Identity{Dir: t.dir, WithInit: withInit}.Resume(ctx)
 }
 
 // RenewIdentity implements executor.Identified.
