@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/internal/pasted"
 )
 
 const (
@@ -61,8 +62,8 @@ type Source struct {
 	timing  timing
 }
 
-// secret matches the beginning of a join token, an invitation or an unlock key.
-var secret = regexp.MustCompile(`(?i)(WDNTKN|WDNINV|WDNKEY|WDNSHR|SWMTKN|SWMKEY)-\d`)
+// secret matches the beginning of a join token, an invitation, a key or a share.
+var secret = regexp.MustCompile(`(?i)` + pasted.SecretPrefix + `\d`)
 
 const forms = "give HOST[:PORT], a list with commas, or a URL that begins with file://, dns://, consul://, etcd:// or zk://"
 
@@ -100,7 +101,7 @@ func (s *Source) parse(getenv func(string) string) (finder, error) {
 	case len(s.text) > textMax:
 		return nil, invalid("it has more than %d bytes", textMax)
 	case secret.MatchString(s.text): // A resolver would be asked for the secret.
-		return nil, invalid("an invitation or token stands where the address of a manager belongs")
+		return nil, invalid("a key, invitation or token stands where the address of a manager belongs")
 	case !isURL:
 		return parseList(s.text)
 	case !warden.Printable(s.text):

@@ -31,7 +31,7 @@ func TestLists(t *testing.T) {
 func TestParseRefuses(t *testing.T) {
 	for _, text := range []string{
 		"", ",", ":2377", "m1:", "m1:0", "m1:70000", "m1:x", "a:b:c", "a b", "192.0.2.256", "192.0.2", strings.Repeat("a", 300), "m[2:1]", "m[0:99999]",
-		"WDNTKN-1-hunter2", "dns://wdninv-1-hunter2", "http://hunter2", "token://hunter2", "file://", "file:///\x1b[2J", "dns+tls://a", "etcd+x://a",
+		"WDNTKN-1-hunter2", "AGE-SECRET-KEY-1hunter2", "dns://wdninv-1-hunter2", "http://hunter2", "token://hunter2", "file://", "file:///\x1b[2J", "dns+tls://a", "etcd+x://a",
 		"dns://", "dns://192.0.2.1", "dns://a/b/c", "etcd://", "etcd:///path", "consul://a,/p", "zk://a/b c", "etcd://a/../b", "zk://" + strings.Repeat("a,", serversMax) + "a",
 		"zk://user:hunter2@a", "etcd://user:hunter2/x@a", "consul://a/p?token=hunter2",
 	} {

@@ -20,6 +20,7 @@ import (
 	"warden/backup/backupkey"
 	"warden/ca/pemfile"
 	"warden/internal/keyio"
+	"warden/internal/pasted"
 	"warden/internal/prompt"
 )
 
@@ -33,7 +34,7 @@ const (
 )
 
 // keyArgument finds a key or share that was given as a path. No error may quote such a path.
-var keyArgument = regexp.MustCompile(`(AGE-SECRET-KEY|WDNSHR|WDNKEY)-[-\w]{40}`)
+var keyArgument = regexp.MustCompile(pasted.SecretPrefix + `[-\w]{40}`)
 
 // backupFlags holds the flags of the commands that open a backup.
 type backupFlags struct {

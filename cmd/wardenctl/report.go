@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"warden"
+	"warden/internal/pasted"
 )
 
 // Exit codes.
@@ -88,7 +89,7 @@ func report(stderr io.Writer, cmd *cobra.Command, err error) int {
 	return exitFailed
 }
 
-var secretText = regexp.MustCompile(`(WDNTKN|WDNINV|WDNKEY|WDNSHR|AGE-SECRET-KEY)-[0-9A-Za-z-]+`)
+var secretText = regexp.MustCompile(pasted.SecretPrefix + `[0-9A-Za-z-]+`)
 
 // redact removes join tokens, invitations, unlock keys and shares from a message, because a user
 // may have typed one in place of a name. It keeps their fixed prefix.
