@@ -13,7 +13,6 @@ import (
 
 	"warden"
 	"warden/audit"
-	"warden/autolock"
 	"warden/backup"
 	"warden/daemon"
 	"warden/internal/keyio"
@@ -173,12 +172,11 @@ func (o *restoreOptions) newUnlockKey(cmd *cobra.Command, file *backup.File) (*k
 	if err != nil {
 		return nil, err
 	}
-	return key, key.Text.Use(func(text []byte) error {
-		parsed, err := autolock.ParseUnlockKey(text)
-		if err == nil {
-			o.host.Lock = restore.Lock{Recipient: new(parsed.Recipient()), Shares: key.Record}
-			parsed.Wipe()
-		}
-		return err
-	})
+	to, err := key.UnlockRecipient()
+	if err != nil {
+		key.Wipe()
+		return nil, err
+	}
+	o.host.Lock = restore.Lock{Recipient: &to, Shares: key.Record}
+	return key, nil
 }

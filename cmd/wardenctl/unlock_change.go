@@ -11,7 +11,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/autolock"
 	"warden/internal/keyio"
 )
 
@@ -48,12 +47,11 @@ func (k keyChange) run(c *cli, ctx context.Context) error {
 		return err
 	}
 	defer key.Wipe()
-	var private autolock.UnlockKey
-	if err := key.Text.Use(func(text []byte) (err error) { private, err = autolock.ParseUnlockKey(text); return err }); err != nil {
+	to, err := key.UnlockRecipient()
+	if err != nil {
 		return err
 	}
-	private.Wipe()
-	to, whole := private.Recipient(), key.Record == nil
+	whole := key.Record == nil
 	signal.Ignore(syscall.SIGPIPE) // report a closed pipe instead of dying silently
 	if !whole {
 		if err := key.Write(c.stdout.w, k.quiet); err != nil {

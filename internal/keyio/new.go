@@ -90,6 +90,19 @@ func (f *Flags) New(kind Kind) (_ *NewKey, err error) {
 	return k, nil
 }
 
+// UnlockRecipient returns the public half of a key of the kind Unlock.
+func (k *NewKey) UnlockRecipient() (to autolock.Recipient, _ error) {
+	err := k.Text.Use(func(text []byte) error {
+		private, err := autolock.ParseUnlockKey(text)
+		if err == nil {
+			to = private.Recipient()
+			private.Wipe()
+		}
+		return err
+	})
+	return to, err
+}
+
 // Wipe overwrites the key and its shares.
 func (k *NewKey) Wipe() {
 	k.Text.Wipe()
