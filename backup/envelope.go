@@ -16,13 +16,8 @@ import (
 
 // This file has the age encryption around the frames.
 
-const (
-	ageMagic = "age-encryption.org/v1\n"
-	// labelStanza is the type of the stanza that holds the Label. age ignores unknown stanzas.
-	labelStanza = "warden-backup"
-	// headerMax bounds age's header, in bytes. A recipient takes less than 3 KB.
-	headerMax = 256 << 10
-)
+// headerMax bounds age's header, in bytes. A recipient takes less than 3 KB.
+const headerMax = 256 << 10
 
 // Label is what a backup says about itself in clear. Anybody can forge a label, so it only helps to
 // find the right key. The label is empty if somebody has encrypted the file again with age.
@@ -60,7 +55,7 @@ func encrypt(to io.Writer, c *api.Cluster) (io.WriteCloser, error) {
 		}
 		recipients = append(recipients, r.Age)
 	}
-	recipients[0] = labelled{recipients[0], &age.Stanza{Type: labelStanza, Args: append([]string{c.Id}, c.BackupKeyIDs()...)}}
+	recipients[0] = labelled{recipients[0], &age.Stanza{Type: backupkey.LabelStanza, Args: append([]string{c.Id}, c.BackupKeyIDs()...)}}
 	return age.Encrypt(to, recipients...)
 }
 
@@ -72,7 +67,7 @@ func ReadLabel(r io.ReadSeeker) (Label, error) {
 }
 
 func labelOf(header []byte) Label {
-	_, rest, _ := strings.Cut(string(header), "\n-> "+labelStanza+" ")
+	_, rest, _ := strings.Cut(string(header), "\n-> "+backupkey.LabelStanza+" ")
 	line, _, _ := strings.Cut(rest, "\n")
 	words := strings.Fields(line) // age has checked that the line is printable ASCII.
 	if len(words) < 2 || len(line) > 1024 {
@@ -95,7 +90,7 @@ func readHeader(r io.ReadSeeker) ([]byte, error) {
 		return nil, warden.Recode(warden.CodeUnavailable, "", err)
 	}
 	header, err := age.ExtractHeader(bytes.NewReader(start))
-	intact := strings.HasPrefix(ageMagic, string(start[:min(len(start), len(ageMagic))]))
+	intact := strings.HasPrefix(backupkey.AgeMagic, string(start[:min(len(start), len(backupkey.AgeMagic))]))
 	switch {
 	case err == nil:
 		return header, nil

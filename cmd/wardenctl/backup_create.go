@@ -15,6 +15,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/backup/backupkey"
 	"warden/internal/durable"
 )
 
@@ -111,14 +112,13 @@ func (c *cli) checkBackupTarget(path string) error {
 }
 
 func beginsLikeBackup(path string) bool {
-	const want = "age-encryption.org/v1\n-> warden-backup "
 	file, err := os.Open(path)
 	if err != nil {
 		return false
 	}
 	defer file.Close()
-	start, _ := io.ReadAll(io.LimitReader(file, int64(len(want))))
-	return string(start) == want
+	start, _ := io.ReadAll(io.LimitReader(file, int64(len(backupkey.FileStart))))
+	return string(start) == backupkey.FileStart
 }
 
 // backupCall is one call of CreateBackup.
