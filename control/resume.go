@@ -94,13 +94,26 @@ func (s *call) awaitApproved(ctx context.Context) (absent []*api.Node) {
 	ctx, cancel := context.WithTimeout(ctx, returnTime)
 	defer cancel()
 	for {
-		absent = slices.DeleteFunc(s.view().Nodes(), func(n *api.Node) bool {
-			return s.cfg.Cluster.NodeStates([]string{n.Id})[0].GetLiveness() == api.Liveness_LIVENESS_READY
-		})
+		absent = s.notReady()
 		if !slices.ContainsFunc(absent, func(n *api.Node) bool { return !n.Restored }) || !warden.Sleep(ctx, warden.ReportPeriod/5) {
 			return absent
 		}
 	}
+}
+
+// notReady returns the nodes that are not ready at this moment.
+func (s *call) notReady() (absent []*api.Node) {
+	nodes := s.view().Nodes()
+	ids := make([]string, len(nodes))
+	for i, n := range nodes {
+		ids[i] = n.Id
+	}
+	for i, state := range s.cfg.Cluster.NodeStates(ids) {
+		if state.GetLiveness() != api.Liveness_LIVENESS_READY {
+			absent = append(absent, nodes[i])
+		}
+	}
+	return absent
 }
 
 // outdated names the secrets and configs whose newest values the restore has lost, and that have
