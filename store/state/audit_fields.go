@@ -231,6 +231,8 @@ func (x *tx) facts(r Record) facts {
 	case *api.SecretVersion:
 		f.add("secret", r.GetSecretId())
 		f.number("secret_version", r.GetVersion())
+		of := as[*api.Secret](x.find(api.Kind_KIND_SECRET, r.GetSecretId()))
+		f.flag("generated", x.version() >= warden.GenerateVersion && of.GetRecipe() != nil && of.GetCurrentVersion() == r.GetVersion())
 	case *api.Exposure:
 		hostname, _ := x.nodeNamed(r.GetNodeId())
 		f.add("node", r.GetNodeId())

@@ -62,6 +62,7 @@ func TestGeneratedSecret(t *testing.T) {
 
 	testcluster.AwaitOutput(t, m, `db 4 yes\ntyped 1 \nunused 2 yes`, "secret", "ls", "--format", "{{.Name}} {{.Version}} {{.Generated}}")
 	testcluster.AwaitOutput(t, m, `Generated:\s+Length:\s+40\s+Alphabet:\s+hex`, "secret", "inspect", "--pretty", "db")
+	testcluster.AwaitOutput(t, m, `secret_version=4 generated=true`, "audit", "ls")
 	testcluster.AwaitOutput(t, m, `"generated"`, "audit", "export")
 	testcluster.AwaitOutput(t, m, `secret`, "events", "--since", "1h", "--until", "0s")
 	said := c.Said()
