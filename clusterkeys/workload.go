@@ -30,7 +30,9 @@ func (k *Keys) tendWorkloadCA(ctx context.Context, v *store.View, now time.Time)
 			return nil
 		}
 		action = "rotate workload CA"
-		change = func(c *api.Cluster, index uint64, now time.Time) error { return identity.Start(c, due, index, now) }
+		change = func(c *api.Cluster, index uint64, now time.Time) error {
+			return identity.Start(c, due, v.Tombstones(), index, now)
+		}
 	} else if v.ApplyVersion() < warden.IdentityVersion || !slices.ContainsFunc(v.Services(), AsksForIdentity) {
 		return nil
 	}

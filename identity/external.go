@@ -101,3 +101,9 @@ func recordExternal(w *api.WorkloadCA, der []byte, now time.Time) error {
 	}
 	return nil
 }
+
+// signedForOutsiders reports whether an outside host has its newest certificate from the CA.
+func signedForOutsiders(w *api.WorkloadCA, caDER []byte) bool {
+	cert, err := x509.ParseCertificate(caDER)
+	return err == nil && slices.ContainsFunc(w.Externals, func(e *api.ExternalIdentity) bool { return bytes.Equal(e.IssuerKeyId, cert.SubjectKeyId) })
+}

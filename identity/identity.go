@@ -51,7 +51,7 @@ func TTL(c *api.Cluster, zone *api.Zone) time.Duration {
 	return ttl.Truncate(time.Second)
 }
 
-// Bundle returns the certificates of the trust bundle in DER, oldest first.
+// Bundle returns the certificates of the trust bundle in DER. The newest CA is last.
 func Bundle(w *api.WorkloadCA) [][]byte {
 	all := append(slices.Clone(w.GetOldCerts()), w.GetCert(), w.GetNextCert())
 	return slices.DeleteFunc(all, func(der []byte) bool { return len(der) == 0 })

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"crypto/x509"
+	"slices"
 	"time"
 
 	"warden"
@@ -54,9 +55,13 @@ func Rotate(c *api.Cluster, r *api.IdentityRotation, index uint64, now time.Time
 }
 
 // announce takes the first step of a rotation: a new CA enters the bundle, in place of any other
-// next CA. A rotation that interrupts an urgent one is urgent too.
+// next CA. If outside hosts have certificates from that other CA, the CA stays as an old one. A
+// rotation that interrupts an urgent one is urgent too.
 func announce(c *api.Cluster, r *api.IdentityRotation, now time.Time) (err error) {
 	w := c.WorkloadCa
+	if !r.Compromised && signedForOutsiders(w, w.NextCert) {
+		w.OldCerts = append(w.OldCerts, w.NextCert)
+	}
 	if w.NextCert, w.SealedNextKey, err = newCA(c, now); err != nil {
 		return err
 	}
@@ -90,10 +95,6 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 			r = &api.IdentityRotation{Reason: "manager " + t.Id + " was removed", OverlapNs: int64(warden.IdentityOverlap)}
 		}
 	}
-	// A removal must not put off a CA that was about to sign sooner.
-	if r != nil && w.Rotation != nil {
-		r.OverlapNs = min(r.OverlapNs, w.Rotation.OverlapNs)
-	}
 	bundle := Bundle(w)
 	switch newest, err := x509.ParseCertificate(bundle[len(bundle)-1]); {
 	case err != nil || now.Before(newest.NotBefore) || now.After(newest.NotAfter.Add(-ageOverlap-warden.IdentityTTLMax)):
@@ -104,10 +105,19 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 	return r
 }
 
-// Start starts a rotation that Due has returned for the state with this raft index.
-func Start(c *api.Cluster, r *api.IdentityRotation, index uint64, now time.Time) error {
-	c.WorkloadCa.RemovalsIndex = index
-	return announce(c, r, now)
+// Start starts the rotation that Due has returned for the removed nodes of the state with this raft
+// index. A stolen worker has nothing from a next CA, so its removal only ends that CA's overlap.
+func Start(c *api.Cluster, r *api.IdentityRotation, removed []*api.Tombstone, index uint64, now time.Time) error {
+	w := c.WorkloadCa
+	keyKnown := slices.ContainsFunc(removed, func(t *api.Tombstone) bool { return t.GetWasManager() && t.GetMeta().GetIndex() > w.RemovalsIndex })
+	w.RemovalsIndex = index
+	if keyKnown || !r.Compromised || len(w.NextCert) == 0 {
+		return announce(c, r, now)
+	}
+	if !w.Rotation.Compromised {
+		w.Rotation = &api.IdentityRotation{Reason: r.Reason, StepNs: now.UnixNano(), Compromised: true}
+	}
+	return nil
 }
 
 // StepTimes returns when the rotation that is under way may take its next step, and when it takes

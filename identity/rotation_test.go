@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/ca"
 	"warden/identity"
 )
 
@@ -78,13 +79,26 @@ func TestRotationsThatMeet(t *testing.T) {
 		t.Errorf("a second rotation gives %v, want the announced CA with the new overlap", w.Rotation)
 	}
 
+	must(identity.IssueExternal(c, &api.IssueIdentityRequest{Name: "erp", Csr: must(ca.NewCSR(must(ca.NewKey())))}, 12, now))
 	removed := []*api.Tombstone{{Meta: &api.Meta{Index: 12}, WasManager: true}}
-	must(0, identity.Start(c, identity.Due(w, removed, now), 13, now))
-	if bytes.Equal(w.NextCert, announced) || w.Rotation.OverlapNs != 5 || identity.Due(w, removed, now) != nil {
+	must(0, identity.Start(c, identity.Due(w, removed, now), removed, 13, now))
+	if bytes.Equal(w.NextCert, announced) || w.Rotation.OverlapNs != int64(day) || identity.Due(w, removed, now) != nil {
 		t.Errorf("the removal of a manager gives %v, want one rotation to a CA that the manager does not know", w.Rotation)
 	}
+	if len(w.OldCerts) != 1 || !bytes.Equal(w.OldCerts[0], announced) {
+		t.Error("the CA of an outside host's certificate has left without an overlap")
+	}
 
-	must(0, identity.Rotate(c, &api.IdentityRotation{Compromised: true}, 14, now))
+	announced = w.NextCert
+	for i := range 2 {
+		removed = append(removed, &api.Tombstone{Meta: &api.Meta{Index: uint64(14 + i)}, Compromised: true, HadIdentity: true})
+		must(0, identity.Start(c, identity.Due(w, removed, now), removed, uint64(14+i), now.Add(time.Duration(i))))
+		if !bytes.Equal(w.NextCert, announced) || !w.Rotation.Compromised || w.Rotation.StepNs != now.UnixNano() {
+			t.Errorf("the theft of worker %d gives %v, want the announced CA, urgent since the first theft", i, w.Rotation)
+		}
+	}
+
+	must(0, identity.Rotate(c, &api.IdentityRotation{Compromised: true}, 15, now))
 	for range 2 * warden.IdentityBundleMax {
 		must(0, identity.Rotate(c, slow, 15, now))
 		if n := len(identity.Bundle(w)); !w.Rotation.Compromised || w.Rotation.OverlapNs != 0 || n > warden.IdentityBundleMax {
