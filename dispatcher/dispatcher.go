@@ -64,7 +64,7 @@ type Peer struct {
 	Up func()
 }
 
-// Config holds the dependencies of a Dispatcher. All fields but Cloned, States and Now are required.
+// Config holds the dependencies of a Dispatcher. All fields but Cloned, States, Now and CatchUp are required.
 // The functions must be safe for concurrent use.
 type Config struct {
 	NodeID string // this manager's node ID
@@ -97,6 +97,8 @@ type Config struct {
 	Cloned func(nodeID, ip, otherIP string)
 	// States returns the leader's knowledge of the nodes, for the views of zones.
 	States viewfeed.States
+	// CatchUp returns nil when the store has every change that was committed before since.
+	CatchUp func(ctx context.Context, since time.Time) error
 	// Now returns the time by which SVIDs are dated. The default is time.Now.
 	Now    func() time.Time
 	Logger *slog.Logger

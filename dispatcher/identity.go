@@ -54,6 +54,7 @@ func (s *svids) open(c *api.Cluster) (*identity.Signer, error) {
 // SVID, so the manager remembers nothing about single tasks.
 type identifier struct {
 	s      *session
+	since  time.Time     // see pusher.tookOver
 	needed atomic.Bool   // the node has received a task with an identity that has not ended
 	news   chan struct{} // capacity 1; the node's tasks, its zone or the cluster have changed
 
@@ -73,7 +74,7 @@ func (p *pusher) identify(want assignment) {
 		if !needed {
 			return
 		}
-		p.identifier = &identifier{s: p.s, news: make(chan struct{}, 1)}
+		p.identifier = &identifier{s: p.s, since: p.tookOver, news: make(chan struct{}, 1)}
 		p.s.mu.Lock()
 		p.s.spawn(p.identifier.run)
 		p.s.mu.Unlock()
@@ -114,6 +115,12 @@ func (i *identifier) run(ctx context.Context) error {
 // serve calls the node until the node sends no more keys. It returns the time until the next SVID
 // is due, or 0 if the node is not settled.
 func (i *identifier) serve(ctx context.Context) (wait time.Duration, err error) {
+	// A lagging manager must not undo a step that the node has confirmed to another manager.
+	if catchUp := i.s.d.cfg.CatchUp; catchUp != nil {
+		if err := catchUp(ctx, i.since); err != nil {
+			return 0, err
+		}
+	}
 	for i.keys = nil; ; {
 		req, err := i.request(ctx)
 		if err != nil {

@@ -95,3 +95,19 @@ func TestANodeCannotKeepItsManagerBusy(t *testing.T) {
 		})
 	}
 }
+
+func TestALaggingManagerUndoesNoStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := withIdentities(t)
+		m.lag = 2 * time.Second
+		var calls []time.Duration
+		start := time.Now()
+		m.identifyFor(10*time.Second, func(*api.IdentifyRequest) *api.IdentifyReply {
+			calls = append(calls, time.Since(start))
+			return &api.IdentifyReply{Settled: true}
+		})
+		if len(calls) == 0 || calls[0] < m.lag {
+			t.Errorf("the node was called after %v, want the first call when the manager has caught up", calls)
+		}
+	})
+}

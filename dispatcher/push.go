@@ -27,6 +27,7 @@ type pusher struct {
 	refused  map[string]string  // last logged reason, by task ID
 	hideView context.CancelFunc // stops sending the view of the zone; nil while none is sent
 
+	tookOver   time.Time   // when the node acknowledged the first set, and so left its last session
 	identifier *identifier // nil until the node has a task with an identity
 }
 
@@ -96,7 +97,9 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	d.counts.acknowledged(next.addTasks)
-	p.sequence++
+	if p.sequence++; p.sequence == 1 {
+		p.tookOver = time.Now()
+	}
 	p.complete = p.complete || set.GetComplete()
 	p.have, p.offline = next.apply(p.have, want.secrets), set.GetOfflineLimitNs()
 	p.policy = set.GetTaskPolicy()

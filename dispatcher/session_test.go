@@ -145,6 +145,7 @@ type manager struct {
 	nodeID string
 	peer   dispatcher.Peer
 	log    lines
+	lag    time.Duration // how long the store takes to get a committed change
 
 	mu      sync.Mutex // guards the fields below
 	reports []*api.NodeTaskReport
@@ -233,6 +234,12 @@ func newManager(t *testing.T, objects ...*api.Object) *manager {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			m.cloned = append(m.cloned, ip, otherIP)
+		},
+		CatchUp: func(_ context.Context, since time.Time) error {
+			if time.Since(since) < m.lag {
+				return errors.New("behind")
+			}
+			return nil
 		},
 		Parting:  func(context.Context) error { return nil },
 		MayPush:  func() bool { m.mu.Lock(); defer m.mu.Unlock(); return !m.held },

@@ -202,6 +202,7 @@ func Start(cfg Config) (*Manager, error) {
 		Parting:  func(ctx context.Context) error { return m.reporter.CatchUp(ctx) },
 		Cloned:   m.alarms.Cloned,
 		States:   m.leaderStates,
+		CatchUp:  m.catchUp,
 		Now:      func() time.Time { return m.reporter.LeaderTime() },
 		Managers: m.Managers, Refused: func(_ string, err error) { m.counts.refusal(warden.DoorNode, err) }, Logger: cfg.Logger.With("part", "dispatcher"),
 	})
@@ -393,6 +394,14 @@ func (m *Manager) LockChanged() { m.reporter.Ask() }
 // CaughtUpSince reports whether the replica has applied everything that the leader had committed at
 // some moment after t.
 func (m *Manager) CaughtUpSince(t time.Time) bool { return m.lease.CaughtUpSince(t) }
+
+// catchUp returns nil when the replica has every change that was committed before since.
+func (m *Manager) catchUp(ctx context.Context, since time.Time) error {
+	if m.lease.CaughtUpSince(since) {
+		return nil
+	}
+	return m.reporter.CatchUp(ctx)
+}
 
 // sendReport sends a report to the leader, which may be this manager.
 func (m *Manager) sendReport(ctx context.Context, req *api.ReportRequest) (*api.ReportReply, error) {

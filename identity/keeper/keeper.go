@@ -23,17 +23,13 @@ const refusalPause = 5 * time.Second
 
 // Keeper holds the identities of one node. The zero value is ready. Safe for concurrent use.
 type Keeper struct {
-	mu       sync.Mutex // guards all fields, and those of each Task
-	tasks    map[string]*Task
-	sequence uint64
-	raised   time.Time // when sequence last changed
-	bundle   []byte    // in PEM; nil until a manager has sent one; replaced, never modified
+	mu     sync.Mutex // guards all fields, and those of each Task
+	tasks  map[string]*Task
+	bundle []byte // in PEM; nil until a manager has sent one; replaced, never modified
 }
 
 // Identify takes the SVIDs and the bundle of a manager's request, and returns new keys for the
-// tasks whose SVIDs are due. now is the time on this node's clock.
-//
-// Errors: CodeInvalid; CodeUnavailable if another manager has just sent a newer bundle.
+// tasks whose SVIDs are due. now is the time on this node's clock. Errors: CodeInvalid.
 func (k *Keeper) Identify(req *api.IdentifyRequest, now time.Time) (*api.IdentifyReply, error) {
 	const op = "taking the identities of tasks"
 	bundle, err := checkRequest(req)
@@ -42,14 +38,6 @@ func (k *Keeper) Identify(req *api.IdentifyRequest, now time.Time) (*api.Identif
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	// A lagging manager must not undo a step that this node has confirmed. No manager lags for as
-	// long as LeaseHold, so a lower sequence after that time comes from a recovery or a restore.
-	if req.Sequence < k.sequence && now.Sub(k.raised) < warden.LeaseHold {
-		return nil, warden.Errorf(warden.CodeUnavailable, op, "another manager has sent a newer trust bundle")
-	}
-	if req.Sequence != k.sequence {
-		k.sequence, k.raised = req.Sequence, now
-	}
 	if !bytes.Equal(bundle, k.bundle) {
 		k.bundle = bundle
 	}

@@ -146,18 +146,6 @@ func TestANodeIsSettledOnlyAfterTheDelivery(t *testing.T) {
 	}
 }
 
-func TestALaggingManagerUndoesNoStep(t *testing.T) {
-	p := newPair()
-	old := api.Clone(p.req)
-	p.replaceCA()
-	p.serve()
-	for _, after := range []time.Duration{warden.LeasePush, warden.LeaseHold} {
-		if _, err := p.Identify(old, p.now().Add(after)); (err == nil) != (after == warden.LeaseHold) {
-			t.Errorf("Identify(an older bundle after %s) = %v", after, err)
-		}
-	}
-}
-
 func TestWrongClock(t *testing.T) {
 	for skew, want := range map[time.Duration]struct{ starts, renews bool }{
 		-6 * time.Minute: {}, -4 * time.Minute: {true, true}, 4 * time.Minute: {true, true}, time.Hour: {false, true}, 40 * time.Hour: {},
