@@ -77,7 +77,7 @@ func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Tas
 		}
 	}
 	if s.Identity != nil {
-		t.identity = s.Identity.Files
+		t.identity = s.Identity.Files()
 	}
 	if s.Image == "missing" {
 		return nil, &executor.ProgramError{Code: executor.CodeNotFound, Err: warden.Errorf(warden.CodeInvalid, "starting", "no such program")}

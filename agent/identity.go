@@ -19,6 +19,10 @@ import (
 // socketVariable tells SPIFFE's clients where the Workload API is.
 const socketVariable = "SPIFFE_ENDPOINT_SOCKET="
 
+// clockPatience is how long a new task waits for the clocks to agree. If the leader's clock is the
+// wrong one, another manager takes over within that time.
+const clockPatience = 10 * time.Second
+
 // WorkloadAPI serves the SPIFFE Workload API on the sockets of tasks. Package identity/workloadapi
 // implements and describes it.
 type WorkloadAPI interface {
@@ -51,7 +55,7 @@ func (s *session) Identify(_ context.Context, req *api.IdentifyRequest) (*api.Id
 // acknowledged, so that the manager's next call of Identify finds the task. The caller holds
 // Agent.mu.
 func (t *task) wantIdentity() {
-	asks := t.record.GetSpec().GetIdentity() != nil && !t.stopping && !t.status.GetState().Ended()
+	asks := t.record.GetSpec().GetIdentity() != nil && !t.anonymous && !t.stopping && !t.status.GetState().Ended()
 	if asks && t.identity == nil {
 		t.identity = t.a.identities.Add(t.id, t.exec != nil)
 	}
@@ -69,11 +73,11 @@ func (t *task) awaitIdentity(ctx context.Context) bool {
 		return true
 	}
 	t.set(api.TaskState_TASK_PREPARING, "preparing its identity", "")
-	for {
+	for began := time.Now(); ; {
 		switch ready, trouble := id.State(); {
 		case ready:
 			return true
-		case warden.CodeOf(trouble) == warden.CodeClock:
+		case warden.CodeOf(trouble) == warden.CodeClock && time.Since(began) >= clockPatience:
 			t.set(api.TaskState_TASK_FAILED, "could not be started", "it gets no certificate: "+trouble.Error())
 			return false
 		case trouble != nil:
@@ -104,13 +108,14 @@ func (t *task) addIdentity(spec *executor.Spec, record *api.Task) (wipe func(), 
 	if err := taskspec.CheckIdentity(record.GetServiceName(), values); err != nil {
 		return nil, err
 	}
-	files := id.First()
-	spec.Identity = &executor.Identity{Files: files, UID: asked.Uid, GID: asked.Gid, Mode: cmp.Or(asked.Mode, taskspec.SecretFileMode),
+	var files executor.IdentityFiles
+	spec.Identity = &executor.Identity{UID: asked.Uid, GID: asked.Gid, Mode: cmp.Or(asked.Mode, taskspec.SecretFileMode),
+		Files: func() executor.IdentityFiles { files.Key.Wipe(); files = id.First(); return files },
 		Serve: func(listener *os.File) { t.a.cfg.WorkloadAPI.Serve(t.id, listener, files) }}
 	if !slices.ContainsFunc(spec.Env, func(e string) bool { return strings.HasPrefix(e, socketVariable) }) {
 		spec.Env = append(slices.Clip(spec.Env), socketVariable+"unix://"+warden.IdentitySocket)
 	}
-	return files.Key.Wipe, nil
+	return func() { files.Key.Wipe() }, nil
 }
 
 // resumeIdentities takes over the identities of the adopted tasks. It needs no manager, and ends
@@ -132,6 +137,10 @@ func (t *task) resumeIdentity(ctx context.Context) error {
 	}
 	files, listener, err := holder.ResumeIdentity(ctx)
 	if warden.CodeOf(err) == warden.CodeNotFound {
+		t.a.mu.Lock()
+		t.anonymous = true
+		t.a.mu.Unlock()
+		t.dropIdentity()
 		return nil
 	} else if err != nil {
 		return err

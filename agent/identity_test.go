@@ -40,12 +40,12 @@ func (t *fakeTask) RenewIdentity(_ context.Context, files executor.IdentityFiles
 }
 
 // withIdentity returns a cluster with one task that asks for an identity.
-func withIdentity(t *testing.T) (c *cluster, web *api.Task) {
+func withIdentity(t *testing.T, image string) (c *cluster, web *api.Task) {
 	c = newCluster(t, func(c *cluster) []*api.Object {
 		c.node.Description = &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
 		c.record = storetest.WithWorkloadCA(t, storetest.Cluster(warden.NewID()))
 		c.record.IdentityTtlNs = int64(warden.IdentityTTLMin)
-		web = c.task("host")
+		web = c.task(image)
 		web.Spec.Identity = &api.TaskIdentity{Signal: "SIGHUP"}
 		return []*api.Object{store.Wrap(web)}
 	})
@@ -56,7 +56,7 @@ func withIdentity(t *testing.T) (c *cluster, web *api.Task) {
 // daemon. The node confirms a bundle only when the task has it.
 func TestIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, web := withIdentity(t)
+		c, web := withIdentity(t, "host")
 		stop := c.run()
 		c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
 		task := c.exec.task(web.Id)
@@ -64,7 +64,7 @@ func TestIdentity(t *testing.T) {
 			t.Helper()
 			time.Sleep(after)
 			v := c.store.View()
-			confirmed := c.dispatcher.Claims()[0].Identity.GetSequence() == v.Cluster().WorkloadCa.Sequence
+			confirmed := c.confirmed()
 			c.exec.mu.Lock()
 			defer c.exec.mu.Unlock()
 			if said := v.Task(web.Id).Status.Error; !slices.Equal(task.signals, slices.Repeat([]string{"SIGHUP"}, signals)) || said != problem || confirmed != (problem == "") {
@@ -86,11 +86,7 @@ func TestIdentity(t *testing.T) {
 		expect("after a restart", time.Second, 1, "")
 
 		jam(errors.New("jammed"))
-		next := api.Clone(c.store.View().Cluster())
-		if err := identity.Rotate(next, &api.IdentityRotation{}, 0, time.Now()); err != nil {
-			t.Fatal(err)
-		}
-		c.put(next)
+		c.announce()
 		expect("with files that cannot be written", 5*time.Second, 1, "its identity is not renewed: jammed")
 		restart()
 		expect("with files that cannot be read", 5*time.Second, 1, "its identity is not renewed: jammed")
@@ -107,11 +103,52 @@ func TestIdentity(t *testing.T) {
 }
 
 func TestAWrongClockFailsANewTask(t *testing.T) {
-	c, web := withIdentity(t)
-	c.managerAhead = time.Hour
-	c.run()
-	c.awaitState(web.Id, api.TaskState_TASK_FAILED)
-	if said := c.store.View().Task(web.Id).Status.Error; !strings.Contains(said, "behind the leader's clock") || c.exec.starts() > 0 {
-		t.Errorf("the task has the error %q after %d starts", said, c.exec.starts())
+	synctest.Test(t, func(t *testing.T) {
+		c, web := withIdentity(t, "host")
+		c.managerAhead = time.Hour
+		c.run()
+		time.Sleep(5 * time.Second) // A leader with a wrong clock needs a moment to step down.
+		c.awaitState(web.Id, api.TaskState_TASK_PREPARING)
+		c.awaitState(web.Id, api.TaskState_TASK_FAILED)
+		if said := c.store.View().Task(web.Id).Status.Error; !strings.Contains(said, "behind the leader's clock") || c.exec.starts() > 0 {
+			t.Errorf("the task has the error %q after %d starts", said, c.exec.starts())
+		}
+	})
+}
+
+// announce adds a next CA to the bundle.
+func (c *cluster) announce() {
+	next := api.Clone(c.store.View().Cluster())
+	if err := identity.Rotate(next, &api.IdentityRotation{}, 0, time.Now()); err != nil {
+		c.t.Fatal(err)
 	}
+	c.put(next)
+}
+
+// confirmed reports whether the node has confirmed the present bundle.
+func (c *cluster) confirmed() bool {
+	claims := c.dispatcher.Claims()
+	return len(claims) == 1 && claims[0].Identity.GetSequence() == c.store.View().Cluster().WorkloadCa.Sequence
+}
+
+// A task that pulls its image has no files yet, and a task that an older daemon started gets none.
+func TestATaskWithoutFilesHoldsNoRotationUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, web := withIdentity(t, "slow")
+		stop := c.run()
+		c.awaitState(web.Id, api.TaskState_TASK_STARTING)
+		c.announce()
+		c.await("the confirmation during the pull", c.confirmed)
+		close(c.exec.hold)
+		c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
+		stop()
+		synctest.Wait()
+		task := c.exec.task(web.Id)
+		if n := bytes.Count(task.identity.Bundle, []byte("-BEGIN")); n != 2 || len(task.signals) > 0 {
+			t.Errorf("the task has %d CAs after the signals %q, want it to start with both", n, task.signals)
+		}
+		task.identity, c.agent = executor.IdentityFiles{}, c.newAgent()
+		c.runAgent()
+		c.await("the confirmation for an adopted task", c.confirmed)
+	})
 }

@@ -72,6 +72,7 @@ type task struct {
 	exposed  []*api.HostPort // the ports that the image declares, if the record asks for them
 
 	identity  *keeper.Task // nil if the task has no identity or has ended
+	anonymous bool         // an earlier daemon started the task without an identity
 	unrenewed string       // why the task lacks the newest SVID or bundle
 }
 

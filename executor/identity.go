@@ -16,7 +16,9 @@ type IdentityFiles struct {
 
 // Identity describes the folder warden.IdentityDir of a task. The task can only read the folder.
 type Identity struct {
-	Files    IdentityFiles
+	// Files returns the first files. Start calls Files when the image is ready, because a pull can
+	// outlast a rotation of the CA.
+	Files    func() IdentityFiles
 	UID, GID *uint32 // as the task sees them; nil: those with which the program starts
 	Mode     uint32  // the permission bits of the key
 	// Serve receives the listening socket of the folder, and must close it in the end, even if

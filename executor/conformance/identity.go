@@ -28,7 +28,7 @@ func numbered(n int) executor.IdentityFiles {
 // identify returns the spec with an identity. Its files contain s0, k0 and b0, and its socket says
 // "first" to each client.
 func identify(t testing.TB, spec executor.Spec) executor.Spec {
-	spec.Identity = &executor.Identity{Files: numbered(0), Mode: 0o400, Serve: func(socket *os.File) { greet(t, socket, "first") }}
+	spec.Identity = &executor.Identity{Files: func() executor.IdentityFiles { return numbered(0) }, Mode: 0o400, Serve: func(socket *os.File) { greet(t, socket, "first") }}
 	return spec
 }
 
@@ -148,7 +148,9 @@ func testIdentityRenewals(t *testing.T, s suite) {
 	spec := identify(t, s.spec(`until test -e /tmp/go; do sleep 0.05; done
 		trap 'echo usr1' USR1; trap 'echo $(`+showFiles+`)' HUP; `+Idle))
 	file, canary := secret("password")
-	spec.Secrets, spec.Identity.Files.Key = []executor.SecretFile{file}, file.Data
+	files := numbered(0)
+	files.Key = file.Data
+	spec.Secrets, spec.Identity.Files = []executor.SecretFile{file}, func() executor.IdentityFiles { return files }
 	task := s.start(t, spec)
 	Search(t, s.Paths(s.e)[0], canary, "while a task has an identity")
 	first := as[executor.Identified](t, task)
@@ -275,7 +277,7 @@ func MeasureIdentity(b *testing.B, e executor.Executor, p taskspec.Program) {
 		took[metric] = append(took[metric], d)
 		return d
 	}
-	id := &executor.Identity{Files: numbered(0), Mode: 0o400, Serve: func(socket *os.File) { socket.Close() }}
+	id := &executor.Identity{Files: func() executor.IdentityFiles { return numbered(0) }, Mode: 0o400, Serve: func(socket *os.File) { socket.Close() }}
 	for b.Loop() {
 		without, with := start("without-ms", nil), start("with-ms", id)
 		took["added-ms"] = append(took["added-ms"], with-without)

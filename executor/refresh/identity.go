@@ -61,7 +61,7 @@ func CheckIdentity(id *executor.Identity, method string) error {
 // The executor must seal the folder, and attach it with mounts.Targets.AttachIdentity.
 func NewIdentity(dir string, id *executor.Identity) (tmpfsmount.Folder, error) {
 	const op = "giving the task its identity"
-	folder, err := tmpfsmount.NewFolder(filesOf(id.Files, tmpfsmount.File{Mode: id.Mode}))
+	folder, err := tmpfsmount.NewFolder(filesOf(id.Files(), tmpfsmount.File{Mode: id.Mode}))
 	if err != nil {
 		return folder, warden.Wrap(op, err)
 	}

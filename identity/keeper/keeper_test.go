@@ -164,6 +164,23 @@ func TestWrongClock(t *testing.T) {
 	}
 }
 
+func TestANodeThatIsBehindRenewsWhenItMust(t *testing.T) {
+	p := newPair()
+	p.serve()
+	p.deliver()
+	p.skew = -time.Hour
+	for name, need := range map[string]func(){"a new CA": p.replaceCA, "a near expiry": func() { p.req.TimeNs += int64(49 * time.Hour) }} {
+		need()
+		if p.serve(); p.deliver() == nil {
+			t.Errorf("%s renewed nothing", name)
+		}
+	}
+	p.skew, p.req.TimeNs = -999*time.Hour, p.req.TimeNs+int64(999*time.Hour)
+	if p.serve(); p.deliver() != nil {
+		t.Error("a leader whose clock has jumped replaced a valid SVID")
+	}
+}
+
 func TestBadAnswers(t *testing.T) {
 	for name, cert := range map[string][]byte{"a refusal": nil, "garbage": []byte("x"), "another key": newPair().cert.Raw, "too long": bytes.Repeat([]byte("x"), 1<<20)} {
 		p := newPair()

@@ -79,7 +79,7 @@ func (t *Task) review(req *api.IdentifyRequest, reply *api.IdentifyReply, now ti
 		return nil
 	}
 	reply.Settled = false
-	if err := checkClock(req, now, t.svid != nil); err != nil {
+	if err := checkClock(req, now, t.svid); err != nil {
 		t.dropPending()
 		t.trouble = err
 		return nil
@@ -97,15 +97,18 @@ func (t *Task) review(req *api.IdentifyRequest, reply *api.IdentifyReply, now ti
 	return nil
 }
 
-// checkClock returns CodeClock if this node's clock and the managers' clock differ too much for a
-// new SVID. Either clock may be the wrong one, so a running task keeps its SVID unless the new one
-// would be valid by both clocks until its renewal.
-func checkClock(req *api.IdentifyRequest, now time.Time, renews bool) error {
-	skew, aheadMax := now.Sub(time.Unix(0, req.TimeNs)), warden.LeafBackdate
-	if renews {
-		aheadMax = max(aheadMax, time.Duration(req.TtlNs)/2)
+// checkClock returns CodeClock if this node's clock and the leader's clock differ too much for a new
+// SVID. has is the task's present SVID, or nil.
+//
+// Either clock may be the wrong one. To a node that is behind, the new SVID is not valid yet. Such a
+// node therefore renews only when the present SVID is about to become useless.
+func checkClock(req *api.IdentifyRequest, now time.Time, has *svid) error {
+	leader, third := time.Unix(0, req.TimeNs), time.Duration(req.TtlNs)/3
+	skew := now.Sub(leader)
+	if skew.Abs() <= warden.LeafBackdate {
+		return nil
 	}
-	if skew >= -warden.LeafBackdate && skew <= aheadMax {
+	if has != nil && skew.Abs() <= third && (skew > 0 || has.expires.Sub(leader) < third || !bytes.Equal(has.issuer, req.SignerKeyId)) {
 		return nil
 	}
 	// The text has no exact skew, because each change of a task's status goes into the log.
