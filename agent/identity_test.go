@@ -42,7 +42,7 @@ func (t *fakeTask) RenewIdentity(_ context.Context, files executor.IdentityFiles
 // withIdentity returns a cluster with one task that asks for an identity.
 func withIdentity(t *testing.T, image string) (c *cluster, web *api.Task) {
 	c = newCluster(t, func(c *cluster) []*api.Object {
-		c.node.Description = &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
+		c.node.HadIdentity, c.node.Description = true, &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
 		c.record = storetest.WithWorkloadCA(t, storetest.Cluster(warden.NewID()))
 		c.record.IdentityTtlNs = int64(warden.IdentityTTLMin)
 		web = c.task(image)

@@ -191,7 +191,7 @@ func newManager(t *testing.T, objects ...*api.Object) *manager {
 	}
 	m.store = storetest.New(t, append(objects,
 		store.Wrap(&api.Node{Id: m.nodeID, Hostname: "n", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER, LeafRole: api.Role_ROLE_WORKER,
-			Zone: "default", LeafZone: "default", KeyHash: make([]byte, 32), Availability: api.Availability_AVAILABILITY_ACTIVE,
+			Zone: "default", LeafZone: "default", HadIdentity: true, KeyHash: make([]byte, 32), Availability: api.Availability_AVAILABILITY_ACTIVE,
 			Description: &api.NodeDescription{Hostname: "n", ApplyVersion: warden.ApplyVersion}}),
 		store.Wrap(&api.Zone{Id: warden.NewID(), Name: "default"}))...)
 	m.Dispatcher = dispatcher.New(dispatcher.Config{

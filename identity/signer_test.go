@@ -48,7 +48,7 @@ func newWorld() *world {
 	c, _, err := clusterkeys.NewRecord(warden.NewID(), clusterkeys.Maker{Now: time.Now(), LeafTTL: warden.LeafTTLDefault})
 	must(c, err).TrustDomain = "example.org"
 	must(0, identity.Create(c, 10, time.Now()))
-	return &world{c, &api.Node{Id: "n", Zone: "pci"}, &api.Zone{Name: "pci"},
+	return &world{c, &api.Node{Id: "n", Zone: "pci", HadIdentity: true}, &api.Zone{Name: "pci"},
 		&api.Task{Id: "t", NodeId: "n", ServiceName: "Shop_db", DesiredState: api.TaskState_TASK_RUNNING, Spec: &api.TaskSpec{Zone: "pci", Identity: &api.TaskIdentity{}}},
 		&api.TaskKey{TaskId: "t", PublicKey: must(must(ca.NewKey()).Public().(*ecdsa.PublicKey).Bytes())}}
 }
@@ -97,6 +97,7 @@ func TestSignRefuses(t *testing.T) {
 		"no task":               {func(w *world) { w.task = nil }, warden.CodeForeign},
 		"a removed node":        {func(w *world) { w.node = nil }, warden.CodeForeign},
 		"no identity":           {func(w *world) { w.task.Spec.Identity = nil }, warden.CodeDenied},
+		"an unmarked node":      {func(w *world) { w.node.HadIdentity = false }, warden.CodeDenied},
 		"a stopping task":       {func(w *world) { w.task.DesiredState = api.TaskState_TASK_SHUTDOWN }, warden.CodeConflict},
 		"an ended task":         {func(w *world) { w.task.Status = &api.TaskStatus{State: api.TaskState_TASK_FAILED} }, warden.CodeConflict},
 		"another zone":          {func(w *world) { w.node.Zone = "dmz" }, warden.CodeConflict},
