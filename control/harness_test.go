@@ -31,6 +31,7 @@ type fake struct {
 	message  map[string]string
 	raft     map[string]string // a manager's part
 	waits    map[string]string // for an approval, at this address
+	svids    map[string]*api.IdentityState
 	silent   []string
 	stays    error                 // of CanRemoveManager
 	goes     func(id string) error // instead of stays
@@ -55,7 +56,7 @@ func (f *fake) NodeStates(ids []string) []*api.NodeState {
 	var out []*api.NodeState
 	for _, id := range ids {
 		l := f.liveness[id]
-		out = append(out, &api.NodeState{NodeId: id, Liveness: l, Reachable: l == api.Liveness_LIVENESS_READY, Message: f.message[id], Raft: f.raft[id], WaitsAt: f.waits[id]})
+		out = append(out, &api.NodeState{NodeId: id, Liveness: l, Reachable: l == api.Liveness_LIVENESS_READY, Message: f.message[id], Raft: f.raft[id], WaitsAt: f.waits[id], Identity: f.svids[id]})
 	}
 	return out
 }

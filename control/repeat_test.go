@@ -68,6 +68,8 @@ func TestLostReply(t *testing.T) {
 		{"RotateDEK", &api.RotateDEKRequest{}},
 		{"RequestIssuing", &api.RequestIssuingRequest{}},
 		{"RotateCA", &api.RotateCARequest{}},
+		{"RotateIdentity", &api.RotateIdentityRequest{}},
+		{"RotateIdentity", &api.RotateIdentityRequest{Compromised: true}},
 		{"RotateIssuing", &api.RotateIssuingRequest{}},
 		{"UpdateNode", &api.UpdateNodeRequest{Reference: "box", LabelsAdd: map[string]string{"a": "b"}, Role: api.Role_ROLE_MANAGER}},
 		{"UpdateNode", &api.UpdateNodeRequest{Reference: "box", LabelsRemove: []string{"a"}, Role: api.Role_ROLE_WORKER}},

@@ -97,6 +97,7 @@ func (z tenant) records() []store.Record {
 	web := &api.Service{Id: id(api.Kind_KIND_SERVICE, "web"), Meta: firstVersion(), SpecVersion: 2, Spec: z.spec(z.Zone+"-web", z.Zone),
 		Previous: &api.PreviousSpec{SpecVersion: 1, Spec: z.spec(z.Zone+"-web", z.Zone)}, UpdateStatus: &api.UpdateStatus{State: api.UpdateState_UPDATE_COMPLETED, Steady: true}}
 	web.Spec.Task.Secrets, web.Spec.Task.Configs = []*api.SecretReference{key}, []*api.SecretReference{conf}
+	web.Spec.Task.Identity = &api.TaskIdentity{}
 	storetest.Attach(web, net)
 	if z.Shares {
 		shared, _ := steadyFile(false, "shared", "")
@@ -194,12 +195,15 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 	}
 	all := []store.Record{c, m, alice, zone(warden.DefaultZone), steadyNetwork("shared", "a", "b", "x"),
 		&api.AddressBlock{Id: "0a00ff00", Meta: firstVersion(), Prefix: "10.0.255.0/24", NetworkId: steadyID(api.Kind_KIND_NETWORK, "shared")}}
-	f := &fake{liveness: map[string]api.Liveness{self: api.Liveness_LIVENESS_READY}, waits: map[string]string{}}
+	f := &fake{liveness: map[string]api.Liveness{self: api.Liveness_LIVENESS_READY}, waits: map[string]string{}, svids: map[string]*api.IdentityState{}}
 	for _, z := range tenants {
 		if z.Zone == "x" {
 			foreign = z.Value
 		}
 	}
+	outsider := strings.Replace(foreign, "sesame", "host", 1) // An auditor may see this text.
+	c.WorkloadCa = &api.WorkloadCA{Sequence: 1, Cert: []byte("workload"), SealedKey: []byte(foreign), OldCerts: [][]byte{[]byte("old")},
+		Rotation: &api.IdentityRotation{Reason: outsider, StepNs: 1}, Externals: []*api.ExternalIdentity{{Name: outsider, NotAfterNs: 1 << 62}}}
 	for _, file := range []struct {
 		config bool
 		name   string
@@ -217,6 +221,9 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 		if z.Nodes > 0 {
 			one := steadyID(api.Kind_KIND_NODE, z.Zone+"-one")
 			f.liveness[one], f.waits[one] = api.Liveness_LIVENESS_READY, "192.0.2.1"
+			if z.Broken {
+				f.svids[one] = &api.IdentityState{ExpiresNs: 1}
+			}
 		}
 		if z.Nodes > 1 {
 			f.liveness[steadyID(api.Kind_KIND_NODE, z.Zone+"-two")] = map[bool]api.Liveness{true: api.Liveness_LIVENESS_DOWN, false: api.Liveness_LIVENESS_READY}[z.Down]

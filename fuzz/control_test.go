@@ -454,6 +454,11 @@ func (c *controlled) wantHidden(k *call, reply proto.Message, views ...*store.Vi
 	}
 	secret := [][]byte{[]byte(hidden), controlBase().keyset}
 	for _, v := range views {
+		if w := v.Cluster().GetWorkloadCa(); w != nil {
+			if secret = append(secret, w.SealedKey); len(w.SealedNextKey) > 0 {
+				secret = append(secret, w.SealedNextKey)
+			}
+		}
 		for _, t := range v.Tokens() {
 			secret = append(secret, t.Key)
 		}
@@ -477,6 +482,9 @@ func (c *controlled) wantHidden(k *call, reply proto.Message, views ...*store.Vi
 func (c *controlled) wantSame(first, again *call) {
 	type indexed interface{ GetIndex() uint64 }
 	type versioned interface{ GetVersion() uint64 }
+	if first.method == "IssueIdentity" && first.err == nil && warden.CodeOf(again.err) == warden.CodeConflict {
+		return // The cluster keeps no copy of the certificate.
+	}
 	if first.err != nil || again.err != nil {
 		if warden.CodeOf(first.err) != warden.CodeOf(again.err) {
 			c.t.Fatalf("%s(%v) = %v, and made again = %v", first.method, first.req, first.err, again.err)

@@ -80,6 +80,9 @@ func init() {
 			return &api.AddBackupRecipientRequest{Key: []string{sshRecipient, "age1typo"}[c.in.pick(2)], Name: "safe", Replace: c.in.pick(2) == 1}
 		}, nil, never},
 		{1, "RemoveBackupRecipient", func(*controlled) proto.Message { return &api.ReferenceRequest{Reference: "safe"} }, nil, never},
+		{1, "IdentityStatus", func(*controlled) proto.Message { return &api.IdentityStatusRequest{} }, nil, always},
+		{1, "RotateIdentity", rotateIdentity, checkRotateIdentity, never},
+		{2, "IssueIdentity", issueIdentity, checkIssueIdentity, never},
 		{2, "UpdateZone", updateZone, nil, never},
 		{3, "CreateNetwork", createNetwork, checkCreateNetwork, never},
 		{2, "RemoveNetwork", reference(api.Kind_KIND_NETWORK), checkRemoved(api.Kind_KIND_NETWORK), mayRemoveNetwork},
@@ -719,6 +722,8 @@ func updateCluster(c *controlled) proto.Message {
 	r := &api.UpdateClusterRequest{LeafTtlNs: []int64{0, int64(warden.LeafTTLMin), int64(warden.LeafTTLMax), 0, 0, 1, -1, 1<<63 - 1}[c.in.pick(8)]}
 	if n := c.in.pick(4); n < 3 {
 		r.Autolock, r.UnlockRecipient = proto.Bool(n > 0), c.recipient()
+	} else {
+		r.TrustDomain, r.IdentityTtlNs = []string{"", "a.example", "b.example", "spiffe://"}[c.in.pick(4)], []int64{0, int64(time.Hour), -1}[c.in.pick(3)]
 	}
 	return r
 }

@@ -62,6 +62,8 @@ func FuzzPEMFile(f *testing.F) {
 				t.Fatalf("certificate %d is a duplicate", i)
 			}
 		}
+		csr, err := pemfile.Request(data)
+		check("Request", csr != nil, err)
 		key, err := pemfile.Key(data, func() ([]byte, error) { prompts++; return passphrase, nil })
 		check("Key", key != nil, err)
 		if prompts > 1 || !bytes.Equal(before, data) {

@@ -46,6 +46,7 @@ type fake struct {
 	drops    int      // how many answers of CreateZone are lost before the call has an effect
 	requests []string // the request IDs of CreateZone
 
+	electing  bool // the next call of IdentityStatus finds no leader
 	overtaken bool // somebody else unlocks the manager just before the call Unlock
 }
 
@@ -443,6 +444,11 @@ func (f *fake) RemoveNode(_ context.Context, r *api.RemoveNodeRequest) (*api.Rem
 func (f *fake) UpdateCluster(_ context.Context, r *api.UpdateClusterRequest) (*api.ChangeReply, error) {
 	if r.GetLeafTtlNs() > int64(warden.LeafTTLMax) {
 		return nil, api.Error(warden.Errorf(warden.CodeInvalid, "changing the cluster", "the life of certificates is over %s", warden.LeafTTLMax))
+	}
+	if r.GetTrustDomain() != "" {
+		f.mu.Lock()
+		f.cluster().TrustDomain, f.cluster().IdentityTtlNs = r.GetTrustDomain(), r.GetIdentityTtlNs()
+		f.mu.Unlock()
 	}
 	if r.Autolock == nil {
 		return f.change("cluster"), nil

@@ -263,7 +263,7 @@ func logEntries(l *sealedlog.Log) func(yield func(*raft.Log, error) bool) {
 
 // alwaysChange are the calls that succeed only where a command of theirs was committed.
 var alwaysChange = map[string]bool{"CreateToken": true, "CreateZone": true, "CreateService": true, "CreateSecret": true, "RotateSecret": true,
-	"RemoveZone": true, "RemoveService": true, "RemoveSecret": true, "RemoveNode": true, "RotateDEK": true, "RotateIssuing": true}
+	"RemoveZone": true, "RemoveService": true, "RemoveSecret": true, "RemoveNode": true, "RotateDEK": true, "RotateIssuing": true, "RotateIdentity": true}
 
 // wantResults: a manager's snapshot and log have, for each call that made something and was said to
 // be done, its request ID at the index that the reply named. The results in a snapshot are of the

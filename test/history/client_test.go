@@ -404,6 +404,11 @@ func (c *client) cluster(at *member) bool {
 			_, err := at.control.RotateIssuing(ctx, &api.RotateIssuingRequest{})
 			return err
 		})
+	case "rotate-identity": // Only a compromised CA is always replaced by a new one.
+		return change("cluster/workload-ca", call{Verb: what}, func(ctx context.Context) error {
+			_, err := at.control.RotateIdentity(ctx, &api.RotateIdentityRequest{Compromised: true})
+			return err
+		})
 	case "ttl":
 		ttl := leafTTLs[c.rand.IntN(len(leafTTLs))]
 		return change("cluster/ttl", call{Verb: what, Number: uint64(ttl)}, func(ctx context.Context) error {
@@ -430,6 +435,7 @@ func (c *client) readCluster(at *member) bool {
 	o := reply.Objects[0].GetCluster()
 	c.history.add(c.n, "cluster/lock", call{Verb: read}, began, result(lockState{o.Autolock, o.UnlockKeyId, o.DekGeneration}))
 	c.history.add(c.n, "cluster/issuing", call{Verb: read}, began, result(o.IssuingGeneration))
+	c.history.add(c.n, "cluster/workload-ca", call{Verb: read}, began, result(o.GetWorkloadCa().GetSequence()))
 	c.history.add(c.n, "cluster/ttl", call{Verb: read}, began, result(uint64(o.LeafTtlNs)))
 	return true
 }

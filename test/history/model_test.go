@@ -285,7 +285,8 @@ func lockModel(init lockState) porcupine.Model {
 }
 
 // issuingModel is the generation of the issuing CA: it never falls, each rotation raises it, and so
-// does the removal of a manager, which is written down nowhere.
+// does the removal of a manager, which is written down nowhere. The sequence of the workload CA
+// follows the same model.
 func issuingModel(init uint64) porcupine.Model {
 	m := model(init, func(s uint64, c call) (uint64, uint64, warden.Code) { return s + 1, 0, "" }, warden.CodeConflict)
 	step := m.Step

@@ -152,7 +152,7 @@ func (r *run) changeOfCluster(rand *mathrand.Rand) (what string) {
 	}
 	r.changed = time.Now()
 	if len(r.changes) == 0 {
-		r.changes = []string{"on", "rotate", "off", "rotate-dek", "rotate-issuing", "rotate-issuing", "ttl"}
+		r.changes = []string{"on", "rotate", "off", "rotate-dek", "rotate-issuing", "rotate-issuing", "ttl", "rotate-identity"}
 		rand.Shuffle(len(r.changes), func(i, j int) { r.changes[i], r.changes[j] = r.changes[j], r.changes[i] })
 	}
 	what, r.changes = r.changes[0], r.changes[1:]
@@ -374,6 +374,7 @@ func newRun(t *testing.T) *run {
 			c := reply.Objects[0].GetCluster()
 			h.object("cluster/lock", lockModel(lockState{DEK: c.DekGeneration}))
 			h.object("cluster/issuing", issuingModel(c.IssuingGeneration))
+			h.object("cluster/workload-ca", issuingModel(c.GetWorkloadCa().GetSequence()))
 			h.object("cluster/ttl", ttlModel(uint64(c.LeafTtlNs)))
 		}
 		return err
