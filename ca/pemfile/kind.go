@@ -59,7 +59,7 @@ func labelOf(der []byte) string {
 	starts := func(want ...asn1.Tag) bool { return len(tags) >= len(want) && slices.Equal(tags[:len(want)], want) }
 	switch {
 	case starts(asn1.SEQUENCE, asn1.SEQUENCE, asn1.BIT_STRING):
-		if _, err := x509.ParseCertificateRequest(der); err == nil {
+		if isRequest(der) {
 			return "CERTIFICATE REQUEST"
 		}
 		if _, err := x509.ParseRevocationList(der); err == nil {
@@ -82,6 +82,15 @@ func labelOf(der []byte) string {
 		return "PKCS7"
 	}
 	return ""
+}
+
+// isRequest reports whether der has the structure of a CSR, even with a key that crypto/x509 cannot
+// parse. The signed part of a CSR has a version, a subject, a key and attributes (RFC 2986, 4.1).
+func isRequest(der cryptobyte.String) bool {
+	var body, info cryptobyte.String
+	return der.ReadASN1(&body, asn1.SEQUENCE) && body.ReadASN1(&info, asn1.SEQUENCE) &&
+		info.SkipASN1(asn1.INTEGER) && info.SkipASN1(asn1.SEQUENCE) && info.SkipASN1(asn1.SEQUENCE) &&
+		info.PeekASN1Tag(asn1.Tag(0).ContextSpecific().Constructed())
 }
 
 func wrongKind(got, want kind) error {

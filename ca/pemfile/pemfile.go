@@ -60,7 +60,7 @@ func Request(data []byte) (*x509.CertificateRequest, error) {
 	}
 	csr, err := x509.ParseCertificateRequest(b.der)
 	if err != nil {
-		return nil, fail(warden.CodeInvalid, hintCopy, "%s is damaged or breaks the rules of PKCS#10", b)
+		return nil, fail(warden.CodeInvalid, "make a new request, for example with a P-256 key", "%s is damaged, or its type of key is not supported", b)
 	}
 	return csr, nil
 }

@@ -234,3 +234,24 @@ func TestSeal(t *testing.T) {
 	_, err = pemfile.Seal(cert, other, []byte(secret))
 	refused(t, err, "does not belong")
 }
+
+func TestRequest(t *testing.T) {
+	run := openssl(t)
+	run("ecparam -genkey -name secp256k1 -out rare")
+	const req = "req -new -subj /CN=a -key "
+	csr, key := run(req+"ec"), run("pkey -in ec")
+	for _, c := range []struct{ file, problem string }{
+		{run(req + "ec -outform DER"), ""},
+		{run(req + "ec -text -newhdr"), ""},
+		{key + csr + csr, ""},
+		{key, "contains a private key"},
+		{run("x509 -in crt -outform DER"), "contains a certificate,"},
+		{run(req + "rare -outform DER"), "type of key"},
+		{csr[:100], "cut off"},
+	} {
+		_, err := pemfile.Request([]byte(c.file))
+		if (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
+			t.Errorf("Request(%q) = %v, want %q", c.file, err, c.problem)
+		}
+	}
+}
