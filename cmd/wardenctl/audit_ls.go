@@ -248,7 +248,7 @@ func auditDetails(o *api.AuditObject, whole bool) string {
 			value = cmp.Or(strings.Join(o.Field("old_"+name), ","), "none") + "->" + value
 		case isOld:
 			name = f.GetName()
-		case !whole && o.GetChange() == "update" && name != "changed" && name != "variables" && name != "labels":
+		case !whole && o.GetChange() == "update" && name != "changed" && name != "variables" && name != "labels" && !strings.HasPrefix(name, "issued_"):
 			continue
 		}
 		if !whole && len(value) >= 25 && name != "hostname" {

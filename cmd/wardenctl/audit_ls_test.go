@@ -24,6 +24,7 @@ func TestAuditDetails(t *testing.T) {
 		{"update", "zone=pci replicas=3 ports=80 old_replicas=1 old_ports= old_secrets=a,b changed=replicas",
 			"replicas=1->3 ports=none->80 secrets=a,b->none changed=replicas", "zone=pci replicas=1->3 ports=none->80 secrets=a,b->none changed=replicas"},
 		{"remove", "node=" + id + " hostname=" + id, "removed node=" + id[:12] + " hostname=" + id, "removed node=" + id + " hostname=" + id},
+		{"update", "autolock=true issued_name=db", "issued_name=db", "autolock=true issued_name=db"},
 		{"", "old_time=then", "old_time=then", "old_time=then"},
 	} {
 		o := object(c.change, c.fields)
