@@ -55,7 +55,7 @@ With an overlap of up to a minute, the command waits until the old CA has left. 
 					_, err := fmt.Fprintf(c.stdout, "Created the workload CA of %s. `wardenctl identity bundle` prints its certificate.\n", clean(before.GetTrustDomain()))
 					return writeFailed(err)
 				}
-				if !cmd.Flags().Changed("timeout") && !detach { // The steps have their own deadlines.
+				if !cmd.Flags().Changed("timeout") && !detach { // Each step has a deadline.
 					ctx, d.patience = cmd.Context(), c.timeout
 				}
 				return c.followIdentityRotation(ctx, d, detach)
