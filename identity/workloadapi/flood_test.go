@@ -123,7 +123,7 @@ func TestFloodsHarmNoOtherTask(t *testing.T) {
 	}
 	n.start("silent")
 	for range 600 {
-		if c, err := net.Dial("unix", n.path("silent")); err == nil { // fails if the backlog is full
+		if c, err := net.Dial("unix", n.path("silent")); err == nil { // The backlog may be full.
 			defer c.Close()
 		}
 	}

@@ -88,7 +88,7 @@ func (l link) call(r *request, timeout time.Duration) (refusal, err error) {
 		raw, err := r.listener.SyscallConn()
 		fd := -1
 		if err != nil || raw.Control(func(own uintptr) { fd, err = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0) }) != nil {
-			return nil, nil // The task was dropped or has a newer socket, so another request follows.
+			return nil, nil // The socket was dropped or replaced, so another request follows.
 		}
 		if err != nil {
 			return nil, fmt.Errorf("duplicating a socket: %w", err)
