@@ -203,6 +203,8 @@ func TestCitedPagesExist(t *testing.T) {
 // TestNamedFilesExist wants each file and folder of the tree that a document names in quotes.
 func TestNamedFilesExist(t *testing.T) {
 	path := regexp.MustCompile("`([a-z]+/[A-Za-z0-9_./-]*)`")
+	// The state directory has a folder "identity" too.
+	state := regexp.MustCompile(`^identity/(node\.(key|crt)|[a-z]+\.json|unlock-shares|new-manager)$`)
 	for _, doc := range documents(t) {
 		for _, m := range path.FindAllStringSubmatch(document(t, doc), -1) {
 			top, _, _ := strings.Cut(m[1], "/")
@@ -210,7 +212,7 @@ func TestNamedFilesExist(t *testing.T) {
 			if info, err := os.Stat(top); err != nil || !info.IsDir() || top == "bin" {
 				continue // a file of a host, or one that the build makes
 			}
-			if _, err := os.Stat(name); err != nil {
+			if _, err := os.Stat(name); err != nil && !state.MatchString(name) {
 				t.Errorf("%s names %s, which does not exist", doc, name)
 			}
 		}
