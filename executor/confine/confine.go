@@ -16,6 +16,7 @@
 package confine
 
 import (
+	"runtime"
 	"slices"
 	"unsafe"
 
@@ -197,6 +198,9 @@ func program(rules []rule) []unix.SockFilter {
 //
 // Apply does nothing if ApplyForSetuid or the profile of SetuidProfile has installed the filter.
 func Apply() error {
+	// no_new_privs belongs to a thread, and the thread that installs the filter needs it.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 	if _, _, errno := unix.RawSyscall(unix.SYS_GETPGID, markValue, 0, 0); errno == markErrno {
 		return nil
 	}

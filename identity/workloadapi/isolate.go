@@ -25,7 +25,7 @@ const (
 // before the child has forbidden that. It stays in the daemon's cgroup, whose limit on swap thus
 // applies.
 func isolate() error {
-	runtime.LockOSThread() // confine.Apply must make its system calls on one thread
+	runtime.LockOSThread() // PR_SET_PDEATHSIG lasts only as long as its thread
 	debug.SetTraceback("none")
 	if err := unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{}); err != nil {
 		return fmt.Errorf("turning core files off: %w", err)
