@@ -1,6 +1,7 @@
 package clusterkeys
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -46,7 +47,7 @@ func (k *Keys) tendWorkloadCA(ctx context.Context, v *store.View, now time.Time)
 	}
 	_, err := k.cfg.Store.Propose(ctx, store.NamedCommand(action, k.system("identity"), store.Put(next, next.Meta.Version)))
 	if err == nil {
-		k.cfg.Logger.Info("added a workload CA to the trust bundle", "reason", next.WorkloadCa.GetRotation().GetReason())
+		k.cfg.Logger.Info("changed the workload CA", "action", action, "reason", cmp.Or(next.WorkloadCa.GetRotation().GetReason(), "a service asks for an identity"))
 	}
 	return err
 }
