@@ -31,6 +31,8 @@ func CheckIdentity(serviceName string, s Spec) error {
 	case max(id.UID, id.GID) >= idsMax:
 		return warden.Hint(invalid("the identity's files have the uid or gid %d: tasks only have ids below %d", max(id.UID, id.GID), idsMax),
 			"leave out uid and gid: the files then belong to the user with which the program starts")
+	case len(s.Env) >= warden.EnvMax:
+		return tooLarge("a task with an identity has at most %d environment variables, because the node adds SPIFFE_ENDPOINT_SOCKET", warden.EnvMax-1)
 	case id.Mode > 0o777:
 		return warden.Hint(invalid("mode %#o of the identity's key has more than the permission bits 0777", id.Mode), "write a mode such as 0440")
 	case id.Signal != "" && SignalNumber(id.Signal) == 0:

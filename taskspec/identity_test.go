@@ -82,6 +82,10 @@ func TestCheckIdentity(t *testing.T) {
 	} {
 		wantRefusal(t, fmt.Sprintf("CheckIdentity(%v)", id), taskspec.CheckIdentity("web", taskspec.Spec{Identity: &id}), want)
 	}
+	for n, want := range map[int]string{warden.EnvMax - 1: "", warden.EnvMax: "the node adds"} {
+		s := taskspec.Spec{Identity: &taskspec.Identity{}, Program: taskspec.Program{Env: make([]string, n)}}
+		wantRefusal(t, fmt.Sprintf("CheckIdentity(%d variables)", n), taskspec.CheckIdentity("web", s), want)
+	}
 	for target, want := range map[string]string{"/run/identity": "is for", "/run/identity/key.pem": "is for", "/run/identity2": ""} {
 		file := []taskspec.File{{Target: target}}
 		for _, s := range []taskspec.Spec{{Files: file}, {Configs: file}, {Program: taskspec.Program{Mounts: []taskspec.Mount{{Target: target}}}}} {
