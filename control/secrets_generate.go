@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"slices"
 
 	"warden"
 	"warden/api"
@@ -26,7 +27,7 @@ func checkSource(op string, kind api.Kind, data []byte, asked *api.SecretRecipe)
 // newValue returns the value for the current version of next, and sets next.Recipe to match. The
 // value is generated if asked is set, and is a copy of data otherwise. The caller wipes the value.
 func newValue(v *store.View, op string, next *api.Secret, data []byte, asked *api.SecretRecipe) (_ []byte, err error) {
-	switch whole := v.Whole(); {
+	switch {
 	case asked == nil:
 		next.Recipe = nil
 		return bytes.Clone(data), nil
@@ -35,7 +36,7 @@ func newValue(v *store.View, op string, next *api.Secret, data []byte, asked *ap
 	case next.TemplateDriver != "":
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a template cannot be generated"),
 			"generate a secret of its own, and insert that secret into the template with {{secret \"NAME\"}}")
-	case whole.ManagerEvicted() > whole.Cluster().GetRotatedIndex():
+	case evictionPending(v.Whole()):
 		// The keyset is replaced only after the manager has left raft. Until then, that manager
 		// might receive the value, and could open it.
 		return nil, warden.Hint(warden.Errorf(warden.CodeConflict, op, "a removed manager still knows the key that would seal the value"),
@@ -45,4 +46,12 @@ func newValue(v *store.View, op string, next *api.Secret, data []byte, asked *ap
 		return nil, warden.Wrap(op, err)
 	}
 	return recipe.Generate(next.Recipe), nil
+}
+
+// evictionPending reports whether the keys that an evicted manager knows are still in use. A manager
+// that a recovery has left behind does not count, because that manager has left raft already.
+func evictionPending(v *store.View) bool {
+	return slices.ContainsFunc(v.Tombstones(), func(t *api.Tombstone) bool {
+		return t.WasManager && !t.LeftBehind && t.GetMeta().GetIndex() > v.Cluster().GetRotatedIndex()
+	})
 }

@@ -82,6 +82,9 @@ func nameOf(secret *api.Secret) string {
 // rotation returns the step that gives a secret a new value.
 func (s *scene) rotation(secret *api.Secret) step {
 	st := s.step("Give it the value in FILE", "secret rotate %s FILE", reference(secret.GetName(), secret.GetId()))
+	if secret.GetRecipe() != nil {
+		st = s.step("Generate a new value", "secret rotate %s --generate", reference(secret.GetName(), secret.GetId()))
+	}
 	if login := secret.GetLogin(); login != nil {
 		st = s.step("Change the password at "+login.GetRegistry()+", then store the new one", "registry login --username USER %s", login.GetRegistry())
 	}

@@ -78,6 +78,9 @@ func removeNodes(c *cli, cmd *cobra.Command, args []string, f *removeFlags) erro
 	if !f.rotate || len(evicted) == 0 {
 		return err
 	}
+	if err != nil {
+		c.warn("a node that was not removed may get the new values, so its removal needs --rotate too")
+	}
 	return join(err, rotateSeen(c, cmd, evicted, f.generate))
 }
 

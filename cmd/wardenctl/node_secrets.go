@@ -52,7 +52,7 @@ func mayRotateUnasked(c *cli, cmd *cobra.Command) error {
 func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, generate bool) error {
 	secrets, err := allSecrets(c, cmd)
 	if err != nil {
-		return leftToDo(err, "the nodes were removed, but no secret has a new value yet: run `wardenctl secret rotate NAME FILE` for each secret listed above")
+		return leftToDo(err, "the nodes were removed, but no secret has a new value yet: run `wardenctl secret rotate NAME FILE` for each secret listed above, with --generate in place of FILE for a generated secret")
 	}
 	seen := clusterhealth.SeenBy(evicted, secrets)
 	if len(seen) == 0 {
@@ -86,6 +86,11 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 			continue
 		}
 		value, random, err := newValue(c, cmd.Context(), name, generate)
+		if random && s.Secret.GetTemplateDriver() != "" {
+			failed = append(failed, warden.Hint(warden.Errorf(warden.CodeDenied, "", "secret %s is a template, which a random value would destroy", name),
+				fmt.Sprintf("if the text around its placeholders is confidential, run `wardenctl secret rotate %s FILE`", name)))
+			continue
+		}
 		if err == nil {
 			err = rotateOne(c, cmd, &api.RotateSecretRequest{Reference: name, Data: value})
 			clear(value)

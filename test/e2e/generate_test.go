@@ -65,6 +65,14 @@ func TestGeneratedSecret(t *testing.T) {
 	testcluster.AwaitOutput(t, m, `secret_version=4 generated=true`, "audit", "ls")
 	testcluster.AwaitOutput(t, m, `"generated"`, "audit", "export")
 	testcluster.AwaitOutput(t, m, `secret`, "events", "--since", "1h", "--until", "0s")
+
+	m.CtlIn(`db://{{secret "db"}}`, "secret", "create", "--template-driver", "golang", "url", "-")
+	m.Ctl("service", "create", "--name", "templated", "--secret", "db", "--secret", "url", "host", "sleep", "1000")
+	testcluster.AwaitRunning(t, m, "templated", 1)
+	out, stderr, _ = m.Try("node", "rm", "--compromised", "--rotate", "--generate", "w2", "mistyped")
+	if strings.Contains(out, "url: ") || !strings.Contains(stderr, "url is a template") || !strings.Contains(stderr, "its removal needs --rotate too") {
+		t.Errorf("the removal with --generate says\n%s%s\nwant the template kept, and a warning about the node that stays", out, stderr)
+	}
 	said := c.Said()
 	for i, value := range values {
 		if strings.Contains(said, value) {
