@@ -158,45 +158,50 @@ func (t *task) resumeIdentity(ctx context.Context) error {
 // followIdentity gives the running task each new SVID and bundle, until ctx ends. A task that is
 // stopping still gets new bundles.
 func (t *task) followIdentity(ctx context.Context) {
-	if t.unresumed {
-		t.insist(ctx, "taking over the identity of a task", func() error { return t.noteIdentity(ctx, t.resumeIdentity(ctx)) })
-	}
-	id := t.keptIdentity()
 	holder, ok := t.exec.(executor.Identified)
-	if id == nil || !ok {
-		return
-	}
-	give := func(files executor.IdentityFiles) error {
-		t.a.mu.Lock()
-		signal := t.record.GetSpec().GetIdentity().GetSignal()
-		t.a.mu.Unlock()
-		// Both calls run, so that trouble with one way does not hold up the other.
-		return cmp.Or(t.a.cfg.WorkloadAPI.Update(ctx, t.id, files), holder.RenewIdentity(ctx, files, signal))
-	}
-	for {
+	for ok {
+		t.insist(ctx, "giving a task its new SVID or trust bundle", func() error { return t.renewIdentity(ctx, holder) })
+		id := t.keptIdentity()
+		if id == nil {
+			return
+		}
 		select {
 		case <-id.News():
 		case <-ctx.Done():
 			return
 		}
-		t.insist(ctx, "giving a task its new SVID or trust bundle", func() error {
-			err := id.Deliver(give)
-			_, trouble := id.State()
-			_ = t.noteIdentity(ctx, cmp.Or(err, trouble))
-			return err
-		})
 	}
 }
 
-// noteIdentity puts the trouble, which may be nil, into the task's status, and returns it.
-func (t *task) noteIdentity(ctx context.Context, trouble error) error {
+// renewIdentity gives the task its newest files, and puts any trouble into the task's status. It
+// returns the errors that a retry may mend.
+func (t *task) renewIdentity(ctx context.Context, holder executor.Identified) error {
+	var err, trouble error
+	if t.unresumed {
+		err = t.resumeIdentity(ctx)
+		t.unresumed = err != nil
+	}
+	if id := t.keptIdentity(); id != nil {
+		err = cmp.Or(err, id.Deliver(func(files executor.IdentityFiles) error {
+			t.a.mu.Lock()
+			signal := t.record.GetSpec().GetIdentity().GetSignal()
+			t.a.mu.Unlock()
+			// Both calls run, so that trouble with the socket does not hold up the files.
+			return cmp.Or(t.a.cfg.WorkloadAPI.Update(ctx, t.id, files), holder.RenewIdentity(ctx, files, signal))
+		}))
+		_, trouble = id.State()
+	}
+	text := ""
+	if trouble = cmp.Or(err, trouble); trouble != nil && ctx.Err() == nil {
+		text = reportable("its identity is not renewed: " + trouble.Error())
+	}
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()
-	if t.unrenewed = ""; trouble != nil && ctx.Err() == nil {
-		t.unrenewed = reportable("its identity is not renewed: " + trouble.Error())
+	if text != t.unrenewed {
+		t.unrenewed = text
+		t.retell()
 	}
-	t.retell()
-	return trouble
+	return err
 }
 
 // dropIdentity wipes this daemon's copies of the task's key, and closes the task's socket.

@@ -152,3 +152,25 @@ func TestATaskWithoutFilesHoldsNoRotationUp(t *testing.T) {
 		c.await("the confirmation for an adopted task", c.confirmed)
 	})
 }
+
+// A task can make each write to its folder fail, for example by renaming /run.
+func TestAJammedTaskHoldsARotationUpOnlyBriefly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, web := withIdentity(t, "host")
+		stop := c.run()
+		c.awaitState(web.Id, api.TaskState_TASK_RUNNING)
+		task := c.exec.task(web.Id)
+		c.exec.mu.Lock()
+		task.jammed = errors.New("jammed")
+		c.exec.mu.Unlock()
+		c.announce()
+		for _, daemon := range []string{"first", "next"} {
+			if time.Sleep(70 * time.Second); !c.confirmed() || c.store.View().Task(web.Id).Status.Error == "" {
+				t.Errorf("the %s daemon has not confirmed the bundle, or hides the task's trouble", daemon)
+			}
+			stop()
+			c.agent = c.newAgent()
+			stop = c.runAgent()
+		}
+	})
+}

@@ -46,7 +46,7 @@ type task struct {
 	beginOnce, exitOnce sync.Once // close begun and exited
 
 	inputEnded atomic.Bool // a client has ended the program's input; see onlyInput
-	unresumed  bool        // resumeIdentity has failed; set before live runs
+	unresumed  bool        // resumeIdentity has failed; followIdentity tries again
 
 	// The fields below are guarded by Agent.mu.
 	record             *api.Task       // nil for an adopted task until a manager assigns it

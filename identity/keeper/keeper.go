@@ -4,7 +4,8 @@
 // Invariants:
 //   - Each SVID has a key of its own, which is made here. Only the public half goes to a manager.
 //   - A task's files always have a key and an SVID that belong together.
-//   - The node is settled only when the caller has delivered the newest files to every task.
+//   - The node is settled only when the caller has delivered the newest files to every task, or has
+//     failed to do so for deliveryPatience.
 package keeper
 
 import (

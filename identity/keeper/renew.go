@@ -75,7 +75,7 @@ func (t *Task) review(req *api.IdentifyRequest, reply *api.IdentifyReply, now ti
 		if t.trouble = nil; t.wanted {
 			reply.DueNs = earlier(reply.DueNs, due)
 		}
-		reply.Settled = reply.Settled && (t.svid == nil || bytes.Equal(t.svid.issuer, req.SignerKeyId) && !t.outdated())
+		reply.Settled = reply.Settled && (t.svid == nil || bytes.Equal(t.svid.issuer, req.SignerKeyId) && !t.awaited())
 		return nil
 	}
 	reply.Settled = false

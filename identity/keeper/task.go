@@ -10,6 +10,10 @@ import (
 	"warden/internal/sensitive"
 )
 
+// deliveryPatience is how long a task whose files cannot be replaced keeps its node unsettled. A task
+// can cause that failure itself, and must not hold up the rotation of the whole cluster.
+const deliveryPatience = time.Minute
+
 // Task is the identity of one task. Only one goroutine at a time may call First and Deliver.
 type Task struct {
 	k    *Keeper
@@ -23,6 +27,7 @@ type Task struct {
 	given   files     // what the task has; zero before First or Resume
 	trouble error     // why the task does not get the SVID that is due
 	told    error     // the value of trouble when news was last signalled
+	failing time.Time // since when each delivery has failed, or zero
 	retry   time.Time // no key is sent before this time
 }
 
@@ -114,13 +119,15 @@ func (t *Task) Deliver(give func(executor.IdentityFiles) error) error {
 	contents := next.contents()
 	t.k.mu.Unlock()
 	defer contents.Key.Wipe()
-	if err := give(contents); err != nil {
-		return err
-	}
+	err := give(contents)
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
-	t.given = next
-	return nil
+	if err == nil {
+		t.given, t.failing = next, time.Time{}
+	} else if t.failing.IsZero() {
+		t.failing = time.Now()
+	}
+	return err
 }
 
 // deliverable reports whether newer files exist than those that the task has. A new bundle waits
@@ -129,8 +136,12 @@ func (t *Task) deliverable() bool {
 	return t.svid != nil && t.k.bundle != nil && t.pending == nil && (t.given.svid != t.svid || !bytes.Equal(t.given.bundle, t.k.bundle))
 }
 
-// outdated is like deliverable, but false for a task that has yet to take its first files.
-func (t *Task) outdated() bool { return (t.adopted || t.given.svid != nil) && t.deliverable() }
+// awaited reports whether the node must deliver files to the task before the node is settled. A task
+// that has yet to take its first files will take the newest ones.
+func (t *Task) awaited() bool {
+	givenUp := !t.failing.IsZero() && time.Since(t.failing) > deliveryPatience
+	return (t.adopted || t.given.svid != nil) && t.deliverable() && !givenUp
+}
 
 // wake signals news if there is any. The caller holds Keeper.mu.
 func (t *Task) wake() {
