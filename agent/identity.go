@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"warden"
@@ -120,13 +121,34 @@ func (t *task) addIdentity(spec *executor.Spec, record *api.Task) (wipe func(), 
 
 // resumeIdentities takes over the identities of the adopted tasks. It needs no manager, and ends
 // before the first session, so that a restart of the daemon renews no SVID.
-func (a *Agent) resumeIdentities(ctx context.Context) {
+func (a *Agent) resumeIdentities(ctx context.Context) (adopted []*task) {
 	a.mu.Lock()
-	adopted := slices.DeleteFunc(slices.Collect(maps.Values(a.tasks)), func(t *task) bool { return t.exec == nil })
+	adopted = slices.DeleteFunc(slices.Collect(maps.Values(a.tasks)), func(t *task) bool { return t.exec == nil })
 	a.mu.Unlock()
 	for _, t := range adopted {
 		t.unresumed = t.resumeIdentity(ctx) != nil // followIdentity tries again, and logs the error
 	}
+	return adopted
+}
+
+// ServeIdentities serves the Workload API to the running tasks until ctx ends, and leaves the tasks
+// alone otherwise. A locked manager calls it in place of Run.
+func (a *Agent) ServeIdentities(ctx context.Context) error {
+	if err := a.adopt(ctx); err != nil {
+		return err
+	}
+	defer a.cfg.WorkloadAPI.Close()
+	var served sync.WaitGroup
+	for _, t := range a.resumeIdentities(ctx) {
+		if t.keptIdentity() != nil {
+			served.Go(func() { // ends with the task or with ctx
+				_, _ = t.exec.Wait(ctx)
+				t.dropIdentity()
+			})
+		}
+	}
+	served.Wait()
+	return nil
 }
 
 // resumeIdentity reads the files of an adopted task, and serves the task's socket again.

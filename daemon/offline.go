@@ -16,6 +16,7 @@ import (
 
 	"warden/agent"
 	"warden/autolock"
+	"warden/identity/workloadapi"
 	"warden/internal/durable"
 )
 
@@ -200,8 +201,8 @@ func (o *offline) save() {
 	o.mu.Unlock()
 }
 
-// guardTasks ends the tasks of a locked manager when the offline limit runs out. It starts an agent
-// only at that moment, so that nothing touches the tasks before.
+// guardTasks ends the tasks of a locked manager when the offline limit runs out. It runs an agent
+// only at that moment. Until then, the tasks only get the Workload API, which needs no key.
 func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -212,6 +213,7 @@ func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 	offline := d.openOffline()
 	a := agent.New(agent.Config{
 		NodeID: kf.NodeID, ClusterID: kf.ClusterID, Executor: d.cfg.Executor, Network: network, Offline: offline, Logger: d.logger.With("part", "agent"),
+		WorkloadAPI: workloadapi.New(d.logger.With("part", "workload-api")),
 		// The agent only wipes the view of the zone, so the zone does not matter.
 		ReadAPI: d.newReadAPI(kf.NodeID, kf.ClusterID), Zone: func() string { return "" },
 		// A locked manager has no key to dial with.
@@ -222,7 +224,16 @@ func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 	})
 	go func() {
 		defer close(done)
-		if offline.Await(ctx, nil) == nil {
+		var serving sync.WaitGroup
+		before, reached := context.WithCancel(ctx)
+		serving.Go(func() {
+			if err := a.ServeIdentities(before); err != nil && before.Err() == nil {
+				d.logger.Warn("failed to serve the Workload API while this manager is locked", "error", err)
+			}
+		})
+		cut := offline.Await(ctx, nil)
+		reached()
+		if serving.Wait(); cut == nil {
 			return
 		}
 		if err := a.Run(ctx); err != nil && ctx.Err() == nil {

@@ -252,3 +252,19 @@ func TestWorkloadAPI(t *testing.T) {
 		return nil
 	})
 }
+
+func TestALockedManagerServesTheWorkloadAPI(t *testing.T) {
+	t.Parallel()
+	testcluster.Root(t)
+	m, mark := testcluster.New(t).Host("m1"), fmt.Sprintf("1000.%d", time.Now().UnixNano())
+	key := regexp.MustCompile(`WDNKEY-\S+`).FindString(m.Ctl("swarm", "init", "--autolock", "--availability", "active"))
+	m.Ctl("service", "create", "--name", "app", "--identity", "host", "sleep", mark)
+	testcluster.AwaitRunning(t, m, "app", 1)
+	task := mtlsClient{t: t, pid: awaitPids(t, mark, 1)[0]}
+	m.Kill()
+	m.Start()
+	task.awaitAPI(1)
+	m.CtlIn(key, "swarm", "unlock")
+	testcluster.AwaitSuccess(t, m, "identity", "rotate")
+	task.awaitAPI(2)
+}
