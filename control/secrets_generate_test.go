@@ -118,3 +118,11 @@ func TestNoValueIsGeneratedUnderTheKeyOfARemovedManager(t *testing.T) {
 	}
 	do[*api.ChangeReply](t, w.Server, "CreateSecret", request)
 }
+
+// After a recovery, the keys are rotated only when all nodes are back, which can take minutes.
+func TestValuesAreGeneratedRightAfterARecovery(t *testing.T) {
+	lost := storetest.Manager(warden.NewID())
+	w := newWorld(t, lost)
+	storetest.Propose(t, w.store, store.Put(&api.Tombstone{Id: lost.Id, Hostname: lost.Hostname, Role: lost.Role, LeftBehind: true}, 0), store.Delete(w.store.View().Node(lost.Id)))
+	do[*api.ChangeReply](t, w.Server, "CreateSecret", &api.CreateSecretRequest{Name: "db", Generate: &api.SecretRecipe{}})
+}
