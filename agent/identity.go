@@ -66,8 +66,8 @@ func (t *task) wantIdentity() {
 }
 
 // awaitIdentity waits for the first SVID of a task that asks for one. It returns false if the task
-// is told to stop, if ctx ends, or if it has failed the task because of a wrong clock. Another node
-// may then run the task.
+// is told to stop, if ctx ends, or if a wrong clock has made the task fail. Another node may then
+// run a replacement.
 func (t *task) awaitIdentity(ctx context.Context) bool {
 	id := t.keptIdentity()
 	if id == nil {
@@ -79,7 +79,7 @@ func (t *task) awaitIdentity(ctx context.Context) bool {
 		case ready:
 			return true
 		case warden.CodeOf(trouble) == warden.CodeClock && time.Since(began) >= clockPatience:
-			t.set(api.TaskState_TASK_FAILED, "could not be started", "it gets no certificate: "+trouble.Error())
+			t.set(api.TaskState_TASK_FAILED, "could not be started", "the task cannot get a certificate: "+trouble.Error())
 			return false
 		case trouble != nil:
 			t.a.cfg.Logger.Warn("task waits for its SVID", "task_id", t.id, "error", trouble)

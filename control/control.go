@@ -96,8 +96,8 @@ type Config struct {
 	// DockerPort returns where this manager serves Docker's API over TLS, or "". anchor is the
 	// user's own CA that has signed the port's certificate, in DER, or nil. The field may be nil.
 	DockerPort func() (address string, anchor []byte)
-	// TendWorkloadCA starts the rotation of the workload CA that a removed node calls for. The field
-	// may be nil.
+	// TendWorkloadCA starts the rotation of the workload CA that a removed node calls for. The
+	// field may be nil.
 	TendWorkloadCA func(context.Context) error
 	// Audit may be left empty.
 	Audit AuditConfig

@@ -20,10 +20,10 @@ func (s *call) afterIdentities(ctx context.Context, reply *api.RemoveNodeReply) 
 		reply.Todo = append(reply.Todo, "check with `wardenctl identity status` that the workload CA is being replaced: the leader keeps trying after this error: "+err.Error())
 	} else if overlap := time.Duration(s.cfg.Store.View().Cluster().GetWorkloadCa().GetRotation().GetOverlapNs()); overlap > 0 {
 		reply.Done = append(reply.Done, "began to replace the workload CA, whose key the node knows. The old CA stays trusted for "+warden.FormatSpan(overlap)+
-			"; `wardenctl identity rotate --overlap 0` ends that sooner")
+			"; `wardenctl identity rotate --overlap 0` removes the old CA sooner")
 	} else {
-		reply.Done = append(reply.Done, "began to replace the workload CA without an overlap. The node's SVIDs count until `wardenctl identity status` shows that the rotation has ended")
+		reply.Done = append(reply.Done, "began to replace the workload CA without an overlap. The node's SVIDs stay valid until `wardenctl identity status` shows that the rotation has ended")
 	}
-	reply.Todo = append(reply.Todo, "give the output of `wardenctl identity bundle` to all outside the cluster who trust its tasks, now and again when the rotation has ended. "+
+	reply.Todo = append(reply.Todo, "give the output of `wardenctl identity bundle` to every outside program that trusts the cluster's tasks, now and again when the rotation has ended. "+
 		"Each host with a certificate from `wardenctl identity issue` needs a new one")
 }

@@ -35,7 +35,7 @@ func newValue(v *store.View, op string, next *api.Secret, data []byte, asked *ap
 		return nil, upgradeFirst(op, "older managers cannot generate secrets")
 	case next.TemplateDriver != "":
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a template cannot be generated"),
-			"generate a secret of its own, and insert that secret into the template with {{secret \"NAME\"}}")
+			"generate a separate secret, and insert that secret into the template with {{secret \"NAME\"}}")
 	case evictionPending(v.Whole()):
 		// The keyset is replaced only after the manager has left raft. Until then, that manager
 		// might receive the value, and could open it.
@@ -48,8 +48,9 @@ func newValue(v *store.View, op string, next *api.Secret, data []byte, asked *ap
 	return recipe.Generate(next.Recipe), nil
 }
 
-// evictionPending reports whether the keys that an evicted manager knows are still in use. A manager
-// that a recovery has left behind does not count, because that manager has left raft already.
+// evictionPending reports whether the keys that an evicted manager knows are still in use. A
+// manager that a recovery has left behind does not count, because that manager has left raft
+// already.
 func evictionPending(v *store.View) bool {
 	return slices.ContainsFunc(v.Tombstones(), func(t *api.Tombstone) bool {
 		return t.WasManager && !t.LeftBehind && t.GetMeta().GetIndex() > v.Cluster().GetRotatedIndex()

@@ -64,8 +64,8 @@ type Peer struct {
 	Up func()
 }
 
-// Config holds the dependencies of a Dispatcher. All fields but Cloned, States, Now and CatchUp are required.
-// The functions must be safe for concurrent use.
+// Config holds the dependencies of a Dispatcher. All fields but Cloned, States, Now and CatchUp are
+// required. The functions must be safe for concurrent use.
 type Config struct {
 	NodeID string // this manager's node ID
 	Store  interface {

@@ -21,7 +21,7 @@ const (
 	// identifyPauseMax.
 	identifyPauseMin = 50 * time.Millisecond
 	identifyPauseMax = 2 * time.Second
-	// identifyPeriod is the longest time without a call. A clock may be set meanwhile.
+	// identifyPeriod is the longest time without a call, so that a change of a clock is noticed.
 	identifyPeriod = time.Minute
 )
 

@@ -21,7 +21,7 @@ import (
 const externalsBytesMax = warden.CommandBytes / 4
 
 // IssueExternal signs a certificate for a host outside the cluster, and records it in c. It creates
-// the workload CA if c has none; see Rotate for index.
+// the workload CA if c has none; see Create for index.
 //
 // The newest CA signs, even before that CA signs for tasks. A host can thus get the new bundle and
 // its new certificate together, during the overlap of a rotation.

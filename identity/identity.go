@@ -2,7 +2,8 @@
 // gets, signs SVIDs, and takes the workload CA through the steps of a rotation.
 //
 // The package reads no clock and does no I/O. A function that changes the cluster's record leaves
-// the commit to its caller. Package dispatcher talks to nodes, and identity/keeper is their side.
+// the commit to its caller. Package dispatcher talks to nodes, and identity/keeper is the nodes'
+// side.
 //
 // Invariants:
 //   - Every name in a task's SVID comes from the task's record, never from its node.

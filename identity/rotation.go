@@ -10,20 +10,21 @@ import (
 )
 
 const (
-	// reloadTime is how long a step waits after the last node has confirmed it. A node confirms when
-	// it has sent the signals, and the programs have yet to load their files then.
+	// reloadTime is how long a step waits after the last node has confirmed it. A node confirms
+	// when it has sent the signals, which is before the programs have loaded their files.
 	reloadTime = 2 * time.Second
 	// lingerMax limits how long an old CA stays for programs that look at their files only now and
-	// then. The CA stays no longer than the overlap was.
+	// then. A shorter overlap shortens this time too.
 	lingerMax = 10 * time.Minute
-	// compromisedPatience is how long each step of an urgent rotation waits for late nodes.
+	// compromisedPatience is how long each step waits for late nodes after a compromise. A new
+	// leader waits at least this long for late nodes in any rotation.
 	compromisedPatience = time.Minute
 	// ageOverlap is long, because no operator expects the rotation that a CA's age starts.
 	ageOverlap = 30 * 24 * time.Hour
 )
 
-// Create gives c a new workload CA in place of all that c has. index is the raft index of the state
-// from which c was read.
+// Create gives c a new workload CA in place of all its earlier workload CAs. index is the raft
+// index of the state from which c was read.
 func Create(c *api.Cluster, index uint64, now time.Time) error {
 	cert, sealed, err := newCA(c, now)
 	if err != nil {
@@ -38,7 +39,8 @@ func Create(c *api.Cluster, index uint64, now time.Time) error {
 // Rotate starts the rotation that an operator asks for, or calls Create if c has no workload CA.
 //
 // If a next CA is in the bundle already, outsiders may have fetched it. Rotate then keeps that CA
-// and only sets its overlap, counted from now, unless r.Compromised is set.
+// and only sets its overlap, counted from now, unless r.Compromised is set. A rotation that is
+// marked as compromised never gets an overlap.
 func Rotate(c *api.Cluster, r *api.IdentityRotation, index uint64, now time.Time) error {
 	switch w, overlap := c.WorkloadCa, time.Duration(r.GetOverlapNs()); {
 	case overlap < 0 || overlap > warden.IdentityOverlapMax:
@@ -55,8 +57,9 @@ func Rotate(c *api.Cluster, r *api.IdentityRotation, index uint64, now time.Time
 }
 
 // announce takes the first step of a rotation: a new CA enters the bundle, in place of any other
-// next CA. If outside hosts have certificates from that other CA, the CA stays as an old one. A
-// rotation that interrupts an urgent one is urgent too.
+// next CA. If outside hosts have certificates from that other CA, that CA stays as an old one,
+// unless r.Compromised is set. A rotation inherits Compromised from the rotation that it
+// interrupts.
 func announce(c *api.Cluster, r *api.IdentityRotation, now time.Time) (err error) {
 	w := c.WorkloadCa
 	if !r.Compromised && signedForOutsiders(w, w.NextCert) {
@@ -105,8 +108,9 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 	return r
 }
 
-// Start starts the rotation that Due has returned for the removed nodes of the state with this raft
-// index. A stolen worker has nothing from a next CA, so its removal only ends that CA's overlap.
+// Start starts the rotation r that Due has returned. index is the raft index of the state from
+// which c and removed were read. A next CA has signed no SVID for a stolen worker, so the worker's
+// removal keeps that CA and only ends the overlap.
 func Start(c *api.Cluster, r *api.IdentityRotation, removed []*api.Tombstone, index uint64, now time.Time) error {
 	w := c.WorkloadCa
 	keyKnown := slices.ContainsFunc(removed, func(t *api.Tombstone) bool { return t.GetWasManager() && t.GetMeta().GetIndex() > w.RemovalsIndex })

@@ -94,7 +94,7 @@ func (s *Signer) Sign(v Records, nodeID string, k *api.TaskKey, now time.Time) (
 		return nil, warden.Errorf(warden.CodeForeign, op, "node %s has no such task", nodeID)
 	case task.GetSpec().GetIdentity() == nil:
 		return nil, warden.Errorf(warden.CodeDenied, op, "the task has no identity")
-	// Without the mark, the removal of the node would start no rotation.
+	// Without HadIdentity, the removal of the node would start no rotation.
 	case !node.GetHadIdentity():
 		return nil, warden.Errorf(warden.CodeDenied, op, "the task was placed before all managers were upgraded: replace it with `wardenctl service update --force`")
 	// The desired state counts too, because only the node reports that a task has ended.

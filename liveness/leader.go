@@ -176,7 +176,8 @@ func (l *Leader) Describe(s *api.NodeState) {
 	s.Liveness = l.Liveness(s.NodeId)
 	if c, ok := l.Claim(s.NodeId); ok {
 		s.SessionManager, s.SeenNs, s.RenewError = c.Manager, c.Seen.UnixNano(), c.RenewError
-		if s.Liveness != api.Liveness_LIVENESS_DOWN { // The tasks of a node that is down are given up.
+		// The tasks of a node that is down are given up.
+		if s.Liveness != api.Liveness_LIVENESS_DOWN {
 			s.Identity = c.Identity
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // tendWorkloadCA runs while this manager leads. It creates the workload CA and starts its rotations
-// when they are due. It looks after each change that can matter, and once a minute.
+// when they are due. It checks the state after each relevant change, and once a minute.
 func (m *Manager) tendWorkloadCA(ctx context.Context) {
 	w := m.store.Watch(api.Kind_KIND_CLUSTER, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_SERVICE)
 	defer w.Close()
@@ -92,8 +92,9 @@ func (m *Manager) takeStep(ctx context.Context, step *confirmations, led time.Du
 	return err
 }
 
-// confirmations tracks which nodes have yet to confirm one step of a rotation. A task that is placed
-// after the step has begun starts with the step's bundle and signer, so no node is ever added.
+// confirmations tracks which nodes have yet to confirm one step of a rotation. A task that is
+// placed after the step has begun starts with the step's bundle and signer, so no node is ever
+// added.
 type confirmations struct {
 	sequence uint64
 	late     map[string]int // by node ID

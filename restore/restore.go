@@ -185,7 +185,7 @@ func (r *restorer) takeOver(ctx context.Context) error {
 		if err := identity.Create(c, v.Index(), r.Now); err != nil {
 			return err
 		}
-		r.Warnings = append(r.Warnings, "the workload CA is new. Before the resume, give the output of `wardenctl identity bundle` to all outside the cluster who trust its tasks. "+
+		r.Warnings = append(r.Warnings, "the workload CA is new. Before the resume, give the output of `wardenctl identity bundle` to every outside program that trusts the cluster's tasks. "+
 			"Each host with a certificate from `wardenctl identity issue` needs a new one")
 	}
 	self, err := r.certifySelf(authority, c)

@@ -11,8 +11,8 @@ import (
 	"warden"
 )
 
-// This file decides which names may stand in a task's certificate. Deployers choose these names, so
-// no name may let a task pass for a host or a service that it is not.
+// This file decides which names may appear in a task's certificate. Deployers choose these names,
+// so no name may let a task pass for a host or a service that it is not.
 
 const (
 	dnsNameMax   = 253  // bytes of a DNS name
@@ -99,7 +99,7 @@ func CheckIdentityDNS(name string) error {
 }
 
 // checkFurtherName is CheckIdentityDNS for a name that a service adds to its own. A name without a
-// dot belongs to the service that is called so, even if that service does not exist yet.
+// dot belongs to the service of that name, even if that service does not exist yet.
 func checkFurtherName(name string) error {
 	if err := CheckIdentityDNS(name); err != nil || strings.Contains(name, ".") {
 		return err

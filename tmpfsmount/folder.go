@@ -131,7 +131,7 @@ func (d Folder) Update(files []File) error {
 	return fail(op, d.publish(sideA, files))
 }
 
-// Remove deletes a file that has no link from the current version.
+// Remove deletes a file from the current version. The file must be one that has no link.
 func (d Folder) Remove(name string) error {
 	return fail("removing "+name, unix.Unlinkat(d.fd(), path.Join(current, name), 0))
 }

@@ -30,7 +30,7 @@ Make the key and the CSR on that host:
   openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=host \
     -keyout key.pem -out host.csr
 
-Only the public key of the CSR is used. Nothing renews the certificate, and only a rotation of the CA ends it early. Only admins may issue certificates, and the audit log records each one.`,
+Only the public key of the CSR is used. Nothing renews the certificate, and only a rotation of the CA invalidates the certificate before its expiry. Only admins may issue certificates, and the audit log records each one.`,
 		Example: "  wardenctl identity issue billing --csr host.csr > svid.pem\n  wardenctl identity issue db --csr - --ttl 90d --dns db.example.org < db.csr",
 		Args:    takes(1, 1),
 		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {

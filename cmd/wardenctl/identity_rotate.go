@@ -35,9 +35,9 @@ func identityRotateCommand(c *cli) *cobra.Command {
 
 The overlap gives programs outside the cluster time to fetch the new bundle, and outside hosts time to get a new certificate. During step 1, running the command again only changes the overlap.
 
-Use --compromised if an attacker may have the key of the CA or of a certificate. There is no overlap then, and the rotation does not wait for nodes that are down.
+Use --compromised if an attacker may have the key of the CA or of a certificate. There is no overlap then, and each step waits only a minute for late nodes.
 
-With an overlap of up to a minute, the command waits until the old CA has left. Ctrl-C ends only the wait.`,
+With an overlap of up to a minute, the command waits until the old CA has left the bundle. Ctrl-C ends only the wait.`,
 		Example: "  wardenctl identity rotate\n  wardenctl identity rotate --overlap 0\n  wardenctl identity rotate --compromised",
 		Args:    takes(0, 0),
 		RunE: func(cmd *cobra.Command, args []string) error {

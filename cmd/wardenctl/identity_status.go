@@ -22,9 +22,9 @@ func identityStatusCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the workload CA, its rotation and the outside hosts",
-		Long: `Show the trust domain, the CAs of the trust bundle, the step of a rotation, and the earliest expiry of a task's SVID. A node is late while its tasks lack the present bundle or an SVID of the signing CA.
+		Long: `Show the trust domain, the CAs of the trust bundle, the step of a rotation, and the earliest expiry of a task's certificate (SVID). A node is late while its tasks lack the present bundle or an SVID of the signing CA.
 
-Tasks and nodes count only in your zones. Auditors and admins also see the reason for a rotation, and the hosts that have a certificate from "wardenctl identity issue".`,
+The command counts only the tasks and nodes of your zones. Auditors and admins also see the reason for a rotation, and the hosts that have a certificate from "wardenctl identity issue".`,
 		Example: "  wardenctl identity status\n  wardenctl identity status --format '{{.TrustDomain}}'",
 		Args:    takes(0, 0),
 		RunE: c.reading(func(ctx context.Context, d *daemon, _ []string) error {
@@ -71,7 +71,7 @@ func writeIdentityStatus(out io.Writer, st *api.IdentityStatusReply, now time.Ti
 		line("Rotation", rotationStep(w))
 		line("Reason", r.GetReason())
 		if r.GetCompromised() {
-			line("Compromised", "yes, so the rotation does not wait for nodes that are down")
+			line("Compromised", "yes, so there is no overlap, and each step waits only a minute for late nodes")
 		}
 	}
 	line("Tasks", fmt.Sprintf("%d with an identity", st.GetTasks()))

@@ -29,8 +29,8 @@ A node that is not down is removed only with --force. --compromised implies --fo
 everything that it held. It lists every secret version that the node was ever assigned, what Warden has done, and what you have to do.
 
 --rotate then sets a new value for each secret whose current value the node had; for a removed manager these are all secrets. The leader
-generates a generated secret again, which needs no terminal. For each other secret, the command asks for the value without showing it.
-If the answer is empty, it creates a random value; with --generate it does so for all of these secrets, without
+replaces the values of generated secrets, which needs no terminal. For each other secret, the command asks for the value without showing it.
+If the answer is empty, the command creates a random value. With --generate, the command creates all these values without
 asking. A random value has 32 bytes, written as base64url text, and is not shown. Services that follow these secrets replace their tasks.`,
 		Example: `  wardenctl node rm worker-3
   wardenctl node rm --force --compromised worker-2

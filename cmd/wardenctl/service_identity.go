@@ -15,7 +15,7 @@ import (
 
 const taskIdentityHelp = `
 
-With --identity, each task gets a certificate for its service's name, which is renewed while the task runs. The task finds svid.pem, key.pem, bundle.pem
+With --identity, each task gets a certificate for its service's name. Warden renews the certificate while the task runs. The task finds svid.pem, key.pem, bundle.pem
 and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `. --identity-files and --identity-dns imply --identity.`
 
 // identityChange holds the flags for the identity of a service's tasks.
@@ -29,7 +29,7 @@ func (u *serviceChange) addIdentity(flags *pflag.FlagSet) {
 	i := &u.identity
 	off, reset := "", ""
 	if !u.create {
-		off, reset = "; --identity=false takes it away", "; KEY=default resets one"
+		off, reset = "; --identity=false takes it away", "; KEY=default resets an option"
 		flags.StringSliceVar(&i.dnsRemove, "identity-dns-rm", nil, "remove the DNS name `NAME` from the certificates (repeatable)")
 	}
 	flags.BoolVar(&i.on, "identity", false, "give each task a certificate in "+warden.IdentityDir+off)

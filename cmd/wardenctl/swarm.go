@@ -54,7 +54,7 @@ the clock prunes nothing. After you shorten the retention, the older records are
 --data-path-port moves the traffic between nodes to this UDP port and the next one. Open both ports in all firewalls first. Open connections
 continue: each node creates a new tunnel key on a new port, and keeps its old port until its peers have reached the new one.
 
---trust-domain sets the DOMAIN in the SPIFFE IDs of tasks. Set it before the first service gets an identity. Later it can change only while no service
+--trust-domain sets the DOMAIN in the SPIFFE IDs of tasks. Set it before the first service gets an identity. Later the domain can change only while no service
 or task has an identity, and the change discards the workload CA.
 
 --identity-ttl sets the lifetime of the tasks' SVIDs, from 10m to 30d. An SVID is renewed after a third of its lifetime, so tasks can do without

@@ -12,8 +12,8 @@ import (
 )
 
 // The daemon builds the folder of a task's identity, so the key is never in the memory of the
-// supervisor or of init. The supervisor seals the folder, because only the supervisor learns the
-// image's user. Init attaches the folder.
+// supervisor or of init. The supervisor sets the owner and makes the folder read-only, because only
+// the supervisor learns the image's user. Init attaches the folder.
 
 // identityOwner holds the UID and GID of an executor.Identity.
 type identityOwner struct{ UID, GID *uint32 }

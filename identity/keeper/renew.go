@@ -27,7 +27,8 @@ func newSVID(cert *x509.Certificate, key sensitive.Bytes) *svid {
 }
 
 // due returns when s must be renewed, in the managers' time. s may be nil. An SVID is due just
-// before a third of its lifetime has passed, so that a task always has two thirds left.
+// before a third of its lifetime has passed, so that a task always has two thirds left. An SVID is
+// due at once if the signing CA or the lifetime has changed, or if the SVID is not valid yet.
 func (s *svid) due(req *api.IdentifyRequest) time.Time {
 	now, ttl := time.Unix(0, req.TimeNs), time.Duration(req.TtlNs)
 	if s == nil || !bytes.Equal(s.issuer, req.SignerKeyId) || s.expires.Sub(s.issued) != ttl || s.issued.Sub(now) > warden.LeafBackdate {
@@ -97,11 +98,12 @@ func (t *Task) review(req *api.IdentifyRequest, reply *api.IdentifyReply, now ti
 	return nil
 }
 
-// checkClock returns CodeClock if this node's clock and the leader's clock differ too much for a new
-// SVID. has is the task's present SVID, or nil.
+// checkClock returns CodeClock if this node's clock and the leader's clock differ too much for a
+// new SVID. has is the task's present SVID, or nil.
 //
-// Either clock may be the wrong one. To a node that is behind, the new SVID is not valid yet. Such a
-// node therefore renews only when the present SVID is about to become useless.
+// Either clock may be the wrong one. To a node that is behind, the new SVID is not valid yet. Such
+// a node therefore renews only when the present SVID has less than a third of its lifetime left, or
+// when another CA signs.
 func checkClock(req *api.IdentifyRequest, now time.Time, has *svid) error {
 	leader, third := time.Unix(0, req.TimeNs), time.Duration(req.TtlNs)/3
 	skew := now.Sub(leader)

@@ -10,8 +10,8 @@ import (
 	"warden/internal/sensitive"
 )
 
-// deliveryPatience is how long a task whose files cannot be replaced keeps its node unsettled. A task
-// can cause that failure itself, and must not hold up the rotation of the whole cluster.
+// deliveryPatience is how long a task whose files cannot be replaced keeps its node unsettled. A
+// task can cause that failure itself, and must not hold up the rotation of the whole cluster.
 const deliveryPatience = time.Minute
 
 // Task is the identity of one task. Only one goroutine at a time may call First and Deliver.
@@ -61,7 +61,7 @@ func (t *Task) Drop() {
 	t.svid = nil
 }
 
-// Want says whether the task is meant to run. Managers sign only for such a task.
+// Want records whether the task is meant to run. Managers sign only for such a task.
 func (t *Task) Want(runs bool) {
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
@@ -91,8 +91,8 @@ func (t *Task) Resume(has executor.IdentityFiles) error {
 // News signals that the result of State may have changed, or that Deliver has work.
 func (t *Task) News() <-chan struct{} { return t.news }
 
-// State reports whether an SVID has arrived for the task, and why the SVID that is due has not. The
-// code of the trouble is CodeClock if the cause is a wrong clock.
+// State reports whether an SVID has arrived for the task, and returns the error that holds up the
+// next SVID, if any. The error has CodeClock if the cause is a wrong clock.
 func (t *Task) State() (ready bool, trouble error) {
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
@@ -136,8 +136,8 @@ func (t *Task) deliverable() bool {
 	return t.svid != nil && t.k.bundle != nil && t.pending == nil && (t.given.svid != t.svid || !bytes.Equal(t.given.bundle, t.k.bundle))
 }
 
-// awaited reports whether the node must deliver files to the task before the node is settled. A task
-// that has yet to take its first files will take the newest ones.
+// awaited reports whether the node must deliver files to the task before the node is settled. A
+// task that has yet to take its first files will take the newest ones.
 func (t *Task) awaited() bool {
 	givenUp := !t.failing.IsZero() && time.Since(t.failing) > deliveryPatience
 	return (t.adopted || t.given.svid != nil) && t.deliverable() && !givenUp

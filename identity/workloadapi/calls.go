@@ -32,7 +32,8 @@ func newGRPCServer() *grpc.Server {
 		// With a registered service, gRPC would wait for the request of a unary call before any
 		// handler could count the call.
 		grpc.UnknownServiceHandler(handle),
-		// A client waits silently at this limit, so it is above the limit of a task's calls.
+		// A client waits silently at this limit, so this limit is above the limit of a task's
+		// calls.
 		grpc.MaxConcurrentStreams(callsShared/16),
 		grpc.MaxHeaderListSize(headersMax),
 		grpc.MaxRecvMsgSize(messageMax),
@@ -74,8 +75,9 @@ func handle(_ any, stream grpc.ServerStream) error {
 	return status.Error(codes.Unimplemented, "Warden's Workload API does not have this call")
 }
 
-// responder returns the message for a client that knows old, or nil if now has no news for the
-// client. key is the key of now.
+// responder returns the message that takes a client from the credentials old to the credentials
+// now, or nil if nothing has changed for the client. key is the private key of the newer
+// credentials.
 type responder func(old, now *credentials, key []byte) proto.Message
 
 // follow answers with the task's credentials, and again whenever they change, until the call ends.

@@ -28,7 +28,7 @@ func Main(args []string) (handled bool) {
 	return true
 }
 
-// serveTasks is the life of the child. Its standard input is the link to the daemon.
+// serveTasks is the child's main function. Standard input is the link to the daemon.
 func serveTasks() error {
 	l, err := openLink(os.Stdin)
 	if err != nil {

@@ -97,7 +97,7 @@ func (l link) call(r *request, timeout time.Duration) (refusal, err error) {
 		rights = unix.UnixRights(fd)
 	}
 	_ = l.SetDeadline(time.Now().Add(timeout))
-	// A request that is cut lacks its key, so the child refuses the files.
+	// A truncated request lacks its key, so the child refuses the files.
 	if _, _, err := l.WriteMsgUnix(packet[:min(len(packet), requestMax)], rights, nil); err != nil {
 		return nil, fmt.Errorf("sending a request: %w", err)
 	}

@@ -16,7 +16,7 @@ import (
 const (
 	// DefaultLength is the length of a value, unless its alphabet needs more for defaultBits.
 	DefaultLength = 32
-	// LengthMax is the most characters of a value.
+	// LengthMax is the maximum number of characters in a value.
 	LengthMax = 4096
 
 	bitsMin     = 64  // the least entropy of any value
