@@ -33,10 +33,14 @@ func (s *call) rotateIdentity(ctx context.Context, r *api.RotateIdentityRequest)
 	case r.OverlapNs == nil && !r.Compromised:
 		overlap = warden.IdentityOverlap
 	}
-	return s.changeWorkloadCA(ctx, op, "rotate workload CA", func(c *api.Cluster, index uint64) error {
+	reply, err := s.changeWorkloadCA(ctx, op, "rotate workload CA", func(c *api.Cluster, index uint64) error {
 		rotation := &api.IdentityRotation{Reason: "requested by " + s.actor.Kind + " " + warden.Clip(s.actor.Name), OverlapNs: int64(overlap), Compromised: r.Compromised}
 		return identity.Rotate(c, rotation, index, time.Now())
 	})
+	if err == nil && overlap > 0 && s.view().Cluster().GetWorkloadCa().GetRotation().GetCompromised() {
+		reply.Warnings = append(reply.Warnings, "this rotation has no overlap, because a compromised CA is still in the bundle")
+	}
+	return reply, err
 }
 
 // issueIdentity signs a certificate for an outside host, and returns the certificate only if the

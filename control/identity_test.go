@@ -128,6 +128,9 @@ func TestOverlapOfARotation(t *testing.T) {
 			t.Errorf("RotateIdentity(%v) starts %v, want an overlap of %s", c.request, got, c.want)
 		}
 	}
+	if reply := do[*api.ChangeReply](t, w.Server, "RotateIdentity", &api.RotateIdentityRequest{}); len(reply.Warnings) != 1 {
+		t.Errorf("RotateIdentity(during a compromised rotation) warns %q, want a warning about the lost overlap", reply.Warnings)
+	}
 }
 
 func TestChangeOfTheTrustDomain(t *testing.T) {

@@ -40,7 +40,8 @@ func Create(c *api.Cluster, index uint64, now time.Time) error {
 //
 // If a next CA is in the bundle already, outsiders may have fetched it. Rotate then keeps that CA
 // and only sets its overlap, counted from now, unless r.Compromised is set. A rotation that is
-// marked as compromised never gets an overlap.
+// marked as compromised never gets an overlap. If an old CA lingers for longer than the new
+// overlap, Rotate only shortens that wait.
 func Rotate(c *api.Cluster, r *api.IdentityRotation, index uint64, now time.Time) error {
 	switch w, overlap := c.WorkloadCa, time.Duration(r.GetOverlapNs()); {
 	case overlap < 0 || overlap > warden.IdentityOverlapMax:
@@ -51,6 +52,9 @@ func Rotate(c *api.Cluster, r *api.IdentityRotation, index uint64, now time.Time
 		if !w.Rotation.Compromised {
 			w.Rotation.StepNs, w.Rotation.OverlapNs = now.UnixNano(), r.GetOverlapNs()
 		}
+		return nil
+	case !r.GetCompromised() && overlap < min(time.Duration(w.Rotation.GetOverlapNs()), lingerMax):
+		w.Rotation.OverlapNs = r.GetOverlapNs()
 		return nil
 	}
 	return announce(c, r, now)

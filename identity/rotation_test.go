@@ -110,3 +110,13 @@ func TestRotationsThatMeet(t *testing.T) {
 		t.Errorf("the last step leaves %d CAs and %v", len(identity.Bundle(w)), w.Rotation)
 	}
 }
+
+func TestAShortOverlapHurriesTheLastStep(t *testing.T) {
+	c, now := newWorld().cluster, time.Now()
+	must(0, identity.Rotate(c, &api.IdentityRotation{OverlapNs: int64(day)}, 11, now))
+	identity.Step(c.WorkloadCa, now)
+	must(0, identity.Rotate(c, &api.IdentityRotation{}, 12, now))
+	if len(c.WorkloadCa.NextCert) > 0 || !identity.MayStep(c, time.Minute, time.Minute, now) {
+		t.Error("an overlap of 0 made another CA, or the old CA may not leave yet")
+	}
+}
