@@ -119,7 +119,7 @@ type WorkloadCA struct {
 	NextCert []byte `protobuf:"bytes,4,opt,name=next_cert,json=nextCert,proto3" json:"next_cert,omitempty"`
 	// The private key of next_cert, sealed and bound like sealed_key.
 	SealedNextKey []byte `protobuf:"bytes,5,opt,name=sealed_next_key,json=sealedNextKey,proto3" json:"sealed_next_key,omitempty"`
-	// The CAs that have stopped signing and are still in the bundle, oldest first.
+	// The CAs that have stopped signing, for tasks or for outside hosts, and are still in the bundle.
 	OldCerts [][]byte `protobuf:"bytes,6,rep,name=old_certs,json=oldCerts,proto3" json:"old_certs,omitempty"`
 	// Absent unless a rotation is under way.
 	Rotation *IdentityRotation `protobuf:"bytes,7,opt,name=rotation,proto3" json:"rotation,omitempty"`
@@ -234,7 +234,7 @@ type IdentityRotation struct {
 	// How long the next CA is in the bundle before it signs.
 	OverlapNs int64 `protobuf:"varint,3,opt,name=overlap_ns,json=overlapNs,proto3" json:"overlap_ns,omitempty"`
 	// True if an attacker may hold a certificate or the key of the old CA. Such a rotation has no
-	// overlap, and does not wait for nodes that are down.
+	// overlap, and each of its steps waits only a minute for late nodes.
 	Compromised   bool `protobuf:"varint,4,opt,name=compromised,proto3" json:"compromised,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -397,7 +397,8 @@ type IdentifyRequest struct {
 	SignerKeyId []byte `protobuf:"bytes,3,opt,name=signer_key_id,json=signerKeyId,proto3" json:"signer_key_id,omitempty"`
 	// The lifetime of new SVIDs in the node's zone.
 	TtlNs int64 `protobuf:"varint,4,opt,name=ttl_ns,json=ttlNs,proto3" json:"ttl_ns,omitempty"`
-	// The managers' time. The node's own clock has no say in when an SVID is renewed.
+	// The leader's time, by which SVIDs become due. A node whose own clock differs too much from this
+	// time sends no keys.
 	TimeNs        int64       `protobuf:"varint,5,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
 	Svids         []*TaskSVID `protobuf:"bytes,6,rep,name=svids,proto3" json:"svids,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -544,7 +545,7 @@ type IdentifyReply struct {
 	// New keys of tasks that need an SVID, at most warden.IdentityBatchMax.
 	Keys []*TaskKey `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 	// True if every task has the request's bundle and an SVID of the request's signer, and has been
-	// sent its signal.
+	// sent its signal. A task whose files cannot be replaced counts only for a minute.
 	Settled bool `protobuf:"varint,2,opt,name=settled,proto3" json:"settled,omitempty"`
 	// When the node wants to be called again, in the managers' time. 0 if it has no SVID to renew.
 	DueNs int64 `protobuf:"varint,3,opt,name=due_ns,json=dueNs,proto3" json:"due_ns,omitempty"`
