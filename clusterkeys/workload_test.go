@@ -52,8 +52,8 @@ func TestTendWorkloadCA(t *testing.T) {
 	expect := func(when string, cas int, urgent bool) {
 		t.Helper()
 		err := c.keys.TendWorkloadCA(t.Context())
-		if w := c.store.View().Cluster().WorkloadCa; err != nil || len(identity.Bundle(w)) != cas || w.GetRotation().GetCompromised() != urgent {
-			t.Fatalf("%s: %d CAs and the rotation %v (%v), want %d CAs, urgent: %t", when, len(identity.Bundle(w)), w.GetRotation(), err, cas, urgent)
+		if w := c.store.View().Cluster().WorkloadCa; err != nil || len(w.Bundle()) != cas || w.GetRotation().GetCompromised() != urgent {
+			t.Fatalf("%s: %d CAs and the rotation %v (%v), want %d CAs, urgent: %t", when, len(w.Bundle()), w.GetRotation(), err, cas, urgent)
 		}
 	}
 	bury := func(n *api.Node, compromised bool) {

@@ -188,7 +188,7 @@ func (i *identifier) request(ctx context.Context) (*api.IdentifyRequest, error) 
 	if err != nil {
 		return nil, err
 	}
-	return &api.IdentifyRequest{Sequence: w.Sequence, Bundle: identity.Bundle(w), SignerKeyId: signer.Cert.SubjectKeyId,
+	return &api.IdentifyRequest{Sequence: w.Sequence, Bundle: w.Bundle(), SignerKeyId: signer.Cert.SubjectKeyId,
 		TtlNs: int64(identity.TTL(v.Cluster(), v.Zone(i.s.peer.Zone))), TimeNs: now.UnixNano(), Svids: i.sign(signer, v, now)}, nil
 }
 

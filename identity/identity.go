@@ -14,7 +14,6 @@ package identity
 import (
 	"cmp"
 	"regexp"
-	"slices"
 	"time"
 
 	"warden"
@@ -50,12 +49,6 @@ func TTL(c *api.Cluster, zone *api.Zone) time.Duration {
 		ttl = min(ttl, max(limit*3/2, warden.IdentityTTLMin))
 	}
 	return ttl.Truncate(time.Second)
-}
-
-// Bundle returns the certificates of the trust bundle in DER. The newest CA is last.
-func Bundle(w *api.WorkloadCA) [][]byte {
-	all := append(slices.Clone(w.GetOldCerts()), w.GetCert(), w.GetNextCert())
-	return slices.DeleteFunc(all, func(der []byte) bool { return len(der) == 0 })
 }
 
 // Holds reports whether the task asks for an identity, has a node and has not ended.

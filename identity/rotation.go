@@ -102,7 +102,7 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 			r = &api.IdentityRotation{Reason: "manager " + t.Id + " was removed", OverlapNs: int64(warden.IdentityOverlap)}
 		}
 	}
-	bundle := Bundle(w)
+	bundle := w.Bundle()
 	switch newest, err := x509.ParseCertificate(bundle[len(bundle)-1]); {
 	case err != nil || now.Before(newest.NotBefore) || now.After(newest.NotAfter.Add(-ageOverlap-warden.IdentityTTLMax)):
 		return &api.IdentityRotation{Reason: "the CA was not valid yet, or was at the end of its lifetime"}

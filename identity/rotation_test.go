@@ -101,13 +101,13 @@ func TestRotationsThatMeet(t *testing.T) {
 	must(0, identity.Rotate(c, &api.IdentityRotation{Compromised: true}, 15, now))
 	for range 2 * warden.IdentityBundleMax {
 		must(0, identity.Rotate(c, slow, 15, now))
-		if n := len(identity.Bundle(w)); !w.Rotation.Compromised || w.Rotation.OverlapNs != 0 || n > warden.IdentityBundleMax {
+		if n := len(w.Bundle()); !w.Rotation.Compromised || w.Rotation.OverlapNs != 0 || n > warden.IdentityBundleMax {
 			t.Fatalf("an interrupted urgent rotation is %v with %d CAs, want it urgent and bounded", w.Rotation, n)
 		}
 		identity.Step(w, now)
 	}
-	if identity.Step(w, now); len(identity.Bundle(w)) != 1 || w.Rotation != nil {
-		t.Errorf("the last step leaves %d CAs and %v", len(identity.Bundle(w)), w.Rotation)
+	if identity.Step(w, now); len(w.Bundle()) != 1 || w.Rotation != nil {
+		t.Errorf("the last step leaves %d CAs and %v", len(w.Bundle()), w.Rotation)
 	}
 }
 

@@ -72,7 +72,7 @@ func asPEM(certs ...[]byte) (text string) {
 // wantSVID has go-spiffe, OpenSSL and GnuTLS verify a certificate, and compares its names.
 func (w *world) wantSVID(t *testing.T, der []byte, id, subject string, dns ...string) {
 	t.Helper()
-	roots := asPEM(identity.Bundle(w.cluster.WorkloadCa)...)
+	roots := asPEM(w.cluster.WorkloadCa.Bundle()...)
 	got, _, err := x509svid.ParseAndVerify([][]byte{der}, must(x509bundle.Parse(spiffeid.RequireTrustDomainFromString("example.org"), []byte(roots))))
 	if cert := must(x509.ParseCertificate(der)); err != nil || got.String() != id || cert.Subject.String() != subject || !slices.Equal(cert.DNSNames, dns) {
 		t.Errorf("the SVID is for %s, %s and %q (%v), want %s, %s and %q", got, cert.Subject, cert.DNSNames, err, id, subject, dns)

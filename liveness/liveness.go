@@ -22,6 +22,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 )
 
 // Table is the leader's in-memory record of which manager has each node's session, and of the
@@ -266,9 +267,7 @@ func (t *Table) Facts(nodes []*api.Node, now time.Time) *api.LeaderFacts {
 		case api.Liveness_LIVENESS_READY:
 			f.NodesReady++
 			f.Sessions++
-			if at := t.claims[n.Id].Identity.GetExpiresNs(); at != 0 && (f.IdentityExpiresNs == 0 || at < f.IdentityExpiresNs) {
-				f.IdentityExpiresNs = at
-			}
+			f.IdentityExpiresNs = clusterhealth.Earlier(f.IdentityExpiresNs, t.claims[n.Id].Identity.GetExpiresNs())
 		case api.Liveness_LIVENESS_DOWN:
 			f.NodesDown++
 		default:

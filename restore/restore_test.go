@@ -171,7 +171,7 @@ func TestNothingOfTheBackupLetsAnybodyIn(t *testing.T) {
 		"the keyset and the API CA are new":     is.KeysetGeneration > was.KeysetGeneration && !bytes.Equal(is.ApiCaCert, was.ApiCaCert),
 		"the audit log has a new epoch":         is.AuditEpoch == 1,
 		"no second rotation of the keys is due": is.RotatedIndex >= v.ManagerEvicted() && identity.Due(is.WorkloadCa, v.Tombstones(), time.Now()) == nil,
-		"the only workload CA is new":           len(identity.Bundle(is.WorkloadCa)) == 1 && !bytes.Equal(must(identity.Open(is)).Cert.Raw, was.WorkloadCa.Cert),
+		"the only workload CA is new":           len(is.WorkloadCa.Bundle()) == 1 && !bytes.Equal(must(identity.Open(is)).Cert.Raw, was.WorkloadCa.Cert),
 	})
 }
 

@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -41,7 +40,7 @@ A rotation adds the next CA to the bundle before that CA signs, by default 24 ho
 				return warden.Hint(warden.Errorf(warden.CodeNotFound, "reading the trust bundle", "the cluster has no workload CA yet"),
 					"an admin creates one with `wardenctl identity rotate`; so does the first service with --identity")
 			case !spiffe:
-				return c.writeCertificates(trustBundle(st.GetCa()))
+				return c.writeCertificates(st.GetCa().Bundle())
 			}
 			bundle, err := spiffeBundle(st.GetCa())
 			if err != nil {
@@ -59,19 +58,10 @@ A rotation adds the next CA to the bundle before that CA signs, by default 24 ho
 	return cmd
 }
 
-// trustBundle returns the CAs of w, oldest first. Pure.
-func trustBundle(w *api.WorkloadCA) [][]byte {
-	all := append(slices.Clone(w.GetOldCerts()), w.GetCert())
-	if next := w.GetNextCert(); len(next) > 0 {
-		all = append(all, next)
-	}
-	return all
-}
-
 // spiffeBundle returns the bundle as the JWK set (RFC 7517) that the SPIFFE standard defines. Pure.
 func spiffeBundle(w *api.WorkloadCA) (dockerview.Object, error) {
 	var keys []dockerview.Object
-	for _, der := range trustBundle(w) {
+	for _, der := range w.Bundle() {
 		cert, err := x509.ParseCertificate(der)
 		if err != nil {
 			return nil, err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca/pemfile"
+	"warden/taskspec"
 )
 
 func identityIssueCommand(c *cli) *cobra.Command {
@@ -38,7 +38,7 @@ Only the public key of the CSR is used. Nothing renews the certificate, and only
 				return usage(cmd, "--csr is missing: name the file with the host's certificate signing request")
 			}
 			for i, name := range dns {
-				dns[i] = strings.ToLower(strings.TrimSuffix(strings.TrimSpace(name), "."))
+				dns[i] = taskspec.DNSName(name)
 			}
 			csr, err = c.readCSR(path)
 			return err
