@@ -74,14 +74,15 @@ func (t *task) awaitIdentity(ctx context.Context) bool {
 		return true
 	}
 	t.set(api.TaskState_TASK_PREPARING, "preparing its identity", "")
-	for began := time.Now(); ; {
+	for began, logged := time.Now(), false; ; {
 		switch ready, trouble := id.State(); {
 		case ready:
 			return true
 		case warden.CodeOf(trouble) == warden.CodeClock && time.Since(began) >= clockPatience:
 			t.set(api.TaskState_TASK_FAILED, "could not be started", "the task cannot get a certificate: "+trouble.Error())
 			return false
-		case trouble != nil:
+		case trouble != nil && !logged:
+			logged = true
 			t.a.cfg.Logger.Warn("task waits for its SVID", "task_id", t.id, "error", trouble)
 		}
 		select {

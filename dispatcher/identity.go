@@ -118,7 +118,7 @@ func (i *identifier) serve(ctx context.Context) (wait time.Duration, err error) 
 	// A lagging manager must not undo a step that the node has confirmed to another manager.
 	if catchUp := i.s.d.cfg.CatchUp; catchUp != nil {
 		if err := catchUp(ctx, i.since); err != nil {
-			return 0, err
+			return 0, warden.Wrap("catching up with the leader", err)
 		}
 	}
 	for i.keys = nil; ; {
