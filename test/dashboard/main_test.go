@@ -31,7 +31,8 @@ var endBrowser = func() {}
 // browser starts the one Chromium that all tests share. It can reach nothing but 127.0.0.1.
 var browser = sync.OnceValues(func() (context.Context, error) {
 	allocator, release := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath("chromium"),
+		chromedp.ExecPath("/proc/self/exe"),
+		chromedp.Env(chromiumVar+"=1"),
 		chromedp.WSURLReadTimeout(patience),
 		chromedp.DisableGPU,
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
