@@ -94,12 +94,7 @@ func TestTasksMove(t *testing.T) {
 	if _, stderr, code := m.Try("volume", "rm", "data"); code != 3 || !strings.Contains(stderr, "service db uses it") {
 		t.Errorf("removing a volume that is used = exit %d, %s", code, stderr)
 	}
-	testcluster.Await(t, 40*time.Second, func() error {
-		if out := m.Ctl("service", "logs", "db"); !strings.Contains(out, "| 2") {
-			return fmt.Errorf("after two starts, the data is: %s", out)
-		}
-		return nil
-	})
+	testcluster.AwaitOutput(t, m, `\| 2`, "service", "logs", "db")
 	data := filepath.Join(w[0].State, "tasks", ".volumes", "data")
 	if _, err := os.Stat(data); err != nil {
 		t.Error(err)
@@ -134,12 +129,7 @@ func TestTasksMove(t *testing.T) {
 		}
 		return nil
 	})
-	testcluster.Await(t, 40*time.Second, func() error {
-		if out := m.Ctl("service", "logs", "crash"); !strings.Contains(out, "started") {
-			return fmt.Errorf("the logs of ended tasks: %q", out)
-		}
-		return nil
-	})
+	testcluster.AwaitOutput(t, m, "started", "service", "logs", "crash")
 }
 
 // TestI7SecretsLiveAsLongAsTheTask follows one secret through the death of its task's daemon,

@@ -84,7 +84,7 @@ func run(t *testing.T, dir string, limit time.Duration, g guest.Guest) {
 	}
 	if t.Failed() {
 		journal, _ := os.ReadFile(filepath.Join(dir, "journal"))
-		t.Logf("console of the guest:\n%s\njournal:\n%s", console, journal)
+		t.Logf("console of the guest:\n%s\njournal, newest line first:\n%s", console, journal)
 	}
 }
 

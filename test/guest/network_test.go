@@ -95,11 +95,11 @@ func TestConnected(t *testing.T) {
 	held, load := client(t, "hold", address+":80"), client(t, "load", address+":80")
 	command(t, "systemctl", "restart", "warden")
 	awaitDaemon(t)
-	await(t, "the daemon is well", func() bool { return exec.Command("wardenctl", "status").Run() == nil })
+	awaitOutput(t, "", "status")
 	dpkg(t, "-i", guest.Shared+"/warden_2_amd64.deb")
 	command(t, "systemctl", "restart", "warden")
 	awaitDaemon(t)
-	await(t, "the daemon is well", func() bool { return exec.Command("wardenctl", "status").Run() == nil })
+	awaitOutput(t, "", "status")
 	testcluster.Await(t, time.Minute, func() error {
 		if got := ours(t); !strings.Contains(got, "internal-network next") || strings.Contains(got, "internal-network test") {
 			return fmt.Errorf("after the upgrade, these are there:\n%s", got)

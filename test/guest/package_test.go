@@ -87,10 +87,8 @@ func TestInstall(t *testing.T) {
 	command(t, "sh", "-c", "printf s3cret | wardenctl secret create db-password -")
 	command(t, "wardenctl", "--timeout", "5m", "service", "create", "--detach=false", "--name", "db", "--secret", "db-password",
 		"host", "sh", "-c", "ls /run/secrets; exec sleep 1000")
-	await(t, "the service has printed its secret's name", func() bool {
-		return strings.Contains(command(t, "wardenctl", "service", "logs", "db"), "| db-password")
-	})
-	command(t, "wardenctl", "status")
+	awaitOutput(t, "| db-password", "service", "logs", "db")
+	awaitOutput(t, "", "status")
 	command(t, "wardenctl", "swarm", "leave", "--force")
 	await(t, "the tasks have ended", func() bool { return len(supervisors(t)) == 0 })
 }

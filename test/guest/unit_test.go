@@ -25,12 +25,28 @@ func command(t *testing.T, args ...string) string {
 	return string(out)
 }
 
+// patience is the timeout of a wait. It is so long that only a failing test reaches it.
+const patience = 5 * time.Minute
+
 // await waits until ok.
 func await(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	testcluster.Await(t, 5*time.Minute, func() error {
+	testcluster.Await(t, patience, func() error {
 		if !ok() {
 			return fmt.Errorf("want that %s", what)
+		}
+		return nil
+	})
+}
+
+// awaitOutput runs wardenctl until the command succeeds and its output contains text, which may be
+// empty. The command can fail meanwhile: if the guest stalls, its node misses heartbeats and must
+// open a new session.
+func awaitOutput(t *testing.T, text string, args ...string) {
+	t.Helper()
+	testcluster.Await(t, patience, func() error {
+		if out, err := exec.Command("wardenctl", args...).CombinedOutput(); err != nil || !strings.Contains(string(out), text) {
+			return fmt.Errorf("wardenctl %q = %q, %v, want success and %q", args, out, err, text)
 		}
 		return nil
 	})
@@ -119,13 +135,12 @@ func TestUnit(t *testing.T) {
 
 	// What systemd does to each task before the machine stops.
 	command(t, "wardenctl", "--timeout", "5m", "service", "create", "--detach=false", "--name", "polite", "host", "sh", "-c",
-		"n=0; trap 'n=$((n+1))' TERM; while test $n = 0; do sleep 0.1; done; sleep 1; sleep 1; echo asked $n times")
+		"n=0; trap 'n=$((n+1))' TERM; echo ready; while test $n = 0; do sleep 0.1; done; sleep 1; sleep 1; echo asked $n times")
+	awaitOutput(t, "| ready", "service", "logs", "polite")
 	for scope := range supervisors(t) {
 		command(t, "systemctl", "stop", scope)
 	}
-	await(t, "the task has said how it was stopped", func() bool {
-		return strings.Contains(command(t, "wardenctl", "service", "logs", "polite"), "asked 1 times")
-	})
+	awaitOutput(t, "asked 1 times", "service", "logs", "polite")
 	command(t, "wardenctl", "service", "rm", "polite")
 	await(t, "the scopes are gone", func() bool { return len(supervisors(t)) == 0 })
 
