@@ -20,7 +20,9 @@ func start(commands, env []string) (output io.Reader, wait func() error) {
 	for i, command := range commands {
 		all.Go(func() {
 			if err := runCommand(command, env, w); err != nil {
-				errs[i] = fmt.Errorf("running %q: %w", command, err)
+				// The command's text is so long that it would crowd the failed tests out of the
+				// last lines of output.
+				errs[i] = fmt.Errorf("running command %d of %d: %w", i+1, len(commands), err)
 			}
 		})
 	}

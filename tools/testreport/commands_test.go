@@ -18,7 +18,7 @@ func TestStart(t *testing.T) {
 	if got := slices.Sorted(strings.Lines(string(text))); err != nil || !slices.Equal(got, []string{"first\n", "second\n"}) {
 		t.Errorf("the output is %q, %v, want the lines first and second", text, err)
 	}
-	if err := wait(); err == nil || !strings.Contains(err.Error(), "exit status 3") {
-		t.Errorf("wait() = %v, want exit status 3", err)
+	if err := wait(); err == nil || err.Error() != "running command 2 of 2: exit status 3" {
+		t.Errorf("wait() = %v, want exit status 3 of the second command", err)
 	}
 }
