@@ -96,8 +96,9 @@ func (s *call) changeWorkloadCA(ctx context.Context, op, action string, plan fun
 }
 
 // setIdentities applies the request's trust domain and SVID lifetime to c. A CA belongs to one
-// trust domain, so a new domain discards the workload CA.
-func setIdentities(op string, v *store.View, c *api.Cluster, r *api.UpdateClusterRequest) (changed bool, warnings []string, err error) {
+// trust domain, so a new domain discards the workload CA. The store refuses a new domain while
+// identities are in use.
+func setIdentities(op string, c *api.Cluster, r *api.UpdateClusterRequest) (changed bool, warnings []string, err error) {
 	ttl := time.Duration(r.IdentityTtlNs)
 	if ttl == 0 && r.TrustDomain == "" {
 		return false, nil, nil
@@ -119,10 +120,6 @@ func setIdentities(op string, v *store.View, c *api.Cluster, r *api.UpdateCluste
 		return false, nil, warden.Wrap(op, err)
 	}
 	if c.WorkloadCa != nil {
-		if names := identityUsers(v); len(names) > 0 {
-			return false, nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "the trust domain cannot change while these services or their tasks have an identity: %s", some(names)),
-				"remove the services or their identities, and wait until their old tasks have ended")
-		}
 		warnings = []string{"the workload CA of " + identity.TrustDomain(c) + " is discarded: `wardenctl identity rotate` creates a new one, and outsiders need its bundle"}
 		var hosts []string
 		for _, e := range c.WorkloadCa.Externals {
@@ -134,21 +131,4 @@ func setIdentities(op string, v *store.View, c *api.Cluster, r *api.UpdateCluste
 	}
 	c.TrustDomain, c.WorkloadCa = r.TrustDomain, nil
 	return true, warnings, nil
-}
-
-// identityUsers returns the sorted names of the services that ask for an identity, or that have a
-// task with an identity which has not ended.
-func identityUsers(v *store.View) (names []string) {
-	for _, s := range v.Services() {
-		if s.GetSpec().GetTask().GetIdentity() != nil {
-			names = append(names, s.Spec.Name)
-		}
-	}
-	for _, t := range v.Tasks() {
-		if t.GetSpec().GetIdentity() != nil && !t.GetStatus().GetState().Ended() {
-			names = append(names, t.ServiceName)
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
 }

@@ -36,7 +36,7 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 		if done, err := s.checkBasis(op, c.Meta, r.Version); done || err != nil {
 			return false, err
 		}
-		if changed, warnings, err = setIdentities(op, s.view(), c, r); err != nil {
+		if changed, warnings, err = setIdentities(op, c, r); err != nil {
 			return false, err
 		}
 		if ttl != 0 && c.LeafTtlNs != r.LeafTtlNs {

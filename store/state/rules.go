@@ -108,11 +108,15 @@ func inUse(users []string) error {
 	if len(users) == 0 {
 		return nil
 	}
-	more := ""
+	return warden.Errorf(warden.CodeInUse, "", "it is in use by %d: %s", len(users), someUsers(users))
+}
+
+// someUsers lists the first few users for the text of an error.
+func someUsers(users []string) string {
 	if len(users) > usersShown {
-		more = " and others"
+		return strings.Join(users[:usersShown], ", ") + " and others"
 	}
-	return warden.Errorf(warden.CodeInUse, "", "it is in use by %d: %s%s", len(users), strings.Join(users[:min(len(users), usersShown)], ", "), more)
+	return strings.Join(users, ", ")
 }
 
 func ruleCluster(x *tx, old, next *api.Cluster) error {
@@ -127,7 +131,7 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 			return err
 		}
 	}
-	if err := firstError(ruleAutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next), ruleAPICA(next), ruleBackupRecipients(next), ruleWorkloadCA(next)); err != nil {
+	if err := firstError(ruleAutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next), ruleAPICA(next), ruleBackupRecipients(next), ruleWorkloadCA(next), ruleTrustDomain(x, old, next)); err != nil {
 		return err
 	}
 	if old == nil {

@@ -80,3 +80,24 @@ func TestOlderRulesIgnoreIdentities(t *testing.T) {
 	w.ok(w.allowNames("*.bank.example"), put(w.s.View().Cluster(), func(c *api.Cluster) { c.ApplyVersion = warden.IdentityVersion }))
 	w.wantCode(t, "placing a task after the upgrade", warden.CodeInvalid, store.Put(storetest.Placed(storetest.Task(s, 2), w.worker.Id), 0))
 }
+
+// The store must check the change, because a service can get an identity after a manager has
+// prepared the change.
+func TestTrustDomainStaysWhileInUse(t *testing.T) {
+	w := newWorld(t)
+	w.ok(put(w.s.View().Cluster(), func(c *api.Cluster) {
+		c.WorkloadCa = &api.WorkloadCA{Cert: []byte("certificate"), SealedKey: []byte("key")}
+	}))
+	change := func() *api.Operation {
+		return put(w.s.View().Cluster(), func(c *api.Cluster) { c.TrustDomain, c.WorkloadCa = "example.org", nil })
+	}
+	prepared, s := change(), serviceWithNames("shop")
+	w.ok(store.Put(s, 0))
+	w.wantCode(t, "a new domain while a service has an identity", warden.CodeInUse, prepared)
+	task := storetest.Placed(storetest.Task(s, 1), w.worker.Id)
+	w.ok(store.Put(task, 0))
+	w.ok(put(w.s.View().Service(s.Id), func(s *api.Service) { s.Spec.Task.Identity = nil }))
+	w.wantCode(t, "a new domain while an old task has an identity", warden.CodeInUse, change())
+	w.ok(storetest.Report(task, api.TaskState_TASK_FAILED))
+	w.ok(change())
+}
