@@ -54,12 +54,5 @@ func (h *heldSecrets) copy(id string) (copied sensitive.Bytes, held bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	value, held := h.values[id]
-	if !held {
-		return copied, false
-	}
-	err := value.Use(func(b []byte) error {
-		copied = sensitive.New(bytes.Clone(b))
-		return nil
-	})
-	return copied, err == nil
+	return value.Clone(), held
 }

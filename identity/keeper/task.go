@@ -82,7 +82,7 @@ func (t *Task) Resume(has executor.IdentityFiles) error {
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
 	if t.given = (files{svid: newSVID(cert, sensitive.Bytes{})}); t.svid == nil {
-		t.svid = newSVID(cert, copyKey(has.Key))
+		t.svid = newSVID(cert, has.Key.Clone())
 	}
 	t.wake()
 	return nil
@@ -156,10 +156,5 @@ func (t *Task) wake() {
 }
 
 func (f files) contents() executor.IdentityFiles {
-	return executor.IdentityFiles{SVID: f.svid.cert, Bundle: f.bundle, Key: copyKey(f.svid.key)}
-}
-
-func copyKey(key sensitive.Bytes) (own sensitive.Bytes) {
-	_ = key.Use(func(b []byte) error { own = sensitive.New(bytes.Clone(b)); return nil })
-	return own
+	return executor.IdentityFiles{SVID: f.svid.cert, Bundle: f.bundle, Key: f.svid.key.Clone()}
 }

@@ -15,6 +15,7 @@
 package sensitive
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -79,6 +80,16 @@ func (h *buffer) zeroIfUnused() {
 		clear(h.b)
 		h.b = nil
 	}
+}
+
+// Clone returns a copy with its own buffer. The caller must wipe the copy. After Wipe, and on
+// the zero value, Clone returns the zero value.
+func (b Bytes) Clone() (clone Bytes) {
+	_ = b.Use(func(p []byte) error {
+		clone = New(bytes.Clone(p))
+		return nil
+	})
+	return clone
 }
 
 // Len returns the number of bytes: 0 for the zero value and after Wipe.

@@ -115,6 +115,18 @@ func TestWipeZeroesTheBufferAndRefusesLaterUse(t *testing.T) {
 	(sensitive.Bytes{}).Wipe()
 }
 
+func TestCloneOutlivesTheOriginal(t *testing.T) {
+	b := sensitive.New([]byte(canary))
+	clone, got := b.Clone(), ""
+	b.Wipe()
+	if err := clone.Use(func(p []byte) error { got = string(p); return nil }); err != nil || got != canary {
+		t.Errorf("Use of a clone = %q, %v, want %q", got, err, canary)
+	}
+	if b.Clone().Use(func([]byte) error { return nil }) == nil {
+		t.Error("Use of the clone of wiped bytes = nil, want an error")
+	}
+}
+
 func TestEmptyBytesCanBeUsed(t *testing.T) {
 	called := false
 	if err := sensitive.New(nil).Use(func(b []byte) error { called = len(b) == 0; return nil }); err != nil || !called {
