@@ -36,7 +36,7 @@ var may = map[string]string{
 	"internal/netns":       "internal/thread",
 	"internal/systemd":     ".",
 	"internal/cgroups":     ". internal/systemd",
-	"dockerview":           ". api secrets/recipe",
+	"dockerview":           ". api secrets/recipe taskspec",
 	"internal/inproc":      "",
 	"dockerspec":           ". api taskspec scheduler servicespec",
 	"dockerapi":            ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive internal/pasted shares",

@@ -26,7 +26,7 @@ const (
 
 // Externals yields each outside host of w with the state of its certificate. w may be nil.
 func Externals(w *api.WorkloadCA, now time.Time) iter.Seq2[*api.ExternalIdentity, ExternalState] {
-	var issuers []string // oldest first
+	var issuers []string // The newest CA is last.
 	for _, der := range w.Bundle() {
 		if cert, err := x509.ParseCertificate(der); err == nil {
 			issuers = append(issuers, string(cert.SubjectKeyId))

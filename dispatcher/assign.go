@@ -169,7 +169,7 @@ func tooNew(node *api.Node, task *api.Task) string {
 		return "capitals in the name or the aliases of a service"
 	case version < warden.ProgramsVersion && spec.NewSetting() != "" && taskspec.Check(spec.Values(warden.ProgramsVersion-1)) != nil:
 		return spec.NewSetting()
-	case version < warden.IdentityVersion && spec.GetIdentity() != nil && task.GetDesiredState() == api.TaskState_TASK_RUNNING:
+	case !node.GetDescription().KnowsIdentities() && spec.GetIdentity() != nil && task.GetDesiredState() == api.TaskState_TASK_RUNNING:
 		return "--identity"
 	}
 	return ""

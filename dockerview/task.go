@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
 // Task shows a task.
@@ -139,7 +140,7 @@ func taskIdentity(id *api.TaskIdentity) Object {
 	if id.Gid != nil {
 		view = append(view, Member{"GID", id.GetGid()})
 	}
-	return append(view, Member{"Mode", cmp.Or(id.GetMode(), 0o400)}, Member{"Signal", id.GetSignal()}, Member{"DNSNames", List(id.GetDnsNames())})
+	return append(view, Member{"Mode", cmp.Or(id.GetMode(), taskspec.SecretFileMode)}, Member{"Signal", id.GetSignal()}, Member{"DNSNames", List(id.GetDnsNames())})
 }
 
 // logDriver shows the limits of a task's log as options of Docker's driver "local".
