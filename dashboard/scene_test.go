@@ -132,6 +132,30 @@ func TestTheftOfAnEarlierSecret(t *testing.T) {
 	}
 }
 
+func TestTheftOfIdentitiesAndGeneratedSecrets(t *testing.T) {
+	n, secret := worker("a", "default"), storetest.Secret("key")
+	secret.Recipe = &api.SecretRecipe{}
+	s := &scene{records: records{secrets: map[string]*api.Secret{secret.Id: secret}}}
+	if got, want := s.rotation(secret).Command, "wardenctl secret rotate key --generate"; got != want {
+		t.Errorf("rotation(a generated secret) = %q, want %q", got, want)
+	}
+	for _, n.HadIdentity = range []bool{false, true} {
+		if got := s.theftOf(n).Summary; strings.Contains(got, "SVIDs") != n.HadIdentity {
+			t.Errorf("theftOf(a node with HadIdentity %v) = %q, want SVIDs mentioned exactly if the node had an identity", n.HadIdentity, got)
+		}
+	}
+}
+
+func TestExpiriesOfIdentities(t *testing.T) {
+	s := &scene{now: time.Now(), records: records{cluster: storetest.WithWorkloadCA(t, storetest.Cluster("cluster"))}}
+	s.cluster.WorkloadCa.Externals = []*api.ExternalIdentity{
+		{Name: "billing", NotAfterNs: s.now.Add(time.Hour).UnixNano()}, {Name: "expired", NotAfterNs: s.now.Add(-time.Hour).UnixNano()}}
+	rows := s.expiryRows()
+	if rows["workload CA "] == nil || rows["outside host billing"] == nil || rows["outside host expired"] != nil {
+		t.Errorf("expiryRows() = %s, want the workload CA, and billing as the only outside host", text(rows))
+	}
+}
+
 func container(name string) *api.Service {
 	sv := storetest.Service(name, "default")
 	sv.Spec.Run, sv.Spec.Task.Restart, sv.Spec.Task.Force = &api.Run{}, api.RestartCondition_RESTART_NONE, 1
