@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # The main job in about a minute: three managers and three workers as real processes on loopback,
 # autolock, tokens, a secret on tmpfs in zone pci, an operator who is refused in another zone, a new
-# value of the secret, a new unlock key, restart and unlock, eviction with what the node had seen, a
-# new host in its place, and the verified audit log. Each step prints the command that a user would
-# type, and its output. On a terminal the cluster stays up until Ctrl-C; otherwise the demo ends by
-# itself. Its last line says that it worked.
+# value of the secret, a task's certificate, a new unlock key, restart and unlock, eviction with
+# what the node had seen, a new host in its place, and the verified audit log. Each step prints the
+# command that a user would type, and its output. On a terminal the cluster stays up until Ctrl-C;
+# otherwise the demo ends by itself. Its last line says that it worked.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 BIN=$PWD/bin
@@ -157,6 +157,13 @@ if command -v redis-cli >/dev/null; then
   echo "\$ REDISCLI_AUTH=… redis-cli -p $PORT ping        # with the new one"; REDISCLI_AUTH=$PASSWORD redis-cli -p "$PORT" ping
 fi
 
+say "One flag gives each task a certificate. This task checks its own certificate with OpenSSL"
+on alice service create --name badge --zone pci --identity host \
+  sh -c 'cd /run/identity; openssl x509 -in svid.pem -noout -ext subjectAltName; openssl verify -CAfile bundle.pem svid.pem; exec sleep 1000'
+until_ok says alice 'svid.pem: OK' service logs badge
+on alice service logs --raw badge
+on alice service rm badge
+
 say "A new unlock key, while everything runs: every manager encrypts its data again, and the old key opens nothing"
 OLDKEY=$KEY
 ROTATED=$(on m1 swarm unlock-key --rotate); echo "$ROTATED"
@@ -177,7 +184,7 @@ until_ok voters m1 3
 until_ok ready m1 6
 on m1 service ps redis
 
-say "Host w3 is compromised: remove it, and see which secrets it had"
+say "Host w3 is compromised: remove it, and see which secrets it had. The CA for tasks is replaced, too"
 on m1 node rm --force --compromised w3
 until_ok says w3 evicted status
 on w3 status || :
