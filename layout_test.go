@@ -71,6 +71,7 @@ var may = map[string]string{
 	"dispatcher":           ". api taskspec store policy network/feed zoneview/feed identity internal/allowance internal/sensitive internal/tally",
 	"identity/keeper":      ". api executor internal/sensitive",
 	"identity":             ". api ca secrets taskspec",
+	"guard":                ". api taskspec internal/sensitive internal/textfile",
 	"network":              ". api",
 	"network/feed":         ". api network store taskspec",
 	"zoneview":             ". api",

@@ -8,7 +8,7 @@ package warden
 // effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
 // that writes a field or a value that an older rule would refuse or ignore must check that version
 // too. The leader raises the version in the record when every manager supports the new one.
-const ApplyVersion = 11
+const ApplyVersion = 12
 
 // Each constant is the first apply version that has a feature. In a cluster with a lower version,
 // an operator's request for the feature is refused. A node that knows only a lower version does not
@@ -125,4 +125,7 @@ const (
 	IdentityVersion = 11
 	// GenerateVersion adds secrets whose values the leader generates.
 	GenerateVersion = 11
+
+	// GuardVersion adds guarded zones.
+	GuardVersion = 12
 )

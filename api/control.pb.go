@@ -3919,9 +3919,11 @@ type CreateSecretRequest struct {
 	// See Secret.template_driver. Managers before apply version 6 ignore this field.
 	TemplateDriver string `protobuf:"bytes,5,opt,name=template_driver,json=templateDriver,proto3" json:"template_driver,omitempty"`
 	// If set, the leader generates the value, and data must be empty. Requires apply version 11.
-	Generate      *SecretRecipe `protobuf:"bytes,6,opt,name=generate,proto3" json:"generate,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Generate *SecretRecipe `protobuf:"bytes,6,opt,name=generate,proto3" json:"generate,omitempty"`
+	// For a guarded zone, the version under which the charter lists data. Requires apply version 12.
+	GuardedVersion uint64 `protobuf:"varint,7,opt,name=guarded_version,json=guardedVersion,proto3" json:"guarded_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CreateSecretRequest) Reset() {
@@ -3994,6 +3996,13 @@ func (x *CreateSecretRequest) GetGenerate() *SecretRecipe {
 		return x.Generate
 	}
 	return nil
+}
+
+func (x *CreateSecretRequest) GetGuardedVersion() uint64 {
+	if x != nil {
+		return x.GuardedVersion
+	}
+	return 0
 }
 
 type LogInRequest struct {
@@ -4073,9 +4082,11 @@ type RotateSecretRequest struct {
 	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
 	Data      []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
 	// See CreateSecretRequest.generate.
-	Generate      *SecretRecipe `protobuf:"bytes,3,opt,name=generate,proto3" json:"generate,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Generate *SecretRecipe `protobuf:"bytes,3,opt,name=generate,proto3" json:"generate,omitempty"`
+	// See CreateSecretRequest.guarded_version.
+	GuardedVersion uint64 `protobuf:"varint,4,opt,name=guarded_version,json=guardedVersion,proto3" json:"guarded_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RotateSecretRequest) Reset() {
@@ -4127,6 +4138,13 @@ func (x *RotateSecretRequest) GetGenerate() *SecretRecipe {
 		return x.Generate
 	}
 	return nil
+}
+
+func (x *RotateSecretRequest) GetGuardedVersion() uint64 {
+	if x != nil {
+		return x.GuardedVersion
+	}
+	return 0
 }
 
 type RotateSecretReply struct {
@@ -6701,7 +6719,7 @@ var File_control_proto protoreflect.FileDescriptor
 const file_control_proto_rawDesc = "" +
 	"\n" +
 	"\rcontrol.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
-	"exec.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
+	"exec.proto\x1a\vguard.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"node.proto\"\x99\x01\n" +
 	"\vListRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x1e\n" +
@@ -7018,14 +7036,15 @@ const file_control_proto_rawDesc = "" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
 	"\x04hint\x18\x03 \x01(\tR\x04hint\x12\x14\n" +
 	"\x05field\x18\x04 \x01(\tR\x05field\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\rR\x05index\"\xb0\x02\n" +
+	"\x05index\x18\x05 \x01(\rR\x05index\"\xd9\x02\n" +
 	"\x13CreateSecretRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12B\n" +
 	"\x06labels\x18\x02 \x03(\v2*.warden.v1.CreateSecretRequest.LabelsEntryR\x06labels\x12\x14\n" +
 	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x12'\n" +
 	"\x0ftemplate_driver\x18\x05 \x01(\tR\x0etemplateDriver\x123\n" +
-	"\bgenerate\x18\x06 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\x1a9\n" +
+	"\bgenerate\x18\x06 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\x12'\n" +
+	"\x0fguarded_version\x18\a \x01(\x04R\x0eguardedVersion\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
@@ -7033,11 +7052,12 @@ const file_control_proto_rawDesc = "" +
 	"\bregistry\x18\x01 \x01(\tR\bregistry\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
 	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\"|\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"\xa5\x01\n" +
 	"\x13RotateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x123\n" +
-	"\bgenerate\x18\x03 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\"\x8d\x01\n" +
+	"\bgenerate\x18\x03 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\x12'\n" +
+	"\x0fguarded_version\x18\x04 \x01(\x04R\x0eguardedVersion\"\x8d\x01\n" +
 	"\x11RotateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -7297,7 +7317,7 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xf7%\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xd6'\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -7375,7 +7395,11 @@ const file_control_proto_rawDesc = "" +
 	"\fCreateBackup\x12\x16.warden.v1.BackupInput\x1a\x17.warden.v1.BackupOutput(\x010\x01\x12R\n" +
 	"\x0eIdentityStatus\x12 .warden.v1.IdentityStatusRequest\x1a\x1e.warden.v1.IdentityStatusReply\x12J\n" +
 	"\x0eRotateIdentity\x12 .warden.v1.RotateIdentityRequest\x1a\x16.warden.v1.ChangeReply\x12O\n" +
-	"\rIssueIdentity\x12\x1f.warden.v1.IssueIdentityRequest\x1a\x1d.warden.v1.IssueIdentityReplyB\fZ\n" +
+	"\rIssueIdentity\x12\x1f.warden.v1.IssueIdentityRequest\x1a\x1d.warden.v1.IssueIdentityReply\x12H\n" +
+	"\vPushCharter\x12\x1d.warden.v1.PushCharterRequest\x1a\x1a.warden.v1.CharterProgress\x12I\n" +
+	"\vReadCharter\x12\x1d.warden.v1.ReadCharterRequest\x1a\x1b.warden.v1.ReadCharterReply\x12H\n" +
+	"\n" +
+	"VerifyZone\x12\x1c.warden.v1.VerifyZoneRequest\x1a\x1a.warden.v1.VerifyZoneReply0\x01B\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -7515,21 +7539,27 @@ var file_control_proto_goTypes = []any{
 	(*IdentityStatusRequest)(nil),     // 119: warden.v1.IdentityStatusRequest
 	(*RotateIdentityRequest)(nil),     // 120: warden.v1.RotateIdentityRequest
 	(*IssueIdentityRequest)(nil),      // 121: warden.v1.IssueIdentityRequest
-	(*ResumeReply)(nil),               // 122: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 123: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 124: warden.v1.LogChunk
-	(*ExecOutput)(nil),                // 125: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 126: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 127: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 128: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 129: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 130: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 131: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 132: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 133: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 134: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 135: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 136: warden.v1.IssueIdentityReply
+	(*PushCharterRequest)(nil),        // 122: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 123: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 124: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 125: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 126: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 127: warden.v1.LogChunk
+	(*ExecOutput)(nil),                // 128: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 129: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 130: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 131: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 132: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 133: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 134: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 135: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 136: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 137: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 138: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 139: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 140: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 141: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 142: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	86,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -7684,76 +7714,82 @@ var file_control_proto_depIdxs = []int32{
 	119, // 149: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
 	120, // 150: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
 	121, // 151: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	4,   // 152: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	10,  // 153: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	15,  // 154: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	15,  // 155: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	15,  // 156: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	15,  // 157: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 158: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 159: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	15,  // 160: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	25,  // 161: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	122, // 162: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	27,  // 163: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	15,  // 164: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	15,  // 165: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	15,  // 166: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	15,  // 167: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	30,  // 168: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	15,  // 169: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	15,  // 170: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	15,  // 171: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	15,  // 172: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	15,  // 173: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	35,  // 174: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	15,  // 175: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	15,  // 176: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	15,  // 177: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	15,  // 178: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	15,  // 179: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	15,  // 180: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	42,  // 181: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	44,  // 182: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	48,  // 183: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	123, // 184: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	15,  // 185: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	54,  // 186: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	15,  // 187: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	15,  // 188: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	15,  // 189: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	54,  // 190: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	15,  // 191: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	56,  // 192: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	56,  // 193: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	15,  // 194: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	15,  // 195: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	61,  // 196: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	79,  // 197: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	124, // 198: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	125, // 199: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	125, // 200: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	126, // 201: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	15,  // 202: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	76,  // 203: warden.v1.Control.Events:output_type -> warden.v1.Event
-	127, // 204: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	15,  // 205: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	15,  // 206: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	128, // 207: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	129, // 208: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	15,  // 209: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	130, // 210: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	131, // 211: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	132, // 212: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	133, // 213: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	15,  // 214: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	15,  // 215: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	134, // 216: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	135, // 217: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	15,  // 218: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	136, // 219: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	152, // [152:220] is the sub-list for method output_type
-	84,  // [84:152] is the sub-list for method input_type
+	122, // 152: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	123, // 153: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	124, // 154: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	4,   // 155: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	10,  // 156: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	15,  // 157: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	15,  // 158: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	15,  // 159: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	15,  // 160: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 161: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	15,  // 162: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	15,  // 163: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	25,  // 164: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	125, // 165: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	27,  // 166: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	15,  // 167: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	15,  // 168: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	15,  // 169: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	15,  // 170: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	30,  // 171: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	15,  // 172: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	15,  // 173: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	15,  // 174: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	15,  // 175: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	15,  // 176: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	35,  // 177: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	15,  // 178: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	15,  // 179: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	15,  // 180: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	15,  // 181: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	15,  // 182: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	15,  // 183: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	42,  // 184: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	44,  // 185: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	48,  // 186: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	126, // 187: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	15,  // 188: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	54,  // 189: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	15,  // 190: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	15,  // 191: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	15,  // 192: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	54,  // 193: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	15,  // 194: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	56,  // 195: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	56,  // 196: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	15,  // 197: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	15,  // 198: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	61,  // 199: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	79,  // 200: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	127, // 201: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	128, // 202: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	128, // 203: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	129, // 204: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	15,  // 205: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	76,  // 206: warden.v1.Control.Events:output_type -> warden.v1.Event
+	130, // 207: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	15,  // 208: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	15,  // 209: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	131, // 210: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	132, // 211: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	15,  // 212: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	133, // 213: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	134, // 214: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	135, // 215: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	136, // 216: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	15,  // 217: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	15,  // 218: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	137, // 219: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	138, // 220: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	15,  // 221: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	139, // 222: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	140, // 223: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	141, // 224: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	142, // 225: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	155, // [155:226] is the sub-list for method output_type
+	84,  // [84:155] is the sub-list for method input_type
 	84,  // [84:84] is the sub-list for extension type_name
 	84,  // [84:84] is the sub-list for extension extendee
 	0,   // [0:84] is the sub-list for field type_name
@@ -7769,6 +7805,7 @@ func file_control_proto_init() {
 	file_audit_search_proto_init()
 	file_backup_proto_init()
 	file_exec_proto_init()
+	file_guard_proto_init()
 	file_identity_proto_init()
 	file_restore_proto_init()
 	file_operator_proto_init()

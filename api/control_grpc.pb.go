@@ -87,6 +87,9 @@ const (
 	Control_IdentityStatus_FullMethodName        = "/warden.v1.Control/IdentityStatus"
 	Control_RotateIdentity_FullMethodName        = "/warden.v1.Control/RotateIdentity"
 	Control_IssueIdentity_FullMethodName         = "/warden.v1.Control/IssueIdentity"
+	Control_PushCharter_FullMethodName           = "/warden.v1.Control/PushCharter"
+	Control_ReadCharter_FullMethodName           = "/warden.v1.Control/ReadCharter"
+	Control_VerifyZone_FullMethodName            = "/warden.v1.Control/VerifyZone"
 )
 
 // ControlClient is the client API for Control service.
@@ -251,6 +254,14 @@ type ControlClient interface {
 	RotateIdentity(ctx context.Context, in *RotateIdentityRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// IssueIdentity signs a certificate for a host outside the cluster.
 	IssueIdentity(ctx context.Context, in *IssueIdentityRequest, opts ...grpc.CallOption) (*IssueIdentityReply, error)
+	// PushCharter stores entries that continue the chain of a zone, and the specs of listed orders. A
+	// first entry makes the zone guarded, and creates the zone if needed. This call and the next two
+	// require apply version 12.
+	PushCharter(ctx context.Context, in *PushCharterRequest, opts ...grpc.CallOption) (*CharterProgress, error)
+	// ReadCharter returns entries of a guarded zone's chain, and the bytes that the charter lists.
+	ReadCharter(ctx context.Context, in *ReadCharterRequest, opts ...grpc.CallOption) (*ReadCharterReply, error)
+	// VerifyZone asks each node of a guarded zone for a signed statement.
+	VerifyZone(ctx context.Context, in *VerifyZoneRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyZoneReply], error)
 }
 
 type controlClient struct {
@@ -1004,6 +1015,45 @@ func (c *controlClient) IssueIdentity(ctx context.Context, in *IssueIdentityRequ
 	return out, nil
 }
 
+func (c *controlClient) PushCharter(ctx context.Context, in *PushCharterRequest, opts ...grpc.CallOption) (*CharterProgress, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CharterProgress)
+	err := c.cc.Invoke(ctx, Control_PushCharter_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ReadCharter(ctx context.Context, in *ReadCharterRequest, opts ...grpc.CallOption) (*ReadCharterReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadCharterReply)
+	err := c.cc.Invoke(ctx, Control_ReadCharter_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) VerifyZone(ctx context.Context, in *VerifyZoneRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyZoneReply], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[9], Control_VerifyZone_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[VerifyZoneRequest, VerifyZoneReply]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_VerifyZoneClient = grpc.ServerStreamingClient[VerifyZoneReply]
+
 // ControlServer is the server API for Control service.
 // All implementations must embed UnimplementedControlServer
 // for forward compatibility.
@@ -1166,6 +1216,14 @@ type ControlServer interface {
 	RotateIdentity(context.Context, *RotateIdentityRequest) (*ChangeReply, error)
 	// IssueIdentity signs a certificate for a host outside the cluster.
 	IssueIdentity(context.Context, *IssueIdentityRequest) (*IssueIdentityReply, error)
+	// PushCharter stores entries that continue the chain of a zone, and the specs of listed orders. A
+	// first entry makes the zone guarded, and creates the zone if needed. This call and the next two
+	// require apply version 12.
+	PushCharter(context.Context, *PushCharterRequest) (*CharterProgress, error)
+	// ReadCharter returns entries of a guarded zone's chain, and the bytes that the charter lists.
+	ReadCharter(context.Context, *ReadCharterRequest) (*ReadCharterReply, error)
+	// VerifyZone asks each node of a guarded zone for a signed statement.
+	VerifyZone(*VerifyZoneRequest, grpc.ServerStreamingServer[VerifyZoneReply]) error
 	mustEmbedUnimplementedControlServer()
 }
 
@@ -1379,6 +1437,15 @@ func (UnimplementedControlServer) RotateIdentity(context.Context, *RotateIdentit
 }
 func (UnimplementedControlServer) IssueIdentity(context.Context, *IssueIdentityRequest) (*IssueIdentityReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method IssueIdentity not implemented")
+}
+func (UnimplementedControlServer) PushCharter(context.Context, *PushCharterRequest) (*CharterProgress, error) {
+	return nil, status.Error(codes.Unimplemented, "method PushCharter not implemented")
+}
+func (UnimplementedControlServer) ReadCharter(context.Context, *ReadCharterRequest) (*ReadCharterReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadCharter not implemented")
+}
+func (UnimplementedControlServer) VerifyZone(*VerifyZoneRequest, grpc.ServerStreamingServer[VerifyZoneReply]) error {
+	return status.Error(codes.Unimplemented, "method VerifyZone not implemented")
 }
 func (UnimplementedControlServer) mustEmbedUnimplementedControlServer() {}
 func (UnimplementedControlServer) testEmbeddedByValue()                 {}
@@ -2550,6 +2617,53 @@ func _Control_IssueIdentity_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_PushCharter_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PushCharterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).PushCharter(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_PushCharter_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).PushCharter(ctx, req.(*PushCharterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ReadCharter_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadCharterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ReadCharter(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ReadCharter_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ReadCharter(ctx, req.(*ReadCharterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_VerifyZone_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(VerifyZoneRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControlServer).VerifyZone(m, &grpc.GenericServerStream[VerifyZoneRequest, VerifyZoneReply]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_VerifyZoneServer = grpc.ServerStreamingServer[VerifyZoneReply]
+
 // Control_ServiceDesc is the grpc.ServiceDesc for Control service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2793,6 +2907,14 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "IssueIdentity",
 			Handler:    _Control_IssueIdentity_Handler,
 		},
+		{
+			MethodName: "PushCharter",
+			Handler:    _Control_PushCharter_Handler,
+		},
+		{
+			MethodName: "ReadCharter",
+			Handler:    _Control_ReadCharter_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -2842,6 +2964,11 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Control_CreateBackup_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "VerifyZone",
+			Handler:       _Control_VerifyZone_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "control.proto",

@@ -49,7 +49,10 @@ type JoinRequest struct {
 	// contains the key of that node.
 	Approve bool `protobuf:"varint,22,opt,name=approve,proto3" json:"approve,omitempty"`
 	// If true, the token is an invitation, and the CSR contains the key of an operator.
-	Login         bool `protobuf:"varint,23,opt,name=login,proto3" json:"login,omitempty"`
+	Login bool `protobuf:"varint,23,opt,name=login,proto3" json:"login,omitempty"`
+	// The pin of a host that joins a guarded zone. The manager can then refuse a token for another
+	// zone before the token is used up.
+	GuardPin      []byte `protobuf:"bytes,24,opt,name=guard_pin,json=guardPin,proto3" json:"guard_pin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -173,6 +176,13 @@ func (x *JoinRequest) GetLogin() bool {
 		return x.Login
 	}
 	return false
+}
+
+func (x *JoinRequest) GetGuardPin() []byte {
+	if x != nil {
+		return x.GuardPin
+	}
+	return nil
 }
 
 // JoinReply carries a grant and its MAC, or an error.
@@ -435,7 +445,7 @@ const file_join_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"join.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"node.proto\"\x85\x03\n" +
+	"node.proto\"\xa2\x03\n" +
 	"\vJoinRequest\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x10\n" +
 	"\x03csr\x18\x02 \x01(\fR\x03csr\x12\x14\n" +
@@ -449,7 +459,8 @@ const file_join_proto_rawDesc = "" +
 	"\aanswers\x18\x14 \x01(\bR\aanswers\x12\x1a\n" +
 	"\bwithdraw\x18\x15 \x01(\bR\bwithdraw\x12\x18\n" +
 	"\aapprove\x18\x16 \x01(\bR\aapprove\x12\x14\n" +
-	"\x05login\x18\x17 \x01(\bR\x05login\"a\n" +
+	"\x05login\x18\x17 \x01(\bR\x05login\x12\x1b\n" +
+	"\tguard_pin\x18\x18 \x01(\fR\bguardPin\"a\n" +
 	"\tJoinReply\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\fR\x05grant\x12\x10\n" +
 	"\x03mac\x18\x02 \x01(\fR\x03mac\x12,\n" +

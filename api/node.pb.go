@@ -2594,7 +2594,7 @@ const file_node_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"node.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"exec.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\"_\n" +
+	"exec.proto\x1a\vguard.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\"_\n" +
 	"\vManagerInfo\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1d\n" +
@@ -2798,7 +2798,7 @@ const file_node_proto_rawDesc = "" +
 	"\aLineEnd\x12\x14\n" +
 	"\x10LINE_END_UNKNOWN\x10\x00\x12\x14\n" +
 	"\x10LINE_END_NEWLINE\x10\x01\x12\x11\n" +
-	"\rLINE_END_NONE\x10\x022\xf9\a\n" +
+	"\rLINE_END_NONE\x10\x022\xf8\b\n" +
 	"\aSession\x12@\n" +
 	"\bDescribe\x12\x1a.warden.v1.DescribeRequest\x1a\x18.warden.v1.DescribeReply\x12@\n" +
 	"\x06Assign\x12\x18.warden.v1.AssignmentSet\x1a\x18.warden.v1.AssignmentAck(\x010\x01\x12;\n" +
@@ -2815,7 +2815,9 @@ const file_node_proto_rawDesc = "" +
 	"\x06Signal\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\x12L\n" +
 	"\fDeleteVolume\x12\x1e.warden.v1.DeleteVolumeRequest\x1a\x1c.warden.v1.DeleteVolumeReply\x124\n" +
 	"\x04Wipe\x12\x16.warden.v1.WipeRequest\x1a\x14.warden.v1.WipeReply\x127\n" +
-	"\x05Evict\x12\x17.warden.v1.EvictRequest\x1a\x15.warden.v1.EvictReplyB\fZ\n" +
+	"\x05Evict\x12\x17.warden.v1.EvictRequest\x1a\x15.warden.v1.EvictReply\x12=\n" +
+	"\aCharter\x12\x16.warden.v1.CharterPart\x1a\x1a.warden.v1.CharterProgress\x12>\n" +
+	"\x06Attest\x12\x18.warden.v1.AttestRequest\x1a\x1a.warden.v1.SignedStatementB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -2887,10 +2889,14 @@ var file_node_proto_goTypes = []any{
 	(*ListTasksRequest)(nil),    // 51: warden.v1.ListTasksRequest
 	(*ExecInput)(nil),           // 52: warden.v1.ExecInput
 	(*SignalRequest)(nil),       // 53: warden.v1.SignalRequest
-	(*IdentifyReply)(nil),       // 54: warden.v1.IdentifyReply
-	(*ListTasksReply)(nil),      // 55: warden.v1.ListTasksReply
-	(*ExecOutput)(nil),          // 56: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 57: warden.v1.SignalReply
+	(*CharterPart)(nil),         // 54: warden.v1.CharterPart
+	(*AttestRequest)(nil),       // 55: warden.v1.AttestRequest
+	(*IdentifyReply)(nil),       // 56: warden.v1.IdentifyReply
+	(*ListTasksReply)(nil),      // 57: warden.v1.ListTasksReply
+	(*ExecOutput)(nil),          // 58: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 59: warden.v1.SignalReply
+	(*CharterProgress)(nil),     // 60: warden.v1.CharterProgress
+	(*SignedStatement)(nil),     // 61: warden.v1.SignedStatement
 }
 var file_node_proto_depIdxs = []int32{
 	1,  // 0: warden.v1.ManagerList.managers:type_name -> warden.v1.ManagerInfo
@@ -2938,24 +2944,28 @@ var file_node_proto_depIdxs = []int32{
 	21, // 42: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
 	11, // 43: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
 	23, // 44: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
-	4,  // 45: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
-	7,  // 46: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
-	9,  // 47: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
-	14, // 48: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	18, // 49: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	31, // 50: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	54, // 51: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
-	33, // 52: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	36, // 53: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
-	55, // 54: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
-	20, // 55: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	56, // 56: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
-	57, // 57: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
-	22, // 58: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
-	12, // 59: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
-	24, // 60: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
-	45, // [45:61] is the sub-list for method output_type
-	29, // [29:45] is the sub-list for method input_type
+	54, // 45: warden.v1.Session.Charter:input_type -> warden.v1.CharterPart
+	55, // 46: warden.v1.Session.Attest:input_type -> warden.v1.AttestRequest
+	4,  // 47: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
+	7,  // 48: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
+	9,  // 49: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
+	14, // 50: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
+	18, // 51: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	31, // 52: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	56, // 53: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
+	33, // 54: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	36, // 55: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	57, // 56: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
+	20, // 57: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	58, // 58: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
+	59, // 59: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
+	22, // 60: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	12, // 61: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
+	24, // 62: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	60, // 63: warden.v1.Session.Charter:output_type -> warden.v1.CharterProgress
+	61, // 64: warden.v1.Session.Attest:output_type -> warden.v1.SignedStatement
+	47, // [47:65] is the sub-list for method output_type
+	29, // [29:47] is the sub-list for method input_type
 	29, // [29:29] is the sub-list for extension type_name
 	29, // [29:29] is the sub-list for extension extendee
 	0,  // [0:29] is the sub-list for field type_name
@@ -2968,6 +2978,7 @@ func file_node_proto_init() {
 	}
 	file_objects_proto_init()
 	file_exec_proto_init()
+	file_guard_proto_init()
 	file_identity_proto_init()
 	file_restore_proto_init()
 	type x struct{}

@@ -35,6 +35,8 @@ const (
 	Session_DeleteVolume_FullMethodName = "/warden.v1.Session/DeleteVolume"
 	Session_Wipe_FullMethodName         = "/warden.v1.Session/Wipe"
 	Session_Evict_FullMethodName        = "/warden.v1.Session/Evict"
+	Session_Charter_FullMethodName      = "/warden.v1.Session/Charter"
+	Session_Attest_FullMethodName       = "/warden.v1.Session/Attest"
 )
 
 // SessionClient is the client API for Session service.
@@ -93,6 +95,11 @@ type SessionClient interface {
 	// Evict is the last message that a node gets. The node stops its tasks and deletes its keys,
 	// state and secrets.
 	Evict(ctx context.Context, in *EvictRequest, opts ...grpc.CallOption) (*EvictReply, error)
+	// Charter brings a guarded node's charter up to date. An empty part only asks for the progress. A
+	// manager completes the charter before it sends the tasks that depend on the new entries.
+	Charter(ctx context.Context, in *CharterPart, opts ...grpc.CallOption) (*CharterProgress, error)
+	// Attest returns a guarded node's signed statement of what the node runs.
+	Attest(ctx context.Context, in *AttestRequest, opts ...grpc.CallOption) (*SignedStatement, error)
 }
 
 type sessionClient struct {
@@ -284,6 +291,26 @@ func (c *sessionClient) Evict(ctx context.Context, in *EvictRequest, opts ...grp
 	return out, nil
 }
 
+func (c *sessionClient) Charter(ctx context.Context, in *CharterPart, opts ...grpc.CallOption) (*CharterProgress, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CharterProgress)
+	err := c.cc.Invoke(ctx, Session_Charter_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *sessionClient) Attest(ctx context.Context, in *AttestRequest, opts ...grpc.CallOption) (*SignedStatement, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignedStatement)
+	err := c.cc.Invoke(ctx, Session_Attest_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SessionServer is the server API for Session service.
 // All implementations must embed UnimplementedSessionServer
 // for forward compatibility.
@@ -340,6 +367,11 @@ type SessionServer interface {
 	// Evict is the last message that a node gets. The node stops its tasks and deletes its keys,
 	// state and secrets.
 	Evict(context.Context, *EvictRequest) (*EvictReply, error)
+	// Charter brings a guarded node's charter up to date. An empty part only asks for the progress. A
+	// manager completes the charter before it sends the tasks that depend on the new entries.
+	Charter(context.Context, *CharterPart) (*CharterProgress, error)
+	// Attest returns a guarded node's signed statement of what the node runs.
+	Attest(context.Context, *AttestRequest) (*SignedStatement, error)
 	mustEmbedUnimplementedSessionServer()
 }
 
@@ -397,6 +429,12 @@ func (UnimplementedSessionServer) Wipe(context.Context, *WipeRequest) (*WipeRepl
 }
 func (UnimplementedSessionServer) Evict(context.Context, *EvictRequest) (*EvictReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Evict not implemented")
+}
+func (UnimplementedSessionServer) Charter(context.Context, *CharterPart) (*CharterProgress, error) {
+	return nil, status.Error(codes.Unimplemented, "method Charter not implemented")
+}
+func (UnimplementedSessionServer) Attest(context.Context, *AttestRequest) (*SignedStatement, error) {
+	return nil, status.Error(codes.Unimplemented, "method Attest not implemented")
 }
 func (UnimplementedSessionServer) mustEmbedUnimplementedSessionServer() {}
 func (UnimplementedSessionServer) testEmbeddedByValue()                 {}
@@ -656,6 +694,42 @@ func _Session_Evict_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Session_Charter_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CharterPart)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SessionServer).Charter(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Session_Charter_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SessionServer).Charter(ctx, req.(*CharterPart))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Session_Attest_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AttestRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SessionServer).Attest(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Session_Attest_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SessionServer).Attest(ctx, req.(*AttestRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Session_ServiceDesc is the grpc.ServiceDesc for Session service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -706,6 +780,14 @@ var Session_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Evict",
 			Handler:    _Session_Evict_Handler,
+		},
+		{
+			MethodName: "Charter",
+			Handler:    _Session_Charter_Handler,
+		},
+		{
+			MethodName: "Attest",
+			Handler:    _Session_Attest_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -2531,7 +2531,9 @@ type NodeDescription struct {
 	GenericResources map[string]int64 `protobuf:"bytes,14,rep,name=generic_resources,json=genericResources,proto3" json:"generic_resources,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The highest level of x86-64 that the processor supports, such as "v3". Empty on other
 	// architectures, and if the node's version does not report the level.
-	ArchVariant   string `protobuf:"bytes,15,opt,name=arch_variant,json=archVariant,proto3" json:"arch_variant,omitempty"`
+	ArchVariant string `protobuf:"bytes,15,opt,name=arch_variant,json=archVariant,proto3" json:"arch_variant,omitempty"`
+	// Set if the node is guarded.
+	Guard         *GuardReport `protobuf:"bytes,16,opt,name=guard,proto3" json:"guard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2669,6 +2671,13 @@ func (x *NodeDescription) GetArchVariant() string {
 		return x.ArchVariant
 	}
 	return ""
+}
+
+func (x *NodeDescription) GetGuard() *GuardReport {
+	if x != nil {
+		return x.Guard
+	}
+	return nil
 }
 
 // NetworkReport says whether a node can connect its tasks to networks, and how other nodes reach
@@ -3552,8 +3561,10 @@ type Zone struct {
 	// A node that has had no session with a manager for longer than this ends its tasks and wipes
 	// their secrets. 0 means no limit. Always 0 before apply version 4.
 	OfflineLimitNs int64 `protobuf:"varint,7,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set if the zone is guarded. Requires apply version 12.
+	Guard         *ZoneGuard `protobuf:"bytes,8,opt,name=guard,proto3" json:"guard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Zone) Reset() {
@@ -3635,6 +3646,147 @@ func (x *Zone) GetOfflineLimitNs() int64 {
 	return 0
 }
 
+func (x *Zone) GetGuard() *ZoneGuard {
+	if x != nil {
+		return x.Guard
+	}
+	return nil
+}
+
+// ZoneGuard names the newest entry of a guarded zone's chain that the managers have.
+type ZoneGuard struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Length        uint64                 `protobuf:"varint,1,opt,name=length,proto3" json:"length,omitempty"`
+	Pin           []byte                 `protobuf:"bytes,2,opt,name=pin,proto3" json:"pin,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ZoneGuard) Reset() {
+	*x = ZoneGuard{}
+	mi := &file_objects_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ZoneGuard) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ZoneGuard) ProtoMessage() {}
+
+func (x *ZoneGuard) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ZoneGuard.ProtoReflect.Descriptor instead.
+func (*ZoneGuard) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ZoneGuard) GetLength() uint64 {
+	if x != nil {
+		return x.Length
+	}
+	return 0
+}
+
+func (x *ZoneGuard) GetPin() []byte {
+	if x != nil {
+		return x.Pin
+	}
+	return nil
+}
+
+// GuardReport is what a guarded node says about its charter.
+type GuardReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number and the pin of the newest entry that the node acts on. Both are empty until the node
+	// has a chain that contains the pin with which the node joined.
+	Length uint64 `protobuf:"varint,1,opt,name=length,proto3" json:"length,omitempty"`
+	Pin    []byte `protobuf:"bytes,2,opt,name=pin,proto3" json:"pin,omitempty"`
+	// Why the node starts no task. Empty if the node starts tasks.
+	Trouble string `protobuf:"bytes,3,opt,name=trouble,proto3" json:"trouble,omitempty"`
+	// What the node last refused to do for a manager, and when, by the node's clock.
+	Refusal       string `protobuf:"bytes,4,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	RefusedNs     int64  `protobuf:"varint,5,opt,name=refused_ns,json=refusedNs,proto3" json:"refused_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GuardReport) Reset() {
+	*x = GuardReport{}
+	mi := &file_objects_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GuardReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GuardReport) ProtoMessage() {}
+
+func (x *GuardReport) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GuardReport.ProtoReflect.Descriptor instead.
+func (*GuardReport) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *GuardReport) GetLength() uint64 {
+	if x != nil {
+		return x.Length
+	}
+	return 0
+}
+
+func (x *GuardReport) GetPin() []byte {
+	if x != nil {
+		return x.Pin
+	}
+	return nil
+}
+
+func (x *GuardReport) GetTrouble() string {
+	if x != nil {
+		return x.Trouble
+	}
+	return ""
+}
+
+func (x *GuardReport) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+func (x *GuardReport) GetRefusedNs() int64 {
+	if x != nil {
+		return x.RefusedNs
+	}
+	return 0
+}
+
 // TaskPolicy limits what the tasks in a zone may ask for.
 type TaskPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3669,7 +3821,7 @@ type TaskPolicy struct {
 
 func (x *TaskPolicy) Reset() {
 	*x = TaskPolicy{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3681,7 +3833,7 @@ func (x *TaskPolicy) String() string {
 func (*TaskPolicy) ProtoMessage() {}
 
 func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3694,7 +3846,7 @@ func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskPolicy.ProtoReflect.Descriptor instead.
 func (*TaskPolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskPolicy) GetConfinement() Confinement {
@@ -3771,7 +3923,7 @@ type HostPort struct {
 
 func (x *HostPort) Reset() {
 	*x = HostPort{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3783,7 +3935,7 @@ func (x *HostPort) String() string {
 func (*HostPort) ProtoMessage() {}
 
 func (x *HostPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3796,7 +3948,7 @@ func (x *HostPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPort.ProtoReflect.Descriptor instead.
 func (*HostPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HostPort) GetProtocol() Protocol {
@@ -3841,7 +3993,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3853,7 +4005,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3866,7 +4018,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Network) GetId() string {
@@ -3951,7 +4103,7 @@ type AddressBlock struct {
 
 func (x *AddressBlock) Reset() {
 	*x = AddressBlock{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3963,7 +4115,7 @@ func (x *AddressBlock) String() string {
 func (*AddressBlock) ProtoMessage() {}
 
 func (x *AddressBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3976,7 +4128,7 @@ func (x *AddressBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBlock.ProtoReflect.Descriptor instead.
 func (*AddressBlock) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AddressBlock) GetId() string {
@@ -4059,7 +4211,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4071,7 +4223,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4084,7 +4236,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Token) GetId() string {
@@ -4226,7 +4378,7 @@ type SecretReference struct {
 
 func (x *SecretReference) Reset() {
 	*x = SecretReference{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4238,7 +4390,7 @@ func (x *SecretReference) String() string {
 func (*SecretReference) ProtoMessage() {}
 
 func (x *SecretReference) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4251,7 +4403,7 @@ func (x *SecretReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretReference.ProtoReflect.Descriptor instead.
 func (*SecretReference) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SecretReference) GetSecretId() string {
@@ -4340,7 +4492,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4352,7 +4504,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4365,7 +4517,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Resources) GetReserveNanoCpus() int64 {
@@ -4467,7 +4619,7 @@ type TaskSpec struct {
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4479,7 +4631,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4492,7 +4644,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TaskSpec) GetImage() string {
@@ -4683,7 +4835,7 @@ type LogLimits struct {
 
 func (x *LogLimits) Reset() {
 	*x = LogLimits{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4695,7 +4847,7 @@ func (x *LogLimits) String() string {
 func (*LogLimits) ProtoMessage() {}
 
 func (x *LogLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4708,7 +4860,7 @@ func (x *LogLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLimits.ProtoReflect.Descriptor instead.
 func (*LogLimits) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LogLimits) GetFileBytes() int64 {
@@ -4741,7 +4893,7 @@ type ImagePlatforms struct {
 
 func (x *ImagePlatforms) Reset() {
 	*x = ImagePlatforms{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4753,7 +4905,7 @@ func (x *ImagePlatforms) String() string {
 func (*ImagePlatforms) ProtoMessage() {}
 
 func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4766,7 +4918,7 @@ func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
 func (*ImagePlatforms) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ImagePlatforms) GetImage() string {
@@ -4807,7 +4959,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4819,7 +4971,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4832,7 +4984,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HealthCheck) GetTest() []string {
@@ -4911,7 +5063,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4923,7 +5075,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4936,7 +5088,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Mount) GetType() MountType {
@@ -5070,7 +5222,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5082,7 +5234,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5095,7 +5247,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Container) GetConfinement() Confinement {
@@ -5258,7 +5410,7 @@ type Ulimit struct {
 
 func (x *Ulimit) Reset() {
 	*x = Ulimit{}
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5270,7 +5422,7 @@ func (x *Ulimit) String() string {
 func (*Ulimit) ProtoMessage() {}
 
 func (x *Ulimit) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5283,7 +5435,7 @@ func (x *Ulimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
 func (*Ulimit) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{32}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Ulimit) GetName() string {
@@ -5317,7 +5469,7 @@ type HostEntry struct {
 
 func (x *HostEntry) Reset() {
 	*x = HostEntry{}
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5329,7 +5481,7 @@ func (x *HostEntry) String() string {
 func (*HostEntry) ProtoMessage() {}
 
 func (x *HostEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5342,7 +5494,7 @@ func (x *HostEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
 func (*HostEntry) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{33}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HostEntry) GetName() string {
@@ -5372,7 +5524,7 @@ type TaskNetwork struct {
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5384,7 +5536,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5397,7 +5549,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{34}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -5426,7 +5578,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5438,7 +5590,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5451,7 +5603,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{35}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -5493,7 +5645,7 @@ type PortConfig struct {
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5505,7 +5657,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5518,7 +5670,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{36}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -5578,7 +5730,7 @@ type UpdatePolicy struct {
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5590,7 +5742,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5603,7 +5755,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{37}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -5676,7 +5828,7 @@ type ServiceSpec struct {
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5688,7 +5840,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5701,7 +5853,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -5813,7 +5965,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5825,7 +5977,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5838,7 +5990,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Run) GetStopped() bool {
@@ -5884,7 +6036,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5896,7 +6048,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5909,7 +6061,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -5972,7 +6124,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5984,7 +6136,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5997,7 +6149,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Service) GetId() string {
@@ -6073,7 +6225,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6085,7 +6237,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6098,7 +6250,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -6140,7 +6292,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6152,7 +6304,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6165,7 +6317,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -6231,7 +6383,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6243,7 +6395,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6256,7 +6408,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -6312,7 +6464,7 @@ type TaskStatus struct {
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6324,7 +6476,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6337,7 +6489,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -6476,7 +6628,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6488,7 +6640,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6501,7 +6653,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Task) GetId() string {
@@ -6685,7 +6837,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6697,7 +6849,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6710,7 +6862,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{47}
+	return file_objects_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -6746,7 +6898,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6758,7 +6910,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6771,7 +6923,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{48}
+	return file_objects_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -6809,14 +6961,17 @@ type Secret struct {
 	// apply version 6.
 	TemplateDriver string `protobuf:"bytes,21,opt,name=template_driver,json=templateDriver,proto3" json:"template_driver,omitempty"`
 	// Set if the leader generated the current version. Requires apply version 11.
-	Recipe        *SecretRecipe `protobuf:"bytes,22,opt,name=recipe,proto3" json:"recipe,omitempty"`
+	Recipe *SecretRecipe `protobuf:"bytes,22,opt,name=recipe,proto3" json:"recipe,omitempty"`
+	// True if the charter of a guarded zone lists the versions. zones then names only that zone, and
+	// the value of a secret is a ciphertext that no manager can open. Requires apply version 12.
+	Guarded       bool `protobuf:"varint,23,opt,name=guarded,proto3" json:"guarded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6828,7 +6983,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6841,7 +6996,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{49}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Secret) GetId() string {
@@ -6914,6 +7069,13 @@ func (x *Secret) GetRecipe() *SecretRecipe {
 	return nil
 }
 
+func (x *Secret) GetGuarded() bool {
+	if x != nil {
+		return x.Guarded
+	}
+	return false
+}
+
 // SecretRecipe says how the value of a secret is generated. In a request, a field that is 0 or
 // empty keeps the secret's last choice, or takes the default.
 type SecretRecipe struct {
@@ -6928,7 +7090,7 @@ type SecretRecipe struct {
 
 func (x *SecretRecipe) Reset() {
 	*x = SecretRecipe{}
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6940,7 +7102,7 @@ func (x *SecretRecipe) String() string {
 func (*SecretRecipe) ProtoMessage() {}
 
 func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6953,7 +7115,7 @@ func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretRecipe.ProtoReflect.Descriptor instead.
 func (*SecretRecipe) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{50}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SecretRecipe) GetLength() uint32 {
@@ -6983,7 +7145,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6995,7 +7157,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7008,7 +7170,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -7050,7 +7212,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7062,7 +7224,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7075,7 +7237,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -7173,7 +7335,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7185,7 +7347,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7198,7 +7360,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{53}
+	return file_objects_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Exposure) GetId() string {
@@ -7307,7 +7469,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7319,7 +7481,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7332,7 +7494,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{54}
+	return file_objects_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Volume) GetId() string {
@@ -7426,7 +7588,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7438,7 +7600,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7451,7 +7613,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{55}
+	return file_objects_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -7831,7 +7993,7 @@ const file_objects_proto_rawDesc = "" +
 	"actor_kind\x18\a \x01(\tR\tactorKind\x12\x1d\n" +
 	"\n" +
 	"actor_name\x18\b \x01(\tR\tactorName\x12#\n" +
-	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\"\xf0\x05\n" +
+	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\"\x9e\x06\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -7848,7 +8010,8 @@ const file_objects_proto_rawDesc = "" +
 	"\tabilities\x18\f \x03(\v2\x12.warden.v1.AbilityR\tabilities\x122\n" +
 	"\anetwork\x18\r \x01(\v2\x18.warden.v1.NetworkReportR\anetwork\x12]\n" +
 	"\x11generic_resources\x18\x0e \x03(\v20.warden.v1.NodeDescription.GenericResourcesEntryR\x10genericResources\x12!\n" +
-	"\farch_variant\x18\x0f \x01(\tR\varchVariant\x1a?\n" +
+	"\farch_variant\x18\x0f \x01(\tR\varchVariant\x12,\n" +
+	"\x05guard\x18\x10 \x01(\v2\x16.warden.v1.GuardReportR\x05guard\x1a?\n" +
 	"\x11EngineLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aC\n" +
@@ -7948,7 +8111,7 @@ const file_objects_proto_rawDesc = "" +
 	" \x03(\v2\x1c.warden.v1.IssuedCertificateR\x06issued\x12\x1f\n" +
 	"\vleft_behind\x18\x14 \x01(\bR\n" +
 	"leftBehind\x12\"\n" +
-	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\"\x9b\x02\n" +
+	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\"\xc7\x02\n" +
 	"\x04Zone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -7958,7 +8121,18 @@ const file_objects_proto_rawDesc = "" +
 	"host_ports\x18\x05 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
 	"\vtask_policy\x18\x06 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
-	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\"\xdb\x02\n" +
+	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\x12*\n" +
+	"\x05guard\x18\b \x01(\v2\x14.warden.v1.ZoneGuardR\x05guard\"5\n" +
+	"\tZoneGuard\x12\x16\n" +
+	"\x06length\x18\x01 \x01(\x04R\x06length\x12\x10\n" +
+	"\x03pin\x18\x02 \x01(\fR\x03pin\"\x8a\x01\n" +
+	"\vGuardReport\x12\x16\n" +
+	"\x06length\x18\x01 \x01(\x04R\x06length\x12\x10\n" +
+	"\x03pin\x18\x02 \x01(\fR\x03pin\x12\x18\n" +
+	"\atrouble\x18\x03 \x01(\tR\atrouble\x12\x18\n" +
+	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1d\n" +
+	"\n" +
+	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\xdb\x02\n" +
 	"\n" +
 	"TaskPolicy\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
@@ -8285,7 +8459,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x04arch\x18\x03 \x01(\tR\x04arch\"P\n" +
 	"\tStateTime\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x17\n" +
-	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xa4\x03\n" +
+	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xbe\x03\n" +
 	"\x06Secret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -8296,7 +8470,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06config\x18\a \x01(\bR\x06config\x12.\n" +
 	"\x05login\x18\x14 \x01(\v2\x18.warden.v1.RegistryLoginR\x05login\x12'\n" +
 	"\x0ftemplate_driver\x18\x15 \x01(\tR\x0etemplateDriver\x12/\n" +
-	"\x06recipe\x18\x16 \x01(\v2\x17.warden.v1.SecretRecipeR\x06recipe\x1a9\n" +
+	"\x06recipe\x18\x16 \x01(\v2\x17.warden.v1.SecretRecipeR\x06recipe\x12\x18\n" +
+	"\aguarded\x18\x17 \x01(\bR\aguarded\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
@@ -8517,7 +8692,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 22)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -8560,61 +8735,63 @@ var file_objects_proto_goTypes = []any{
 	(*IssuedCertificate)(nil), // 38: warden.v1.IssuedCertificate
 	(*Tombstone)(nil),         // 39: warden.v1.Tombstone
 	(*Zone)(nil),              // 40: warden.v1.Zone
-	(*TaskPolicy)(nil),        // 41: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 42: warden.v1.HostPort
-	(*Network)(nil),           // 43: warden.v1.Network
-	(*AddressBlock)(nil),      // 44: warden.v1.AddressBlock
-	(*Token)(nil),             // 45: warden.v1.Token
-	(*SecretReference)(nil),   // 46: warden.v1.SecretReference
-	(*Resources)(nil),         // 47: warden.v1.Resources
-	(*TaskSpec)(nil),          // 48: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 49: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 50: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 51: warden.v1.HealthCheck
-	(*Mount)(nil),             // 52: warden.v1.Mount
-	(*Container)(nil),         // 53: warden.v1.Container
-	(*Ulimit)(nil),            // 54: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 55: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 56: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 57: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 58: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 59: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 60: warden.v1.ServiceSpec
-	(*Run)(nil),               // 61: warden.v1.Run
-	(*Placement)(nil),         // 62: warden.v1.Placement
-	(*Service)(nil),           // 63: warden.v1.Service
-	(*VirtualIP)(nil),         // 64: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 65: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 66: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 67: warden.v1.TaskStatus
-	(*Task)(nil),              // 68: warden.v1.Task
-	(*TaskNode)(nil),          // 69: warden.v1.TaskNode
-	(*StateTime)(nil),         // 70: warden.v1.StateTime
-	(*Secret)(nil),            // 71: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 72: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 73: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 74: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 75: warden.v1.Exposure
-	(*Volume)(nil),            // 76: warden.v1.Volume
-	(*Object)(nil),            // 77: warden.v1.Object
-	nil,                       // 78: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 79: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 80: warden.v1.Node.LabelsEntry
-	nil,                       // 81: warden.v1.Network.LabelsEntry
-	nil,                       // 82: warden.v1.Network.OptionsEntry
-	nil,                       // 83: warden.v1.Resources.GenericEntry
-	nil,                       // 84: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 85: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 86: warden.v1.Mount.LabelsEntry
-	nil,                       // 87: warden.v1.Container.SysctlsEntry
-	nil,                       // 88: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 89: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 90: warden.v1.Secret.LabelsEntry
-	nil,                       // 91: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 92: warden.v1.BackupRecipient
-	(*Restore)(nil),           // 93: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 94: warden.v1.WorkloadCA
-	(*TaskIdentity)(nil),      // 95: warden.v1.TaskIdentity
+	(*ZoneGuard)(nil),         // 41: warden.v1.ZoneGuard
+	(*GuardReport)(nil),       // 42: warden.v1.GuardReport
+	(*TaskPolicy)(nil),        // 43: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 44: warden.v1.HostPort
+	(*Network)(nil),           // 45: warden.v1.Network
+	(*AddressBlock)(nil),      // 46: warden.v1.AddressBlock
+	(*Token)(nil),             // 47: warden.v1.Token
+	(*SecretReference)(nil),   // 48: warden.v1.SecretReference
+	(*Resources)(nil),         // 49: warden.v1.Resources
+	(*TaskSpec)(nil),          // 50: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 51: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 52: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 53: warden.v1.HealthCheck
+	(*Mount)(nil),             // 54: warden.v1.Mount
+	(*Container)(nil),         // 55: warden.v1.Container
+	(*Ulimit)(nil),            // 56: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 57: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 58: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 59: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 60: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 61: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 62: warden.v1.ServiceSpec
+	(*Run)(nil),               // 63: warden.v1.Run
+	(*Placement)(nil),         // 64: warden.v1.Placement
+	(*Service)(nil),           // 65: warden.v1.Service
+	(*VirtualIP)(nil),         // 66: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 67: warden.v1.UpdateStatus
+	(*PreviousSpec)(nil),      // 68: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 69: warden.v1.TaskStatus
+	(*Task)(nil),              // 70: warden.v1.Task
+	(*TaskNode)(nil),          // 71: warden.v1.TaskNode
+	(*StateTime)(nil),         // 72: warden.v1.StateTime
+	(*Secret)(nil),            // 73: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 74: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 75: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 76: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 77: warden.v1.Exposure
+	(*Volume)(nil),            // 78: warden.v1.Volume
+	(*Object)(nil),            // 79: warden.v1.Object
+	nil,                       // 80: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 81: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 82: warden.v1.Node.LabelsEntry
+	nil,                       // 83: warden.v1.Network.LabelsEntry
+	nil,                       // 84: warden.v1.Network.OptionsEntry
+	nil,                       // 85: warden.v1.Resources.GenericEntry
+	nil,                       // 86: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 87: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 88: warden.v1.Mount.LabelsEntry
+	nil,                       // 89: warden.v1.Container.SysctlsEntry
+	nil,                       // 90: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 91: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 92: warden.v1.Secret.LabelsEntry
+	nil,                       // 93: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 94: warden.v1.BackupRecipient
+	(*Restore)(nil),           // 95: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 96: warden.v1.WorkloadCA
+	(*TaskIdentity)(nil),      // 97: warden.v1.TaskIdentity
 }
 var file_objects_proto_depIdxs = []int32{
 	22,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -8626,131 +8803,133 @@ var file_objects_proto_depIdxs = []int32{
 	31,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	29,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	25,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	92,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	93,  // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	94,  // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	94,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	95,  // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	96,  // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
 	22,  // 12: warden.v1.Operator.meta:type_name -> warden.v1.Meta
 	27,  // 13: warden.v1.Operator.grants:type_name -> warden.v1.Grant
 	28,  // 14: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
 	4,   // 15: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	78,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	80,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
 	36,  // 17: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
 	33,  // 18: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	79,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	34,  // 20: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	34,  // 21: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	22,  // 22: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 23: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 24: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 25: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	80,  // 26: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	32,  // 27: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 28: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	35,  // 29: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	38,  // 30: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 31: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 32: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	38,  // 33: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 34: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	42,  // 35: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	41,  // 36: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	9,   // 37: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	5,   // 38: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	22,  // 39: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	81,  // 40: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	82,  // 41: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	22,  // 42: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	22,  // 43: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 44: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 45: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	83,  // 46: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	84,  // 47: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	46,  // 48: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	47,  // 49: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 50: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	56,  // 51: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	53,  // 52: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	46,  // 53: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	52,  // 54: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	51,  // 55: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	50,  // 56: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	49,  // 57: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	85,  // 58: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	95,  // 59: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	8,   // 60: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	86,  // 61: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 62: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	87,  // 63: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	54,  // 64: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	55,  // 65: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	11,  // 66: warden.v1.Container.init:type_name -> warden.v1.Init
-	10,  // 67: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	12,  // 68: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	57,  // 69: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 70: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	13,  // 71: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	15,  // 72: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	16,  // 73: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	88,  // 74: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	48,  // 75: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	59,  // 76: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	58,  // 77: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	14,  // 78: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	59,  // 79: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	18,  // 80: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	62,  // 81: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	89,  // 82: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	61,  // 83: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	17,  // 84: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	22,  // 85: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	60,  // 86: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	65,  // 87: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	66,  // 88: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	64,  // 89: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	58,  // 90: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	19,  // 91: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	60,  // 92: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	20,  // 93: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	21,  // 94: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	42,  // 95: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	42,  // 96: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	22,  // 97: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	20,  // 98: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	67,  // 99: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	48,  // 100: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	46,  // 101: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	70,  // 102: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	69,  // 103: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	20,  // 104: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	22,  // 105: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	90,  // 106: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	73,  // 107: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	72,  // 108: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	22,  // 109: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	22,  // 110: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	22,  // 111: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	91,  // 112: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	23,  // 113: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	37,  // 114: warden.v1.Object.node:type_name -> warden.v1.Node
-	39,  // 115: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	40,  // 116: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	45,  // 117: warden.v1.Object.token:type_name -> warden.v1.Token
-	63,  // 118: warden.v1.Object.service:type_name -> warden.v1.Service
-	68,  // 119: warden.v1.Object.task:type_name -> warden.v1.Task
-	71,  // 120: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	74,  // 121: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	75,  // 122: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	43,  // 123: warden.v1.Object.network:type_name -> warden.v1.Network
-	44,  // 124: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	71,  // 125: warden.v1.Object.config:type_name -> warden.v1.Secret
-	74,  // 126: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	76,  // 127: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	26,  // 128: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	129, // [129:129] is the sub-list for method output_type
-	129, // [129:129] is the sub-list for method input_type
-	129, // [129:129] is the sub-list for extension type_name
-	129, // [129:129] is the sub-list for extension extendee
-	0,   // [0:129] is the sub-list for field type_name
+	81,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	42,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	34,  // 21: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	34,  // 22: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	22,  // 23: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 24: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 25: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 26: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	82,  // 27: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	32,  // 28: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 29: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	35,  // 30: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	38,  // 31: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 32: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 33: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	38,  // 34: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 35: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	44,  // 36: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	43,  // 37: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	41,  // 38: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	9,   // 39: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	5,   // 40: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	22,  // 41: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	83,  // 42: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	84,  // 43: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	22,  // 44: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	22,  // 45: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 46: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 47: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	85,  // 48: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	86,  // 49: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	48,  // 50: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	49,  // 51: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 52: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	58,  // 53: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	55,  // 54: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	48,  // 55: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	54,  // 56: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	53,  // 57: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	52,  // 58: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	51,  // 59: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	87,  // 60: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	97,  // 61: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	8,   // 62: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	88,  // 63: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 64: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	89,  // 65: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	56,  // 66: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	57,  // 67: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	11,  // 68: warden.v1.Container.init:type_name -> warden.v1.Init
+	10,  // 69: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	12,  // 70: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	59,  // 71: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 72: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	13,  // 73: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	15,  // 74: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	16,  // 75: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	90,  // 76: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	50,  // 77: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	61,  // 78: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	60,  // 79: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	14,  // 80: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	61,  // 81: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	18,  // 82: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	64,  // 83: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	91,  // 84: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	63,  // 85: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	17,  // 86: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	22,  // 87: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	62,  // 88: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	67,  // 89: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	68,  // 90: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	66,  // 91: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	60,  // 92: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	19,  // 93: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	62,  // 94: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	20,  // 95: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	21,  // 96: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	44,  // 97: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	44,  // 98: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	22,  // 99: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	20,  // 100: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	69,  // 101: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	50,  // 102: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	48,  // 103: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	72,  // 104: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	71,  // 105: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	20,  // 106: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	22,  // 107: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	92,  // 108: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	75,  // 109: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	74,  // 110: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	22,  // 111: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	22,  // 112: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	22,  // 113: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	93,  // 114: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	23,  // 115: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	37,  // 116: warden.v1.Object.node:type_name -> warden.v1.Node
+	39,  // 117: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	40,  // 118: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	47,  // 119: warden.v1.Object.token:type_name -> warden.v1.Token
+	65,  // 120: warden.v1.Object.service:type_name -> warden.v1.Service
+	70,  // 121: warden.v1.Object.task:type_name -> warden.v1.Task
+	73,  // 122: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	76,  // 123: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	77,  // 124: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	45,  // 125: warden.v1.Object.network:type_name -> warden.v1.Network
+	46,  // 126: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	73,  // 127: warden.v1.Object.config:type_name -> warden.v1.Secret
+	76,  // 128: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	78,  // 129: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	26,  // 130: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	131, // [131:131] is the sub-list for method output_type
+	131, // [131:131] is the sub-list for method input_type
+	131, // [131:131] is the sub-list for extension type_name
+	131, // [131:131] is the sub-list for extension extendee
+	0,   // [0:131] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -8761,7 +8940,7 @@ func file_objects_proto_init() {
 	file_backup_proto_init()
 	file_identity_proto_init()
 	file_restore_proto_init()
-	file_objects_proto_msgTypes[55].OneofWrappers = []any{
+	file_objects_proto_msgTypes[57].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -8785,7 +8964,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      22,
-			NumMessages:   70,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

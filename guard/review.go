@@ -1,0 +1,62 @@
+package guard
+
+import (
+	"warden"
+	"warden/api"
+)
+
+// Review is what a proposal would do. Everything in a Review comes from the bytes that get signed.
+type Review struct {
+	Entry *api.CharterEntry
+	Tally Tally
+	// After is the charter with the entry. It counts only if Tally is complete.
+	Before, After *Charter
+	// Values holds the ciphertexts and contents of the added versions.
+	Values map[Hash][]byte
+}
+
+// Review checks a proposal that may still lack signatures. The proposal must have the bytes of each
+// order and value that it adds, so that a signer can see them. Each added order must be able to
+// run. Errors: those of Append, CodeNotFound, CodeDenied.
+func (c *Charter) Review(p *api.Proposal) (*Review, error) {
+	r := &Review{Before: c, After: c.Clone(), Values: map[Hash][]byte{}}
+	var err error
+	if r.Entry, r.Tally, err = r.After.append(p.GetEntry(), false); err != nil {
+		return nil, err
+	}
+	for _, spec := range p.GetSpecs() {
+		if err := r.After.AddSpec(spec); err != nil {
+			return nil, err
+		}
+	}
+	for _, line := range r.Entry.Add.GetOrders() {
+		if err := r.After.checkRunnable(r.After.Order(HashOf(line.Hash))); err != nil {
+			return nil, warden.Wrap("service "+line.Service, err)
+		}
+	}
+	given := map[Hash][]byte{}
+	for _, value := range p.GetValues() {
+		given[Sum(value)] = value
+	}
+	for _, line := range r.Entry.Add.GetValues() {
+		value, found := given[HashOf(line.Hash)]
+		if !found {
+			return nil, invalid("the proposal lacks the value of %s %s", Noun(line.Config), line.Name)
+		}
+		r.Values[HashOf(line.Hash)] = value
+	}
+	return r, nil
+}
+
+func (c *Charter) checkRunnable(o *Order) error {
+	if o.Err != nil {
+		return o.Err
+	}
+	if err := c.CheckReferences(o.Spec.Task); err != nil {
+		return err
+	}
+	if c.rules.HostNetworkForbidden && o.Spec.Task.SharesHostNetwork() {
+		return warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids the host network", c.zone)
+	}
+	return c.rules.TaskPolicy.Check(o.Spec.Task, nil)
+}
