@@ -2,7 +2,7 @@
 // runs them through the executor and reports their states.
 //
 // The agent does not handle TLS or the node's identity; Config.Dial, Config.Renew and
-// Config.Install do. It writes nothing to disk. It never calls a manager, but only serves the
+// Config.Install do. It writes to disk only through Config.Guard. It never calls a manager, but only serves the
 // manager's calls on the connection that it dialled (invariant I5). It starts each task once and
 // never restarts it.
 //
@@ -17,7 +17,7 @@
 //   - The state of a task only moves forward.
 //
 // The agent trusts the manager that Dial authenticated to decide what runs, within the limits that
-// Assignment checks. It trusts the executor to isolate tasks from each other. If the node has no
+// Assignment checks. On a guarded node, the charter decides instead. It trusts the executor to isolate tasks from each other. If the node has no
 // contact with a manager for longer than its zone allows, the agent stops the tasks. The protocol
 // is defined in api/node.proto.
 package agent
@@ -37,6 +37,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/executor"
+	"warden/guard/ledger"
 	"warden/identity/keeper"
 	"warden/internal/sensitive"
 	"warden/readapi"
@@ -55,7 +56,7 @@ const (
 	textMax      = 1 << 10 // maximum bytes of a report's message, and of its error
 )
 
-// Config holds the dependencies of an Agent. All fields except Network, Offline, ReadAPI and
+// Config holds the dependencies of an Agent. All fields except Guard, Network, Offline, ReadAPI and
 // WorkloadAPI are required. The functions must be safe for concurrent use.
 type Config struct {
 	NodeID      string
@@ -66,6 +67,7 @@ type Config struct {
 	Offline     Offline         // if nil, tasks keep running indefinitely without a manager
 	ReadAPI     *readapi.Server // if nil, tasks that need the read-only API are rejected
 	WorkloadAPI WorkloadAPI     // if nil, tasks get their identities only as files
+	Guard       *ledger.Ledger  // nil unless the node is guarded
 	Describe    func() *api.NodeDescription
 	// Dial connects to the next manager and returns its node ID. The agent handles backoff. silent
 	// is the ID of the manager that has just stopped answering, or "".
@@ -171,6 +173,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.life, a.runEnded = life, ended
 	a.mu.Unlock()
+	if a.cfg.Guard != nil {
+		defer a.cfg.Guard.Watch(a.obeyCharter)()
+	}
 	stopReadAPI := a.resumeReadAPI(ctx)
 	a.resumeIdentities(ctx)
 	a.mu.Lock()
@@ -224,6 +229,11 @@ func (a *Agent) adopt(ctx context.Context) error {
 		}
 		a.tasks[t.id] = t
 		a.cfg.Logger.Info("adopted task", "task_id", t.id)
+	}
+	if a.cfg.Guard != nil {
+		for id, record := range a.cfg.Guard.Bound(func(id string) bool { return a.tasks[id] != nil }) {
+			a.tasks[id].signed = record
+		}
 	}
 	return nil
 }
@@ -384,6 +394,9 @@ func (a *Agent) forget(t *task) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.tasks, t.id)
+	if t.signed != nil {
+		a.cfg.Guard.Unbind(t.id)
+	}
 	a.wake()
 	a.cfg.Logger.Info("removed task", "task_id", t.id)
 }

@@ -187,16 +187,18 @@ func (s *session) CheckNetwork(ctx context.Context, req *api.CheckNetworkRequest
 	return reply, warden.Wrap(op, err)
 }
 
-// describe returns the description of this node, with the report of its network.
+// describe returns the description of this node, with the reports of its network and its guard.
 func (a *Agent) describe() *api.NodeDescription {
 	d := a.cfg.Describe()
-	if a.cfg.Network == nil {
+	if a.cfg.Network == nil && a.cfg.Guard == nil {
 		return d
 	}
 	d = api.Shallow(d)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	d.Network = a.connection
+	if d.Guard = a.guardReport(); a.cfg.Network != nil {
+		d.Network = a.connection
+	}
 	return d
 }
 

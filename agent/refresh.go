@@ -64,6 +64,9 @@ func (t *task) refresh(ctx context.Context) error {
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()
 	done = true
+	if err == nil {
+		err = t.bind(record)
+	}
 	if ctx.Err() != nil {
 		return err
 	}

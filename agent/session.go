@@ -14,6 +14,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/executor"
+	"warden/guard/ledger"
 )
 
 // callsMax limits the concurrent calls of a manager. It exceeds the number of logs, commands and
@@ -34,6 +35,7 @@ type session struct {
 	number  uint64 // a newer session has a higher number
 	zone    string // the zone in this node's leaf
 	since   time.Time
+	charter *ledger.Receiver // used only on a guarded node
 
 	beats chan struct{} // signals a heartbeat; capacity 1
 	// over is closed by finish. The streams then return, the connection closes, and the node dials
@@ -63,7 +65,7 @@ type session struct {
 
 func newSession(a *Agent, manager string) *session {
 	zone := a.cfg.Zone()
-	return &session{a: a, manager: manager, number: a.sessions.Add(1), zone: zone, since: time.Now(), beats: make(chan struct{}, 1), assigning: make(chan struct{}, 1), over: make(chan struct{}),
+	return &session{a: a, manager: manager, number: a.sessions.Add(1), zone: zone, charter: a.cfg.Guard.Receiver(), since: time.Now(), beats: make(chan struct{}, 1), assigning: make(chan struct{}, 1), over: make(chan struct{}),
 		renewed: make(chan struct{}), done: make(chan struct{}), evict: make(chan *api.EvictRequest, 1), evicted: make(chan struct{}), assigned: Assignment{NodeID: a.cfg.NodeID, OwnZone: zone}}
 }
 
@@ -117,11 +119,17 @@ func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *ap
 		grpc.StaticStreamWindowSize(windowSize), grpc.StaticConnWindowSize(2*windowSize),
 		grpc.MaxConcurrentStreams(callsMax), grpc.ReadBufferSize(4<<10), grpc.ConnectionTimeout(warden.HandshakeTimeout),
 		grpc.WaitForHandlers(true),
-		grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+			if err := s.admit(info.FullMethod); err != nil {
+				return nil, api.Error(err)
+			}
 			reply, err := next(ctx, req)
 			return reply, api.Error(err)
 		}),
-		grpc.StreamInterceptor(func(srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+		grpc.StreamInterceptor(func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+			if err := s.admit(info.FullMethod); err != nil {
+				return api.Error(err)
+			}
 			return api.Error(next(srv, stream))
 		}))
 	api.RegisterSessionServer(server, s)
@@ -284,6 +292,11 @@ func (a *Agent) keep(s *session, set *api.AssignmentSet) {
 }
 
 func (a *Agent) carryOut(s *session, set *api.AssignmentSet) error {
+	put := a.put
+	if a.cfg.Guard != nil {
+		self := a.cfg.Describe()
+		put = func(claimed *api.Task) { a.putGuarded(claimed, self) }
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if s == a.next { // the new session takes over with its first set
@@ -301,14 +314,12 @@ func (a *Agent) carryOut(s *session, set *api.AssignmentSet) error {
 	if err := s.assigned.Take(set); err != nil {
 		return err
 	}
-	a.ruleExecs(s, set.GetTaskPolicy())
-	a.hostForbidden, a.taskPolicy = set.GetHostNetworkForbidden(), set.GetTaskPolicy()
-	a.nodeAddress, a.viewRefusal = set.GetNodeAddress(), viewRefusalOf(a.taskPolicy)
+	a.rule(s, set)
 	for _, m := range set.GetPutSecrets() {
 		a.secrets.put(versionID(m.GetSecretId(), m.GetVersion()), m.GetData())
 	}
 	for _, record := range set.GetPutTasks() {
-		a.put(record)
+		put(record)
 	}
 	for _, id := range set.GetRemoveTasks() {
 		if t := a.tasks[id]; t != nil {
@@ -330,6 +341,20 @@ func (a *Agent) carryOut(s *session, set *api.AssignmentSet) error {
 		a.settle()
 	}
 	return nil
+}
+
+// rule takes the settings of the zone from a set. A guarded node has them from its charter. The
+// caller holds mu.
+func (a *Agent) rule(s *session, set *api.AssignmentSet) {
+	if a.cfg.Guard != nil {
+		if s.ruled = true; a.cfg.Guard.Charter().InPools(set.GetNodeAddress()) {
+			a.nodeAddress = set.GetNodeAddress()
+		}
+		return
+	}
+	a.ruleExecs(s, set.GetTaskPolicy())
+	a.hostForbidden, a.taskPolicy = set.GetHostNetworkForbidden(), set.GetTaskPolicy()
+	a.nodeAddress, a.viewRefusal = set.GetNodeAddress(), viewRefusalOf(a.taskPolicy)
 }
 
 // put adds or updates a task. A known task is never started again, but it may be ordered to stop.

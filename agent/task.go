@@ -50,6 +50,7 @@ type task struct {
 
 	// The fields below are guarded by Agent.mu.
 	record             *api.Task       // nil for an adopted task until a manager assigns it
+	signed             *api.Task       // on a guarded node, what the started task runs
 	status             *api.TaskStatus // replaced, never modified
 	stopping, dropping bool            // whether stop and drop are closed
 	grace              time.Duration
@@ -196,6 +197,9 @@ func (t *task) start(life context.Context, yield func()) (executor.Task, error) 
 	// The spec is built under the lock, because the next assignment set may remove the secret
 	// versions that this record names.
 	spec, err := t.spec(record)
+	if err == nil {
+		err = t.checkSigned(record)
+	}
 	t.refreshes = record.GetRefreshes()
 	t.a.mu.Unlock()
 	defer wipe(spec)
@@ -212,6 +216,9 @@ func (t *task) start(life context.Context, yield func()) (executor.Task, error) 
 	for i := range spec.Mounts {
 		m := &spec.Mounts[i]
 		m.Allowed, m.Cluster, m.Zone, m.Node = policy.GetBindMounts(), t.a.cfg.ClusterID, record.GetSpec().GetZone(), t.a.cfg.NodeID
+		if t.a.cfg.Guard != nil { // A charter names no cluster, so the volumes belong to none.
+			m.Cluster, m.Service, m.Literal = "guarded", record.ServiceName, m.Source == record.Spec.Mounts[i].Source
+		}
 	}
 	if err := t.openReadAPI(&spec, record, policy); err != nil {
 		return nil, err
@@ -436,6 +443,11 @@ func (t *task) files(refs []*api.SecretReference, noun string, mode uint32, byte
 		data, held := t.a.secrets.copy(versionID(ref.GetSecretId(), ref.GetVersion()))
 		if !held {
 			return files, invalid("this node has not received version %d of %s %q", ref.GetVersion(), noun, ref.GetSecretName())
+		}
+		if t.a.cfg.Guard != nil {
+			if data, err = t.open(noun == "config", ref, data); err != nil {
+				return files, err
+			}
 		}
 		files = append(files, executor.SecretFile{Target: ref.GetTarget(), UID: ref.GetUid(), GID: ref.GetGid(), Mode: cmp.Or(ref.GetMode(), mode), Data: data, Signal: ref.GetSignal()})
 		if total += data.Len(); total > bytesMax {

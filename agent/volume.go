@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 
 	"warden"
@@ -13,22 +14,33 @@ const waitsForVolume = "waiting for another task of this node to end, which has 
 
 // DeleteVolume deletes a volume of this node with its data, and returns when that is done.
 func (s *session) DeleteVolume(ctx context.Context, req *api.DeleteVolumeRequest) (*api.DeleteVolumeReply, error) {
-	volumes, able := s.a.cfg.Executor.(executor.Volumes)
-	if !able {
+	if _, able := s.a.cfg.Executor.(executor.Volumes); !able {
 		return s.UnimplementedSessionServer.DeleteVolume(ctx, req)
 	}
-	if err := taskspec.CheckVolumeName(req.GetName()); err != nil {
-		return nil, err
-	}
-	if name := s.a.volumeUser(req.GetName()); name != "" {
-		return nil, warden.Errorf(warden.CodeInUse, "", "task %s is using the volume", name)
-	}
-	s.a.cfg.Logger.Info("deleting volume", "manager_id", s.manager, "volume", req.GetName())
-	if err := volumes.RemoveVolume(ctx, req.GetName()); err != nil {
-		s.a.cfg.Logger.Error("could not delete volume", "volume", req.GetName(), "error", err)
+	if err := s.a.RemoveVolume(ctx, req.GetName(), "manager_id", s.manager); err != nil {
 		return nil, err
 	}
 	return &api.DeleteVolumeReply{}, nil
+}
+
+// RemoveVolume deletes a volume that no task uses. The attributes by tell the log who asked.
+func (a *Agent) RemoveVolume(ctx context.Context, name string, by ...any) error {
+	volumes, able := a.cfg.Executor.(executor.Volumes)
+	if !able {
+		return warden.Errorf(warden.CodeUnsupported, "", "this node has no volumes")
+	}
+	if err := cmp.Or(taskspec.CheckVolumeName(name), a.adopt(ctx)); err != nil {
+		return err
+	}
+	if user := a.volumeUser(name); user != "" {
+		return warden.Errorf(warden.CodeInUse, "", "task %s is using the volume", user)
+	}
+	a.cfg.Logger.Info("deleting volume", append(by, "volume", name)...)
+	err := volumes.RemoveVolume(ctx, name)
+	if err != nil {
+		a.cfg.Logger.Error("could not delete volume", "volume", name, "error", err)
+	}
+	return err
 }
 
 // volumeUser returns the name of a task that uses the volume and has not ended, or "" if there is

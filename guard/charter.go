@@ -3,13 +3,14 @@ package guard
 import (
 	"cmp"
 	"maps"
+	"net/netip"
 	"slices"
 
 	"warden/api"
 )
 
 // Charter is the result of a chain: the rules and the lines that remain, with the specs of the
-// orders. Only Append and AddSpec change a Charter. To share one between goroutines, change a Clone
+// orders. Only Append, AddSpec and Take change a Charter. To share one between goroutines, change a Clone
 // and publish that. Callers must not modify the messages that a Charter returns.
 type Charter struct {
 	zone  string
@@ -68,6 +69,12 @@ func (c *Charter) Contains(pin Hash) bool { return slices.Contains(c.pins, pin) 
 // Rules returns what the owners have signed, or nil before the first entry.
 func (c *Charter) Rules() *api.CharterRules { return c.rules }
 
+// InPools reports whether the text is an address in one of the signed pools.
+func (c *Charter) InPools(address string) bool {
+	a, err := netip.ParseAddr(address)
+	return err == nil && slices.ContainsFunc(c.rules.GetAddressPools(), func(pool string) bool { return netip.MustParsePrefix(pool).Contains(a) })
+}
+
 // Network returns the listed network with this name, or nil.
 func (c *Charter) Network(name string) *api.NetworkLine { return c.networks[name] }
 
@@ -116,6 +123,14 @@ func (c *Charter) Orders(service string) []*Order {
 	var all []*Order
 	for _, h := range slices.Backward(c.orders[service]) {
 		all = append(all, c.byHash[h])
+	}
+	return all
+}
+
+// AllOrders returns the listed orders, sorted by service, and newest first for each service.
+func (c *Charter) AllOrders() (all []*Order) {
+	for _, service := range c.Services() {
+		all = append(all, c.Orders(service)...)
 	}
 	return all
 }

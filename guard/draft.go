@@ -2,6 +2,7 @@ package guard
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
 // Draft collects the changes of the next entry. Charter.Review checks the result.
@@ -61,6 +63,14 @@ func addOnce[T proto.Message](lines *[]T, line T) {
 // AddValue lists the next version of a secret or config, and fills in the line's version and hash.
 // It returns what managers store: a secret's ciphertext, or a config's content.
 func (d *Draft) AddValue(line *api.ValueLine, plaintext []byte) (stored []byte, err error) {
+	if len(plaintext) == 0 {
+		return nil, invalid("the value of %s %s is empty", Noun(line.Config), line.Name)
+	}
+	if line.Templated {
+		if err := cmp.Or(taskspec.Template{Text: plaintext, Secret: !line.Config}.Check(), taskspec.CheckNoIDs(plaintext, true)); err != nil {
+			return nil, warden.Wrap(Noun(line.Config)+" "+line.Name, err)
+		}
+	}
 	line.Version = d.base.Value(line.Config, line.Name, 0).GetVersion() + 1
 	if line.Config {
 		stored = bytes.Clone(plaintext)

@@ -22,6 +22,22 @@ func (c *Charter) Append(signed *api.SignedEntry) error {
 	return err
 }
 
+// Take appends the entries of a part, and then adds its specs. After an error, the charter has the
+// items before the refused one.
+func (c *Charter) Take(part *api.CharterPart) error {
+	for _, entry := range part.GetEntries() {
+		if err := c.Append(entry); err != nil {
+			return err
+		}
+	}
+	for _, spec := range part.GetSpecs() {
+		if err := c.AddSpec(spec); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // append is like Append. Unless complete is set, the entry may still lack signatures.
 func (c *Charter) append(signed *api.SignedEntry, complete bool) (_ *api.CharterEntry, _ Tally, err error) {
 	defer func() {
@@ -98,8 +114,11 @@ func (c *Charter) needs(entry *api.CharterEntry) (rules *api.CharterRules, need 
 }
 
 func checkRules(r *api.CharterRules) error {
-	if err := cmp.Or(checkSigners("owner", r.Owners), checkSigners("deployer", r.Deployers), checkPublicKey(r.Key)); err != nil {
+	if err := cmp.Or(checkSigners("owner", r.Owners), checkSigners("deployer", r.Deployers), checkPublicKey(r.Key), r.TaskPolicy.Values().Valid()); err != nil {
 		return err
+	}
+	if r.TaskPolicy.GetReadApi() {
+		return invalid("a guarded zone has no read-only API, because a manager could feed a proxy false labels there")
 	}
 	if n := len(r.AddressPools); n == 0 || n > warden.AddressPoolsMax {
 		return invalid("the charter has %d address pools, but it needs between 1 and %d", n, warden.AddressPoolsMax)

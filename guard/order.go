@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -92,13 +93,29 @@ func parseSpec(zone, service string, encoded []byte) (*api.ServiceSpec, error) {
 			return nil, invalid("port %d is published in another zone, but a guarded zone shares no ports", p.Published)
 		}
 	}
-	if err := taskspec.CheckEndpoint(spec.Endpoint()); err != nil {
+	if err := cmp.Or(checkPlaceholders(spec.Task), taskspec.CheckEndpoint(spec.Endpoint())); err != nil {
 		return nil, err
 	}
 	if err := taskspec.Check(spec.Task.Values(0)); err != nil {
 		return nil, err
 	}
 	return spec, nil
+}
+
+func checkPlaceholders(t *api.TaskSpec) error {
+	if !t.Templates {
+		return nil
+	}
+	texts := append([]string{t.Container.GetHostname()}, t.Env...)
+	for _, m := range t.Mounts {
+		texts = append(texts, m.Source, m.Target)
+	}
+	for _, text := range texts {
+		if err := taskspec.CheckNoIDs([]byte(text), false); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // CheckReferences refuses a spec that needs a network, a secret or a config that the charter does

@@ -34,6 +34,10 @@ type Mount struct {
 	// Cluster and Zone identify whose data a volume may hold. Node names the node in messages. The
 	// node fills in all three.
 	Cluster, Zone, Node string
+	// Only a guarded node sets the next two fields. Service is the name of the task's service, and
+	// Literal says that the spec names the source without a placeholder.
+	Service string
+	Literal bool
 }
 
 // Types of mounts.

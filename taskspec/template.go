@@ -132,3 +132,15 @@ func (t Template) mistake(p piece) error {
 	}
 	return warden.Hint(invalid("%s: these braces are not a placeholder", line), templateHint)
 }
+
+// CheckNoIDs refuses the placeholders for the IDs of the service and of the node. Managers choose
+// these IDs, so a guarded zone does not insert them. inFile says that the text is a secret's or a
+// config's. Errors: CodeInvalid.
+func CheckNoIDs(text []byte, inFile bool) error {
+	for p := range pieces(text, inFile) {
+		if p.name == serviceID || p.name == nodeID {
+			return warden.Hint(invalid("a guarded zone does not fill in {{%s}}, because managers choose that ID", p.name), "use {{.Service.Name}} or {{.Node.Hostname}}")
+		}
+	}
+	return nil
+}

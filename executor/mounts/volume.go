@@ -67,7 +67,10 @@ func (n Node) use(ctx context.Context, m taskspec.Mount) (data string, lock *os.
 	if lock, err = lockVolume(ctx, path); err != nil {
 		return "", nil, warden.Wrap("opening volume "+m.Source, err)
 	}
-	if err = admit(path, m); err != nil {
+	if err = admit(path, m); err == nil {
+		err = admitService(path, m)
+	}
+	if err != nil {
 		lock.Close()
 		return "", nil, err
 	}

@@ -121,10 +121,8 @@ func (z *Zone) Value(line *api.ValueLine, value string) (stored []byte) {
 // Part returns the entries after the given number, and the specs of all listed orders.
 func (z *Zone) Part(after uint64) *api.CharterPart {
 	part := &api.CharterPart{Entries: z.Entries[after:]}
-	for _, service := range z.Charter.Services() {
-		for _, o := range z.Charter.Orders(service) {
-			part.Specs = append(part.Specs, o.Encoded)
-		}
+	for _, o := range z.Charter.AllOrders() {
+		part.Specs = append(part.Specs, o.Encoded)
 	}
 	return part
 }

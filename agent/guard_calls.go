@@ -1,0 +1,99 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"warden"
+	"warden/api"
+)
+
+// guardedCalls lists the calls that a guarded node answers. The node refuses every other call, so a
+// call that is added later stays closed until somebody has given it a rule.
+var guardedCalls = []string{
+	api.Session_Describe_FullMethodName, api.Session_Assign_FullMethodName, api.Session_Watch_FullMethodName,
+	api.Session_Renew_FullMethodName, api.Session_Install_FullMethodName, api.Session_Network_FullMethodName,
+	api.Session_Identify_FullMethodName, api.Session_CheckNetwork_FullMethodName, api.Session_Images_FullMethodName,
+	api.Session_ListTasks_FullMethodName, api.Session_Logs_FullMethodName, api.Session_Wipe_FullMethodName,
+	api.Session_Evict_FullMethodName, api.Session_Charter_FullMethodName, api.Session_Attest_FullMethodName,
+}
+
+// refusedCalls says what some of the other calls would do.
+var refusedCalls = map[string]string{
+	api.Session_Exec_FullMethodName:         "run a command in a task, or attach to a task",
+	api.Session_Signal_FullMethodName:       "send a signal to a task",
+	api.Session_DeleteVolume_FullMethodName: "delete a volume",
+	api.ZoneView_Push_FullMethodName:        "feed the read-only API",
+}
+
+// admit refuses a call that a guarded node does not answer.
+func (s *session) admit(method string) error {
+	if s.a.cfg.Guard == nil || slices.Contains(guardedCalls, method) {
+		return nil
+	}
+	err := warden.Errorf(warden.CodeDenied, "", "a guarded node does not let a manager %s", cmp.Or(refusedCalls[method], "call "+method))
+	s.a.refuse(err, "manager_id", s.manager)
+	return err
+}
+
+// refuse puts a refusal of a guarded node into the log and into the node's report.
+func (a *Agent) refuse(err error, attrs ...any) {
+	a.cfg.Guard.Refused(err)
+	a.cfg.Logger.Error("refused a manager's request", append(attrs, "error", err)...)
+}
+
+var errNotGuarded = warden.Errorf(warden.CodeUnsupported, "", "the node is not guarded")
+
+// Charter takes a part of the zone's charter.
+func (s *session) Charter(_ context.Context, part *api.CharterPart) (*api.CharterProgress, error) {
+	if s.a.cfg.Guard == nil {
+		return nil, errNotGuarded
+	}
+	progress, err := s.charter.Take(part)
+	if err != nil {
+		s.a.refuse(err, "manager_id", s.manager)
+	}
+	return progress, err
+}
+
+// Attest returns a signed statement of what this node runs.
+func (s *session) Attest(_ context.Context, req *api.AttestRequest) (*api.SignedStatement, error) {
+	a, l := s.a, s.a.cfg.Guard
+	if l == nil {
+		return nil, errNotGuarded
+	}
+	statement := &api.NodeStatement{Nonce: req.GetNonce(), Zone: l.Keys().Zone(), Hostname: a.cfg.Describe().GetHostname(), NodeId: a.cfg.NodeID, Report: l.Report()}
+	charter := l.Charter()
+	a.mu.Lock()
+	for _, t := range a.tasks {
+		if t.status.GetState().Ended() || t.signed == nil && t.exec == nil {
+			continue
+		}
+		stated, spec := &api.StatedTask{TaskId: t.id, Slot: t.signed.GetSlot(), Order: &api.OrderLine{Service: t.signed.GetServiceName()}}, t.signed.GetSpec()
+		if _, orders, err := charter.Match(stated.Order.Service, spec); err == nil {
+			stated.Order = orders[0].Line()
+		}
+		for i, r := range spec.Files() {
+			stated.Values = append(stated.Values, &api.ValueLine{Config: i >= len(spec.Secrets), Name: r.SecretName, Version: r.Version})
+		}
+		statement.Tasks = append(statement.Tasks, stated)
+	}
+	a.mu.Unlock()
+	return l.Keys().Attest(statement)
+}
+
+// guardReport returns the guard's part of the node's description. The part lacks the newest entry,
+// because managers would otherwise store a description of each node for each entry. The caller
+// holds mu.
+func (a *Agent) guardReport() *api.GuardReport {
+	if a.cfg.Guard == nil {
+		return nil
+	}
+	r := a.cfg.Guard.Report()
+	if r.Length == 0 && (a.session == nil || !a.session.ruled) {
+		r.Trouble = "" // The manager sends the charter before the first assignment set.
+	}
+	r.Length, r.Pin = 0, nil
+	return r
+}
