@@ -21,6 +21,221 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// GuardSettings is what an operator brings to a guarded host.
+type GuardSettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pin   []byte                 `protobuf:"bytes,1,opt,name=pin,proto3" json:"pin,omitempty"`
+	// The content of a zone key file.
+	Keys          []byte `protobuf:"bytes,2,opt,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GuardSettings) Reset() {
+	*x = GuardSettings{}
+	mi := &file_local_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GuardSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GuardSettings) ProtoMessage() {}
+
+func (x *GuardSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_local_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GuardSettings.ProtoReflect.Descriptor instead.
+func (*GuardSettings) Descriptor() ([]byte, []int) {
+	return file_local_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *GuardSettings) GetPin() []byte {
+	if x != nil {
+		return x.Pin
+	}
+	return nil
+}
+
+func (x *GuardSettings) GetKeys() []byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+// HostGuard describes a guarded host.
+type HostGuard struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Zone  string                 `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The pin that the host's chain must contain.
+	Pin []byte `protobuf:"bytes,2,opt,name=pin,proto3" json:"pin,omitempty"`
+	// The IDs of the host's zone keys, oldest first. A host outside a cluster has no key.
+	KeyIds []string `protobuf:"bytes,3,rep,name=key_ids,json=keyIds,proto3" json:"key_ids,omitempty"`
+	// The ID of the zone key that the node's charter names.
+	CharterKeyId string `protobuf:"bytes,4,opt,name=charter_key_id,json=charterKeyId,proto3" json:"charter_key_id,omitempty"`
+	// Set while the host is in a cluster.
+	Report        *GuardReport `protobuf:"bytes,5,opt,name=report,proto3" json:"report,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostGuard) Reset() {
+	*x = HostGuard{}
+	mi := &file_local_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostGuard) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostGuard) ProtoMessage() {}
+
+func (x *HostGuard) ProtoReflect() protoreflect.Message {
+	mi := &file_local_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostGuard.ProtoReflect.Descriptor instead.
+func (*HostGuard) Descriptor() ([]byte, []int) {
+	return file_local_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *HostGuard) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *HostGuard) GetPin() []byte {
+	if x != nil {
+		return x.Pin
+	}
+	return nil
+}
+
+func (x *HostGuard) GetKeyIds() []string {
+	if x != nil {
+		return x.KeyIds
+	}
+	return nil
+}
+
+func (x *HostGuard) GetCharterKeyId() string {
+	if x != nil {
+		return x.CharterKeyId
+	}
+	return ""
+}
+
+func (x *HostGuard) GetReport() *GuardReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+type RemoveLocalVolumeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveLocalVolumeRequest) Reset() {
+	*x = RemoveLocalVolumeRequest{}
+	mi := &file_local_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveLocalVolumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveLocalVolumeRequest) ProtoMessage() {}
+
+func (x *RemoveLocalVolumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_local_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveLocalVolumeRequest.ProtoReflect.Descriptor instead.
+func (*RemoveLocalVolumeRequest) Descriptor() ([]byte, []int) {
+	return file_local_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RemoveLocalVolumeRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type RemoveLocalVolumeReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveLocalVolumeReply) Reset() {
+	*x = RemoveLocalVolumeReply{}
+	mi := &file_local_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveLocalVolumeReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveLocalVolumeReply) ProtoMessage() {}
+
+func (x *RemoveLocalVolumeReply) ProtoReflect() protoreflect.Message {
+	mi := &file_local_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveLocalVolumeReply.ProtoReflect.Descriptor instead.
+func (*RemoveLocalVolumeReply) Descriptor() ([]byte, []int) {
+	return file_local_proto_rawDescGZIP(), []int{3}
+}
+
 type ReconnectRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
@@ -30,7 +245,7 @@ type ReconnectRequest struct {
 
 func (x *ReconnectRequest) Reset() {
 	*x = ReconnectRequest{}
-	mi := &file_local_proto_msgTypes[0]
+	mi := &file_local_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -42,7 +257,7 @@ func (x *ReconnectRequest) String() string {
 func (*ReconnectRequest) ProtoMessage() {}
 
 func (x *ReconnectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[0]
+	mi := &file_local_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -55,7 +270,7 @@ func (x *ReconnectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReconnectRequest.ProtoReflect.Descriptor instead.
 func (*ReconnectRequest) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{0}
+	return file_local_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReconnectRequest) GetAddress() string {
@@ -77,7 +292,7 @@ type ReconnectReply struct {
 
 func (x *ReconnectReply) Reset() {
 	*x = ReconnectReply{}
-	mi := &file_local_proto_msgTypes[1]
+	mi := &file_local_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -89,7 +304,7 @@ func (x *ReconnectReply) String() string {
 func (*ReconnectReply) ProtoMessage() {}
 
 func (x *ReconnectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[1]
+	mi := &file_local_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -102,7 +317,7 @@ func (x *ReconnectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReconnectReply.ProtoReflect.Descriptor instead.
 func (*ReconnectReply) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{1}
+	return file_local_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReconnectReply) GetManagerId() string {
@@ -158,7 +373,7 @@ type InitRequest struct {
 
 func (x *InitRequest) Reset() {
 	*x = InitRequest{}
-	mi := &file_local_proto_msgTypes[2]
+	mi := &file_local_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -170,7 +385,7 @@ func (x *InitRequest) String() string {
 func (*InitRequest) ProtoMessage() {}
 
 func (x *InitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[2]
+	mi := &file_local_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -183,7 +398,7 @@ func (x *InitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitRequest.ProtoReflect.Descriptor instead.
 func (*InitRequest) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{2}
+	return file_local_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *InitRequest) GetAdvertise() string {
@@ -303,7 +518,7 @@ type InitReply struct {
 
 func (x *InitReply) Reset() {
 	*x = InitReply{}
-	mi := &file_local_proto_msgTypes[3]
+	mi := &file_local_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -315,7 +530,7 @@ func (x *InitReply) String() string {
 func (*InitReply) ProtoMessage() {}
 
 func (x *InitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[3]
+	mi := &file_local_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -328,7 +543,7 @@ func (x *InitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitReply.ProtoReflect.Descriptor instead.
 func (*InitReply) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{3}
+	return file_local_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *InitReply) GetClusterId() string {
@@ -359,14 +574,17 @@ type LocalJoinRequest struct {
 	Availability Availability           `protobuf:"varint,3,opt,name=availability,proto3,enum=warden.v1.Availability" json:"availability,omitempty"`
 	Advertise    string                 `protobuf:"bytes,4,opt,name=advertise,proto3" json:"advertise,omitempty"`
 	// See InitRequest.listen.
-	Listen        string `protobuf:"bytes,5,opt,name=listen,proto3" json:"listen,omitempty"`
+	Listen string `protobuf:"bytes,5,opt,name=listen,proto3" json:"listen,omitempty"`
+	// If set, the host becomes guarded. Daemons that do not support apply version 12 ignore this
+	// field, so a client must check InfoReply.apply_version first.
+	Guard         *GuardSettings `protobuf:"bytes,6,opt,name=guard,proto3" json:"guard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LocalJoinRequest) Reset() {
 	*x = LocalJoinRequest{}
-	mi := &file_local_proto_msgTypes[4]
+	mi := &file_local_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -378,7 +596,7 @@ func (x *LocalJoinRequest) String() string {
 func (*LocalJoinRequest) ProtoMessage() {}
 
 func (x *LocalJoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[4]
+	mi := &file_local_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -391,7 +609,7 @@ func (x *LocalJoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocalJoinRequest.ProtoReflect.Descriptor instead.
 func (*LocalJoinRequest) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{4}
+	return file_local_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LocalJoinRequest) GetToken() string {
@@ -429,6 +647,13 @@ func (x *LocalJoinRequest) GetListen() string {
 	return ""
 }
 
+func (x *LocalJoinRequest) GetGuard() *GuardSettings {
+	if x != nil {
+		return x.Guard
+	}
+	return nil
+}
+
 type LocalJoinReply struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -443,7 +668,7 @@ type LocalJoinReply struct {
 
 func (x *LocalJoinReply) Reset() {
 	*x = LocalJoinReply{}
-	mi := &file_local_proto_msgTypes[5]
+	mi := &file_local_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -455,7 +680,7 @@ func (x *LocalJoinReply) String() string {
 func (*LocalJoinReply) ProtoMessage() {}
 
 func (x *LocalJoinReply) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[5]
+	mi := &file_local_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -468,7 +693,7 @@ func (x *LocalJoinReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocalJoinReply.ProtoReflect.Descriptor instead.
 func (*LocalJoinReply) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{5}
+	return file_local_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LocalJoinReply) GetClusterId() string {
@@ -507,15 +732,17 @@ func (x *LocalJoinReply) GetApproved() bool {
 }
 
 type LeaveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Force         bool                   `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Force bool                   `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
+	// If true, a guarded host also forgets its pin and its chain.
+	Unguard       bool `protobuf:"varint,2,opt,name=unguard,proto3" json:"unguard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_local_proto_msgTypes[6]
+	mi := &file_local_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -527,7 +754,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[6]
+	mi := &file_local_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -540,12 +767,19 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{6}
+	return file_local_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LeaveRequest) GetForce() bool {
 	if x != nil {
 		return x.Force
+	}
+	return false
+}
+
+func (x *LeaveRequest) GetUnguard() bool {
+	if x != nil {
+		return x.Unguard
 	}
 	return false
 }
@@ -559,7 +793,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_local_proto_msgTypes[7]
+	mi := &file_local_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -571,7 +805,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[7]
+	mi := &file_local_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -584,7 +818,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{7}
+	return file_local_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LeaveReply) GetWarnings() []string {
@@ -610,7 +844,7 @@ type UnlockRequest struct {
 
 func (x *UnlockRequest) Reset() {
 	*x = UnlockRequest{}
-	mi := &file_local_proto_msgTypes[8]
+	mi := &file_local_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -622,7 +856,7 @@ func (x *UnlockRequest) String() string {
 func (*UnlockRequest) ProtoMessage() {}
 
 func (x *UnlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[8]
+	mi := &file_local_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -635,7 +869,7 @@ func (x *UnlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlockRequest.ProtoReflect.Descriptor instead.
 func (*UnlockRequest) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{8}
+	return file_local_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *UnlockRequest) GetSealedKey() []byte {
@@ -670,7 +904,7 @@ type UnlockReply struct {
 
 func (x *UnlockReply) Reset() {
 	*x = UnlockReply{}
-	mi := &file_local_proto_msgTypes[9]
+	mi := &file_local_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +916,7 @@ func (x *UnlockReply) String() string {
 func (*UnlockReply) ProtoMessage() {}
 
 func (x *UnlockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[9]
+	mi := &file_local_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +929,7 @@ func (x *UnlockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlockReply.ProtoReflect.Descriptor instead.
 func (*UnlockReply) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{9}
+	return file_local_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UnlockReply) GetNodeId() string {
@@ -726,7 +960,7 @@ type UnlockProgress struct {
 
 func (x *UnlockProgress) Reset() {
 	*x = UnlockProgress{}
-	mi := &file_local_proto_msgTypes[10]
+	mi := &file_local_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +972,7 @@ func (x *UnlockProgress) String() string {
 func (*UnlockProgress) ProtoMessage() {}
 
 func (x *UnlockProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[10]
+	mi := &file_local_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +985,7 @@ func (x *UnlockProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlockProgress.ProtoReflect.Descriptor instead.
 func (*UnlockProgress) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{10}
+	return file_local_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UnlockProgress) GetNumbers() []uint32 {
@@ -787,7 +1021,7 @@ type InfoRequest struct {
 
 func (x *InfoRequest) Reset() {
 	*x = InfoRequest{}
-	mi := &file_local_proto_msgTypes[11]
+	mi := &file_local_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +1033,7 @@ func (x *InfoRequest) String() string {
 func (*InfoRequest) ProtoMessage() {}
 
 func (x *InfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[11]
+	mi := &file_local_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +1046,7 @@ func (x *InfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfoRequest.ProtoReflect.Descriptor instead.
 func (*InfoRequest) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{11}
+	return file_local_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *InfoRequest) GetFacts() bool {
@@ -881,14 +1115,16 @@ type InfoReply struct {
 	Description *NodeDescription `protobuf:"bytes,31,opt,name=description,proto3" json:"description,omitempty"`
 	Managers    []*ManagerInfo   `protobuf:"bytes,32,rep,name=managers,proto3" json:"managers,omitempty"`
 	// The daemon's --discovery setting, without passwords.
-	Discovery     string `protobuf:"bytes,33,opt,name=discovery,proto3" json:"discovery,omitempty"`
+	Discovery string `protobuf:"bytes,33,opt,name=discovery,proto3" json:"discovery,omitempty"`
+	// Set if the host is guarded.
+	Guard         *HostGuard `protobuf:"bytes,34,opt,name=guard,proto3" json:"guard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InfoReply) Reset() {
 	*x = InfoReply{}
-	mi := &file_local_proto_msgTypes[12]
+	mi := &file_local_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -900,7 +1136,7 @@ func (x *InfoReply) String() string {
 func (*InfoReply) ProtoMessage() {}
 
 func (x *InfoReply) ProtoReflect() protoreflect.Message {
-	mi := &file_local_proto_msgTypes[12]
+	mi := &file_local_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -913,7 +1149,7 @@ func (x *InfoReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfoReply.ProtoReflect.Descriptor instead.
 func (*InfoReply) Descriptor() ([]byte, []int) {
-	return file_local_proto_rawDescGZIP(), []int{12}
+	return file_local_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *InfoReply) GetState() string {
@@ -1133,13 +1369,32 @@ func (x *InfoReply) GetDiscovery() string {
 	return ""
 }
 
+func (x *InfoReply) GetGuard() *HostGuard {
+	if x != nil {
+		return x.Guard
+	}
+	return nil
+}
+
 var File_local_proto protoreflect.FileDescriptor
 
 const file_local_proto_rawDesc = "" +
 	"\n" +
 	"\vlocal.proto\x12\twarden.v1\x1a\robjects.proto\x1a\rcontrol.proto\x1a\n" +
 	"join.proto\x1a\n" +
-	"node.proto\",\n" +
+	"node.proto\"5\n" +
+	"\rGuardSettings\x12\x10\n" +
+	"\x03pin\x18\x01 \x01(\fR\x03pin\x12\x12\n" +
+	"\x04keys\x18\x02 \x01(\fR\x04keys\"\xa0\x01\n" +
+	"\tHostGuard\x12\x12\n" +
+	"\x04zone\x18\x01 \x01(\tR\x04zone\x12\x10\n" +
+	"\x03pin\x18\x02 \x01(\fR\x03pin\x12\x17\n" +
+	"\akey_ids\x18\x03 \x03(\tR\x06keyIds\x12$\n" +
+	"\x0echarter_key_id\x18\x04 \x01(\tR\fcharterKeyId\x12.\n" +
+	"\x06report\x18\x05 \x01(\v2\x16.warden.v1.GuardReportR\x06report\".\n" +
+	"\x18RemoveLocalVolumeRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x18\n" +
+	"\x16RemoveLocalVolumeReply\",\n" +
 	"\x10ReconnectRequest\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"I\n" +
 	"\x0eReconnectReply\x12\x1d\n" +
@@ -1168,22 +1423,24 @@ const file_local_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\"\n" +
-	"\runlock_key_id\x18\x03 \x01(\tR\vunlockKeyId\"\xb9\x01\n" +
+	"\runlock_key_id\x18\x03 \x01(\tR\vunlockKeyId\"\xe9\x01\n" +
 	"\x10LocalJoinRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12;\n" +
 	"\favailability\x18\x03 \x01(\x0e2\x17.warden.v1.AvailabilityR\favailability\x12\x1c\n" +
 	"\tadvertise\x18\x04 \x01(\tR\tadvertise\x12\x16\n" +
-	"\x06listen\x18\x05 \x01(\tR\x06listen\"\x9d\x01\n" +
+	"\x06listen\x18\x05 \x01(\tR\x06listen\x12.\n" +
+	"\x05guard\x18\x06 \x01(\v2\x18.warden.v1.GuardSettingsR\x05guard\"\x9d\x01\n" +
 	"\x0eLocalJoinReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12#\n" +
 	"\x04role\x18\x03 \x01(\x0e2\x0f.warden.v1.RoleR\x04role\x12\x12\n" +
 	"\x04zone\x18\x04 \x01(\tR\x04zone\x12\x1a\n" +
-	"\bapproved\x18\x05 \x01(\bR\bapproved\"$\n" +
+	"\bapproved\x18\x05 \x01(\bR\bapproved\">\n" +
 	"\fLeaveRequest\x12\x14\n" +
-	"\x05force\x18\x01 \x01(\bR\x05force\"(\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\x12\x18\n" +
+	"\aunguard\x18\x02 \x01(\bR\aunguard\"(\n" +
 	"\n" +
 	"LeaveReply\x12\x1a\n" +
 	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"v\n" +
@@ -1201,7 +1458,7 @@ const file_local_proto_rawDesc = "" +
 	"\vkept_for_ns\x18\x03 \x01(\x03R\tkeptForNs\"7\n" +
 	"\vInfoRequest\x12\x14\n" +
 	"\x05facts\x18\x01 \x01(\bR\x05facts\x12\x12\n" +
-	"\x04host\x18\x02 \x01(\bR\x04host\"\xf4\b\n" +
+	"\x04host\x18\x02 \x01(\bR\x04host\"\xa0\t\n" +
 	"\tInfoReply\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1d\n" +
 	"\n" +
@@ -1235,14 +1492,17 @@ const file_local_proto_rawDesc = "" +
 	"\x05notes\x18n \x03(\tR\x05notes\x12<\n" +
 	"\vdescription\x18\x1f \x01(\v2\x1a.warden.v1.NodeDescriptionR\vdescription\x122\n" +
 	"\bmanagers\x18  \x03(\v2\x16.warden.v1.ManagerInfoR\bmanagers\x12\x1c\n" +
-	"\tdiscovery\x18! \x01(\tR\tdiscovery2\xed\x02\n" +
+	"\tdiscovery\x18! \x01(\tR\tdiscovery\x12*\n" +
+	"\x05guard\x18\" \x01(\v2\x14.warden.v1.HostGuardR\x05guard2\x86\x04\n" +
 	"\x05Local\x124\n" +
 	"\x04Init\x12\x16.warden.v1.InitRequest\x1a\x14.warden.v1.InitReply\x12>\n" +
 	"\x04Join\x12\x1b.warden.v1.LocalJoinRequest\x1a\x19.warden.v1.LocalJoinReply\x127\n" +
 	"\x05Leave\x12\x17.warden.v1.LeaveRequest\x1a\x15.warden.v1.LeaveReply\x12:\n" +
 	"\x06Unlock\x12\x18.warden.v1.UnlockRequest\x1a\x16.warden.v1.UnlockReply\x124\n" +
 	"\x04Info\x12\x16.warden.v1.InfoRequest\x1a\x14.warden.v1.InfoReply\x12C\n" +
-	"\tReconnect\x12\x1b.warden.v1.ReconnectRequest\x1a\x19.warden.v1.ReconnectReplyB\fZ\n" +
+	"\tReconnect\x12\x1b.warden.v1.ReconnectRequest\x1a\x19.warden.v1.ReconnectReply\x12:\n" +
+	"\bSetGuard\x12\x18.warden.v1.GuardSettings\x1a\x14.warden.v1.HostGuard\x12[\n" +
+	"\x11RemoveLocalVolume\x12#.warden.v1.RemoveLocalVolumeRequest\x1a!.warden.v1.RemoveLocalVolumeReplyB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -1257,59 +1517,71 @@ func file_local_proto_rawDescGZIP() []byte {
 	return file_local_proto_rawDescData
 }
 
-var file_local_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_local_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_local_proto_goTypes = []any{
-	(*ReconnectRequest)(nil), // 0: warden.v1.ReconnectRequest
-	(*ReconnectReply)(nil),   // 1: warden.v1.ReconnectReply
-	(*InitRequest)(nil),      // 2: warden.v1.InitRequest
-	(*InitReply)(nil),        // 3: warden.v1.InitReply
-	(*LocalJoinRequest)(nil), // 4: warden.v1.LocalJoinRequest
-	(*LocalJoinReply)(nil),   // 5: warden.v1.LocalJoinReply
-	(*LeaveRequest)(nil),     // 6: warden.v1.LeaveRequest
-	(*LeaveReply)(nil),       // 7: warden.v1.LeaveReply
-	(*UnlockRequest)(nil),    // 8: warden.v1.UnlockRequest
-	(*UnlockReply)(nil),      // 9: warden.v1.UnlockReply
-	(*UnlockProgress)(nil),   // 10: warden.v1.UnlockProgress
-	(*InfoRequest)(nil),      // 11: warden.v1.InfoRequest
-	(*InfoReply)(nil),        // 12: warden.v1.InfoReply
-	(Availability)(0),        // 13: warden.v1.Availability
-	(*KeyShares)(nil),        // 14: warden.v1.KeyShares
-	(Role)(0),                // 15: warden.v1.Role
-	(*Facts)(nil),            // 16: warden.v1.Facts
-	(*ErrorDetail)(nil),      // 17: warden.v1.ErrorDetail
-	(*NodeDescription)(nil),  // 18: warden.v1.NodeDescription
-	(*ManagerInfo)(nil),      // 19: warden.v1.ManagerInfo
+	(*GuardSettings)(nil),            // 0: warden.v1.GuardSettings
+	(*HostGuard)(nil),                // 1: warden.v1.HostGuard
+	(*RemoveLocalVolumeRequest)(nil), // 2: warden.v1.RemoveLocalVolumeRequest
+	(*RemoveLocalVolumeReply)(nil),   // 3: warden.v1.RemoveLocalVolumeReply
+	(*ReconnectRequest)(nil),         // 4: warden.v1.ReconnectRequest
+	(*ReconnectReply)(nil),           // 5: warden.v1.ReconnectReply
+	(*InitRequest)(nil),              // 6: warden.v1.InitRequest
+	(*InitReply)(nil),                // 7: warden.v1.InitReply
+	(*LocalJoinRequest)(nil),         // 8: warden.v1.LocalJoinRequest
+	(*LocalJoinReply)(nil),           // 9: warden.v1.LocalJoinReply
+	(*LeaveRequest)(nil),             // 10: warden.v1.LeaveRequest
+	(*LeaveReply)(nil),               // 11: warden.v1.LeaveReply
+	(*UnlockRequest)(nil),            // 12: warden.v1.UnlockRequest
+	(*UnlockReply)(nil),              // 13: warden.v1.UnlockReply
+	(*UnlockProgress)(nil),           // 14: warden.v1.UnlockProgress
+	(*InfoRequest)(nil),              // 15: warden.v1.InfoRequest
+	(*InfoReply)(nil),                // 16: warden.v1.InfoReply
+	(*GuardReport)(nil),              // 17: warden.v1.GuardReport
+	(Availability)(0),                // 18: warden.v1.Availability
+	(*KeyShares)(nil),                // 19: warden.v1.KeyShares
+	(Role)(0),                        // 20: warden.v1.Role
+	(*Facts)(nil),                    // 21: warden.v1.Facts
+	(*ErrorDetail)(nil),              // 22: warden.v1.ErrorDetail
+	(*NodeDescription)(nil),          // 23: warden.v1.NodeDescription
+	(*ManagerInfo)(nil),              // 24: warden.v1.ManagerInfo
 }
 var file_local_proto_depIdxs = []int32{
-	13, // 0: warden.v1.InitRequest.availability:type_name -> warden.v1.Availability
-	14, // 1: warden.v1.InitRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	13, // 2: warden.v1.LocalJoinRequest.availability:type_name -> warden.v1.Availability
-	15, // 3: warden.v1.LocalJoinReply.role:type_name -> warden.v1.Role
-	10, // 4: warden.v1.UnlockReply.progress:type_name -> warden.v1.UnlockProgress
-	15, // 5: warden.v1.InfoReply.role:type_name -> warden.v1.Role
-	14, // 6: warden.v1.InfoReply.unlock_shares:type_name -> warden.v1.KeyShares
-	10, // 7: warden.v1.InfoReply.unlock_progress:type_name -> warden.v1.UnlockProgress
-	16, // 8: warden.v1.InfoReply.facts:type_name -> warden.v1.Facts
-	17, // 9: warden.v1.InfoReply.troubles:type_name -> warden.v1.ErrorDetail
-	18, // 10: warden.v1.InfoReply.description:type_name -> warden.v1.NodeDescription
-	19, // 11: warden.v1.InfoReply.managers:type_name -> warden.v1.ManagerInfo
-	2,  // 12: warden.v1.Local.Init:input_type -> warden.v1.InitRequest
-	4,  // 13: warden.v1.Local.Join:input_type -> warden.v1.LocalJoinRequest
-	6,  // 14: warden.v1.Local.Leave:input_type -> warden.v1.LeaveRequest
-	8,  // 15: warden.v1.Local.Unlock:input_type -> warden.v1.UnlockRequest
-	11, // 16: warden.v1.Local.Info:input_type -> warden.v1.InfoRequest
-	0,  // 17: warden.v1.Local.Reconnect:input_type -> warden.v1.ReconnectRequest
-	3,  // 18: warden.v1.Local.Init:output_type -> warden.v1.InitReply
-	5,  // 19: warden.v1.Local.Join:output_type -> warden.v1.LocalJoinReply
-	7,  // 20: warden.v1.Local.Leave:output_type -> warden.v1.LeaveReply
-	9,  // 21: warden.v1.Local.Unlock:output_type -> warden.v1.UnlockReply
-	12, // 22: warden.v1.Local.Info:output_type -> warden.v1.InfoReply
-	1,  // 23: warden.v1.Local.Reconnect:output_type -> warden.v1.ReconnectReply
-	18, // [18:24] is the sub-list for method output_type
-	12, // [12:18] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	17, // 0: warden.v1.HostGuard.report:type_name -> warden.v1.GuardReport
+	18, // 1: warden.v1.InitRequest.availability:type_name -> warden.v1.Availability
+	19, // 2: warden.v1.InitRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	18, // 3: warden.v1.LocalJoinRequest.availability:type_name -> warden.v1.Availability
+	0,  // 4: warden.v1.LocalJoinRequest.guard:type_name -> warden.v1.GuardSettings
+	20, // 5: warden.v1.LocalJoinReply.role:type_name -> warden.v1.Role
+	14, // 6: warden.v1.UnlockReply.progress:type_name -> warden.v1.UnlockProgress
+	20, // 7: warden.v1.InfoReply.role:type_name -> warden.v1.Role
+	19, // 8: warden.v1.InfoReply.unlock_shares:type_name -> warden.v1.KeyShares
+	14, // 9: warden.v1.InfoReply.unlock_progress:type_name -> warden.v1.UnlockProgress
+	21, // 10: warden.v1.InfoReply.facts:type_name -> warden.v1.Facts
+	22, // 11: warden.v1.InfoReply.troubles:type_name -> warden.v1.ErrorDetail
+	23, // 12: warden.v1.InfoReply.description:type_name -> warden.v1.NodeDescription
+	24, // 13: warden.v1.InfoReply.managers:type_name -> warden.v1.ManagerInfo
+	1,  // 14: warden.v1.InfoReply.guard:type_name -> warden.v1.HostGuard
+	6,  // 15: warden.v1.Local.Init:input_type -> warden.v1.InitRequest
+	8,  // 16: warden.v1.Local.Join:input_type -> warden.v1.LocalJoinRequest
+	10, // 17: warden.v1.Local.Leave:input_type -> warden.v1.LeaveRequest
+	12, // 18: warden.v1.Local.Unlock:input_type -> warden.v1.UnlockRequest
+	15, // 19: warden.v1.Local.Info:input_type -> warden.v1.InfoRequest
+	4,  // 20: warden.v1.Local.Reconnect:input_type -> warden.v1.ReconnectRequest
+	0,  // 21: warden.v1.Local.SetGuard:input_type -> warden.v1.GuardSettings
+	2,  // 22: warden.v1.Local.RemoveLocalVolume:input_type -> warden.v1.RemoveLocalVolumeRequest
+	7,  // 23: warden.v1.Local.Init:output_type -> warden.v1.InitReply
+	9,  // 24: warden.v1.Local.Join:output_type -> warden.v1.LocalJoinReply
+	11, // 25: warden.v1.Local.Leave:output_type -> warden.v1.LeaveReply
+	13, // 26: warden.v1.Local.Unlock:output_type -> warden.v1.UnlockReply
+	16, // 27: warden.v1.Local.Info:output_type -> warden.v1.InfoReply
+	5,  // 28: warden.v1.Local.Reconnect:output_type -> warden.v1.ReconnectReply
+	1,  // 29: warden.v1.Local.SetGuard:output_type -> warden.v1.HostGuard
+	3,  // 30: warden.v1.Local.RemoveLocalVolume:output_type -> warden.v1.RemoveLocalVolumeReply
+	23, // [23:31] is the sub-list for method output_type
+	15, // [15:23] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_local_proto_init() }
@@ -1327,7 +1599,7 @@ func file_local_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_local_proto_rawDesc), len(file_local_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

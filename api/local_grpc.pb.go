@@ -19,12 +19,14 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Local_Init_FullMethodName      = "/warden.v1.Local/Init"
-	Local_Join_FullMethodName      = "/warden.v1.Local/Join"
-	Local_Leave_FullMethodName     = "/warden.v1.Local/Leave"
-	Local_Unlock_FullMethodName    = "/warden.v1.Local/Unlock"
-	Local_Info_FullMethodName      = "/warden.v1.Local/Info"
-	Local_Reconnect_FullMethodName = "/warden.v1.Local/Reconnect"
+	Local_Init_FullMethodName              = "/warden.v1.Local/Init"
+	Local_Join_FullMethodName              = "/warden.v1.Local/Join"
+	Local_Leave_FullMethodName             = "/warden.v1.Local/Leave"
+	Local_Unlock_FullMethodName            = "/warden.v1.Local/Unlock"
+	Local_Info_FullMethodName              = "/warden.v1.Local/Info"
+	Local_Reconnect_FullMethodName         = "/warden.v1.Local/Reconnect"
+	Local_SetGuard_FullMethodName          = "/warden.v1.Local/SetGuard"
+	Local_RemoveLocalVolume_FullMethodName = "/warden.v1.Local/RemoveLocalVolume"
 )
 
 // LocalClient is the client API for Local service.
@@ -42,6 +44,10 @@ type LocalClient interface {
 	// Reconnect gives the node the address of a manager in its cluster. Operators use it when the
 	// node cannot find a manager on its own.
 	Reconnect(ctx context.Context, in *ReconnectRequest, opts ...grpc.CallOption) (*ReconnectReply, error)
+	// SetGuard gives a guarded host another pin, other zone keys, or both.
+	SetGuard(ctx context.Context, in *GuardSettings, opts ...grpc.CallOption) (*HostGuard, error)
+	// RemoveLocalVolume deletes a volume of a guarded node, which deletes no volume for a manager.
+	RemoveLocalVolume(ctx context.Context, in *RemoveLocalVolumeRequest, opts ...grpc.CallOption) (*RemoveLocalVolumeReply, error)
 }
 
 type localClient struct {
@@ -112,6 +118,26 @@ func (c *localClient) Reconnect(ctx context.Context, in *ReconnectRequest, opts 
 	return out, nil
 }
 
+func (c *localClient) SetGuard(ctx context.Context, in *GuardSettings, opts ...grpc.CallOption) (*HostGuard, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HostGuard)
+	err := c.cc.Invoke(ctx, Local_SetGuard_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *localClient) RemoveLocalVolume(ctx context.Context, in *RemoveLocalVolumeRequest, opts ...grpc.CallOption) (*RemoveLocalVolumeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveLocalVolumeReply)
+	err := c.cc.Invoke(ctx, Local_RemoveLocalVolume_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // LocalServer is the server API for Local service.
 // All implementations must embed UnimplementedLocalServer
 // for forward compatibility.
@@ -127,6 +153,10 @@ type LocalServer interface {
 	// Reconnect gives the node the address of a manager in its cluster. Operators use it when the
 	// node cannot find a manager on its own.
 	Reconnect(context.Context, *ReconnectRequest) (*ReconnectReply, error)
+	// SetGuard gives a guarded host another pin, other zone keys, or both.
+	SetGuard(context.Context, *GuardSettings) (*HostGuard, error)
+	// RemoveLocalVolume deletes a volume of a guarded node, which deletes no volume for a manager.
+	RemoveLocalVolume(context.Context, *RemoveLocalVolumeRequest) (*RemoveLocalVolumeReply, error)
 	mustEmbedUnimplementedLocalServer()
 }
 
@@ -154,6 +184,12 @@ func (UnimplementedLocalServer) Info(context.Context, *InfoRequest) (*InfoReply,
 }
 func (UnimplementedLocalServer) Reconnect(context.Context, *ReconnectRequest) (*ReconnectReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Reconnect not implemented")
+}
+func (UnimplementedLocalServer) SetGuard(context.Context, *GuardSettings) (*HostGuard, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetGuard not implemented")
+}
+func (UnimplementedLocalServer) RemoveLocalVolume(context.Context, *RemoveLocalVolumeRequest) (*RemoveLocalVolumeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveLocalVolume not implemented")
 }
 func (UnimplementedLocalServer) mustEmbedUnimplementedLocalServer() {}
 func (UnimplementedLocalServer) testEmbeddedByValue()               {}
@@ -284,6 +320,42 @@ func _Local_Reconnect_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Local_SetGuard_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GuardSettings)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocalServer).SetGuard(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Local_SetGuard_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocalServer).SetGuard(ctx, req.(*GuardSettings))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Local_RemoveLocalVolume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveLocalVolumeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LocalServer).RemoveLocalVolume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Local_RemoveLocalVolume_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LocalServer).RemoveLocalVolume(ctx, req.(*RemoveLocalVolumeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Local_ServiceDesc is the grpc.ServiceDesc for Local service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -314,6 +386,14 @@ var Local_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Reconnect",
 			Handler:    _Local_Reconnect_Handler,
+		},
+		{
+			MethodName: "SetGuard",
+			Handler:    _Local_SetGuard_Handler,
+		},
+		{
+			MethodName: "RemoveLocalVolume",
+			Handler:    _Local_RemoveLocalVolume_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
