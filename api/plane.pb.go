@@ -75,7 +75,9 @@ type PlaneStatus struct {
 	// All tasks in a full status, and otherwise the tasks that changed.
 	Tasks []*TaskReady `protobuf:"bytes,4,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// True if this message is only a heartbeat and nothing changed.
-	Beat          bool `protobuf:"varint,5,opt,name=beat,proto3" json:"beat,omitempty"`
+	Beat bool `protobuf:"varint,5,opt,name=beat,proto3" json:"beat,omitempty"`
+	// True if the process checks the network state against a charter. Set only by Hello.
+	Guarded       bool `protobuf:"varint,6,opt,name=guarded,proto3" json:"guarded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -145,6 +147,101 @@ func (x *PlaneStatus) GetBeat() bool {
 	return false
 }
 
+func (x *PlaneStatus) GetGuarded() bool {
+	if x != nil {
+		return x.Guarded
+	}
+	return false
+}
+
+// PlaneCharter is the part of a guarded zone's charter that decides the network. The daemon has
+// verified the signatures. The message is empty if the node has no charter.
+type PlaneCharter struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Zone         string                 `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
+	AddressPools []string               `protobuf:"bytes,2,rep,name=address_pools,json=addressPools,proto3" json:"address_pools,omitempty"`
+	HostPorts    []*HostPort            `protobuf:"bytes,3,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`
+	Networks     []*NetworkLine         `protobuf:"bytes,4,rep,name=networks,proto3" json:"networks,omitempty"`
+	// The specs of all listed orders.
+	Orders []*ServiceSpec `protobuf:"bytes,5,rep,name=orders,proto3" json:"orders,omitempty"`
+	// WireGuard's preshared key. Empty if the node lacks the zone key that the charter names.
+	PresharedKey  []byte `protobuf:"bytes,6,opt,name=preshared_key,json=presharedKey,proto3" json:"preshared_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlaneCharter) Reset() {
+	*x = PlaneCharter{}
+	mi := &file_plane_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlaneCharter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlaneCharter) ProtoMessage() {}
+
+func (x *PlaneCharter) ProtoReflect() protoreflect.Message {
+	mi := &file_plane_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlaneCharter.ProtoReflect.Descriptor instead.
+func (*PlaneCharter) Descriptor() ([]byte, []int) {
+	return file_plane_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PlaneCharter) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *PlaneCharter) GetAddressPools() []string {
+	if x != nil {
+		return x.AddressPools
+	}
+	return nil
+}
+
+func (x *PlaneCharter) GetHostPorts() []*HostPort {
+	if x != nil {
+		return x.HostPorts
+	}
+	return nil
+}
+
+func (x *PlaneCharter) GetNetworks() []*NetworkLine {
+	if x != nil {
+		return x.Networks
+	}
+	return nil
+}
+
+func (x *PlaneCharter) GetOrders() []*ServiceSpec {
+	if x != nil {
+		return x.Orders
+	}
+	return nil
+}
+
+func (x *PlaneCharter) GetPresharedKey() []byte {
+	if x != nil {
+		return x.PresharedKey
+	}
+	return nil
+}
+
 type TaskReady struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -161,7 +258,7 @@ type TaskReady struct {
 
 func (x *TaskReady) Reset() {
 	*x = TaskReady{}
-	mi := &file_plane_proto_msgTypes[2]
+	mi := &file_plane_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -173,7 +270,7 @@ func (x *TaskReady) String() string {
 func (*TaskReady) ProtoMessage() {}
 
 func (x *TaskReady) ProtoReflect() protoreflect.Message {
-	mi := &file_plane_proto_msgTypes[2]
+	mi := &file_plane_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -186,7 +283,7 @@ func (x *TaskReady) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskReady.ProtoReflect.Descriptor instead.
 func (*TaskReady) Descriptor() ([]byte, []int) {
-	return file_plane_proto_rawDescGZIP(), []int{2}
+	return file_plane_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TaskReady) GetTaskId() string {
@@ -229,7 +326,7 @@ type AttachRequest struct {
 
 func (x *AttachRequest) Reset() {
 	*x = AttachRequest{}
-	mi := &file_plane_proto_msgTypes[3]
+	mi := &file_plane_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -241,7 +338,7 @@ func (x *AttachRequest) String() string {
 func (*AttachRequest) ProtoMessage() {}
 
 func (x *AttachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plane_proto_msgTypes[3]
+	mi := &file_plane_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -254,7 +351,7 @@ func (x *AttachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachRequest.ProtoReflect.Descriptor instead.
 func (*AttachRequest) Descriptor() ([]byte, []int) {
-	return file_plane_proto_rawDescGZIP(), []int{3}
+	return file_plane_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AttachRequest) GetTask() *Task {
@@ -279,7 +376,7 @@ type AttachReply struct {
 
 func (x *AttachReply) Reset() {
 	*x = AttachReply{}
-	mi := &file_plane_proto_msgTypes[4]
+	mi := &file_plane_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -291,7 +388,7 @@ func (x *AttachReply) String() string {
 func (*AttachReply) ProtoMessage() {}
 
 func (x *AttachReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plane_proto_msgTypes[4]
+	mi := &file_plane_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -304,7 +401,7 @@ func (x *AttachReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachReply.ProtoReflect.Descriptor instead.
 func (*AttachReply) Descriptor() ([]byte, []int) {
-	return file_plane_proto_rawDescGZIP(), []int{4}
+	return file_plane_proto_rawDescGZIP(), []int{5}
 }
 
 type DetachRequest struct {
@@ -316,7 +413,7 @@ type DetachRequest struct {
 
 func (x *DetachRequest) Reset() {
 	*x = DetachRequest{}
-	mi := &file_plane_proto_msgTypes[5]
+	mi := &file_plane_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -328,7 +425,7 @@ func (x *DetachRequest) String() string {
 func (*DetachRequest) ProtoMessage() {}
 
 func (x *DetachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plane_proto_msgTypes[5]
+	mi := &file_plane_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -341,7 +438,7 @@ func (x *DetachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachRequest.ProtoReflect.Descriptor instead.
 func (*DetachRequest) Descriptor() ([]byte, []int) {
-	return file_plane_proto_rawDescGZIP(), []int{5}
+	return file_plane_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DetachRequest) GetTaskId() string {
@@ -359,7 +456,7 @@ type DetachReply struct {
 
 func (x *DetachReply) Reset() {
 	*x = DetachReply{}
-	mi := &file_plane_proto_msgTypes[6]
+	mi := &file_plane_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -371,7 +468,7 @@ func (x *DetachReply) String() string {
 func (*DetachReply) ProtoMessage() {}
 
 func (x *DetachReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plane_proto_msgTypes[6]
+	mi := &file_plane_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -384,7 +481,7 @@ func (x *DetachReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachReply.ProtoReflect.Descriptor instead.
 func (*DetachReply) Descriptor() ([]byte, []int) {
-	return file_plane_proto_rawDescGZIP(), []int{6}
+	return file_plane_proto_rawDescGZIP(), []int{7}
 }
 
 var File_plane_proto protoreflect.FileDescriptor
@@ -392,19 +489,28 @@ var File_plane_proto protoreflect.FileDescriptor
 const file_plane_proto_rawDesc = "" +
 	"\n" +
 	"\vplane.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"node.proto\"&\n" +
+	"node.proto\x1a\vguard.proto\"&\n" +
 	"\n" +
 	"PlaneHello\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\tR\aversion\"\x88\x02\n" +
+	"\aversion\x18\x01 \x01(\tR\aversion\"\xa2\x02\n" +
 	"\vPlaneStatus\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x124\n" +
 	"\x04have\x18\x02 \x03(\v2 .warden.v1.PlaneStatus.HaveEntryR\x04have\x120\n" +
 	"\x06report\x18\x03 \x01(\v2\x18.warden.v1.NetworkReportR\x06report\x12*\n" +
 	"\x05tasks\x18\x04 \x03(\v2\x14.warden.v1.TaskReadyR\x05tasks\x12\x12\n" +
-	"\x04beat\x18\x05 \x01(\bR\x04beat\x1a7\n" +
+	"\x04beat\x18\x05 \x01(\bR\x04beat\x12\x18\n" +
+	"\aguarded\x18\x06 \x01(\bR\aguarded\x1a7\n" +
 	"\tHaveEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x81\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x84\x02\n" +
+	"\fPlaneCharter\x12\x12\n" +
+	"\x04zone\x18\x01 \x01(\tR\x04zone\x12#\n" +
+	"\raddress_pools\x18\x02 \x03(\tR\faddressPools\x122\n" +
+	"\n" +
+	"host_ports\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x122\n" +
+	"\bnetworks\x18\x04 \x03(\v2\x16.warden.v1.NetworkLineR\bnetworks\x12.\n" +
+	"\x06orders\x18\x05 \x03(\v2\x16.warden.v1.ServiceSpecR\x06orders\x12#\n" +
+	"\rpreshared_key\x18\x06 \x01(\fR\fpresharedKey\"\x81\x01\n" +
 	"\tTaskReady\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12+\n" +
@@ -416,10 +522,11 @@ const file_plane_proto_rawDesc = "" +
 	"\vAttachReply\"(\n" +
 	"\rDetachRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\"\r\n" +
-	"\vDetachReply2\xd7\x04\n" +
+	"\vDetachReply2\x91\x05\n" +
 	"\x05Plane\x126\n" +
 	"\x05Hello\x12\x15.warden.v1.PlaneHello\x1a\x16.warden.v1.PlaneStatus\x12:\n" +
-	"\x06Update\x12\x15.warden.v1.NetworkSet\x1a\x15.warden.v1.NetworkAck(\x010\x01\x12:\n" +
+	"\x06Update\x12\x15.warden.v1.NetworkSet\x1a\x15.warden.v1.NetworkAck(\x010\x01\x128\n" +
+	"\x05Guard\x12\x17.warden.v1.PlaneCharter\x1a\x16.warden.v1.DetachReply\x12:\n" +
 	"\x06Attach\x12\x18.warden.v1.AttachRequest\x1a\x16.warden.v1.AttachReply\x12:\n" +
 	"\x06Detach\x12\x18.warden.v1.DetachRequest\x1a\x16.warden.v1.DetachReply\x129\n" +
 	"\x05Drain\x12\x18.warden.v1.DetachRequest\x1a\x16.warden.v1.DetachReply\x128\n" +
@@ -442,55 +549,63 @@ func file_plane_proto_rawDescGZIP() []byte {
 	return file_plane_proto_rawDescData
 }
 
-var file_plane_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_plane_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_plane_proto_goTypes = []any{
 	(*PlaneHello)(nil),          // 0: warden.v1.PlaneHello
 	(*PlaneStatus)(nil),         // 1: warden.v1.PlaneStatus
-	(*TaskReady)(nil),           // 2: warden.v1.TaskReady
-	(*AttachRequest)(nil),       // 3: warden.v1.AttachRequest
-	(*AttachReply)(nil),         // 4: warden.v1.AttachReply
-	(*DetachRequest)(nil),       // 5: warden.v1.DetachRequest
-	(*DetachReply)(nil),         // 6: warden.v1.DetachReply
-	nil,                         // 7: warden.v1.PlaneStatus.HaveEntry
-	(*NetworkReport)(nil),       // 8: warden.v1.NetworkReport
-	(*HostPort)(nil),            // 9: warden.v1.HostPort
-	(*Task)(nil),                // 10: warden.v1.Task
-	(*NetworkSet)(nil),          // 11: warden.v1.NetworkSet
-	(*CheckNetworkRequest)(nil), // 12: warden.v1.CheckNetworkRequest
-	(*NetworkAck)(nil),          // 13: warden.v1.NetworkAck
-	(*CheckNetworkReply)(nil),   // 14: warden.v1.CheckNetworkReply
+	(*PlaneCharter)(nil),        // 2: warden.v1.PlaneCharter
+	(*TaskReady)(nil),           // 3: warden.v1.TaskReady
+	(*AttachRequest)(nil),       // 4: warden.v1.AttachRequest
+	(*AttachReply)(nil),         // 5: warden.v1.AttachReply
+	(*DetachRequest)(nil),       // 6: warden.v1.DetachRequest
+	(*DetachReply)(nil),         // 7: warden.v1.DetachReply
+	nil,                         // 8: warden.v1.PlaneStatus.HaveEntry
+	(*NetworkReport)(nil),       // 9: warden.v1.NetworkReport
+	(*HostPort)(nil),            // 10: warden.v1.HostPort
+	(*NetworkLine)(nil),         // 11: warden.v1.NetworkLine
+	(*ServiceSpec)(nil),         // 12: warden.v1.ServiceSpec
+	(*Task)(nil),                // 13: warden.v1.Task
+	(*NetworkSet)(nil),          // 14: warden.v1.NetworkSet
+	(*CheckNetworkRequest)(nil), // 15: warden.v1.CheckNetworkRequest
+	(*NetworkAck)(nil),          // 16: warden.v1.NetworkAck
+	(*CheckNetworkReply)(nil),   // 17: warden.v1.CheckNetworkReply
 }
 var file_plane_proto_depIdxs = []int32{
-	7,  // 0: warden.v1.PlaneStatus.have:type_name -> warden.v1.PlaneStatus.HaveEntry
-	8,  // 1: warden.v1.PlaneStatus.report:type_name -> warden.v1.NetworkReport
-	2,  // 2: warden.v1.PlaneStatus.tasks:type_name -> warden.v1.TaskReady
-	9,  // 3: warden.v1.TaskReady.silent:type_name -> warden.v1.HostPort
-	10, // 4: warden.v1.AttachRequest.task:type_name -> warden.v1.Task
-	0,  // 5: warden.v1.Plane.Hello:input_type -> warden.v1.PlaneHello
-	11, // 6: warden.v1.Plane.Update:input_type -> warden.v1.NetworkSet
-	3,  // 7: warden.v1.Plane.Attach:input_type -> warden.v1.AttachRequest
-	5,  // 8: warden.v1.Plane.Detach:input_type -> warden.v1.DetachRequest
-	5,  // 9: warden.v1.Plane.Drain:input_type -> warden.v1.DetachRequest
-	0,  // 10: warden.v1.Plane.Watch:input_type -> warden.v1.PlaneHello
-	12, // 11: warden.v1.Plane.Check:input_type -> warden.v1.CheckNetworkRequest
-	0,  // 12: warden.v1.Plane.State:input_type -> warden.v1.PlaneHello
-	0,  // 13: warden.v1.Plane.End:input_type -> warden.v1.PlaneHello
-	0,  // 14: warden.v1.Plane.Remove:input_type -> warden.v1.PlaneHello
-	1,  // 15: warden.v1.Plane.Hello:output_type -> warden.v1.PlaneStatus
-	13, // 16: warden.v1.Plane.Update:output_type -> warden.v1.NetworkAck
-	4,  // 17: warden.v1.Plane.Attach:output_type -> warden.v1.AttachReply
-	6,  // 18: warden.v1.Plane.Detach:output_type -> warden.v1.DetachReply
-	6,  // 19: warden.v1.Plane.Drain:output_type -> warden.v1.DetachReply
-	1,  // 20: warden.v1.Plane.Watch:output_type -> warden.v1.PlaneStatus
-	14, // 21: warden.v1.Plane.Check:output_type -> warden.v1.CheckNetworkReply
-	11, // 22: warden.v1.Plane.State:output_type -> warden.v1.NetworkSet
-	6,  // 23: warden.v1.Plane.End:output_type -> warden.v1.DetachReply
-	6,  // 24: warden.v1.Plane.Remove:output_type -> warden.v1.DetachReply
-	15, // [15:25] is the sub-list for method output_type
-	5,  // [5:15] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	8,  // 0: warden.v1.PlaneStatus.have:type_name -> warden.v1.PlaneStatus.HaveEntry
+	9,  // 1: warden.v1.PlaneStatus.report:type_name -> warden.v1.NetworkReport
+	3,  // 2: warden.v1.PlaneStatus.tasks:type_name -> warden.v1.TaskReady
+	10, // 3: warden.v1.PlaneCharter.host_ports:type_name -> warden.v1.HostPort
+	11, // 4: warden.v1.PlaneCharter.networks:type_name -> warden.v1.NetworkLine
+	12, // 5: warden.v1.PlaneCharter.orders:type_name -> warden.v1.ServiceSpec
+	10, // 6: warden.v1.TaskReady.silent:type_name -> warden.v1.HostPort
+	13, // 7: warden.v1.AttachRequest.task:type_name -> warden.v1.Task
+	0,  // 8: warden.v1.Plane.Hello:input_type -> warden.v1.PlaneHello
+	14, // 9: warden.v1.Plane.Update:input_type -> warden.v1.NetworkSet
+	2,  // 10: warden.v1.Plane.Guard:input_type -> warden.v1.PlaneCharter
+	4,  // 11: warden.v1.Plane.Attach:input_type -> warden.v1.AttachRequest
+	6,  // 12: warden.v1.Plane.Detach:input_type -> warden.v1.DetachRequest
+	6,  // 13: warden.v1.Plane.Drain:input_type -> warden.v1.DetachRequest
+	0,  // 14: warden.v1.Plane.Watch:input_type -> warden.v1.PlaneHello
+	15, // 15: warden.v1.Plane.Check:input_type -> warden.v1.CheckNetworkRequest
+	0,  // 16: warden.v1.Plane.State:input_type -> warden.v1.PlaneHello
+	0,  // 17: warden.v1.Plane.End:input_type -> warden.v1.PlaneHello
+	0,  // 18: warden.v1.Plane.Remove:input_type -> warden.v1.PlaneHello
+	1,  // 19: warden.v1.Plane.Hello:output_type -> warden.v1.PlaneStatus
+	16, // 20: warden.v1.Plane.Update:output_type -> warden.v1.NetworkAck
+	7,  // 21: warden.v1.Plane.Guard:output_type -> warden.v1.DetachReply
+	5,  // 22: warden.v1.Plane.Attach:output_type -> warden.v1.AttachReply
+	7,  // 23: warden.v1.Plane.Detach:output_type -> warden.v1.DetachReply
+	7,  // 24: warden.v1.Plane.Drain:output_type -> warden.v1.DetachReply
+	1,  // 25: warden.v1.Plane.Watch:output_type -> warden.v1.PlaneStatus
+	17, // 26: warden.v1.Plane.Check:output_type -> warden.v1.CheckNetworkReply
+	14, // 27: warden.v1.Plane.State:output_type -> warden.v1.NetworkSet
+	7,  // 28: warden.v1.Plane.End:output_type -> warden.v1.DetachReply
+	7,  // 29: warden.v1.Plane.Remove:output_type -> warden.v1.DetachReply
+	19, // [19:30] is the sub-list for method output_type
+	8,  // [8:19] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_plane_proto_init() }
@@ -500,13 +615,14 @@ func file_plane_proto_init() {
 	}
 	file_objects_proto_init()
 	file_node_proto_init()
+	file_guard_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plane_proto_rawDesc), len(file_plane_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

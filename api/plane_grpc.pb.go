@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Plane_Hello_FullMethodName  = "/warden.v1.Plane/Hello"
 	Plane_Update_FullMethodName = "/warden.v1.Plane/Update"
+	Plane_Guard_FullMethodName  = "/warden.v1.Plane/Guard"
 	Plane_Attach_FullMethodName = "/warden.v1.Plane/Attach"
 	Plane_Detach_FullMethodName = "/warden.v1.Plane/Detach"
 	Plane_Drain_FullMethodName  = "/warden.v1.Plane/Drain"
@@ -44,6 +45,8 @@ type PlaneClient interface {
 	// Update forwards the network state from the managers to the process. The process acknowledges
 	// the sets in the order in which they were sent.
 	Update(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[NetworkSet, NetworkAck], error)
+	// Guard gives the process of a guarded node its charter. Any other process refuses the call.
+	Guard(ctx context.Context, in *PlaneCharter, opts ...grpc.CallOption) (*DetachReply, error)
 	// Attach connects a task to the network. When Attach returns, the task can open and accept
 	// connections, and the network state is at least as new as the task's record. Attaching a task
 	// again is a no-op.
@@ -98,6 +101,16 @@ func (c *planeClient) Update(ctx context.Context, opts ...grpc.CallOption) (grpc
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Plane_UpdateClient = grpc.BidiStreamingClient[NetworkSet, NetworkAck]
+
+func (c *planeClient) Guard(ctx context.Context, in *PlaneCharter, opts ...grpc.CallOption) (*DetachReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DetachReply)
+	err := c.cc.Invoke(ctx, Plane_Guard_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
 
 func (c *planeClient) Attach(ctx context.Context, in *AttachRequest, opts ...grpc.CallOption) (*AttachReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -210,6 +223,8 @@ type PlaneServer interface {
 	// Update forwards the network state from the managers to the process. The process acknowledges
 	// the sets in the order in which they were sent.
 	Update(grpc.BidiStreamingServer[NetworkSet, NetworkAck]) error
+	// Guard gives the process of a guarded node its charter. Any other process refuses the call.
+	Guard(context.Context, *PlaneCharter) (*DetachReply, error)
 	// Attach connects a task to the network. When Attach returns, the task can open and accept
 	// connections, and the network state is at least as new as the task's record. Attaching a task
 	// again is a no-op.
@@ -247,6 +262,9 @@ func (UnimplementedPlaneServer) Hello(context.Context, *PlaneHello) (*PlaneStatu
 }
 func (UnimplementedPlaneServer) Update(grpc.BidiStreamingServer[NetworkSet, NetworkAck]) error {
 	return status.Error(codes.Unimplemented, "method Update not implemented")
+}
+func (UnimplementedPlaneServer) Guard(context.Context, *PlaneCharter) (*DetachReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Guard not implemented")
 }
 func (UnimplementedPlaneServer) Attach(context.Context, *AttachRequest) (*AttachReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Attach not implemented")
@@ -317,6 +335,24 @@ func _Plane_Update_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Plane_UpdateServer = grpc.BidiStreamingServer[NetworkSet, NetworkAck]
+
+func _Plane_Guard_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlaneCharter)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlaneServer).Guard(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Plane_Guard_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlaneServer).Guard(ctx, req.(*PlaneCharter))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _Plane_Attach_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AttachRequest)
@@ -458,6 +494,10 @@ var Plane_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Hello",
 			Handler:    _Plane_Hello_Handler,
+		},
+		{
+			MethodName: "Guard",
+			Handler:    _Plane_Guard_Handler,
 		},
 		{
 			MethodName: "Attach",
