@@ -129,6 +129,9 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 		return nil, warden.Hint(warden.Errorf(warden.CodeUsedUp, op, "the token allows %d uses, and all of them are used up", t.UsesMax),
 			"create another with `wardenctl swarm join-token "+t.Role.Word()+"`")
 	}
+	if err := checkGuard(v, t, a.GuardPin); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	if a.ApplyVersion < warden.RootsVersion && v.Cluster().GetRootRotation().UnderWay() {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "the cluster is replacing its root CA, and this host's version of Warden cannot follow that"),
 			"install the version of Warden that the managers run")

@@ -1293,7 +1293,7 @@ type StatedTask struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	Slot   uint64                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
-	// The newest listed order that covers the task. If none does, the order that started the task.
+	// The newest listed order that covers the task. If none does, the hash is empty.
 	Order *OrderLine `protobuf:"bytes,3,opt,name=order,proto3" json:"order,omitempty"`
 	// The task's secrets and configs. Only the fields config, name and version are set.
 	Values        []*ValueLine `protobuf:"bytes,4,rep,name=values,proto3" json:"values,omitempty"`

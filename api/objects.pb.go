@@ -51,6 +51,8 @@ const (
 	Kind_KIND_VOLUME         Kind = 15
 	// Requires apply version 7.
 	Kind_KIND_OPERATOR Kind = 16
+	// Requires apply version 12.
+	Kind_KIND_CHARTER_ITEM Kind = 17
 )
 
 // Enum value maps for Kind.
@@ -73,6 +75,7 @@ var (
 		14: "KIND_CONFIG_VERSION",
 		15: "KIND_VOLUME",
 		16: "KIND_OPERATOR",
+		17: "KIND_CHARTER_ITEM",
 	}
 	Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":    0,
@@ -92,6 +95,7 @@ var (
 		"KIND_CONFIG_VERSION": 14,
 		"KIND_VOLUME":         15,
 		"KIND_OPERATOR":       16,
+		"KIND_CHARTER_ITEM":   17,
 	}
 )
 
@@ -2532,7 +2536,7 @@ type NodeDescription struct {
 	// The highest level of x86-64 that the processor supports, such as "v3". Empty on other
 	// architectures, and if the node's version does not report the level.
 	ArchVariant string `protobuf:"bytes,15,opt,name=arch_variant,json=archVariant,proto3" json:"arch_variant,omitempty"`
-	// Set if the node is guarded.
+	// Set if the node is guarded. The report has no length and no pin here.
 	Guard         *GuardReport `protobuf:"bytes,16,opt,name=guard,proto3" json:"guard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3706,6 +3710,86 @@ func (x *ZoneGuard) GetPin() []byte {
 	return nil
 }
 
+// CharterItem holds one entry of a guarded zone's chain, or the spec of one listed order.
+type CharterItem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID has the form "<zone>/entry/<number>" or "<zone>/spec/<hash>".
+	Id   string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Meta *Meta  `protobuf:"bytes,2,opt,name=meta,proto3" json:"meta,omitempty"`
+	Zone string `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The body of the entry, or the encoded spec.
+	Data []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	// See SignedEntry.signatures.
+	Signatures    [][]byte `protobuf:"bytes,5,rep,name=signatures,proto3" json:"signatures,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CharterItem) Reset() {
+	*x = CharterItem{}
+	mi := &file_objects_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CharterItem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CharterItem) ProtoMessage() {}
+
+func (x *CharterItem) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CharterItem.ProtoReflect.Descriptor instead.
+func (*CharterItem) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *CharterItem) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *CharterItem) GetMeta() *Meta {
+	if x != nil {
+		return x.Meta
+	}
+	return nil
+}
+
+func (x *CharterItem) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *CharterItem) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *CharterItem) GetSignatures() [][]byte {
+	if x != nil {
+		return x.Signatures
+	}
+	return nil
+}
+
 // GuardReport is what a guarded node says about its charter.
 type GuardReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3724,7 +3808,7 @@ type GuardReport struct {
 
 func (x *GuardReport) Reset() {
 	*x = GuardReport{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3736,7 +3820,7 @@ func (x *GuardReport) String() string {
 func (*GuardReport) ProtoMessage() {}
 
 func (x *GuardReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3749,7 +3833,7 @@ func (x *GuardReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuardReport.ProtoReflect.Descriptor instead.
 func (*GuardReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GuardReport) GetLength() uint64 {
@@ -3821,7 +3905,7 @@ type TaskPolicy struct {
 
 func (x *TaskPolicy) Reset() {
 	*x = TaskPolicy{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3833,7 +3917,7 @@ func (x *TaskPolicy) String() string {
 func (*TaskPolicy) ProtoMessage() {}
 
 func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3846,7 +3930,7 @@ func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskPolicy.ProtoReflect.Descriptor instead.
 func (*TaskPolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TaskPolicy) GetConfinement() Confinement {
@@ -3923,7 +4007,7 @@ type HostPort struct {
 
 func (x *HostPort) Reset() {
 	*x = HostPort{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4019,7 @@ func (x *HostPort) String() string {
 func (*HostPort) ProtoMessage() {}
 
 func (x *HostPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4032,7 @@ func (x *HostPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPort.ProtoReflect.Descriptor instead.
 func (*HostPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HostPort) GetProtocol() Protocol {
@@ -3993,7 +4077,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4005,7 +4089,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4018,7 +4102,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Network) GetId() string {
@@ -4103,7 +4187,7 @@ type AddressBlock struct {
 
 func (x *AddressBlock) Reset() {
 	*x = AddressBlock{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4115,7 +4199,7 @@ func (x *AddressBlock) String() string {
 func (*AddressBlock) ProtoMessage() {}
 
 func (x *AddressBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4128,7 +4212,7 @@ func (x *AddressBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBlock.ProtoReflect.Descriptor instead.
 func (*AddressBlock) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AddressBlock) GetId() string {
@@ -4211,7 +4295,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4223,7 +4307,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4236,7 +4320,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Token) GetId() string {
@@ -4378,7 +4462,7 @@ type SecretReference struct {
 
 func (x *SecretReference) Reset() {
 	*x = SecretReference{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4390,7 +4474,7 @@ func (x *SecretReference) String() string {
 func (*SecretReference) ProtoMessage() {}
 
 func (x *SecretReference) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4403,7 +4487,7 @@ func (x *SecretReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretReference.ProtoReflect.Descriptor instead.
 func (*SecretReference) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SecretReference) GetSecretId() string {
@@ -4492,7 +4576,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4504,7 +4588,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4517,7 +4601,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Resources) GetReserveNanoCpus() int64 {
@@ -4619,7 +4703,7 @@ type TaskSpec struct {
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4631,7 +4715,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4644,7 +4728,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TaskSpec) GetImage() string {
@@ -4835,7 +4919,7 @@ type LogLimits struct {
 
 func (x *LogLimits) Reset() {
 	*x = LogLimits{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4847,7 +4931,7 @@ func (x *LogLimits) String() string {
 func (*LogLimits) ProtoMessage() {}
 
 func (x *LogLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4860,7 +4944,7 @@ func (x *LogLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLimits.ProtoReflect.Descriptor instead.
 func (*LogLimits) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LogLimits) GetFileBytes() int64 {
@@ -4893,7 +4977,7 @@ type ImagePlatforms struct {
 
 func (x *ImagePlatforms) Reset() {
 	*x = ImagePlatforms{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4905,7 +4989,7 @@ func (x *ImagePlatforms) String() string {
 func (*ImagePlatforms) ProtoMessage() {}
 
 func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4918,7 +5002,7 @@ func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
 func (*ImagePlatforms) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ImagePlatforms) GetImage() string {
@@ -4959,7 +5043,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4971,7 +5055,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4984,7 +5068,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HealthCheck) GetTest() []string {
@@ -5063,7 +5147,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5075,7 +5159,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5088,7 +5172,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{32}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Mount) GetType() MountType {
@@ -5222,7 +5306,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5234,7 +5318,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5247,7 +5331,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{33}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Container) GetConfinement() Confinement {
@@ -5410,7 +5494,7 @@ type Ulimit struct {
 
 func (x *Ulimit) Reset() {
 	*x = Ulimit{}
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5422,7 +5506,7 @@ func (x *Ulimit) String() string {
 func (*Ulimit) ProtoMessage() {}
 
 func (x *Ulimit) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5435,7 +5519,7 @@ func (x *Ulimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
 func (*Ulimit) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{34}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Ulimit) GetName() string {
@@ -5469,7 +5553,7 @@ type HostEntry struct {
 
 func (x *HostEntry) Reset() {
 	*x = HostEntry{}
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5481,7 +5565,7 @@ func (x *HostEntry) String() string {
 func (*HostEntry) ProtoMessage() {}
 
 func (x *HostEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5494,7 +5578,7 @@ func (x *HostEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
 func (*HostEntry) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{35}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *HostEntry) GetName() string {
@@ -5524,7 +5608,7 @@ type TaskNetwork struct {
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5536,7 +5620,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5549,7 +5633,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{36}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -5578,7 +5662,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5590,7 +5674,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5603,7 +5687,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{37}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -5645,7 +5729,7 @@ type PortConfig struct {
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5657,7 +5741,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5670,7 +5754,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -5730,7 +5814,7 @@ type UpdatePolicy struct {
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5742,7 +5826,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5755,7 +5839,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -5828,7 +5912,7 @@ type ServiceSpec struct {
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5840,7 +5924,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5853,7 +5937,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -5965,7 +6049,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5977,7 +6061,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5990,7 +6074,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Run) GetStopped() bool {
@@ -6036,7 +6120,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6048,7 +6132,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6061,7 +6145,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -6124,7 +6208,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6136,7 +6220,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6149,7 +6233,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Service) GetId() string {
@@ -6225,7 +6309,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6237,7 +6321,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6250,7 +6334,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -6292,7 +6376,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6304,7 +6388,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6317,7 +6401,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -6383,7 +6467,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6395,7 +6479,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6408,7 +6492,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -6464,7 +6548,7 @@ type TaskStatus struct {
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6476,7 +6560,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6489,7 +6573,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{47}
+	return file_objects_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -6628,7 +6712,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6640,7 +6724,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6653,7 +6737,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{48}
+	return file_objects_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Task) GetId() string {
@@ -6837,7 +6921,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6849,7 +6933,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6862,7 +6946,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{49}
+	return file_objects_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -6898,7 +6982,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6910,7 +6994,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6923,7 +7007,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{50}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -6971,7 +7055,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6983,7 +7067,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6996,7 +7080,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Secret) GetId() string {
@@ -7090,7 +7174,7 @@ type SecretRecipe struct {
 
 func (x *SecretRecipe) Reset() {
 	*x = SecretRecipe{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7102,7 +7186,7 @@ func (x *SecretRecipe) String() string {
 func (*SecretRecipe) ProtoMessage() {}
 
 func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7115,7 +7199,7 @@ func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretRecipe.ProtoReflect.Descriptor instead.
 func (*SecretRecipe) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SecretRecipe) GetLength() uint32 {
@@ -7145,7 +7229,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7157,7 +7241,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7170,7 +7254,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{53}
+	return file_objects_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -7212,7 +7296,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7224,7 +7308,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7237,7 +7321,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{54}
+	return file_objects_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -7335,7 +7419,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7347,7 +7431,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7360,7 +7444,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{55}
+	return file_objects_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Exposure) GetId() string {
@@ -7469,7 +7553,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7481,7 +7565,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7494,7 +7578,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{56}
+	return file_objects_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Volume) GetId() string {
@@ -7581,6 +7665,7 @@ type Object struct {
 	//	*Object_ConfigVersion
 	//	*Object_Volume
 	//	*Object_Operator
+	//	*Object_CharterItem
 	Of            isObject_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7588,7 +7673,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7600,7 +7685,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7613,7 +7698,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{57}
+	return file_objects_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -7767,6 +7852,15 @@ func (x *Object) GetOperator() *Operator {
 	return nil
 }
 
+func (x *Object) GetCharterItem() *CharterItem {
+	if x != nil {
+		if x, ok := x.Of.(*Object_CharterItem); ok {
+			return x.CharterItem
+		}
+	}
+	return nil
+}
+
 type isObject_Of interface {
 	isObject_Of()
 }
@@ -7835,6 +7929,10 @@ type Object_Operator struct {
 	Operator *Operator `protobuf:"bytes,16,opt,name=operator,proto3,oneof"`
 }
 
+type Object_CharterItem struct {
+	CharterItem *CharterItem `protobuf:"bytes,17,opt,name=charter_item,json=charterItem,proto3,oneof"`
+}
+
 func (*Object_Cluster) isObject_Of() {}
 
 func (*Object_Node) isObject_Of() {}
@@ -7866,6 +7964,8 @@ func (*Object_ConfigVersion) isObject_Of() {}
 func (*Object_Volume) isObject_Of() {}
 
 func (*Object_Operator) isObject_Of() {}
+
+func (*Object_CharterItem) isObject_Of() {}
 
 var File_objects_proto protoreflect.FileDescriptor
 
@@ -8126,6 +8226,14 @@ const file_objects_proto_rawDesc = "" +
 	"\tZoneGuard\x12\x16\n" +
 	"\x06length\x18\x01 \x01(\x04R\x06length\x12\x10\n" +
 	"\x03pin\x18\x02 \x01(\fR\x03pin\"\x8a\x01\n" +
+	"\vCharterItem\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
+	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
+	"\x04zone\x18\x03 \x01(\tR\x04zone\x12\x12\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\x12\x1e\n" +
+	"\n" +
+	"signatures\x18\x05 \x03(\fR\n" +
+	"signatures\"\x8a\x01\n" +
 	"\vGuardReport\x12\x16\n" +
 	"\x06length\x18\x01 \x01(\x04R\x06length\x12\x10\n" +
 	"\x03pin\x18\x02 \x01(\fR\x03pin\x12\x18\n" +
@@ -8523,7 +8631,7 @@ const file_objects_proto_rawDesc = "" +
 	"\bremoving\x18\b \x01(\bR\bremoving\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x06\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x06\n" +
 	"\x06Object\x12.\n" +
 	"\acluster\x18\x01 \x01(\v2\x12.warden.v1.ClusterH\x00R\acluster\x12%\n" +
 	"\x04node\x18\x02 \x01(\v2\x0f.warden.v1.NodeH\x00R\x04node\x124\n" +
@@ -8541,8 +8649,9 @@ const file_objects_proto_rawDesc = "" +
 	"\x06config\x18\r \x01(\v2\x11.warden.v1.SecretH\x00R\x06config\x12A\n" +
 	"\x0econfig_version\x18\x0e \x01(\v2\x18.warden.v1.SecretVersionH\x00R\rconfigVersion\x12+\n" +
 	"\x06volume\x18\x0f \x01(\v2\x11.warden.v1.VolumeH\x00R\x06volume\x121\n" +
-	"\boperator\x18\x10 \x01(\v2\x13.warden.v1.OperatorH\x00R\boperatorB\x04\n" +
-	"\x02of*\xc6\x02\n" +
+	"\boperator\x18\x10 \x01(\v2\x13.warden.v1.OperatorH\x00R\boperator\x12;\n" +
+	"\fcharter_item\x18\x11 \x01(\v2\x16.warden.v1.CharterItemH\x00R\vcharterItemB\x04\n" +
+	"\x02of*\xdd\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_CLUSTER\x10\x01\x12\r\n" +
@@ -8562,7 +8671,8 @@ const file_objects_proto_rawDesc = "" +
 	"\vKIND_CONFIG\x10\r\x12\x17\n" +
 	"\x13KIND_CONFIG_VERSION\x10\x0e\x12\x0f\n" +
 	"\vKIND_VOLUME\x10\x0f\x12\x11\n" +
-	"\rKIND_OPERATOR\x10\x10*?\n" +
+	"\rKIND_OPERATOR\x10\x10\x12\x15\n" +
+	"\x11KIND_CHARTER_ITEM\x10\x11*?\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_WORKER\x10\x01\x12\x10\n" +
@@ -8692,7 +8802,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 22)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -8736,62 +8846,63 @@ var file_objects_proto_goTypes = []any{
 	(*Tombstone)(nil),         // 39: warden.v1.Tombstone
 	(*Zone)(nil),              // 40: warden.v1.Zone
 	(*ZoneGuard)(nil),         // 41: warden.v1.ZoneGuard
-	(*GuardReport)(nil),       // 42: warden.v1.GuardReport
-	(*TaskPolicy)(nil),        // 43: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 44: warden.v1.HostPort
-	(*Network)(nil),           // 45: warden.v1.Network
-	(*AddressBlock)(nil),      // 46: warden.v1.AddressBlock
-	(*Token)(nil),             // 47: warden.v1.Token
-	(*SecretReference)(nil),   // 48: warden.v1.SecretReference
-	(*Resources)(nil),         // 49: warden.v1.Resources
-	(*TaskSpec)(nil),          // 50: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 51: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 52: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 53: warden.v1.HealthCheck
-	(*Mount)(nil),             // 54: warden.v1.Mount
-	(*Container)(nil),         // 55: warden.v1.Container
-	(*Ulimit)(nil),            // 56: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 57: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 58: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 59: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 60: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 61: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 62: warden.v1.ServiceSpec
-	(*Run)(nil),               // 63: warden.v1.Run
-	(*Placement)(nil),         // 64: warden.v1.Placement
-	(*Service)(nil),           // 65: warden.v1.Service
-	(*VirtualIP)(nil),         // 66: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 67: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 68: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 69: warden.v1.TaskStatus
-	(*Task)(nil),              // 70: warden.v1.Task
-	(*TaskNode)(nil),          // 71: warden.v1.TaskNode
-	(*StateTime)(nil),         // 72: warden.v1.StateTime
-	(*Secret)(nil),            // 73: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 74: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 75: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 76: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 77: warden.v1.Exposure
-	(*Volume)(nil),            // 78: warden.v1.Volume
-	(*Object)(nil),            // 79: warden.v1.Object
-	nil,                       // 80: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 81: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 82: warden.v1.Node.LabelsEntry
-	nil,                       // 83: warden.v1.Network.LabelsEntry
-	nil,                       // 84: warden.v1.Network.OptionsEntry
-	nil,                       // 85: warden.v1.Resources.GenericEntry
-	nil,                       // 86: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 87: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 88: warden.v1.Mount.LabelsEntry
-	nil,                       // 89: warden.v1.Container.SysctlsEntry
-	nil,                       // 90: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 91: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 92: warden.v1.Secret.LabelsEntry
-	nil,                       // 93: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 94: warden.v1.BackupRecipient
-	(*Restore)(nil),           // 95: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 96: warden.v1.WorkloadCA
-	(*TaskIdentity)(nil),      // 97: warden.v1.TaskIdentity
+	(*CharterItem)(nil),       // 42: warden.v1.CharterItem
+	(*GuardReport)(nil),       // 43: warden.v1.GuardReport
+	(*TaskPolicy)(nil),        // 44: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 45: warden.v1.HostPort
+	(*Network)(nil),           // 46: warden.v1.Network
+	(*AddressBlock)(nil),      // 47: warden.v1.AddressBlock
+	(*Token)(nil),             // 48: warden.v1.Token
+	(*SecretReference)(nil),   // 49: warden.v1.SecretReference
+	(*Resources)(nil),         // 50: warden.v1.Resources
+	(*TaskSpec)(nil),          // 51: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 52: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 53: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 54: warden.v1.HealthCheck
+	(*Mount)(nil),             // 55: warden.v1.Mount
+	(*Container)(nil),         // 56: warden.v1.Container
+	(*Ulimit)(nil),            // 57: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 58: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 59: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 60: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 61: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 62: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 63: warden.v1.ServiceSpec
+	(*Run)(nil),               // 64: warden.v1.Run
+	(*Placement)(nil),         // 65: warden.v1.Placement
+	(*Service)(nil),           // 66: warden.v1.Service
+	(*VirtualIP)(nil),         // 67: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 68: warden.v1.UpdateStatus
+	(*PreviousSpec)(nil),      // 69: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 70: warden.v1.TaskStatus
+	(*Task)(nil),              // 71: warden.v1.Task
+	(*TaskNode)(nil),          // 72: warden.v1.TaskNode
+	(*StateTime)(nil),         // 73: warden.v1.StateTime
+	(*Secret)(nil),            // 74: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 75: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 76: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 77: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 78: warden.v1.Exposure
+	(*Volume)(nil),            // 79: warden.v1.Volume
+	(*Object)(nil),            // 80: warden.v1.Object
+	nil,                       // 81: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 82: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 83: warden.v1.Node.LabelsEntry
+	nil,                       // 84: warden.v1.Network.LabelsEntry
+	nil,                       // 85: warden.v1.Network.OptionsEntry
+	nil,                       // 86: warden.v1.Resources.GenericEntry
+	nil,                       // 87: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 88: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 89: warden.v1.Mount.LabelsEntry
+	nil,                       // 90: warden.v1.Container.SysctlsEntry
+	nil,                       // 91: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 92: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 93: warden.v1.Secret.LabelsEntry
+	nil,                       // 94: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 95: warden.v1.BackupRecipient
+	(*Restore)(nil),           // 96: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 97: warden.v1.WorkloadCA
+	(*TaskIdentity)(nil),      // 98: warden.v1.TaskIdentity
 }
 var file_objects_proto_depIdxs = []int32{
 	22,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -8803,25 +8914,25 @@ var file_objects_proto_depIdxs = []int32{
 	31,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	29,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	25,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	94,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	95,  // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	96,  // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	95,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	96,  // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	97,  // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
 	22,  // 12: warden.v1.Operator.meta:type_name -> warden.v1.Meta
 	27,  // 13: warden.v1.Operator.grants:type_name -> warden.v1.Grant
 	28,  // 14: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
 	4,   // 15: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	80,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	81,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
 	36,  // 17: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
 	33,  // 18: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	81,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	42,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	82,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	43,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
 	34,  // 21: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
 	34,  // 22: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
 	22,  // 23: warden.v1.Node.meta:type_name -> warden.v1.Meta
 	1,   // 24: warden.v1.Node.role:type_name -> warden.v1.Role
 	1,   // 25: warden.v1.Node.desired_role:type_name -> warden.v1.Role
 	2,   // 26: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	82,  // 27: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	83,  // 27: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
 	32,  // 28: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
 	1,   // 29: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
 	35,  // 30: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
@@ -8830,106 +8941,108 @@ var file_objects_proto_depIdxs = []int32{
 	1,   // 33: warden.v1.Tombstone.role:type_name -> warden.v1.Role
 	38,  // 34: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
 	22,  // 35: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	44,  // 36: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	43,  // 37: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	45,  // 36: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	44,  // 37: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
 	41,  // 38: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	9,   // 39: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	5,   // 40: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	22,  // 41: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	83,  // 42: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	84,  // 43: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	22,  // 44: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	22,  // 45: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 46: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 47: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	85,  // 48: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	86,  // 49: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	48,  // 50: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	49,  // 51: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 52: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	58,  // 53: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	55,  // 54: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	48,  // 55: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	54,  // 56: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	53,  // 57: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	52,  // 58: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	51,  // 59: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	87,  // 60: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	97,  // 61: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	8,   // 62: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	88,  // 63: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 64: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	89,  // 65: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	56,  // 66: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	57,  // 67: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	11,  // 68: warden.v1.Container.init:type_name -> warden.v1.Init
-	10,  // 69: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	12,  // 70: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	59,  // 71: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 72: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	13,  // 73: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	15,  // 74: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	16,  // 75: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	90,  // 76: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	50,  // 77: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	61,  // 78: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	60,  // 79: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	14,  // 80: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	61,  // 81: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	18,  // 82: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	64,  // 83: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	91,  // 84: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	63,  // 85: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	17,  // 86: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	22,  // 87: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	62,  // 88: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	67,  // 89: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	68,  // 90: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	66,  // 91: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	60,  // 92: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	19,  // 93: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	62,  // 94: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	20,  // 95: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	21,  // 96: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	44,  // 97: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	44,  // 98: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	22,  // 99: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	20,  // 100: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	69,  // 101: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	50,  // 102: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	48,  // 103: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	72,  // 104: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	71,  // 105: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	20,  // 106: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	22,  // 107: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	92,  // 108: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	75,  // 109: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	74,  // 110: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	22,  // 111: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	22,  // 112: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	22,  // 113: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	93,  // 114: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	23,  // 115: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	37,  // 116: warden.v1.Object.node:type_name -> warden.v1.Node
-	39,  // 117: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	40,  // 118: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	47,  // 119: warden.v1.Object.token:type_name -> warden.v1.Token
-	65,  // 120: warden.v1.Object.service:type_name -> warden.v1.Service
-	70,  // 121: warden.v1.Object.task:type_name -> warden.v1.Task
-	73,  // 122: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	76,  // 123: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	77,  // 124: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	45,  // 125: warden.v1.Object.network:type_name -> warden.v1.Network
-	46,  // 126: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	73,  // 127: warden.v1.Object.config:type_name -> warden.v1.Secret
-	76,  // 128: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	78,  // 129: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	26,  // 130: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	131, // [131:131] is the sub-list for method output_type
-	131, // [131:131] is the sub-list for method input_type
-	131, // [131:131] is the sub-list for extension type_name
-	131, // [131:131] is the sub-list for extension extendee
-	0,   // [0:131] is the sub-list for field type_name
+	22,  // 39: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	9,   // 40: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	5,   // 41: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	22,  // 42: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	84,  // 43: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	85,  // 44: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	22,  // 45: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	22,  // 46: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 47: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 48: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	86,  // 49: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	87,  // 50: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	49,  // 51: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	50,  // 52: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 53: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	59,  // 54: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	56,  // 55: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	49,  // 56: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	55,  // 57: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	54,  // 58: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	53,  // 59: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	52,  // 60: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	88,  // 61: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	98,  // 62: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	8,   // 63: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	89,  // 64: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 65: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	90,  // 66: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	57,  // 67: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	58,  // 68: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	11,  // 69: warden.v1.Container.init:type_name -> warden.v1.Init
+	10,  // 70: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	12,  // 71: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	60,  // 72: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 73: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	13,  // 74: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	15,  // 75: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	16,  // 76: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	91,  // 77: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	51,  // 78: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	62,  // 79: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	61,  // 80: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	14,  // 81: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	62,  // 82: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	18,  // 83: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	65,  // 84: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	92,  // 85: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	64,  // 86: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	17,  // 87: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	22,  // 88: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	63,  // 89: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	68,  // 90: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	69,  // 91: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	67,  // 92: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	61,  // 93: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	19,  // 94: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	63,  // 95: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	20,  // 96: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	21,  // 97: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	45,  // 98: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	45,  // 99: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	22,  // 100: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	20,  // 101: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	70,  // 102: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	51,  // 103: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	49,  // 104: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	73,  // 105: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	72,  // 106: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	20,  // 107: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	22,  // 108: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	93,  // 109: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	76,  // 110: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	75,  // 111: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	22,  // 112: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	22,  // 113: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	22,  // 114: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	94,  // 115: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	23,  // 116: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	37,  // 117: warden.v1.Object.node:type_name -> warden.v1.Node
+	39,  // 118: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	40,  // 119: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	48,  // 120: warden.v1.Object.token:type_name -> warden.v1.Token
+	66,  // 121: warden.v1.Object.service:type_name -> warden.v1.Service
+	71,  // 122: warden.v1.Object.task:type_name -> warden.v1.Task
+	74,  // 123: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	77,  // 124: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	78,  // 125: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	46,  // 126: warden.v1.Object.network:type_name -> warden.v1.Network
+	47,  // 127: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	74,  // 128: warden.v1.Object.config:type_name -> warden.v1.Secret
+	77,  // 129: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	79,  // 130: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	26,  // 131: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	42,  // 132: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	133, // [133:133] is the sub-list for method output_type
+	133, // [133:133] is the sub-list for method input_type
+	133, // [133:133] is the sub-list for extension type_name
+	133, // [133:133] is the sub-list for extension extendee
+	0,   // [0:133] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -8940,7 +9053,7 @@ func file_objects_proto_init() {
 	file_backup_proto_init()
 	file_identity_proto_init()
 	file_restore_proto_init()
-	file_objects_proto_msgTypes[57].OneofWrappers = []any{
+	file_objects_proto_msgTypes[58].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -8957,6 +9070,7 @@ func file_objects_proto_init() {
 		(*Object_ConfigVersion)(nil),
 		(*Object_Volume)(nil),
 		(*Object_Operator)(nil),
+		(*Object_CharterItem)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -8964,7 +9078,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      22,
-			NumMessages:   72,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -383,6 +383,58 @@ func (x *RelayImagesRequest) GetRequest() *ImagesRequest {
 	return nil
 }
 
+type RelayAttestRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Request       *AttestRequest         `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayAttestRequest) Reset() {
+	*x = RelayAttestRequest{}
+	mi := &file_peer_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayAttestRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayAttestRequest) ProtoMessage() {}
+
+func (x *RelayAttestRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayAttestRequest.ProtoReflect.Descriptor instead.
+func (*RelayAttestRequest) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RelayAttestRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *RelayAttestRequest) GetRequest() *AttestRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
 type ForwardRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The full gRPC name of a method of Control.
@@ -396,7 +448,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_peer_proto_msgTypes[7]
+	mi := &file_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -408,7 +460,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[7]
+	mi := &file_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -421,7 +473,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{7}
+	return file_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ForwardRequest) GetMethod() string {
@@ -461,7 +513,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -473,7 +525,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[8]
+	mi := &file_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -486,7 +538,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{8}
+	return file_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ForwardReply) GetReply() []byte {
@@ -521,7 +573,7 @@ type SessionClaim struct {
 
 func (x *SessionClaim) Reset() {
 	*x = SessionClaim{}
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -533,7 +585,7 @@ func (x *SessionClaim) String() string {
 func (*SessionClaim) ProtoMessage() {}
 
 func (x *SessionClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[9]
+	mi := &file_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -546,7 +598,7 @@ func (x *SessionClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionClaim.ProtoReflect.Descriptor instead.
 func (*SessionClaim) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{9}
+	return file_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SessionClaim) GetNodeId() string {
@@ -622,7 +674,7 @@ type NodeTaskReport struct {
 
 func (x *NodeTaskReport) Reset() {
 	*x = NodeTaskReport{}
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +686,7 @@ func (x *NodeTaskReport) String() string {
 func (*NodeTaskReport) ProtoMessage() {}
 
 func (x *NodeTaskReport) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[10]
+	mi := &file_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +699,7 @@ func (x *NodeTaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeTaskReport.ProtoReflect.Descriptor instead.
 func (*NodeTaskReport) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{10}
+	return file_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *NodeTaskReport) GetNodeId() string {
@@ -703,7 +755,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -715,7 +767,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -728,7 +780,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{11}
+	return file_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReportRequest) GetAppliedIndex() uint64 {
@@ -870,7 +922,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +934,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +947,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Alarm) GetNodeId() string {
@@ -932,7 +984,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +996,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1009,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReportReply) GetCommitIndex() uint64 {
@@ -994,7 +1046,7 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"peer.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x0eidentity.proto\x1a\x12audit_export.proto\x1a\vaudit.proto\x1a\n" +
-	"exec.proto\x1a\rcommand.proto\x1a\n" +
+	"exec.proto\x1a\vguard.proto\x1a\rcommand.proto\x1a\n" +
 	"node.proto\"\x12\n" +
 	"\x10RecipientRequest\"7\n" +
 	"\x11FetchAuditRequest\x12\x12\n" +
@@ -1016,7 +1068,10 @@ const file_peer_proto_rawDesc = "" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\"a\n" +
 	"\x12RelayImagesRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x122\n" +
-	"\arequest\x18\x02 \x01(\v2\x18.warden.v1.ImagesRequestR\arequest\"\x8b\x01\n" +
+	"\arequest\x18\x02 \x01(\v2\x18.warden.v1.ImagesRequestR\arequest\"a\n" +
+	"\x12RelayAttestRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x122\n" +
+	"\arequest\x18\x02 \x01(\v2\x18.warden.v1.AttestRequestR\arequest\"\x8b\x01\n" +
 	"\x0eForwardRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\fR\arequest\x12(\n" +
@@ -1081,7 +1136,7 @@ const file_peer_proto_rawDesc = "" +
 	"\fcommit_index\x18\x01 \x01(\x04R\vcommitIndex\x12%\n" +
 	"\x0eclose_sessions\x18\x02 \x03(\tR\rcloseSessions\x12\x17\n" +
 	"\atime_ns\x18\x03 \x01(\x03R\x06timeNs\x12\x1b\n" +
-	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\x91\x06\n" +
+	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\xdb\x06\n" +
 	"\x04Peer\x12=\n" +
 	"\aForward\x12\x19.warden.v1.ForwardRequest\x1a\x17.warden.v1.ForwardReply\x12:\n" +
 	"\x06Report\x12\x18.warden.v1.ReportRequest\x1a\x16.warden.v1.ReportReply\x126\n" +
@@ -1089,7 +1144,8 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"RelayCheck\x12\x1c.warden.v1.RelayCheckRequest\x1a\x1c.warden.v1.CheckNetworkReply\x12J\n" +
 	"\vRelayDelete\x12\x1d.warden.v1.RelayDeleteRequest\x1a\x1c.warden.v1.DeleteVolumeReply\x12D\n" +
-	"\vRelayImages\x12\x1d.warden.v1.RelayImagesRequest\x1a\x16.warden.v1.ImagesReply\x12<\n" +
+	"\vRelayImages\x12\x1d.warden.v1.RelayImagesRequest\x1a\x16.warden.v1.ImagesReply\x12H\n" +
+	"\vRelayAttest\x12\x1d.warden.v1.RelayAttestRequest\x1a\x1a.warden.v1.SignedStatement\x12<\n" +
 	"\tRelayExec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x12?\n" +
 	"\vRelaySignal\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\x120\n" +
 	"\aPropose\x12\x12.warden.v1.Command\x1a\x11.warden.v1.Result\x12>\n" +
@@ -1111,7 +1167,7 @@ func file_peer_proto_rawDescGZIP() []byte {
 	return file_peer_proto_rawDescData
 }
 
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_peer_proto_goTypes = []any{
 	(*RecipientRequest)(nil),    // 0: warden.v1.RecipientRequest
 	(*FetchAuditRequest)(nil),   // 1: warden.v1.FetchAuditRequest
@@ -1120,84 +1176,90 @@ var file_peer_proto_goTypes = []any{
 	(*RelayCheckRequest)(nil),   // 4: warden.v1.RelayCheckRequest
 	(*RelayDeleteRequest)(nil),  // 5: warden.v1.RelayDeleteRequest
 	(*RelayImagesRequest)(nil),  // 6: warden.v1.RelayImagesRequest
-	(*ForwardRequest)(nil),      // 7: warden.v1.ForwardRequest
-	(*ForwardReply)(nil),        // 8: warden.v1.ForwardReply
-	(*SessionClaim)(nil),        // 9: warden.v1.SessionClaim
-	(*NodeTaskReport)(nil),      // 10: warden.v1.NodeTaskReport
-	(*ReportRequest)(nil),       // 11: warden.v1.ReportRequest
-	(*Alarm)(nil),               // 12: warden.v1.Alarm
-	(*ReportReply)(nil),         // 13: warden.v1.ReportReply
-	nil,                         // 14: warden.v1.ReportRequest.OriginsEntry
-	nil,                         // 15: warden.v1.ReportRequest.WaitingEntry
-	nil,                         // 16: warden.v1.ReportRequest.NewKeysEntry
-	(*AuditTree)(nil),           // 17: warden.v1.AuditTree
-	(*CheckNetworkRequest)(nil), // 18: warden.v1.CheckNetworkRequest
-	(*ImagesRequest)(nil),       // 19: warden.v1.ImagesRequest
-	(*Actor)(nil),               // 20: warden.v1.Actor
-	(*NodeDescription)(nil),     // 21: warden.v1.NodeDescription
-	(*IdentityState)(nil),       // 22: warden.v1.IdentityState
-	(*TaskReport)(nil),          // 23: warden.v1.TaskReport
-	(*KeyProtection)(nil),       // 24: warden.v1.KeyProtection
-	(*LogsRequest)(nil),         // 25: warden.v1.LogsRequest
-	(*ExecInput)(nil),           // 26: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 27: warden.v1.SignalRequest
-	(*Command)(nil),             // 28: warden.v1.Command
-	(*CheckAuditRequest)(nil),   // 29: warden.v1.CheckAuditRequest
-	(*LogChunk)(nil),            // 30: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 31: warden.v1.CheckNetworkReply
-	(*DeleteVolumeReply)(nil),   // 32: warden.v1.DeleteVolumeReply
-	(*ImagesReply)(nil),         // 33: warden.v1.ImagesReply
-	(*ExecOutput)(nil),          // 34: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 35: warden.v1.SignalReply
-	(*Result)(nil),              // 36: warden.v1.Result
-	(*LockState)(nil),           // 37: warden.v1.LockState
-	(*AuditCopy)(nil),           // 38: warden.v1.AuditCopy
+	(*RelayAttestRequest)(nil),  // 7: warden.v1.RelayAttestRequest
+	(*ForwardRequest)(nil),      // 8: warden.v1.ForwardRequest
+	(*ForwardReply)(nil),        // 9: warden.v1.ForwardReply
+	(*SessionClaim)(nil),        // 10: warden.v1.SessionClaim
+	(*NodeTaskReport)(nil),      // 11: warden.v1.NodeTaskReport
+	(*ReportRequest)(nil),       // 12: warden.v1.ReportRequest
+	(*Alarm)(nil),               // 13: warden.v1.Alarm
+	(*ReportReply)(nil),         // 14: warden.v1.ReportReply
+	nil,                         // 15: warden.v1.ReportRequest.OriginsEntry
+	nil,                         // 16: warden.v1.ReportRequest.WaitingEntry
+	nil,                         // 17: warden.v1.ReportRequest.NewKeysEntry
+	(*AuditTree)(nil),           // 18: warden.v1.AuditTree
+	(*CheckNetworkRequest)(nil), // 19: warden.v1.CheckNetworkRequest
+	(*ImagesRequest)(nil),       // 20: warden.v1.ImagesRequest
+	(*AttestRequest)(nil),       // 21: warden.v1.AttestRequest
+	(*Actor)(nil),               // 22: warden.v1.Actor
+	(*NodeDescription)(nil),     // 23: warden.v1.NodeDescription
+	(*IdentityState)(nil),       // 24: warden.v1.IdentityState
+	(*TaskReport)(nil),          // 25: warden.v1.TaskReport
+	(*KeyProtection)(nil),       // 26: warden.v1.KeyProtection
+	(*LogsRequest)(nil),         // 27: warden.v1.LogsRequest
+	(*ExecInput)(nil),           // 28: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 29: warden.v1.SignalRequest
+	(*Command)(nil),             // 30: warden.v1.Command
+	(*CheckAuditRequest)(nil),   // 31: warden.v1.CheckAuditRequest
+	(*LogChunk)(nil),            // 32: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 33: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 34: warden.v1.DeleteVolumeReply
+	(*ImagesReply)(nil),         // 35: warden.v1.ImagesReply
+	(*SignedStatement)(nil),     // 36: warden.v1.SignedStatement
+	(*ExecOutput)(nil),          // 37: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 38: warden.v1.SignalReply
+	(*Result)(nil),              // 39: warden.v1.Result
+	(*LockState)(nil),           // 40: warden.v1.LockState
+	(*AuditCopy)(nil),           // 41: warden.v1.AuditCopy
 }
 var file_peer_proto_depIdxs = []int32{
-	17, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
-	18, // 1: warden.v1.RelayCheckRequest.request:type_name -> warden.v1.CheckNetworkRequest
-	19, // 2: warden.v1.RelayImagesRequest.request:type_name -> warden.v1.ImagesRequest
-	20, // 3: warden.v1.ForwardRequest.caller:type_name -> warden.v1.Actor
-	21, // 4: warden.v1.SessionClaim.description:type_name -> warden.v1.NodeDescription
-	22, // 5: warden.v1.SessionClaim.identity:type_name -> warden.v1.IdentityState
-	23, // 6: warden.v1.NodeTaskReport.report:type_name -> warden.v1.TaskReport
-	9,  // 7: warden.v1.ReportRequest.claims:type_name -> warden.v1.SessionClaim
-	10, // 8: warden.v1.ReportRequest.tasks:type_name -> warden.v1.NodeTaskReport
-	12, // 9: warden.v1.ReportRequest.alarms:type_name -> warden.v1.Alarm
-	24, // 10: warden.v1.ReportRequest.protection:type_name -> warden.v1.KeyProtection
-	14, // 11: warden.v1.ReportRequest.origins:type_name -> warden.v1.ReportRequest.OriginsEntry
-	15, // 12: warden.v1.ReportRequest.waiting:type_name -> warden.v1.ReportRequest.WaitingEntry
-	16, // 13: warden.v1.ReportRequest.new_keys:type_name -> warden.v1.ReportRequest.NewKeysEntry
-	3,  // 14: warden.v1.ReportRequest.audit_held:type_name -> warden.v1.AuditSpan
-	7,  // 15: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
-	11, // 16: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
-	25, // 17: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
-	4,  // 18: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
-	5,  // 19: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
-	6,  // 20: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
-	26, // 21: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
-	27, // 22: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
-	28, // 23: warden.v1.Peer.Propose:input_type -> warden.v1.Command
-	0,  // 24: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	29, // 25: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
-	1,  // 26: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
-	8,  // 27: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	13, // 28: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	30, // 29: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	31, // 30: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	32, // 31: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
-	33, // 32: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
-	34, // 33: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
-	35, // 34: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
-	36, // 35: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	37, // 36: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	38, // 37: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
-	2,  // 38: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
-	27, // [27:39] is the sub-list for method output_type
-	15, // [15:27] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	18, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
+	19, // 1: warden.v1.RelayCheckRequest.request:type_name -> warden.v1.CheckNetworkRequest
+	20, // 2: warden.v1.RelayImagesRequest.request:type_name -> warden.v1.ImagesRequest
+	21, // 3: warden.v1.RelayAttestRequest.request:type_name -> warden.v1.AttestRequest
+	22, // 4: warden.v1.ForwardRequest.caller:type_name -> warden.v1.Actor
+	23, // 5: warden.v1.SessionClaim.description:type_name -> warden.v1.NodeDescription
+	24, // 6: warden.v1.SessionClaim.identity:type_name -> warden.v1.IdentityState
+	25, // 7: warden.v1.NodeTaskReport.report:type_name -> warden.v1.TaskReport
+	10, // 8: warden.v1.ReportRequest.claims:type_name -> warden.v1.SessionClaim
+	11, // 9: warden.v1.ReportRequest.tasks:type_name -> warden.v1.NodeTaskReport
+	13, // 10: warden.v1.ReportRequest.alarms:type_name -> warden.v1.Alarm
+	26, // 11: warden.v1.ReportRequest.protection:type_name -> warden.v1.KeyProtection
+	15, // 12: warden.v1.ReportRequest.origins:type_name -> warden.v1.ReportRequest.OriginsEntry
+	16, // 13: warden.v1.ReportRequest.waiting:type_name -> warden.v1.ReportRequest.WaitingEntry
+	17, // 14: warden.v1.ReportRequest.new_keys:type_name -> warden.v1.ReportRequest.NewKeysEntry
+	3,  // 15: warden.v1.ReportRequest.audit_held:type_name -> warden.v1.AuditSpan
+	8,  // 16: warden.v1.Peer.Forward:input_type -> warden.v1.ForwardRequest
+	12, // 17: warden.v1.Peer.Report:input_type -> warden.v1.ReportRequest
+	27, // 18: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
+	4,  // 19: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
+	5,  // 20: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
+	6,  // 21: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
+	7,  // 22: warden.v1.Peer.RelayAttest:input_type -> warden.v1.RelayAttestRequest
+	28, // 23: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
+	29, // 24: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
+	30, // 25: warden.v1.Peer.Propose:input_type -> warden.v1.Command
+	0,  // 26: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
+	31, // 27: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
+	1,  // 28: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
+	9,  // 29: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	14, // 30: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	32, // 31: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	33, // 32: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	34, // 33: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	35, // 34: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	36, // 35: warden.v1.Peer.RelayAttest:output_type -> warden.v1.SignedStatement
+	37, // 36: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
+	38, // 37: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
+	39, // 38: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	40, // 39: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	41, // 40: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
+	2,  // 41: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
+	29, // [29:42] is the sub-list for method output_type
+	16, // [16:29] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -1210,6 +1272,7 @@ func file_peer_proto_init() {
 	file_audit_export_proto_init()
 	file_audit_proto_init()
 	file_exec_proto_init()
+	file_guard_proto_init()
 	file_command_proto_init()
 	file_node_proto_init()
 	type x struct{}
@@ -1218,7 +1281,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	Peer_RelayCheck_FullMethodName     = "/warden.v1.Peer/RelayCheck"
 	Peer_RelayDelete_FullMethodName    = "/warden.v1.Peer/RelayDelete"
 	Peer_RelayImages_FullMethodName    = "/warden.v1.Peer/RelayImages"
+	Peer_RelayAttest_FullMethodName    = "/warden.v1.Peer/RelayAttest"
 	Peer_RelayExec_FullMethodName      = "/warden.v1.Peer/RelayExec"
 	Peer_RelaySignal_FullMethodName    = "/warden.v1.Peer/RelaySignal"
 	Peer_Propose_FullMethodName        = "/warden.v1.Peer/Propose"
@@ -57,6 +58,9 @@ type PeerClient interface {
 	// RelayImages makes a node list or prune its images. The node must have its session with the
 	// called manager.
 	RelayImages(ctx context.Context, in *RelayImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
+	// RelayAttest returns the statement of a guarded node. The node must have its session with the
+	// called manager.
+	RelayAttest(ctx context.Context, in *RelayAttestRequest, opts ...grpc.CallOption) (*SignedStatement, error)
 	// RelayExec runs a command in a task. The task's node must have its session with the called
 	// manager.
 	RelayExec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
@@ -148,6 +152,16 @@ func (c *peerClient) RelayImages(ctx context.Context, in *RelayImagesRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ImagesReply)
 	err := c.cc.Invoke(ctx, Peer_RelayImages_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) RelayAttest(ctx context.Context, in *RelayAttestRequest, opts ...grpc.CallOption) (*SignedStatement, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignedStatement)
+	err := c.cc.Invoke(ctx, Peer_RelayAttest_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -250,6 +264,9 @@ type PeerServer interface {
 	// RelayImages makes a node list or prune its images. The node must have its session with the
 	// called manager.
 	RelayImages(context.Context, *RelayImagesRequest) (*ImagesReply, error)
+	// RelayAttest returns the statement of a guarded node. The node must have its session with the
+	// called manager.
+	RelayAttest(context.Context, *RelayAttestRequest) (*SignedStatement, error)
 	// RelayExec runs a command in a task. The task's node must have its session with the called
 	// manager.
 	RelayExec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
@@ -295,6 +312,9 @@ func (UnimplementedPeerServer) RelayDelete(context.Context, *RelayDeleteRequest)
 }
 func (UnimplementedPeerServer) RelayImages(context.Context, *RelayImagesRequest) (*ImagesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RelayImages not implemented")
+}
+func (UnimplementedPeerServer) RelayAttest(context.Context, *RelayAttestRequest) (*SignedStatement, error) {
+	return nil, status.Error(codes.Unimplemented, "method RelayAttest not implemented")
 }
 func (UnimplementedPeerServer) RelayExec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
 	return status.Error(codes.Unimplemented, "method RelayExec not implemented")
@@ -436,6 +456,24 @@ func _Peer_RelayImages_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_RelayAttest_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RelayAttestRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).RelayAttest(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_RelayAttest_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).RelayAttest(ctx, req.(*RelayAttestRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_RelayExec_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(PeerServer).RelayExec(&grpc.GenericServerStream[ExecInput, ExecOutput]{ServerStream: stream})
 }
@@ -552,6 +590,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RelayImages",
 			Handler:    _Peer_RelayImages_Handler,
+		},
+		{
+			MethodName: "RelayAttest",
+			Handler:    _Peer_RelayAttest_Handler,
 		},
 		{
 			MethodName: "RelaySignal",

@@ -16,19 +16,21 @@ import (
 // planAllowed plans one attempt at a change, and refuses the change if the apply would deny it. It
 // checks the planned operations even if the object is already as the caller wants it.
 func (s *call) planAllowed(v *store.View, plan func(*store.View) (change, error)) (change, error) {
-	if s.actor.Kind != policy.KindOperator {
-		return plan(v)
+	if s.actor.Kind == policy.KindOperator {
+		o, err := v.Acting(s.actor)
+		if err != nil {
+			return change{}, denied(err)
+		}
+		s.grants = o.Grants
 	}
-	o, err := v.Acting(s.actor)
-	if err != nil {
-		return change{}, denied(err)
-	}
-	s.grants = o.Grants
 	c, err := plan(v)
 	if err != nil {
 		return c, err
 	}
-	return c, s.authorise(v, c.ops...)
+	if err := s.authorise(v, c.ops...); err != nil || c.already != nil {
+		return c, err
+	}
+	return c, s.checkGuards(v, c.ops)
 }
 
 // authorise refuses operations that the apply would deny.

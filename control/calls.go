@@ -287,6 +287,18 @@ func (c caller) IssueIdentity(ctx context.Context, r *api.IssueIdentityRequest) 
 	return answer(ctx, c, api.Control_IssueIdentity_FullMethodName, r, (*call).issueIdentity)
 }
 
+func (c caller) PushCharter(ctx context.Context, r *api.PushCharterRequest) (*api.CharterProgress, error) {
+	return answer(ctx, c, api.Control_PushCharter_FullMethodName, r, (*call).pushCharter)
+}
+
+func (c caller) ReadCharter(ctx context.Context, r *api.ReadCharterRequest) (*api.ReadCharterReply, error) {
+	return answer(ctx, c, api.Control_ReadCharter_FullMethodName, r, (*call).readCharter)
+}
+
+func (c caller) VerifyZone(r *api.VerifyZoneRequest, to grpc.ServerStreamingServer[api.VerifyZoneReply]) error {
+	return stream(c, api.Control_VerifyZone_FullMethodName, r, to, (*call).verifyZone)
+}
+
 func (c caller) AddBackupRecipient(ctx context.Context, r *api.AddBackupRecipientRequest) (*api.ChangeReply, error) {
 	return answer(ctx, c, api.Control_AddBackupRecipient_FullMethodName, r, (*call).addBackupRecipient)
 }

@@ -93,6 +93,8 @@ type Config struct {
 	OpenExec func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error)
 	// Signal has a node send a signal to a task. If the field is nil, SignalTask is refused.
 	Signal func(ctx context.Context, nodeID string, req *api.SignalRequest) error
+	// Attest asks a guarded node for its statement. If the field is nil, VerifyZone is refused.
+	Attest func(ctx context.Context, nodeID string, req *api.AttestRequest) (*api.SignedStatement, error)
 	// DockerPort returns where this manager serves Docker's API over TLS, or "". anchor is the
 	// user's own CA that has signed the port's certificate, in DER, or nil. The field may be nil.
 	DockerPort func() (address string, anchor []byte)
@@ -125,6 +127,7 @@ type Server struct {
 	socketBackups, operatorBackups atomic.Int64 // numbers of calls of CreateBackup in progress
 
 	statePolls statePolls
+	charters   charters
 }
 
 // New returns a Server.

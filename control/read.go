@@ -181,6 +181,8 @@ func find(v *store.View, kind api.Kind, references []string) ([]*api.Object, err
 				return nil, err
 			}
 			out = append(out, wrap(volumes)...)
+		case api.Kind_KIND_CHARTER_ITEM: // A spec has values that a viewer may not see.
+			return nil, warden.Errorf(warden.CodeInvalid, "listing", "only ReadCharter returns the items of a charter")
 		case api.Kind_KIND_ADDRESS_BLOCK:
 			out = append(out, wrap(append(v.BlocksByNode(ref), v.BlocksByNetwork(ref)...))...)
 		default:

@@ -51,6 +51,9 @@ func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecre
 	}
 	return s.alter(ctx, func(v *store.View) (change, error) {
 		record := &api.Secret{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, CurrentVersion: 1, Config: kind == api.Kind_KIND_CONFIG, TemplateDriver: r.TemplateDriver}
+		if err := s.guardValue(v, record, r.GuardedVersion, r.Data, "create"); err != nil {
+			return change{}, warden.Wrap(op, err)
+		}
 		if err := checkTemplate(v, op, record, r.Data); err != nil {
 			return change{}, err
 		}
@@ -80,7 +83,7 @@ func (s *call) createFile(ctx context.Context, kind api.Kind, r *api.CreateSecre
 			return c, err
 		}
 		defer clear(value)
-		version, err := seal(v, record, 1, value)
+		version, err := seal(v, record, record.CurrentVersion, value)
 		if err != nil {
 			return c, warden.Wrap(op, err)
 		}
@@ -165,6 +168,9 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 		}
 		if err := noLogin(op, now); err != nil {
 			return c, err
+		}
+		if err := s.guardValue(v, next, r.GuardedVersion, r.Data, "rotate"); err != nil {
+			return c, warden.Wrap(op, err)
 		}
 		version, err := nextVersion(v, op, next, r.Data, r.Generate)
 		if err != nil {

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"bytes"
 	"context"
 	"crypto/subtle"
 	"maps"
@@ -103,6 +104,9 @@ func (s *call) beforeUpdate(ctx context.Context, op string, kind api.Kind, r *ap
 	if err := s.authorise(v, store.Put(next, now.Meta.Version)); err != nil {
 		return "", warden.Wrap(op, err)
 	}
+	if now.Guarded && len(r.Data) > 0 {
+		return "", warden.Wrap(op, unsigned(now.Zones[0], nounOf(now)+" rotate"))
+	}
 	if err := noLogin(op, now); err != nil || len(r.Data) == 0 || now.Config {
 		return id, err
 	}
@@ -115,23 +119,29 @@ func valueDiffers(v *store.View, of *api.Secret, data []byte) (bool, error) {
 	if len(data) == 0 || current.GetSizeBytes() != uint64(len(data)) {
 		return len(data) > 0, nil
 	}
-	if of.Config {
-		return subtle.ConstantTimeCompare(current.Data, data) == 0, nil
+	stored, err := storedValue(v, current)
+	defer clear(stored)
+	return err == nil && subtle.ConstantTimeCompare(stored, data) == 0, err
+}
+
+// storedValue returns a copy of what was stored as a version of a secret or config.
+func storedValue(v *store.View, version *api.SecretVersion) (stored []byte, err error) {
+	if version.Config {
+		return bytes.Clone(version.Data), nil
 	}
 	cluster := v.Cluster()
 	ks, err := secrets.ParseKeyset(cluster.Keyset)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	value, err := secrets.OpenVersion(ks, cluster.Id, of.Id, current.Version, current.Ciphertext, current.WrappedKey)
+	value, err := secrets.OpenVersion(ks, cluster.Id, version.SecretId, version.Version, version.Ciphertext, version.WrappedKey)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	defer value.Wipe()
-	differs := false
-	err = value.Use(func(stored []byte) error {
-		differs = subtle.ConstantTimeCompare(stored, data) == 0
+	err = value.Use(func(b []byte) error {
+		stored = bytes.Clone(b)
 		return nil
 	})
-	return differs, err
+	return stored, err
 }

@@ -75,6 +75,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 			continue
 		}
 		report{r}.node(n, state, now)
+		report{r}.guard(v, n, now)
 		switch manager := n.EffectiveRole() == api.Role_ROLE_MANAGER; {
 		case manager && !state.Reachable:
 			silent = append(silent, n.Hostname)

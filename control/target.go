@@ -51,6 +51,9 @@ var errNoNode = warden.Hint(warden.Errorf(warden.CodeConflict, "", "the task has
 // checkAlive returns an error if the task has ended, if it has no node, or if its node is older
 // than the version that brought the feature.
 func (t *target) checkAlive(version uint32, feature string) error {
+	if err := notInGuarded(t.call.view(), "its nodes refuse "+feature, t.task.GetSpec().GetZone()); err != nil {
+		return warden.Hint(err, "let a signer run the command as a job, or log in to the node")
+	}
 	switch state := t.task.GetStatus().GetState(); {
 	case state.Ended() && t.task.Reason() != "":
 		return warden.Hint(warden.Errorf(warden.CodeConflict, "", "the task has ended: its state is %s: %s", state.Word(), t.task.Reason()), hintTasks)

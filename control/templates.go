@@ -20,6 +20,8 @@ func checkTemplate(v *store.View, op string, of *api.Secret, data []byte) error 
 		return warden.Wrap(op, err)
 	case v.ApplyVersion() < warden.ProgramsVersion:
 		return upgradeFirst(op, "older managers do not support templates")
+	case of.Guarded && !of.Config: // The data is a ciphertext.
+		return nil
 	}
 	return warden.Wrap(op, taskspec.Template{Text: data, Secret: !of.Config}.Check())
 }
@@ -28,7 +30,7 @@ func checkTemplate(v *store.View, op string, of *api.Secret, data []byte) error 
 // mistake, or if it would break the templates of a service that follows it. A fault that a service
 // has without the new version is no reason to refuse, because a leaked secret must be replaceable.
 func checkNextVersion(v *store.View, op string, of *api.Secret, data []byte) error {
-	if err := checkTemplate(v, op, of, data); err != nil {
+	if err := checkTemplate(v, op, of, data); err != nil || of.Guarded && !of.Config {
 		return err
 	}
 	for sv := range v.ServicesBySecret(of.Id) {

@@ -118,7 +118,9 @@ func (s *call) removeVolume(ctx context.Context, r *api.RemoveVolumeRequest) (*a
 	if err != nil && !away {
 		return nil, s.keepVolume(ctx, op, node, name, err)
 	}
-	if away {
+	if firstGuarded(s.view(), node.Zone) != "" {
+		reply.Warnings = append(reply.Warnings, fmt.Sprintf("node %s is guarded: only `wardenctl volume rm %s` on that node deletes the data", node.Hostname, name))
+	} else if away {
 		reply.Warnings = append(reply.Warnings, fmt.Sprintf("node %s did not answer: if it still exists, the data of volume %s stays there", node.Hostname, name))
 	}
 	return reply, s.forgetVolume(ctx, op, node.Id, name)
@@ -137,6 +139,12 @@ func (s *call) mayRemoveVolume(v *store.View, op string, volume *api.Volume, nod
 	if users := volumeServices(v, volume, false); len(users) > 0 && !force {
 		return false, warden.Hint(warden.Errorf(warden.CodeInUse, op, "a task of service %s waits for it", strings.Join(users, ", ")),
 			"remove the service first; to have its task begin with an empty volume, use --force")
+	}
+	if err := notInGuarded(v, "no manager can delete its volumes", node.Zone); err != nil {
+		if force {
+			return true, nil
+		}
+		return false, warden.Hint(warden.Wrap(op, err), fmt.Sprintf("run `wardenctl volume rm %s` on node %s, and then this command with --force, which removes only the record", volume.Name, node.Hostname))
 	}
 	away = s.cfg.Cluster.NodeStates([]string{node.Id})[0].Liveness != api.Liveness_LIVENESS_READY
 	if away && !force {

@@ -18,21 +18,11 @@ const (
 // session with this manager, CodeUnsupported if the node does not support the call, or another
 // error of the node.
 func (d *Dispatcher) Images(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error) {
-	d.mu.Lock()
-	s := d.sessions[nodeID]
-	d.mu.Unlock()
-	if s == nil || s.peer.RenewOnly {
-		return nil, warden.Errorf(warden.CodeUnavailable, "", "it has no session with this manager")
-	}
-	ctx, cancel := context.WithTimeout(s.link.with(ctx), checkTime)
-	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
-	reply, err := s.client.Images(ctx, req, recvMax(warden.MessageMax))
+	reply, err := askNode(ctx, d, nodeID, func(ctx context.Context, s *session) (*api.ImagesReply, error) {
+		return s.client.Images(ctx, req, recvMax(warden.MessageMax))
+	})
 	if err != nil {
-		if s.ctx.Err() != nil {
-			return nil, warden.Errorf(warden.CodeUnavailable, "", "the session has ended")
-		}
-		return nil, api.FromError(err)
+		return nil, err
 	}
 	out := &api.ImagesReply{FreedBytes: max(0, reply.GetFreedBytes())}
 	for _, i := range reply.GetImages()[:min(len(reply.GetImages()), imagesMax)] {

@@ -27,6 +27,7 @@ type pusher struct {
 	refused  map[string]string  // last logged reason, by task ID
 	hideView context.CancelFunc // stops sending the view of the zone; nil while none is sent
 
+	chartered  uint64      // index of the zone's record when the charter was last sent
 	tookOver   time.Time   // when the node acknowledged the first set, and so left its last session
 	identifier *identifier // nil until the node has a task with an identity
 }
@@ -61,6 +62,7 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 		p.showView(false)
 		return true, nil
 	}
+	p.sendCharter(ctx, view)
 	want, refused := wanted(view, p.s.peer.NodeID, p.s.peer.Zone, p.broken)
 	p.log(refused)
 	p.identify(want)

@@ -189,6 +189,9 @@ func checkDescription(d *api.NodeDescription) error {
 			return bad("an ability")
 		}
 	}
+	if g := d.GetGuard(); len(g.GetPin()) > 0 || !isText(g.GetTrouble(), warden.LabelValueMax) || !isText(g.GetRefusal(), warden.LabelValueMax) {
+		return bad("the report of its guard")
+	}
 	if !networkReported(d.GetNetwork()) {
 		return bad("the report of its network")
 	}

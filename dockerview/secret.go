@@ -36,6 +36,9 @@ func file(s *api.Secret, uses []*api.SecretUse, spec ...Member) Object {
 			{"Tasks", u.GetTasks()},
 		})
 	}
+	if s.GetGuarded() {
+		spec = append(spec, Member{"Guarded", true})
+	}
 	if driver := s.GetTemplateDriver(); driver != "" {
 		spec = append(spec, Member{"Templating", Object{{"Name", driver}}})
 	}

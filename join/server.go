@@ -31,11 +31,12 @@ type Admission struct {
 	Advertise    string // host:port for a manager; empty for a worker
 	Availability api.Availability
 	Version      string
-	ApplyVersion uint32 // see warden.ApplyVersion
-	Answers      bool   // the joining node runs Answer, so Reach can check its address
-	Withdraw     bool   // asks Admit to undo the join, and to confirm that in the grant
-	Approve      bool   // asks Admit to approve an existing node, and to confirm that in the grant
-	Login        bool   // the key is an operator's; such a request goes to Server.Login
+	ApplyVersion uint32   // see warden.ApplyVersion
+	Answers      bool     // the joining node runs Answer, so Reach can check its address
+	Withdraw     bool     // asks Admit to undo the join, and to confirm that in the grant
+	GuardPin     [32]byte // the pin of a host that joins a guarded zone; otherwise zero
+	Approve      bool     // asks Admit to approve an existing node, and to confirm that in the grant
+	Login        bool     // the key is an operator's; such a request goes to Server.Login
 }
 
 // Server serves the join door. Set its fields before the first call of Serve. Safe for concurrent
@@ -170,6 +171,7 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 	}
 	t.a.TokenID, t.a.Hostname, t.a.Availability, t.a.Version = r.TokenId, r.Hostname, r.Availability, r.Version
 	t.a.ApplyVersion, t.a.Answers, t.a.Withdraw, t.a.Approve = max(1, r.ApplyVersion), r.Answers, r.Withdraw, r.Approve
+	copy(t.a.GuardPin[:], r.GuardPin)
 	t.a.Login = r.Login
 	rule, err := s.prove(t, r)
 	if err != nil {

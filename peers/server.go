@@ -27,6 +27,7 @@ type ServerConfig struct {
 	Lock    func() *api.LockState // returns the cluster's lock state according to this replica
 	Logs    func(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error
 	Check   func(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error)
+	Attest  func(ctx context.Context, nodeID string, req *api.AttestRequest) (*api.SignedStatement, error)
 	Images  func(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error)
 	// Delete deletes a volume on a node that has its session with this manager.
 	Delete func(ctx context.Context, nodeID, name string) error

@@ -56,6 +56,10 @@ var table = map[string]need{
 	control + "Logs":             {inZone, Read, "read logs"},
 	control + "Attach":           {inZone, Read, "attach to tasks"},
 
+	control + "VerifyZone":  {inZone, View, "verify zones"},
+	control + "ReadCharter": {inZone, Deploy, "read charters"},
+	control + "PushCharter": {inZone, Deploy, "push charters"},
+
 	control + "CreateService":    {inZone, Deploy, "create services"},
 	control + "UpdateService":    {inZone, Deploy, "update services"},
 	control + "ScaleService":     {inZone, Deploy, "scale services"},

@@ -77,3 +77,9 @@ func VolumeID(nodeID, name string) string { return state.VolumeID(nodeID, name) 
 func Sees(grants []*api.Grant, kind api.Kind, zones []string) bool {
 	return state.Sees(grants, kind, zones)
 }
+
+// CharterEntryID is [state.CharterEntryID].
+func CharterEntryID(zone string, number uint64) string { return state.CharterEntryID(zone, number) }
+
+// CharterSpecID is [state.CharterSpecID].
+func CharterSpecID(zone string, hash []byte) string { return state.CharterSpecID(zone, hash) }

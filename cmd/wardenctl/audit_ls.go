@@ -110,7 +110,7 @@ func auditKind(kind api.Kind) string {
 // auditKinds returns the sorted words for the kinds that records mention.
 func auditKinds() (words []string) {
 	for kind := range api.Kind_name {
-		if kind != 0 && api.Kind(kind) != api.Kind_KIND_ADDRESS_BLOCK {
+		if kind != 0 && api.Kind(kind) != api.Kind_KIND_ADDRESS_BLOCK && api.Kind(kind) != api.Kind_KIND_CHARTER_ITEM {
 			words = append(words, auditKind(api.Kind(kind)))
 		}
 	}

@@ -270,7 +270,8 @@ func (x *tx) delete(d *api.Delete) error {
 func (x *tx) unknown(kind api.Kind) bool {
 	return kind > api.Kind_KIND_EXPOSURE && x.version() < warden.NetworksVersion ||
 		kind > api.Kind_KIND_ADDRESS_BLOCK && x.version() < warden.ContainersVersion ||
-		kind > api.Kind_KIND_VOLUME && x.version() < warden.OperatorsVersion
+		kind > api.Kind_KIND_VOLUME && x.version() < warden.OperatorsVersion ||
+		kind > api.Kind_KIND_OPERATOR && x.version() < warden.GuardVersion
 }
 
 // find returns the record, or nil.

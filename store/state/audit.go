@@ -76,7 +76,7 @@ func (x *tx) changeRecords() []*api.AuditRecord {
 		switch k.Kind {
 		case api.Kind_KIND_TASK:
 			tasks++
-		case api.Kind_KIND_ADDRESS_BLOCK:
+		case api.Kind_KIND_ADDRESS_BLOCK, api.Kind_KIND_CHARTER_ITEM:
 		default:
 			keys = append(keys, k)
 		}

@@ -200,6 +200,10 @@ func (x *tx) facts(r Record) facts {
 		f.flag("compromised", r.GetCompromised())
 	case *api.Zone:
 		f.zone(r, x.version())
+		if x.version() >= warden.GuardVersion {
+			f.number("charter_entries", r.GetGuard().GetLength())
+			f.add("charter_pin", hex.EncodeToString(r.GetGuard().GetPin()))
+		}
 	case *api.Token:
 		if r.GetOperatorId() == "" {
 			f.add("role", r.GetRole().Word())

@@ -41,6 +41,8 @@ func rulePut(x *tx, kind api.Kind, old, next Record) error {
 		return ruleVolume(x, as[*api.Volume](old), n)
 	case *api.Operator:
 		return ruleOperator(x, as[*api.Operator](old), n)
+	case *api.CharterItem:
+		return ruleCharterItem(x, as[*api.CharterItem](old), n)
 	}
 	return warden.Errorf(warden.CodeDenied, "", "a %s cannot be written by a command: the managers maintain these records themselves", Noun(kind))
 }
@@ -66,6 +68,10 @@ func ruleDelete(x *tx, kind api.Kind, old Record) error {
 		return ruleDeleteVolume(o)
 	case *api.Operator:
 		return ruleDeleteOperator(x, o)
+	case *api.CharterItem:
+		if strings.HasPrefix(o.GetId(), CharterSpecID(o.GetZone(), nil)) {
+			return nil
+		}
 	}
 	return warden.Errorf(warden.CodeDenied, "", "a %s cannot be removed", Noun(kind))
 }
@@ -201,8 +207,14 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 			return err
 		}
 	}
+	if err := ruleGuard(x, old, next); err != nil {
+		return err
+	}
 	if old != nil {
 		return frozen(old, next, func(c *api.Zone) {
+			if x.version() >= warden.GuardVersion {
+				c.Guard = old.GetGuard()
+			}
 			if x.version() >= warden.NetworksVersion {
 				c.HostNetworkForbidden, c.HostPorts = old.GetHostNetworkForbidden(), old.GetHostPorts()
 			}
@@ -225,7 +237,12 @@ func ruleDeleteZone(x *tx, old *api.Zone) error {
 	if name == warden.DefaultZone {
 		return warden.Errorf(warden.CodeDenied, "", "zone %s cannot be removed", name)
 	}
-	var users []string
+	removeCharter(x, name)
+	return inUse(zoneUsers(x, name, true))
+}
+
+// zoneUsers names the records that refer to a zone, with or without the operators who have grants.
+func zoneUsers(x *tx, name string, operators bool) (users []string) {
 	for _, n := range list[*api.Node](x.txn, api.Kind_KIND_NODE, byZone, name) {
 		user := "node " + n.GetHostname()
 		if n.GetZone() != name {
@@ -245,7 +262,9 @@ func ruleDeleteZone(x *tx, old *api.Zone) error {
 		users = append(users, "network "+n.GetName())
 	}
 	for _, o := range list[*api.Operator](x.txn, api.Kind_KIND_OPERATOR, byZone, name) {
-		users = append(users, "operator "+o.GetName())
+		if operators {
+			users = append(users, "operator "+o.GetName())
+		}
 	}
 	if x.version() >= warden.NetworksVersion {
 		for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byID+"_prefix", "") {
@@ -254,7 +273,7 @@ func ruleDeleteZone(x *tx, old *api.Zone) error {
 			}
 		}
 	}
-	return inUse(users)
+	return users
 }
 
 var tokenIDPattern = regexp.MustCompile(`^[0-9a-z]{12}$`)

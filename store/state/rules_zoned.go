@@ -55,6 +55,14 @@ func (g *guard) write(old, next Record) error {
 		return both(old, next, g.token, nil)
 	case *api.Node:
 		return both(old, next, g.worker, g.nodeChange)
+	case *api.CharterItem:
+		if g.version() >= warden.GuardVersion {
+			return g.require(policy.Deploy, r.GetZone())
+		}
+	case *api.Zone:
+		if g.version() >= warden.GuardVersion && continuesChain(as[*api.Zone](old), as[*api.Zone](next)) {
+			return g.require(policy.Deploy, r.GetName())
+		}
 	case *api.Tombstone:
 		if old == nil {
 			return g.tombstone(r)

@@ -51,7 +51,7 @@ var kinds = []api.Kind{
 	api.Kind_KIND_CLUSTER, api.Kind_KIND_NODE, api.Kind_KIND_TOMBSTONE, api.Kind_KIND_ZONE, api.Kind_KIND_TOKEN,
 	api.Kind_KIND_SERVICE, api.Kind_KIND_TASK, api.Kind_KIND_SECRET, api.Kind_KIND_SECRET_VERSION, api.Kind_KIND_EXPOSURE,
 	api.Kind_KIND_NETWORK, api.Kind_KIND_ADDRESS_BLOCK, api.Kind_KIND_CONFIG, api.Kind_KIND_CONFIG_VERSION,
-	api.Kind_KIND_VOLUME, api.Kind_KIND_OPERATOR,
+	api.Kind_KIND_VOLUME, api.Kind_KIND_OPERATOR, api.Kind_KIND_CHARTER_ITEM,
 }
 
 // table returns the name of a kind's table.
@@ -212,6 +212,7 @@ func schema() *memdb.DBSchema {
 		index(byZone, false, many(func(o any) []string { return o.(*api.Operator).Zones() })),
 		index(byKey, false, many(func(o any) []string { return operatorKeys(o.(*api.Operator)) })),
 		index(bySubject, false, many(func(o any) []string { return o.(*api.Operator).GetSubjects() })))
+	add(table(api.Kind_KIND_CHARTER_ITEM), id())
 	add(requests,
 		&memdb.IndexSchema{Name: byID, Unique: true, Indexer: one(func(o any) string { return o.(*api.StoredResult).GetRequestId() })},
 		&memdb.IndexSchema{Name: bySeq, Unique: true, Indexer: one(func(o any) string { return seq(o.(*api.StoredResult).GetResult().GetIndex()) })})
@@ -324,6 +325,8 @@ func Wrap(r Record) *api.Object {
 		return &api.Object{Of: &api.Object_Volume{Volume: r}}
 	case *api.Operator:
 		return &api.Object{Of: &api.Object_Operator{Operator: r}}
+	case *api.CharterItem:
+		return &api.Object{Of: &api.Object_CharterItem{CharterItem: r}}
 	}
 	panic(fmt.Sprintf("%T is no record", r))
 }
@@ -363,6 +366,8 @@ func Unwrap(o *api.Object) (api.Kind, Record) {
 		return api.Kind_KIND_VOLUME, of.Volume
 	case *api.Object_Operator:
 		return api.Kind_KIND_OPERATOR, of.Operator
+	case *api.Object_CharterItem:
+		return api.Kind_KIND_CHARTER_ITEM, of.CharterItem
 	}
 	return api.Kind_KIND_UNSPECIFIED, nil
 }
@@ -397,6 +402,8 @@ func setMeta(r Record, m *api.Meta) {
 	case *api.Volume:
 		r.Meta = m
 	case *api.Operator:
+		r.Meta = m
+	case *api.CharterItem:
 		r.Meta = m
 	}
 }

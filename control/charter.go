@@ -1,0 +1,116 @@
+package control
+
+import (
+	"context"
+	"sync"
+
+	"warden"
+	"warden/api"
+	"warden/guard"
+	"warden/policy"
+	"warden/store"
+)
+
+// charters caches the charter of each guarded zone, so that each signature is checked once.
+type charters struct {
+	pushing sync.Mutex // held across pushCharter
+
+	mu     sync.Mutex // guards byZone
+	byZone map[string]cachedCharter
+}
+
+type cachedCharter struct {
+	*guard.Charter
+	index uint64 // of the zone's record, which each change of the charter writes
+}
+
+// of returns the charter that the state holds for a zone, which the caller must not change. The
+// charter of a zone that is not guarded is empty.
+func (cs *charters) of(v *store.View, zone string) (*guard.Charter, error) {
+	v = v.Whole()
+	record, c := v.Zone(zone), guard.New(zone)
+	if record.GetGuard() == nil {
+		return c, nil
+	}
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	switch old := cs.byZone[zone]; {
+	case old.Charter == nil:
+	case old.index == record.Meta.Index:
+		return old.Charter, nil
+	case guard.Sum(v.CharterEntry(zone, old.Length()).GetBody()) == old.Pin():
+		c = old.Clone()
+	}
+	for c.Length() < record.Guard.Length {
+		if err := c.Append(v.CharterEntry(zone, c.Length()+1)); err != nil {
+			return nil, warden.Recode(warden.CodeCorrupt, "reading the stored charter", err)
+		}
+	}
+	for _, o := range c.AllOrders() {
+		if spec := v.CharterSpec(zone, o.Hash.Bytes()); o.Encoded == nil && spec != nil {
+			if err := c.AddSpec(spec); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if cs.byZone == nil {
+		cs.byZone = map[string]cachedCharter{}
+	}
+	cs.byZone[zone] = cachedCharter{c, record.Meta.Index}
+	return c, nil
+}
+
+// guardedZone returns a view that is as new as the call, if the zone is guarded and the caller has
+// the right there.
+func (s *call) guardedZone(ctx context.Context, op string, right policy.Right, zone string) (*store.View, error) {
+	if err := warden.CheckName("zone", zone); err != nil {
+		return nil, err
+	}
+	if err := s.require(right, zone); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	v := s.view()
+	if v.Zone(zone).GetGuard() == nil {
+		return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "the managers have no guarded zone %s", zone), "a signer can upload the charter with `wardenctl zone push "+zone+"`")
+	}
+	return v, nil
+}
+
+// readCharter returns entries, specs and values. The value of a guarded secret is a ciphertext.
+func (s *call) readCharter(ctx context.Context, r *api.ReadCharterRequest) (*api.ReadCharterReply, error) {
+	v, err := s.guardedZone(ctx, "reading a charter", policy.Deploy, r.Zone)
+	if err != nil {
+		return nil, err
+	}
+	c, err := s.charters.of(v, r.Zone)
+	if err != nil {
+		return nil, err
+	}
+	reply := &api.ReadCharterReply{Part: v.Whole().CharterPart(r.Zone, min(r.After, c.Length()), r.Specs, guard.PartBytes/2), Progress: c.Progress()}
+	wanted, room := map[guard.Hash]bool{}, guard.PartBytes
+	for _, hash := range r.Values {
+		wanted[guard.HashOf(hash)] = true
+	}
+	for _, line := range c.Values() {
+		kind, hash := api.Kind_KIND_SECRET, guard.HashOf(line.Hash)
+		if line.Config {
+			kind = api.Kind_KIND_CONFIG
+		}
+		// A signer can list any name, so only the zone's own guarded values may be opened.
+		file := v.FileByName(kind, line.Name)
+		if !wanted[hash] || room <= 0 || !file.GetGuarded() || file.Zones[0] != r.Zone || v.FileVersion(file.Id, line.Version) == nil {
+			continue
+		}
+		stored, err := storedValue(v, v.FileVersion(file.Id, line.Version))
+		if err != nil {
+			return nil, err
+		}
+		if guard.Sum(stored) == hash {
+			reply.Values, room, wanted[hash] = append(reply.Values, stored), room-len(stored), false
+		}
+	}
+	return reply, nil
+}

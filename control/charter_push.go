@@ -1,0 +1,146 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/guard"
+	"warden/policy"
+	"warden/store"
+)
+
+// A command of pushCharter ends with the operation that takes it past one of these limits.
+const (
+	pushBytes      = 128 << 10
+	pushOperations = 200
+)
+
+// pushCharter stores the entries and specs that the state lacks, in as many commands as they need.
+// It also removes each service that has no order left, because nodes would refuse its tasks. A
+// repeated call finds nothing left to do.
+func (s *call) pushCharter(ctx context.Context, r *api.PushCharterRequest) (*api.CharterProgress, error) {
+	if err := warden.CheckName("zone", r.Zone); err != nil {
+		return nil, err
+	}
+	op := "storing the charter of zone " + r.Zone
+	if err := s.require(policy.Deploy, r.Zone); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	s.charters.pushing.Lock()
+	defer s.charters.pushing.Unlock()
+	for conflicts := 0; ; {
+		v, err := s.fresh(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if v.ApplyVersion() < warden.GuardVersion {
+			return nil, upgradeFirst(op, "older managers do not know guarded zones")
+		}
+		stored, err := s.charters.of(v, r.Zone)
+		if err != nil {
+			return nil, err
+		}
+		p := &push{v: v.Whole(), charter: stored.Clone()}
+		if err := p.plan(r); err != nil || len(p.ops) == 0 {
+			return stored.Progress(), warden.Wrap(op, err)
+		}
+		zone := p.zone()
+		ops := slices.Insert(p.ops, 0, store.Put(zone, zone.Meta.GetVersion()))
+		if err := s.authorise(v, ops...); err != nil {
+			return nil, warden.Wrap(op, err)
+		}
+		_, err = s.cfg.Store.Propose(ctx, store.NamedCommand("push charter", s.actor, ops...))
+		if warden.CodeOf(err) == warden.CodeConflict && conflicts < attemptsMax {
+			conflicts++
+		} else if err != nil {
+			return nil, change{kind: api.Kind_KIND_ZONE, id: zone.Id, action: op, create: true}.reword(err)
+		}
+	}
+}
+
+// push plans the next command of pushCharter.
+type push struct {
+	v       *store.View
+	charter *guard.Charter // as it is after ops
+	ops     []*api.Operation
+	bytes   int
+}
+
+// add adds an operation, and reports whether the command is full.
+func (p *push) add(op *api.Operation) (full bool) {
+	p.ops, p.bytes = append(p.ops, op), p.bytes+proto.Size(op)
+	return p.bytes >= pushBytes || len(p.ops) >= pushOperations
+}
+
+func (p *push) plan(r *api.PushCharterRequest) error {
+	for i, entry := range r.Part.GetEntries() {
+		var body api.CharterEntry
+		_ = proto.Unmarshal(entry.GetBody(), &body) // Append refuses a malformed entry.
+		if p.charter.PinAt(body.Number) == guard.Sum(entry.GetBody()) {
+			continue
+		}
+		replaces := r.Replace && i == 0 && p.charter.Length() > 0
+		if replaces {
+			p.charter = guard.New(r.Zone)
+		}
+		if body.Number > 0 && body.Number <= p.charter.Length() {
+			return warden.Errorf(warden.CodeConflict, "", "the managers already have another entry %d", body.Number)
+		}
+		if err := p.charter.Append(entry); err != nil {
+			return err
+		}
+		// The store recognises a new chain by a head that does not advance.
+		if p.add(store.Put(&api.CharterItem{Id: store.CharterEntryID(r.Zone, body.Number), Zone: r.Zone, Data: entry.Body, Signatures: entry.Signatures}, 0)) || replaces {
+			return nil
+		}
+	}
+	added := map[guard.Hash]bool{}
+	for _, spec := range r.Part.GetSpecs() {
+		hash := guard.Sum(spec)
+		if added[hash] || p.charter.Order(hash) == nil || p.v.CharterSpec(r.Zone, hash[:]) != nil {
+			continue
+		}
+		if err := p.charter.AddSpec(spec); err != nil {
+			return err
+		}
+		if added[hash] = true; p.add(store.Put(&api.CharterItem{Id: store.CharterSpecID(r.Zone, hash[:]), Zone: r.Zone, Data: spec}, 0)) {
+			return nil
+		}
+	}
+	p.removeUnlisted()
+	return nil
+}
+
+func (p *push) removeUnlisted() {
+	if p.v.Zone(p.charter.Zone()).GetGuard() == nil {
+		return
+	}
+	for _, sv := range p.v.Services() {
+		if sv.Spec.Task.Zone == p.charter.Zone() && len(p.charter.Orders(sv.Spec.Name)) == 0 && p.add(store.Delete(sv)) {
+			return
+		}
+	}
+	listed := map[string]bool{}
+	for _, o := range p.charter.AllOrders() {
+		listed[store.CharterSpecID(p.charter.Zone(), o.Hash[:])] = true
+	}
+	for _, item := range p.v.CharterSpecs(p.charter.Zone()) {
+		if !listed[item.Id] && p.add(store.Delete(item)) {
+			return
+		}
+	}
+}
+
+// zone returns the zone's record with the head and the rules of the charter.
+func (p *push) zone() *api.Zone {
+	c, rules := p.charter, p.charter.Rules()
+	z := api.Clone(cmp.Or(p.v.Zone(c.Zone()), &api.Zone{Id: warden.NewID(), Name: c.Zone()}))
+	z.Guard = &api.ZoneGuard{Length: c.Length(), Pin: c.Pin().Bytes()}
+	z.TaskPolicy, z.HostNetworkForbidden, z.HostPorts = rules.TaskPolicy, rules.HostNetworkForbidden, sortedPorts(slices.Clone(rules.HostPorts))
+	return z
+}

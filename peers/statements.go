@@ -1,0 +1,40 @@
+package peers
+
+import (
+	"context"
+
+	"warden/api"
+)
+
+// Statements asks guarded nodes for their signed statements. The fields work like those of Images.
+type Statements struct {
+	Peers *Peers
+	Own   func(ctx context.Context, nodeID string, req *api.AttestRequest) (*api.SignedStatement, error)
+	Claim func(nodeID string) (manager string)
+}
+
+// Attest returns the node's statement. Errors: as for Images.NodeImages.
+func (s *Statements) Attest(ctx context.Context, nodeID string, req *api.AttestRequest) (reply *api.SignedStatement, err error) {
+	err = askHolders(ctx, s.Peers, s.Claim(nodeID), func(holder string) (err error) {
+		if holder == s.Peers.self.NodeID {
+			reply, err = s.Own(ctx, nodeID, req)
+			return err
+		}
+		client, err := s.Peers.Client(holder)
+		if err != nil {
+			return err
+		}
+		reply, err = client.RelayAttest(ctx, &api.RelayAttestRequest{NodeId: nodeID, Request: req})
+		return api.FromError(err)
+	})
+	return reply, err
+}
+
+// RelayAttest asks a guarded node for its statement.
+func (s *Server) RelayAttest(ctx context.Context, req *api.RelayAttestRequest) (*api.SignedStatement, error) {
+	if _, err := s.caller(ctx); err != nil {
+		return nil, api.Error(err)
+	}
+	reply, err := s.cfg.Attest(ctx, req.GetNodeId(), req.GetRequest())
+	return reply, api.Error(err)
+}
