@@ -45,6 +45,9 @@ func SealedTo(ciphertext []byte) string {
 	return string(ciphertext[:headerBytes])
 }
 
+// OpenedSize returns the size of the secret in a ciphertext, in bytes.
+func OpenedSize(ciphertext []byte) int { return max(0, len(ciphertext)-sealOverhead) }
+
 // Open checks that stored is what the line lists, and returns the value of the secret or config.
 // Anybody can seal to the public key, so only the hash proves who chose the value. The caller must
 // wipe the result. Errors: CodeUnauthentic, CodeWrongKey.

@@ -42,6 +42,9 @@ const (
 
 	// format is the version of the file's layout.
 	format = 1
+	// formatGuarded marks a context that names a signer's folder. An older wardenctl must refuse
+	// such a context, because that program would send a guarded zone's secrets in clear.
+	formatGuarded = 2
 	// listNoted is how often a list that has not changed is stored again, which keeps the list
 	// fresh. The commands in between write nothing.
 	listNoted = warden.PinStale / 10
@@ -74,6 +77,11 @@ type Context struct {
 	Root     []byte    // the newest root that the context knows, in DER
 	Managers List      // the last list that was accepted
 	Listed   time.Time // when Managers was stored, by this machine's clock
+
+	// GuardDir is the folder with the charters of guarded zones, and SignKey is the path of the SSH
+	// key that signs their entries. No manager has a say in these settings.
+	GuardDir string `json:",omitempty"`
+	SignKey  string `json:",omitempty"`
 }
 
 // List gives a list of managers its JSON form.
@@ -90,7 +98,11 @@ func (l *List) UnmarshalJSON(data []byte) error {
 
 // Format returns the content of the context's file, which includes the key.
 func Format(c *Context) ([]byte, error) {
-	data, err := json.MarshalIndent(c, "", "  ")
+	stored := *c
+	if c.GuardDir != "" {
+		stored.Format = formatGuarded
+	}
+	data, err := json.MarshalIndent(&stored, "", "  ")
 	return append(data, '\n'), warden.Recode(warden.CodeInternal, "encoding the context", err)
 }
 
@@ -102,6 +114,9 @@ func Parse(data []byte) (*Context, error) {
 	}
 	c, text := new(Context), textfile.Decode(data)
 	err := json.Unmarshal(text, c)
+	if c.Format == formatGuarded {
+		c.Format = format
+	}
 	switch {
 	case c.Format > format:
 		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "a newer wardenctl has written the file"), "upgrade wardenctl")

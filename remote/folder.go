@@ -226,7 +226,27 @@ func (f Folder) add(ctx context.Context, name string, c *Context) error {
 		return warden.Hint(warden.Errorf(warden.CodeExists, "", "context %s exists, and is damaged or belongs to another operator or cluster", name),
 			"repeat the command with another name, or after `wardenctl context rm "+name+"`")
 	}
+	if old != nil { // A new login must not make wardenctl forget which zones are guarded.
+		c.GuardDir, c.SignKey = cmp.Or(old.GuardDir, c.GuardDir), cmp.Or(old.SignKey, c.SignKey)
+	}
 	return f.write(name, c)
+}
+
+// SetSigner changes GuardDir and SignKey of a stored context. A nil argument leaves its setting as
+// it is. Errors: those of Read.
+func (f Folder) SetSigner(ctx context.Context, name string, guardDir, signKey *string) error {
+	if err := CheckName(name); err != nil {
+		return err
+	}
+	old, err := f.Read(name)
+	if err != nil {
+		return err
+	}
+	_, err = f.update(ctx, name, old.KeyID, func(c *Context) bool {
+		c.GuardDir, c.SignKey = *cmp.Or(guardDir, &c.GuardDir), *cmp.Or(signKey, &c.SignKey)
+		return true
+	})
+	return err
 }
 
 // Export returns a file that Import and Read accept. Errors: those of Read, and CodeInvalid unless

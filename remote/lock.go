@@ -4,9 +4,9 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"time"
 
 	"warden"
+	"warden/internal/filelock"
 )
 
 // lockMode says whether a lock admits other holders.
@@ -15,14 +15,6 @@ type lockMode bool
 const (
 	shared    lockMode = false
 	exclusive lockMode = true
-)
-
-const (
-	// lockWait bounds the wait for a lock. A command holds a lock for a few handshakes at most,
-	// unless the command is suspended.
-	lockWait = 30 * time.Second
-	// lockPoll is the pause between two attempts. The kernels' own waits cannot be cancelled.
-	lockPoll = 5 * time.Millisecond
 )
 
 // lock takes the lock of the file at path, and creates the file if necessary. It tries at least
@@ -42,19 +34,5 @@ func lock(ctx context.Context, path string, mode lockMode) (unlock func(), err e
 	if err != nil {
 		return nil, fileError(op, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, lockWait)
-	defer cancel()
-	for {
-		taken, err := tryLock(file, mode)
-		switch {
-		case taken:
-			return func() { release(file); file.Close() }, nil
-		case err != nil:
-			file.Close()
-			return nil, fileError(op, err)
-		case !warden.Sleep(ctx, lockPoll):
-			file.Close()
-			return nil, warden.Hint(warden.Errorf(warden.CodeTimeout, op, "another command holds the lock"), "resume or end the other wardenctl, which may be suspended")
-		}
-	}
+	return filelock.Take(ctx, file, mode == exclusive)
 }

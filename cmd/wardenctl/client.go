@@ -60,7 +60,10 @@ func (c *cli) connect() (*daemon, error) {
 	}
 	d := &daemon{run: c.requestID}
 	if chosen != remote.Default {
-		return d, d.useContext(chosen)
+		d.remote, c.unused = c.unused, nil
+		err := d.useContext(chosen)
+		c.opened = d.remote
+		return d, err
 	}
 	if d.to, err = c.endpoint(); err != nil {
 		return nil, err
@@ -163,7 +166,7 @@ func (c *cli) call(f action, by bound) func(*cobra.Command, []string) error {
 			d.patience = c.timeout
 		case c.timeout > 0 && (by == wholeCall || cmd.Flags().Changed("timeout")):
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, c.timeout)
+			ctx, cancel = c.withTimeout(cmd)
 			defer cancel()
 		}
 		run := f

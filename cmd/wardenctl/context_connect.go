@@ -52,8 +52,10 @@ func notContent(source, reference string) (string, error) {
 // useContext makes d call the managers of a context.
 func (d *daemon) useContext(reference string) (err error) {
 	d.context, d.to = reference, endpoint{name: "the managers of context " + reference}
-	if d.remote, err = remote.UserFolder().Open(reference, flowControl...); err != nil {
-		return err
+	if d.remote == nil {
+		if d.remote, err = remote.UserFolder().Open(reference, flowControl...); err != nil {
+			return err
+		}
 	}
 	d.conn, d.control, d.local = d.remote, api.NewControlClient(overContext{d}), api.NewLocalClient(noHost{d})
 	return nil

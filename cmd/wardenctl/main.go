@@ -48,6 +48,10 @@ type cli struct {
 	timeout   time.Duration
 	requestID string // of this run: see changeID
 	noHelp    error  // the error if --help was given for an unknown command
+	signing   signing
+	// An exported context may be a pipe, so signerPaths and connect share one reading of it. unused
+	// is the same client until connect takes it.
+	opened, unused *remote.Client
 }
 
 // run executes one command line and returns the exit code: 0 done, 1 failed, 2 usage, 3 refused.
@@ -111,6 +115,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 	root.RegisterFlagCompletionFunc("context", contextNames(-1, remote.Default))
 	root.PersistentFlags().DurationVar(&c.timeout, "timeout", time.Minute, "stop waiting after this time, 0 for never; events and logs --follow end only if it is given")
 	root.PersistentFlags().StringVar(&c.requestID, "request-id", "", "repeat a command safely: with the same `ID`, a change is made only once (default: a random ID for each run)")
+	c.signing.addFlags(root)
 	root.AddCommand(swarmCommand(c), nodeCommand(c), serviceCommand(c), stackCommand(c), secretCommand(c), configCommand(c), volumeCommand(c), registryCommand(c), imageCommand(c), networkCommand(c), zoneCommand(c), taskCommand(c),
 		loginCommand(c), whoamiCommand(c), contextCommand(c), dockerCommand(c), operatorCommand(c), auditCommand(c), backupCommand(c), identityCommand(c), eventsCommand(c), statusCommand(c), dashboardCommand(c), versionCommand(c), dialStdioCommand(c), manpage.Command("wardenctl", version))
 	addDockerFlags(root)

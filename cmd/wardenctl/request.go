@@ -73,6 +73,9 @@ func target(request any) string {
 		return string(r.GetRootCert())
 	case *api.AddBackupRecipientRequest: // and a new backup key
 		return r.GetKey()
+	case *api.PushCharterRequest: // and each part of a charter
+		encoded, _ := proto.Marshal(r) // A request that cannot be encoded is never sent.
+		return string(encoded)
 	case interface{ GetReference() string }:
 		return r.GetReference()
 	case interface{ GetName() string }:
@@ -117,7 +120,7 @@ func isChange(method string) bool {
 	switch method {
 	case api.Control_List_FullMethodName, api.Control_Status_FullMethodName, api.Control_DiagnoseNetwork_FullMethodName, api.Control_ResolveImage_FullMethodName, api.Control_Images_FullMethodName,
 		api.Control_ExplainPlacement_FullMethodName, api.Control_CheckPlan_FullMethodName, api.Control_CheckAudit_FullMethodName, api.Control_WhoAmI_FullMethodName,
-		api.Control_IdentityStatus_FullMethodName:
+		api.Control_IdentityStatus_FullMethodName, api.Control_ReadCharter_FullMethodName:
 		return false
 	}
 	return strings.HasPrefix(method, "/"+api.Control_ServiceDesc.ServiceName+"/")

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os"
+	"runtime"
+	"strings"
+
+	"warden"
+	"warden/internal/prompt"
+)
+
+// confirm asks a question if standard input is a terminal, unless --yes was given. The caller
+// pauses the deadline. Errors: CodeDenied unless the answer is yes.
+func (c *cli) confirm(ctx context.Context, question string) error {
+	if c.signing.yes || terminalOf(c.stdin) == nil {
+		return nil
+	}
+	fmt.Fprintf(c.stderr, "%s [y/N] ", question)
+	answers := make(chan string, 1)
+	go func() { // ends with the line, or with the process after an interrupt
+		line, _ := bufio.NewReader(c.stdin).ReadString('\n')
+		answers <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case answer := <-answers:
+		if answer == "y" || answer == "yes" {
+			return nil
+		}
+	case <-ctx.Done():
+		fmt.Fprintln(c.stderr)
+	}
+	return warden.Errorf(warden.CodeDenied, "", "you did not answer yes, so nothing has changed")
+}
+
+// passphrase implements signer.Passphrase. Standard input may carry the value of a secret, and the
+// question then goes to the terminal of the process.
+func (c *cli) passphrase(ctx context.Context) ([]byte, error) {
+	t := c.terminal()
+	if t == nil && terminalOf(c.stderr) != nil {
+		device := "/dev/tty"
+		if runtime.GOOS == "windows" {
+			device = "CONIN$"
+		}
+		if file, err := os.OpenFile(device, os.O_RDWR, 0); err == nil {
+			defer file.Close()
+			t = prompt.On(file, c.stderr)
+		}
+	}
+	if t == nil {
+		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the signing key needs a passphrase, but there is no terminal"), "load the key with `ssh-add` first")
+	}
+	return t.Ask(ctx, "passphrase of the signing key", passphraseMax)
+}

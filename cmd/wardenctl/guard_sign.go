@@ -1,0 +1,186 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/guard"
+	"warden/guard/signer"
+	"warden/internal/durable"
+)
+
+// sign shows a draft, signs it, stores the entry in the folder, and pushes the charter. The caller
+// then makes the ordinary calls. With --propose, sign only writes a file, and reports false. An
+// empty draft needs no signature, but an earlier entry may still need the push.
+func (c *cli) sign(ctx context.Context, d *daemon, z *signer.Zone, draft *guard.Draft) (signed bool, err error) {
+	if draft.Empty() {
+		if c.signing.propose != "" {
+			c.warn("%s was not written, because the charter needs no change", c.signing.propose)
+		}
+		err := z.Push(ctx, d.control, false)
+		return err == nil, err
+	}
+	p, err := draft.Propose(time.Now())
+	if err != nil {
+		return false, err
+	}
+	r, err := z.Charter().Review(p)
+	if err != nil {
+		return false, err
+	}
+	if c.signing.propose != "" {
+		return false, c.writeProposal(ctx, z, r, p)
+	}
+	key, err := c.keyFor(ctx, r)
+	if err != nil {
+		return false, err
+	}
+	if rest := tallyWith(r, key); !rest.Complete() {
+		return false, warden.Hint(warden.Errorf(warden.CodeDenied, "", "besides you, %s must sign this change of zone %s", rest.Lacks(), z.Name()),
+			"repeat the command with --propose FILE, and let the others run `wardenctl zone sign FILE`")
+	}
+	if err := c.showAndSign(ctx, z, r, p, key); err != nil {
+		return false, err
+	}
+	if err := z.Store(ctx, p); err != nil {
+		return false, err
+	}
+	err = pushStored(ctx, d, z, false)
+	return err == nil, err
+}
+
+// showAndSign is the only place where wardenctl signs an entry. r is the review of p.
+func (c *cli) showAndSign(ctx context.Context, z *signer.Zone, r *guard.Review, p *api.Proposal, key *signer.Key) error {
+	defer c.signing.deadline.pause()()
+	if _, err := io.WriteString(c.stderr, z.Show(r)); err != nil {
+		return writeFailed(err)
+	}
+	if err := c.confirm(ctx, "Sign as "+signer.Names(key.Signer())+"?"); err != nil {
+		return err
+	}
+	return key.Sign(ctx, p.Entry, c.passphrase)
+}
+
+// pushStored pushes the charter after the folder has got a new entry.
+func pushStored(ctx context.Context, d *daemon, z *signer.Zone, replace bool) error {
+	err := d.explain(ctx, z.Push(ctx, d.control, replace))
+	hint := "the entry is signed, and stays in the guard folder; finish the change with `wardenctl zone push " + z.Name()
+	switch {
+	case replace:
+		hint += " --replace`"
+	case warden.CodeOf(err) == warden.CodeConflict:
+		hint += "`, or, if another signer was faster, give the entry up with `wardenctl zone pull --discard " + z.Name() + "`"
+	default:
+		hint += "`"
+	}
+	return warden.Hint(warden.Wrap(fmt.Sprintf("pushing entry %d of zone %s", z.Charter().Length(), z.Name()), err), hint)
+}
+
+// writeProposal writes the file of --propose. The proposer needs no key. A proposer whose signature
+// would complete the entry does not sign, because a complete entry must be in the folder first.
+func (c *cli) writeProposal(ctx context.Context, z *signer.Zone, r *guard.Review, p *api.Proposal) error {
+	path, rest := c.signing.propose, r.Tally
+	if _, err := os.Lstat(path); err == nil {
+		if old, err := readProposal(path); err != nil || !z.Outdates(old) {
+			return warden.Hint(warden.Errorf(warden.CodeExists, "writing the proposal", "%s exists", path), "remove the file, or name another")
+		}
+	}
+	switch key, err := c.keyFor(ctx, r); {
+	case err != nil && warden.CodeOf(err) != warden.CodeDenied:
+		return err
+	case err != nil:
+		c.warn("the proposal has no signature: %v", err)
+		fallthrough
+	case tallyWith(r, key).Complete():
+		fmt.Fprint(c.stderr, z.Show(r))
+	default:
+		if err := c.showAndSign(ctx, z, r, p, key); err != nil {
+			return err
+		}
+		rest = tallyWith(r, key)
+	}
+	return c.saveProposal(path, p, rest)
+}
+
+func (c *cli) saveProposal(path string, p *api.Proposal, rest guard.Tally) error {
+	if err := durable.WriteFile(path, signer.FormatProposal(p), 0o644); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.stderr, "Nothing has changed yet: %s must run `wardenctl zone sign %s`.\n", rest.Lacks(), clean(path))
+	return nil
+}
+
+func readProposal(path string) (*api.Proposal, error) {
+	data, err := readFile("reading the proposal", path, signer.ProposalMax)
+	if err != nil {
+		return nil, err
+	}
+	p, err := signer.ParseProposal(data)
+	return p, warden.Hint(warden.Wrap("reading the proposal "+path, err), "name a file that --propose has written")
+}
+
+// namedKey returns the key of --sign-key or its defaults, or nil if no key is named.
+func (c *cli) namedKey(ctx context.Context) (*signer.Key, error) {
+	_, path, err := c.signerPaths()
+	if err == nil && path != "" && c.signing.key == nil {
+		defer c.signing.deadline.pause()()
+		c.signing.key, err = signer.OpenKey(ctx, path, c.passphrase)
+	}
+	return c.signing.key, err
+}
+
+// keyFor returns a key whose signature the entry needs. Errors: CodeDenied if the user has none.
+func (c *cli) keyFor(ctx context.Context, r *guard.Review) (*signer.Key, error) {
+	counts := func(k *signer.Key) bool {
+		rest := tallyWith(r, k)
+		return rest.Owners < r.Tally.Owners || rest.Deployers < r.Tally.Deployers
+	}
+	key, err := c.namedKey(ctx)
+	var why string
+	switch {
+	case err != nil || key != nil && counts(key):
+		return key, err
+	case key == nil:
+		held, err := signer.AgentKeys(ctx)
+		if i := slices.IndexFunc(held, counts); i >= 0 {
+			return held[i], nil
+		}
+		if why = "ssh-agent has no such key"; err != nil {
+			why = "no key is named, and no ssh-agent answers"
+		}
+	case hasSigned(r, key):
+		why = "key " + signer.Names(key.Signer()) + " has already signed"
+	default:
+		why = "key " + signer.Names(key.Signer()) + " does not have that role"
+	}
+	return nil, warden.Hint(warden.Errorf(warden.CodeDenied, "", "%s must sign this change of zone %s, but %s", r.Tally.Lacks(), r.Entry.Zone, why),
+		"name a signer's key with --sign-key FILE, or load one with `ssh-add`; `wardenctl zone charter "+r.Entry.Zone+"` lists the signers")
+}
+
+func hasSigned(r *guard.Review, key *signer.Key) bool {
+	return guard.Find(&api.Signers{Keys: r.Tally.Signed}, key.Public) != nil
+}
+
+// tallyWith predicts which signatures the entry lacks once the key has signed. Pure.
+func tallyWith(r *guard.Review, key *signer.Key) guard.Tally {
+	rest, rules := r.Tally, r.Before.Rules()
+	if rules == nil {
+		rules = r.Entry.Rules
+	}
+	if hasSigned(r, key) {
+		return rest
+	}
+	if guard.Find(rules.Owners, key.Public) != nil {
+		rest.Owners = max(0, rest.Owners-1)
+	}
+	if guard.Find(rules.Deployers, key.Public) != nil {
+		rest.Deployers = max(0, rest.Deployers-1)
+	}
+	return rest
+}
