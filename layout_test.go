@@ -110,7 +110,7 @@ var may = map[string]string{
 	"manager":              ". admission advertise api audit policy store/auditlog ca clusterkeys control dispatcher door identity image join liveness membership orchestrator peers store store/sealedlog store/rafttransport internal/allowance internal/tally dockerapi dockertls internal/inproc backup",
 	"metrics":              ". api internal/plainhttp",
 	"internal/plainhttp":   ".",
-	"daemon":               ". restore store advertise api agent identity/workloadapi readapi network/plane autolock autolock/program internal/cgroups ca clusterkeys door executor join manager peers policy tokens internal/courier internal/cpulevel internal/durable internal/netdump internal/sensitive internal/tally internal/plainhttp metrics discovery internal/textfile dockerapi internal/inproc dockertls internal/unixsocket shares backup",
+	"daemon":               ". restore store advertise api agent identity/workloadapi readapi network/plane autolock autolock/program internal/cgroups ca clusterkeys door executor join manager peers policy tokens internal/courier internal/cpulevel internal/durable internal/netdump internal/sensitive internal/tally internal/plainhttp metrics discovery internal/textfile dockerapi internal/inproc dockertls internal/unixsocket shares backup guard guard/ledger",
 	"remote":               ". api ca discovery door join tokens internal/filelock internal/durable internal/sensitive internal/textfile",
 	"internal/filelock":    ".",
 	"guard/signer":         ". api guard internal/durable internal/filelock internal/textfile",
@@ -119,7 +119,7 @@ var may = map[string]string{
 	"dashboard":            ". api clusterhealth convergence dockerspec policy internal/plainhttp",
 	"internal/collector":   "",
 	"internal/cpulevel":    "",
-	"cmd/warden":           ". restore audit autolock internal/textfile api daemon image taskspec network/plane network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker executor/process internal/collector internal/manpage internal/prompt internal/sensitive dockertls discovery tokens internal/keyio backup backup/backupkey ca/pemfile internal/pasted",
+	"cmd/warden":           ". restore audit autolock internal/textfile api daemon image taskspec network/plane network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker executor/process internal/collector internal/manpage internal/prompt internal/sensitive dockertls discovery tokens internal/keyio backup backup/backupkey ca/pemfile internal/pasted guard",
 	"cmd/wardenctl":        ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec internal/courier internal/durable internal/manpage internal/prompt internal/sensitive internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe",
 
 	"executor/internal/runner": ". executor executor/confine executor/health internal/drain",

@@ -25,6 +25,8 @@ import (
 //	WARDEN DIGEST            SHA-256 of all preceding bytes; detects damage, but not tampering
 //
 // Only a file with a host key has version 2, so that older daemons can read all other files.
+// The file of a guarded node has version 3 and the blocks of version 1. Older daemons must refuse
+// that file, because they would obey the managers.
 const (
 	blockHeader = "WARDEN KEY FILE"
 	blockCert   = "CERTIFICATE"
@@ -34,8 +36,9 @@ const (
 	blockHost   = "WARDEN HOST KEY"
 	blockDigest = "WARDEN DIGEST"
 
-	version     = "1"
-	versionHost = "2"
+	version        = "1"
+	versionHost    = "2"
+	versionGuarded = "3"
 
 	headerLock = "Lock-Generation"
 	headerDEK  = "Dek-Generation"
@@ -117,6 +120,7 @@ func ParseKeyFile(data []byte) (*KeyFile, error) {
 	}()
 	head, blocks := blocks[0], blocks[1:]
 	id := Identity{ClusterID: head.Headers["Cluster"], NodeID: head.Headers["Node"], Role: head.Headers["Role"]}
+	id.Guarded = head.Headers["Version"] == versionGuarded
 	// A missing header means 0. The comparison of headers below catches a malformed number.
 	id.LockGeneration, _ = strconv.ParseUint(head.Headers[headerLock], 10, 64)
 	id.DEKGeneration, _ = strconv.ParseUint(head.Headers[headerDEK], 10, 64)
@@ -143,7 +147,7 @@ func ParseKeyFile(data []byte) (*KeyFile, error) {
 	if _, err := checkClear(id); err != nil {
 		return nil, err
 	}
-	file := &KeyFile{ClusterID: id.ClusterID, NodeID: id.NodeID, Role: id.Role, Chain: id.Chain, identity: id, hostBox: hostBox}
+	file := &KeyFile{ClusterID: id.ClusterID, NodeID: id.NodeID, Role: id.Role, Chain: id.Chain, Guarded: id.Guarded, identity: id, hostBox: hostBox}
 	switch {
 	case to != nil && id.Role == roleManager && are(blocks, blockSealed):
 		file.Locked, file.KeyID, file.recipient, file.box = true, to.KeyID(), *to, blocks[0].Bytes
@@ -172,6 +176,9 @@ func headers(id Identity, to *Recipient) map[string]string {
 	}
 	if id.HostKey != nil {
 		h["Version"] = versionHost
+	}
+	if id.Guarded {
+		h["Version"] = versionGuarded
 	}
 	for name, generation := range map[string]uint64{headerLock: id.LockGeneration, headerDEK: id.DEKGeneration} {
 		if generation != 0 {
@@ -209,8 +216,8 @@ func decode(data []byte) ([]*pem.Block, error) {
 	if len(blocks) < 2 || blocks[0].Type != blockHeader {
 		return nil, warden.Errorf(warden.CodeCorrupt, opParse, "it does not start like a key file")
 	}
-	if v := blocks[0].Headers["Version"]; v != version && v != versionHost {
-		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, opParse, "its version is %.20q; this version of Warden reads %q and %q", v, version, versionHost),
+	if v := blocks[0].Headers["Version"]; v != version && v != versionHost && v != versionGuarded {
+		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, opParse, "its version is %.20q; this version of Warden reads %q to %q", v, version, versionGuarded),
 			"use the version of Warden that wrote the file, or a newer one")
 	}
 	encoded := encode(blocks)

@@ -40,6 +40,9 @@ type Identity struct {
 
 	// HostKey also opens a sealed file, unless it is nil. A file that is not sealed has none.
 	HostKey *HostKey
+
+	// Guarded is set for a node of a guarded zone, which is always a worker.
+	Guarded bool
 }
 
 // KeyFile is a parsed key file. If the file is locked, its fields are not authenticated until
@@ -48,6 +51,7 @@ type KeyFile struct {
 	ClusterID, NodeID, Role string
 	Chain                   [][]byte
 	Locked                  bool
+	Guarded                 bool
 	KeyID                   string // ID of the unlock key that opens the file; "" unless Locked
 
 	path      string    // for messages; "" if it was not read from a file
@@ -262,6 +266,9 @@ func checkClear(id Identity) (*x509.Certificate, error) {
 	}
 	if id.Role != roleManager && (id.LockGeneration != 0 || id.DEKGeneration != 0) {
 		return nil, warden.Errorf(warden.CodeCorrupt, op, "only managers have lock generations")
+	}
+	if id.Guarded && id.Role != roleWorker {
+		return nil, warden.Errorf(warden.CodeCorrupt, op, "a guarded node is never a manager")
 	}
 	if len(id.Chain) == 0 || len(id.Chain) > warden.ChainMax {
 		return nil, warden.Errorf(warden.CodeCorrupt, op, "%d certificates, want 1 to %d", len(id.Chain), warden.ChainMax)

@@ -86,6 +86,18 @@ func (d *Daemon) joinAsWorker(ctx context.Context, token tokens.Token, request *
 	if err := d.dir.unwritable(); err != nil {
 		return warden.Wrap(op, err)
 	}
+	g, err := d.cfg.joinGuard(ctx)
+	if err != nil {
+		return err
+	}
+	d.op.Lock()
+	if err = d.fresh(""); err == nil {
+		request.GuardPin, err = d.beginJoin(g)
+	}
+	d.op.Unlock()
+	if err != nil {
+		return warden.Wrap(op, err)
+	}
 	r := new(api.LocalJoinRequest)
 	if r.Addresses, err = d.cfg.Discovery.Find(ctx); err != nil {
 		return err
@@ -101,14 +113,14 @@ func (d *Daemon) joinAsWorker(ctx context.Context, token tokens.Token, request *
 	if err != nil {
 		return err
 	}
-	if err = d.enterAsWorker(grant, *request); err != nil {
+	if err = d.enterAsWorker(grant, *request, g); err != nil {
 		err = d.withdraw(ctx, r, token, *request, grant.NodeId, warden.Wrap(op, err))
 		request.Key = nil
 	}
 	return err
 }
 
-func (d *Daemon) enterAsWorker(grant *api.JoinGrant, request join.Request) error {
+func (d *Daemon) enterAsWorker(grant *api.JoinGrant, request join.Request, g *joinGuard) error {
 	d.op.Lock()
 	defer d.op.Unlock()
 	switch {
@@ -120,7 +132,7 @@ func (d *Daemon) enterAsWorker(grant *api.JoinGrant, request join.Request) error
 	if err := d.dir.wipe(d.cfg.Executor); err != nil {
 		return err
 	}
-	if err := d.enter(grant, request.Key); err != nil {
+	if err := d.enter(grant, request.Key, g); err != nil {
 		return err
 	}
 	d.logger.Info("joined by itself", "cluster_id", grant.ClusterId, "node_id", grant.NodeId, "zone", grant.Zone)

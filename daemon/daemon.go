@@ -35,6 +35,7 @@ import (
 	"warden/discovery"
 	"warden/dockertls"
 	"warden/executor"
+	"warden/guard"
 	"warden/identity/workloadapi"
 	"warden/internal/courier"
 	"warden/internal/cpulevel"
@@ -82,6 +83,10 @@ type Config struct {
 	// JoinTokenFile is the file with the token with which a new node joins by itself, or empty. It
 	// needs Discovery.
 	JoinTokenFile string
+	// GuardKeyFile is the file with the zone key with which the node joins by itself, or empty.
+	// GuardPin is the pin for that join. A node that has joined uses its stored pin and keys.
+	GuardKeyFile string
+	GuardPin     guard.Hash
 
 	// UnlockProgram is the absolute path of the program with which a manager unlocks itself if the
 	// cluster allows that, or empty.
@@ -240,6 +245,11 @@ func (d *Daemon) load() error {
 	}
 	if err != nil {
 		return d.dir.advise(err)
+	}
+	if !kf.Guarded {
+		if err := d.checkUnguardedMember(); err != nil {
+			return err
+		}
 	}
 	d.addresses.restore(d.cfg.StateDir)
 	if kf.Role == ca.RoleManager {
@@ -431,6 +441,7 @@ func (d *Daemon) startAgent() {
 			}
 		},
 		Evicted: d.evicted, Offline: heartbeats{offline, i}, ReadAPI: d.newReadAPI(id.NodeID, id.ClusterID), Logger: d.logger.With("part", "agent"),
+		Guard:       i.ledger,
 		WorkloadAPI: workloadapi.New(d.logger.With("part", "workload-api")),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
@@ -459,6 +470,9 @@ func (d *Daemon) install(r *api.InstallRequest) error {
 	promoted, demoted, err := i.install(r)
 	d.counts.installed(err)
 	if err != nil {
+		if i.ledger != nil {
+			d.refuse(err)
+		}
 		return err
 	}
 	d.mu.Lock()

@@ -23,6 +23,7 @@ import (
 	"warden/api"
 	"warden/autolock"
 	"warden/ca"
+	"warden/guard/ledger"
 	"warden/internal/durable"
 	"warden/internal/sensitive"
 	"warden/peers"
@@ -41,6 +42,7 @@ const (
 	raftDir      = "raft"
 	logFile      = "raft/log.db"
 	tasksDir     = "tasks"
+	volumesDir   = "tasks/.volumes"
 	lockFile     = "lock"
 	roomFile     = "room" // reserves disk space during a join
 
@@ -56,6 +58,8 @@ const (
 // for concurrent use.
 type identity struct {
 	dir string
+	// ledger is nil unless the node is guarded. It is set before the identity is shared.
+	ledger *ledger.Ledger
 
 	// mu guards all fields below. It is held while files are written, so that memory and disk
 	// agree.
@@ -97,6 +101,11 @@ func openIdentity(dir string, id autolock.Identity, to *autolock.Recipient) (*id
 	}
 	if err := i.take(id, to, key); err != nil {
 		return nil, err
+	}
+	if id.Guarded {
+		if i.ledger, err = (stateDir{path: dir}).openLedger(i.leaf.Zone); err != nil {
+			return nil, err
+		}
 	}
 	if i.managers, err = readManagers(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, stateDir{path: dir}.unusableList(id.Role, err)
@@ -277,6 +286,11 @@ func (i *identity) install(r *api.InstallRequest) (promoted, demoted bool, err e
 		return false, false, warden.Errorf(warden.CodeWrongKey, op, "the leaf is not for the key that this node made for it")
 	case leaf.NodeID != i.id.NodeID || leaf.ClusterID != i.id.ClusterID:
 		return false, false, warden.Errorf(warden.CodeForeign, op, "the leaf names node %s of cluster %s", leaf.NodeID, leaf.ClusterID)
+	}
+	if i.id.Guarded {
+		if err := checkPlace(i.leaf.Zone, leaf.Role, leaf.Zone); err != nil {
+			return false, false, err
+		}
 	}
 	next := i.id
 	next.Role, next.Chain = leaf.Role, r.Chain

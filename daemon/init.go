@@ -30,6 +30,9 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	if err := d.fresh(op); err != nil {
 		return nil, err
 	}
+	if err := d.checkUnguarded(); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	actor, err := d.actorOf(ctx)
 	if err != nil {
 		return nil, err

@@ -27,9 +27,11 @@ func (l *local) Join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJo
 
 func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJoinReply, error) {
 	const op = "joining"
+	defer clear(r.Guard.GetKeys())
 	d.op.Lock()
 	defer d.op.Unlock()
-	waits := d.info().NeedsApproval
+	// An approval must not look as if it had made a member guarded.
+	waits := d.info().NeedsApproval && (r.Guard == nil || d.ledger() != nil)
 	if err := d.fresh(op); err != nil && !waits {
 		return nil, err
 	}
@@ -42,6 +44,10 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	}
 	if waits {
 		return d.comeBack(ctx, r, token)
+	}
+	g, err := parseJoinGuard(r.Guard)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
 	}
 	defer d.forgetListen()
 	if err := d.addresses.choose(r.Listen); err != nil {
@@ -62,11 +68,14 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	request := join.Request{
 		Key: key, Hostname: d.cfg.hostname(), Advertise: address, Availability: r.Availability, Version: d.cfg.Version, Answers: true,
 	}
+	if request.GuardPin, err = d.beginJoin(g); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	grant, err := d.askReady(ctx, r, token, request)
 	if err != nil {
 		return nil, err
 	}
-	if err := d.enter(grant, key); err != nil {
+	if err := d.enter(grant, key, g); err != nil {
 		return nil, d.withdraw(ctx, r, token, request, grant.NodeId, warden.Wrap(op, err))
 	}
 	if grant.Role == api.Role_ROLE_MANAGER {
@@ -82,9 +91,15 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 // then renews the certificate. d.op is held.
 func (d *Daemon) comeBack(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token) (*api.LocalJoinReply, error) {
 	key := d.identity.certificate().PrivateKey.(crypto.Signer)
-	grant, err := d.askToJoin(ctx, r, token, join.Request{Key: key, Hostname: d.cfg.hostname(), Version: d.cfg.Version, Approve: true})
+	grant, err := d.askToJoin(ctx, r, token, join.Request{Key: key, Hostname: d.cfg.hostname(), Version: d.cfg.Version, Approve: true, GuardPin: d.hostGuard().GetPin()})
 	if err != nil {
 		return nil, err
+	}
+	if l := d.ledger(); l != nil {
+		if err := checkPlace(l.Keys().Zone(), grant.Role.Word(), grant.Zone); err != nil {
+			d.refuse(err)
+			return nil, err
+		}
 	}
 	return &api.LocalJoinReply{ClusterId: grant.ClusterId, NodeId: grant.NodeId, Role: grant.Role, Zone: grant.Zone, Approved: true}, nil
 }
@@ -122,9 +137,9 @@ func (d *Daemon) askReady(ctx context.Context, r *api.LocalJoinRequest, token to
 }
 
 // enter stores the identity from the grant and starts the node. If it fails, it wipes everything
-// that it wrote.
-func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer) (err error) {
-	id := autolock.Identity{ClusterID: grant.ClusterId, NodeID: grant.NodeId, Role: grant.Role.Word(), Chain: grant.Chain}
+// that it wrote, except the pin.
+func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer, g *joinGuard) (err error) {
+	id := autolock.Identity{ClusterID: grant.ClusterId, NodeID: grant.NodeId, Role: grant.Role.Word(), Chain: grant.Chain, Guarded: g != nil}
 	if id.Key, err = keyBytes(key); err != nil {
 		return err
 	}
@@ -139,6 +154,9 @@ func (d *Daemon) enter(grant *api.JoinGrant, key crypto.Signer) (err error) {
 			d.logger.Error("failed to clean up after a failed join", "error", werr)
 		}
 	}()
+	if err := d.storeGuard(g, grant); err != nil {
+		return err
+	}
 	var recipient *autolock.Recipient
 	if id.Role == ca.RoleManager {
 		if recipient, err = recipientOf(grant.Lock); err != nil {

@@ -143,6 +143,8 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 	i, kf, a, m := d.identity, d.locked, d.agent, d.manager
 	d.mu.Unlock()
 	switch {
+	case i == nil && r.Unguard && d.dir.has(guardDir):
+		return d.settleGuard(true, &api.LeaveReply{})
 	case i == nil && kf == nil:
 		return nil, warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster")
 	case kf != nil && !r.Force:
@@ -172,7 +174,7 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 		return nil, err
 	}
 	d.logger.Info("left the cluster", "leader_knows", told)
-	return reply, nil
+	return d.settleGuard(r.Unguard, reply)
 }
 
 // inForce returns the address at which other nodes are told to dial this manager. d.mu is held.
@@ -206,7 +208,7 @@ func afterLeaving(i *identity, kf *autolock.KeyFile, m *manager.Manager, told bo
 // Info returns the daemon's state and identity. It never fails.
 func (l *local) Info(_ context.Context, r *api.InfoRequest) (*api.InfoReply, error) {
 	info := l.d.info()
-	info.Notes = l.d.hostNotes()
+	info.Notes, info.Guard = l.d.hostNotes(), l.d.hostGuard()
 	if info.State == StateUninitialized {
 		info.Message = cmp.Or(info.Message, l.d.autoJoinNote())
 	}

@@ -135,8 +135,12 @@ func (s stateDir) claim() (unlock func(), err error) {
 	return unlock, nil
 }
 
-// checkVacant returns CodeInitialized if the directory has the keys or the state of a node.
+// checkVacant returns CodeInitialized if the directory has the keys or the state of a node, and
+// CodeDenied if the host is guarded.
 func (s stateDir) checkVacant() error {
+	if err := s.checkUnguarded(); err != nil {
+		return err
+	}
 	if s.has(restoringFile) && !s.has(keyFile) {
 		return nil
 	}

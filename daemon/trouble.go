@@ -33,7 +33,10 @@ func (d *Daemon) troubles() []error {
 		return nil
 	}
 	_, leaf := i.now()
-	var cannotWrite, connection, search, expired, disk, lock, docker error
+	var cannotWrite, connection, search, expired, disk, lock, docker, charter error
+	if i.ledger != nil {
+		charter = i.ledger.Trouble()
+	}
 	if m != nil {
 		cannotWrite, docker = d.dir.cannotWrite(m), m.DockerTrouble()
 	}
@@ -60,7 +63,7 @@ func (d *Daemon) troubles() []error {
 	if cannotWrite == nil {
 		disk = d.dir.unwritable()
 	}
-	all := append([]error{cannotWrite, connection, search, expired, disk, lock, docker, d.registered.get()}, d.dir.auditTroubles(m)...)
+	all := append([]error{cannotWrite, connection, search, expired, disk, lock, docker, charter, d.registered.get()}, d.dir.auditTroubles(m)...)
 	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }
 

@@ -91,6 +91,14 @@ func (k *Keys) Zone() string { return k.zone }
 // Public returns the public half of the newest key.
 func (k *Keys) Public() *api.ZonePublicKey { return k.all[len(k.all)-1].public }
 
+// IDs returns the IDs of the keys, oldest first.
+func (k *Keys) IDs() (ids []string) {
+	for _, z := range k.all {
+		ids = append(ids, KeyID(z.public))
+	}
+	return ids
+}
+
 // Has reports whether one of the keys has this public half.
 func (k *Keys) Has(public *api.ZonePublicKey) bool { return k.find(public) != nil }
 

@@ -17,6 +17,9 @@ const keyWord = "WARDEN-ZONE-KEY-1"
 // KeyFileMax bounds a zone key file, in bytes.
 const KeyFileMax = 64 << 10
 
+// QuotesKey reports whether a text has a line of a zone key file, so that no message may repeat it.
+func QuotesKey(text string) bool { return bytes.Contains([]byte(text), []byte(keyWord)) }
+
 // Encode returns the content of a zone key file. The caller should clear the result after use.
 func (k *Keys) Encode() []byte {
 	// The capacity suffices, so no copy of a seed is left behind.

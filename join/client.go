@@ -32,6 +32,7 @@ type Request struct {
 	// Approve uses the token to approve an existing node, whose key is Key, instead of adding a
 	// node. The grant then has no chain.
 	Approve  bool
+	GuardPin []byte // set if the host is guarded
 	withdraw bool
 	login    bool
 }
@@ -196,7 +197,7 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 	err = writeFrame(conn, &api.JoinRequest{
 		TokenId: t.ID, Csr: csr, Proof: tokens.Prove(key, export, csr), Hostname: req.Hostname, Advertise: req.Advertise,
 		Availability: req.Availability, TimeNs: time.Now().UnixNano(), Version: req.Version, ApplyVersion: applyVersion,
-		Answers: newer && req.Answers, Withdraw: newer && req.withdraw, Approve: req.Approve, Login: req.login,
+		Answers: newer && req.Answers, Withdraw: newer && req.withdraw, Approve: req.Approve, Login: req.login, GuardPin: req.GuardPin,
 	}, warden.JoinFrameMax)
 	if err != nil {
 		return nil, err

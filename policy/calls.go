@@ -131,6 +131,9 @@ var table = map[string]need{
 	local + "Unlock":      {atSocket, "", "unlock a node"},
 	local + "Info":        {atSocket, "", "inspect a daemon"},
 	local + "Reconnect":   {atSocket, "", "reconnect a node"},
+
+	local + "SetGuard":          {atSocket, "", "change the guard of a host"},
+	local + "RemoveLocalVolume": {atSocket, "", "delete a volume of a guarded host"},
 }
 
 // Permit returns nil if the grants let the named operator make the call. For a call that concerns

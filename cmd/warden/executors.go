@@ -96,6 +96,9 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 // executors share the volumes, so that a service finds its data whichever executor runs it.
 func (o options) node(tasks string) mounts.Node {
 	guarded := append([]string{filepath.Dir(tasks), placeOf(o.socket), engineSocket()}, o.docker.guarded()...)
+	if o.guard.keyFile != "" {
+		guarded = append(guarded, placeOf(o.guard.keyFile))
+	}
 	return mounts.Node{Volumes: filepath.Join(tasks, volumesDir), Guarded: slices.Compact(guarded)}
 }
 

@@ -28,6 +28,7 @@ type options struct {
 	engineLabels, generic, mirrors                                                             []string
 	docker                                                                                     dockerOptions
 	discovery                                                                                  discoveryOptions
+	guard                                                                                      guardOptions
 	backups                                                                                    scheduleOptions
 }
 
@@ -39,7 +40,7 @@ func runCommand() *cobra.Command {
 		Long: `Run the daemon in the foreground.
 
 A new daemon belongs to no cluster. Create one with "wardenctl swarm init", or join one with "wardenctl swarm join".
-With --discovery and --join-token-file, it joins as a worker by itself.
+With --discovery and --join-token-file, it joins as a worker by itself. For a guarded zone, add --guard and --guard-key.
 Tasks keep running when the daemon stops. The next daemon takes them over.
 
 Each flag is also an environment variable: --state-dir is WARDEN_STATE_DIR. A flag wins over its variable. DOCKER_HOST names
@@ -67,6 +68,7 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 	f.StringVar(&o.socket, "socket", warden.DefaultSocket, "path of the local socket")
 	o.docker.add(f)
 	o.discovery.add(f)
+	o.guard.add(f)
 	o.backups.add(f)
 	f.StringVar(&o.executor, "executor", "auto", "how to run tasks: process runs programs of this host (image \"host\") and images without a Docker Engine, docker runs images on a Docker Engine, auto uses the engine for images if the node has one, and process otherwise")
 	f.StringVar(&o.hostname, "hostname", "", "name that this node reports (default: the host name, also after it changes)")
@@ -150,6 +152,9 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 		return cfg, err
 	}
 	if err := o.discovery.configure(&cfg); err != nil {
+		return cfg, err
+	}
+	if err := o.guard.configure(cmd.Flags(), &cfg); err != nil {
 		return cfg, err
 	}
 	if err := o.configureDocker(&cfg); err != nil {

@@ -103,7 +103,7 @@ func (n noHost) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.Cal
 }
 
 // hostCommands need the socket of one host.
-var hostCommands = []string{"swarm init", "swarm join", "swarm leave", "swarm reconnect", "swarm reset-time", "swarm unlock"}
+var hostCommands = []string{"swarm guard", "swarm init", "swarm join", "swarm leave", "swarm reconnect", "swarm reset-time", "swarm unlock"}
 
 // keepToHosts makes hostCommands refuse a context, before they ask for a key or write a file.
 func keepToHosts(c *cli, root *cobra.Command) {

@@ -185,6 +185,10 @@ func (h *health) write(w io.Writer, now time.Time) error {
 		line("Role", "%s", info.GetRole().Word())
 	}
 	line("Zone", "%s", info.GetZone())
+	if g := info.GetGuard(); g != nil {
+		line("Guarded", "for zone %s; entry: %s", g.Zone, hostEntryText(g))
+		line("Last refusal", "%s", hostRefusalText(g, now))
+	}
 	line("Cluster", "%s", info.GetClusterId())
 	if info.GetRole() == api.Role_ROLE_MANAGER { // Only managers listen on a TCP port.
 		line("Address", "%s", info.GetAddress())
@@ -366,6 +370,7 @@ func (h *health) view(now time.Time) dockerview.Object {
 		{"UnlockSharesGiven", len(info.GetUnlockProgress().GetNumbers())},
 		{"UnlockSharesNeeded", info.GetUnlockProgress().GetThreshold()},
 		{"IdentityExpires", dockerview.Stamp(h.identityExpires())},
+		{"Guard", hostGuardView(info.GetGuard())},
 		{"Facts", factsView(cmp.Or(st.GetFacts(), info.GetFacts()))},
 	}
 }

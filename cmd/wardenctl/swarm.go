@@ -15,7 +15,7 @@ import (
 func swarmCommand(c *cli) *cobra.Command {
 	return group("swarm", "Manage the cluster", "  wardenctl swarm init --advertise-addr 192.0.2.1:2377\n  wardenctl swarm join-token worker",
 		swarmInitCommand(c), swarmJoinCommand(c), joinTokenCommand(c), tokenCommand(c), swarmUnlockCommand(c), unlockKeyCommand(c), swarmUpdateCommand(c),
-		rotateDEKCommand(c), caCommand(c), swarmReconnectCommand(c), resetTimeCommand(c), resumeCommand(c), swarmLeaveCommand(c), statusCommand(c))
+		rotateDEKCommand(c), caCommand(c), swarmReconnectCommand(c), swarmGuardCommand(c), resetTimeCommand(c), resumeCommand(c), swarmLeaveCommand(c), statusCommand(c))
 }
 
 func swarmUpdateCommand(c *cli) *cobra.Command {

@@ -17,6 +17,7 @@ func swarmJoinCommand(c *cli) *cobra.Command {
 	var (
 		request         api.LocalJoinRequest
 		token, fromFile string
+		guarded         joinGuardFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "join (--token TOKEN | --token-file FILE) ADDR...",
@@ -28,10 +29,18 @@ is never sent over the network. On a node that waits for approval, a token of it
 Other users of this host can read command lines. --token-file reads the token from a file instead, or from standard input if FILE is "-"; a
 terminal does not show it.
 
+With --guard and --guard-key, a fresh host joins the guarded zone of the key file, and runs only what the zone's signers have signed. The host
+stays guarded until "wardenctl swarm leave --unguard", even if the join fails.
+
 ` + addressForms,
 		Example: "  wardenctl swarm join --token WDNTKN-1-... 192.0.2.1:2377\n  wardenctl swarm join --token-file - 192.0.2.1:2377 192.0.2.2:2377 < token\n  wardenctl swarm join --token-file token etcd://192.0.2.7,192.0.2.8/prod",
 		Args:    takes(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			settings, err := guarded.read(c, cmd, fromFile)
+			if err != nil {
+				return err
+			}
+			defer clear(settings.GetKeys())
 			if fromFile != "" {
 				text, err := c.readText(cmd.Context(), "join token", fromFile, warden.TokenTextMax)
 				if err != nil {
@@ -50,9 +59,12 @@ terminal does not show it.
 			if err != nil {
 				return err
 			}
-			request.Token, request.Addresses = token, addresses
+			request.Token, request.Addresses, request.Guard = token, addresses, settings
 			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
 				if err := d.knowsListen(ctx, request.Listen); err != nil {
+					return err
+				}
+				if err := d.mayGetGuard(ctx, settings); err != nil {
 					return err
 				}
 				reply, err := d.local.Join(ctx, &request)
@@ -60,11 +72,14 @@ terminal does not show it.
 					return err
 				}
 				if reply.GetApproved() {
+					if settings != nil {
+						c.warn("an approval changes neither pin nor zone key: `wardenctl swarm guard` does")
+					}
 					fmt.Fprintf(c.stdout, "The token has approved this node. It renews its certificate and stays node %s in zone %s.\n", clean(reply.GetNodeId()), clean(reply.GetZone()))
 					return nil
 				}
 				fmt.Fprintf(c.stdout, "This node joined a swarm as a %s.\nNode ID: %s, zone: %s\n", reply.GetRole().Word(), reply.GetNodeId(), clean(reply.GetZone()))
-				return nil
+				return c.reportGuard(ctx, d, settings)
 			})(cmd, args)
 		},
 	}
@@ -72,6 +87,7 @@ terminal does not show it.
 	flags.StringVar(&token, "token", "", "join `TOKEN` (visible to other users of this host: see --token-file)")
 	flags.StringVar(&fromFile, "token-file", "", "`FILE` with the join token, \"-\" for standard input")
 	flags.StringVar(&request.Advertise, "advertise-addr", "", "`ADDRESS` where other nodes reach this node as a manager: an interface, IP address or host name, with an optional :PORT (default: the address that a manager sees)")
+	guarded.add(cmd)
 	listenFlag(flags, &request.Listen)
 	flagOf(flags, &request.Availability, "availability", "active|pause|drain", "whether this node runs tasks (default: workers active, managers drain)", parseAvailability)
 	cmd.MarkFlagsOneRequired("token", "token-file")
@@ -111,17 +127,20 @@ A daemon that runs with --discovery finds the managers by itself.
 }
 
 func swarmLeaveCommand(c *cli) *cobra.Command {
-	var force bool
+	var force, unguard bool
 	cmd := &cobra.Command{
 		Use:   "leave",
 		Short: "Remove this node from its cluster",
 		Long: `Remove this node from its cluster. Its tasks stop, and its keys, secrets and state are deleted from its disk.
 
-A manager leaves only with --force. If the last manager leaves, the cluster and all its secrets are lost.`,
+A manager leaves only with --force. If the last manager leaves, the cluster and all its secrets are lost.
+
+A guarded host loses its zone key, but keeps its pin, chain and volumes, and joins again only with --guard. --unguard also deletes pin and chain,
+even after the host has left.`,
 		Example: "  wardenctl swarm leave\n  wardenctl swarm leave --force",
 		Args:    takes(0, 0),
 		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
-			reply, err := d.local.Leave(ctx, &api.LeaveRequest{Force: force})
+			reply, err := d.local.Leave(ctx, &api.LeaveRequest{Force: force, Unguard: unguard})
 			if err != nil {
 				return err
 			}
@@ -129,9 +148,13 @@ A manager leaves only with --force. If the last manager leaves, the cluster and 
 				c.warn("%s", w)
 			}
 			fmt.Fprintln(c.stdout, "Node left the swarm.")
+			if unguard {
+				fmt.Fprintln(c.stdout, "This host is not guarded.")
+			}
 			return nil
 		}),
 	}
 	cmd.Flags().BoolVarP(&force, "force", "f", false, "leave even if this node is a manager or cannot reach one")
+	cmd.Flags().BoolVar(&unguard, "unguard", false, "end the guard of this host, so that it can join any zone and obeys managers")
 	return cmd
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -154,11 +155,18 @@ func volumeRemoveCommand(c *cli) *cobra.Command {
 		Long: `Delete volumes and their data. A volume that a task has cannot be removed.
 
 With --force, a volume also goes if a task waits to come back to it: the task then begins with an empty one. If the node of the volume does not
-answer, --force makes the cluster forget the volume; the data stays on that host.`,
+answer, --force makes the cluster forget the volume; the data stays on that host.
+
+A guarded node deletes no volume for a manager. Run this command at the node's own socket.`,
 		Example:           "  wardenctl volume rm data\n  wardenctl volume rm --force --node db1 data",
 		Args:              takes(1, -1),
 		ValidArgsFunction: names(c, api.Kind_KIND_VOLUME),
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
+			if info, err := d.local.Info(ctx, &api.InfoRequest{}); err != nil {
+				return err
+			} else if info.GetGuard() != nil {
+				return c.removeLocalVolumes(ctx, d, info, request.Node, args)
+			}
 			if err := d.needs(ctx, warden.ContainersVersion, "volume rm"); err != nil {
 				return err
 			}
@@ -177,4 +185,17 @@ answer, --force makes the cluster forget the volume; the data stays on that host
 	flags.BoolVarP(&request.Force, "force", "f", false, "remove a volume also if a task waits for it, or its node does not answer")
 	flags.StringVar(&request.Node, "node", "", "`NODE` whose volume to remove, if several have one of the name")
 	return cmd
+}
+
+// removeLocalVolumes deletes volumes of the guarded host that info describes. node is the value of
+// --node.
+func (c *cli) removeLocalVolumes(ctx context.Context, d *daemon, info *api.InfoReply, node string, volumes []string) error {
+	if !slices.Contains([]string{"", "self", info.GetHostname(), info.GetNodeId(), shortID(info.GetNodeId())}, node) {
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "this socket belongs to the guarded host %s, which deletes only its own volumes", info.GetHostname()),
+			"run the command on the host that has the volume")
+	}
+	return c.each(volumes, func(name string) (string, error) {
+		_, err := d.local.RemoveLocalVolume(ctx, &api.RemoveLocalVolumeRequest{Name: name})
+		return name, err
+	})
 }

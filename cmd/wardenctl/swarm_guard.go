@@ -1,0 +1,211 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/dockerview"
+	"warden/guard"
+)
+
+func swarmGuardCommand(c *cli) *cobra.Command {
+	var keyFile string
+	cmd := &cobra.Command{
+		Use:   "guard [PIN] [--key FILE]",
+		Short: "Show or change the pin and the zone keys of this guarded host",
+		Long: `Show the zone, the pin, the newest entry and the zone keys of this guarded host.
+
+With PIN, the node accepts only a chain that contains this pin. If its own chain lacks the pin, the node starts no task until a manager has sent
+such a chain. Take the pin from a signer, never from a manager.
+
+--key replaces the node's zone keys by those in FILE. Neither change needs a restart.`,
+		Example: "  wardenctl swarm guard\n  wardenctl --host ssh://w1.example swarm guard \"$(wardenctl zone charter -q pci)\"\n  wardenctl --host ssh://w1.example swarm guard --key pci.key",
+		Args:    takes(0, 1),
+		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
+			return c.swarmGuard(ctx, d, args, keyFile)
+		}),
+	}
+	flagOf(cmd.Flags(), &keyFile, "key", "FILE", "file with the zone keys, \"-\" for standard input", func(path string) (string, error) {
+		if path == "" {
+			return "", warden.Errorf(warden.CodeUsage, "", "the name of the file is empty")
+		}
+		return path, nil
+	})
+	return cmd
+}
+
+func (c *cli) swarmGuard(ctx context.Context, d *daemon, args []string, keyFile string) error {
+	info, err := d.local.Info(ctx, &api.InfoRequest{})
+	if err != nil {
+		return err
+	}
+	g, request := info.GetGuard(), &api.GuardSettings{}
+	if g == nil { // No zone key goes to such a host, which may be a manager.
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "this host is not guarded"), onlyFreshHosts)
+	}
+	if len(args) > 0 {
+		pin, err := guard.ParsePin(args[0])
+		if err != nil {
+			return err
+		}
+		request.Pin = pin.Bytes()
+	}
+	if keyFile != "" {
+		if request.Keys, err = c.readKeysForHost(keyFile); err != nil {
+			return err
+		}
+		defer clear(request.Keys)
+	}
+	if request.Pin != nil || request.Keys != nil {
+		if g, err = d.local.SetGuard(ctx, request); err != nil {
+			return err
+		}
+	}
+	tw := tabwriter.NewWriter(c.stdout, 0, 1, 2, ' ', 0)
+	for _, line := range [][2]string{
+		{"Zone", g.GetZone()},
+		{"Pin", hex.EncodeToString(g.GetPin())},
+		{"Entry", hostEntryText(g)},
+		{"Zone keys", strings.Join(g.GetKeyIds(), ", ")},
+		{"Charter's key", g.GetCharterKeyId()},
+		{"Starts no task", g.GetReport().GetTrouble()},
+		{"Last refusal", hostRefusalText(g, time.Now())},
+	} {
+		if line[1] != "" {
+			fmt.Fprintf(tw, "%s:\t%s\n", line[0], clean(line[1]))
+		}
+	}
+	return writeFailed(tw.Flush())
+}
+
+const onlyFreshHosts = "only a fresh host can become guarded, with `wardenctl swarm join --guard PIN --guard-key FILE`"
+
+// readKeysForHost returns the keys of a zone key file in the form that a daemon takes. The caller
+// clears the result.
+func (c *cli) readKeysForHost(path string) (data []byte, err error) {
+	const op = "reading the zone key"
+	switch {
+	case guard.QuotesKey(path):
+		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, op, "the value is a key, not the name of a file"), "name the file, or \"-\" for standard input")
+	case path == "-":
+		data, err = readLimited(op, c.stdin, guard.KeyFileMax)
+	default:
+		data, err = readFile(op, path, guard.KeyFileMax)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer clear(data)
+	keys, err := guard.ParseKeys(data)
+	if err != nil {
+		return nil, warden.Wrap(op+" from "+path, err)
+	}
+	return keys.Encode(), nil
+}
+
+// joinGuardFlags holds the flags with which `swarm join` makes a host guarded.
+type joinGuardFlags struct{ pin, keyFile string }
+
+func (f *joinGuardFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.pin, "guard", "", "join a guarded zone whose chain contains this `PIN`; take the newest pin from a signer")
+	cmd.Flags().StringVar(&f.keyFile, "guard-key", "", "`FILE` with the zone key for --guard, \"-\" for standard input")
+}
+
+// read returns nil if neither flag is given. An empty value is an error, because a script whose
+// variables are unset would otherwise join unguarded.
+func (f joinGuardFlags) read(c *cli, cmd *cobra.Command, tokenFile string) (*api.GuardSettings, error) {
+	switch {
+	case !cmd.Flags().Changed("guard") && !cmd.Flags().Changed("guard-key"):
+		return nil, nil
+	case f.pin == "" || f.keyFile == "":
+		return nil, usage(cmd, "a guarded host needs both --guard PIN and --guard-key FILE")
+	case f.keyFile == "-" && tokenFile == "-":
+		return nil, usage(cmd, "only one of --token-file and --guard-key can read standard input")
+	}
+	pin, err := guard.ParsePin(f.pin)
+	if err != nil {
+		return nil, warden.Wrap("reading --guard", err)
+	}
+	keys, err := c.readKeysForHost(f.keyFile)
+	return &api.GuardSettings{Pin: pin.Bytes(), Keys: keys}, err
+}
+
+// mayGetGuard returns an error if the settings must not be sent to the daemon. An older daemon
+// would ignore them and join unguarded, and managers could read the key on an unguarded member.
+func (d *daemon) mayGetGuard(ctx context.Context, settings *api.GuardSettings) error {
+	if settings == nil {
+		return nil
+	}
+	switch info, err := d.local.Info(ctx, &api.InfoRequest{}); {
+	case err != nil:
+		return err
+	case info.GetApplyVersion() < warden.GuardVersion:
+		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "joining", "the daemon runs a version that does not know guarded zones"), "restart the daemon with the version of this wardenctl")
+	case info.GetNodeId() != "" && info.GetGuard() == nil:
+		return warden.Hint(warden.Errorf(warden.CodeInitialized, "joining", "this node belongs to a cluster already, and a member cannot become guarded"), onlyFreshHosts)
+	}
+	return nil
+}
+
+// reportGuard says with which pin a host has joined, if the join had settings.
+func (c *cli) reportGuard(ctx context.Context, d *daemon, settings *api.GuardSettings) error {
+	if settings == nil {
+		return nil
+	}
+	info, err := d.local.Info(ctx, &api.InfoRequest{})
+	if err != nil {
+		return err
+	}
+	pin := info.GetGuard().GetPin()
+	if !bytes.Equal(pin, settings.Pin) {
+		c.warn("the host knows that pin already, and keeps its own pin and chain: `wardenctl swarm guard PIN` changes the pin")
+	}
+	_, err = fmt.Fprintf(c.stdout, "The node is guarded, with pin %x.\n", pin)
+	return writeFailed(err)
+}
+
+// hostEntryText names the newest entry that a guarded host acts on. Pure.
+func hostEntryText(g *api.HostGuard) string {
+	switch r := g.GetReport(); {
+	case r == nil:
+		return "none outside a cluster"
+	case r.Length == 0:
+		return "none yet"
+	default:
+		return fmt.Sprintf("%d (%x)", r.Length, r.Pin)
+	}
+}
+
+// hostRefusalText says what a guarded node has last refused, or returns "". Pure.
+func hostRefusalText(g *api.HostGuard, now time.Time) string {
+	if r := g.GetReport(); r.GetRefusal() != "" {
+		return r.Refusal + " (" + ago(r.RefusedNs, now) + ")"
+	}
+	return ""
+}
+
+// hostGuardView returns the guard for `status --format`, or nil if the host is not guarded.
+func hostGuardView(g *api.HostGuard) any {
+	if g == nil {
+		return nil
+	}
+	return dockerview.Object{
+		{"Zone", g.Zone},
+		{"Pin", hex.EncodeToString(g.Pin)},
+		{"Entry", g.Report.GetLength()},
+		{"EntryPin", hex.EncodeToString(g.Report.GetPin())},
+		{"KeyIDs", dockerview.List(g.KeyIds)},
+		{"CharterKeyID", g.CharterKeyId},
+		{"Refusal", g.Report.GetRefusal()},
+		{"RefusedAt", dockerview.Stamp(g.Report.GetRefusedNs())},
+	}
+}

@@ -1,0 +1,180 @@
+package daemon
+
+import (
+	"context"
+	"path"
+
+	"warden"
+	"warden/api"
+	"warden/executor"
+	"warden/guard"
+	"warden/guard/ledger"
+	"warden/internal/durable"
+)
+
+// ledger returns the node's ledger, or nil unless the node is guarded and in a cluster.
+func (d *Daemon) ledger() *ledger.Ledger {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.identity == nil {
+		return nil
+	}
+	return d.identity.ledger
+}
+
+// refuse puts a refusal of a guarded host into the log and into the node's report.
+func (d *Daemon) refuse(err error) {
+	d.logger.Error("refused a manager's request", "error", err)
+	if l := d.ledger(); l != nil {
+		l.Refused(err)
+	}
+}
+
+// hostGuard describes the host's guard, or returns nil if the host is not guarded.
+func (d *Daemon) hostGuard() *api.HostGuard {
+	l := d.ledger()
+	if l == nil && !d.dir.has(guardDir) {
+		return nil
+	}
+	g := &api.HostGuard{}
+	if p, err := d.dir.readPins(); err == nil { // The next start or join reports the error.
+		g.Zone, g.Pin = p.zone, p.current().Bytes()
+	}
+	if l != nil {
+		g.Zone, g.KeyIds, g.Report = l.Keys().Zone(), l.Keys().IDs(), l.Report()
+		if key := l.Charter().Rules().GetKey(); key != nil {
+			g.CharterKeyId = guard.KeyID(key)
+		}
+	}
+	return g
+}
+
+var errNotGuarded = warden.Hint(warden.Errorf(warden.CodeInvalid, "", "this host is not guarded"),
+	"only a fresh host can become guarded, with `wardenctl swarm join --guard PIN --guard-key FILE`")
+
+// SetGuard stores another pin, other zone keys, or both, and puts them in force.
+func (l *local) SetGuard(_ context.Context, r *api.GuardSettings) (*api.HostGuard, error) {
+	defer clear(r.Keys)
+	if err := l.d.setGuard(r); err != nil {
+		return nil, api.Error(warden.Wrap("changing the guard", err))
+	}
+	return l.d.hostGuard(), nil
+}
+
+func (d *Daemon) setGuard(r *api.GuardSettings) error {
+	d.op.Lock()
+	defer d.op.Unlock()
+	if d.hostGuard() == nil {
+		return errNotGuarded
+	}
+	p, err := d.dir.readPins()
+	if err != nil {
+		return err
+	}
+	repin := len(r.Pin) > 0
+	pin, err := pinOf(r.Pin)
+	if repin && err != nil {
+		return err
+	}
+	if len(r.Keys) > 0 {
+		if err := d.setZoneKeys(p, r.Keys, repin); err != nil {
+			return err
+		}
+	}
+	if !repin {
+		return nil
+	}
+	if err := d.dir.writePins(p.with(pin)); err != nil {
+		return err
+	}
+	if l := d.ledger(); l != nil {
+		l.Repin(pin)
+		d.mu.Lock()
+		a := d.agent
+		d.mu.Unlock()
+		if a != nil {
+			a.Redial() // A manager asks only a new session how much of the chain the node has.
+		}
+	}
+	d.logger.Info("changed the pin", "pin", pin.String())
+	return nil
+}
+
+// setZoneKeys replaces the node's zone keys by those in the file. The key in use may go only if the
+// node also gets a pin, because an outdated file would cut the node off. d.op is held.
+func (d *Daemon) setZoneKeys(p pins, file []byte, repin bool) error {
+	l := d.ledger()
+	if l == nil {
+		return warden.Hint(warden.Errorf(warden.CodeUninitialized, "", "a host outside a cluster keeps no zone key"), "give the file to `wardenctl swarm join --guard PIN --guard-key FILE`")
+	}
+	keys, err := guard.ParseKeys(file)
+	if err != nil {
+		return err
+	}
+	if err := p.checkKeys(keys); err != nil {
+		return err
+	}
+	if used := l.Charter().Rules().GetKey(); !repin && l.Keys().Has(used) && !keys.Has(used) {
+		return warden.Hint(warden.Errorf(warden.CodeWrongKey, "", "the file lacks zone key %s, which the node's charter names", guard.KeyID(used)),
+			"use the newest key file. To drop that key all the same, also give the newest pin: `wardenctl swarm guard PIN --key FILE`")
+	}
+	if err := d.dir.writeZoneKeys(keys); err != nil {
+		return err
+	}
+	l.SetKeys(keys)
+	d.logger.Info("changed the zone keys", "key_ids", keys.IDs())
+	return nil
+}
+
+// settleGuard ends the guard of a host that has left its cluster, if unguard is set. It adds a
+// warning to the reply that says what holds for a guarded host from here on. d.op is held.
+func (d *Daemon) settleGuard(unguard bool, reply *api.LeaveReply) (*api.LeaveReply, error) {
+	if !d.dir.has(guardDir) {
+		return reply, nil
+	}
+	warning := "this host stays guarded, and joins only with --guard: `wardenctl swarm leave --unguard` ends that"
+	if unguard {
+		if err := durable.RemoveAll(d.dir.file(guardDir)); err != nil {
+			return nil, warden.Wrap("ending the guard", err)
+		}
+		d.logger.Warn("this host is no longer guarded")
+		warning = "the managers of this host's next cluster can read and delete the volumes in " + d.dir.file(volumesDir)
+		if d.cfg.GuardKeyFile != "" {
+			warning += ": also delete " + d.cfg.GuardKeyFile + ", and start the daemon without --guard"
+		}
+	}
+	reply.Warnings = append(reply.Warnings, warning)
+	return reply, nil
+}
+
+// RemoveLocalVolume deletes a volume of a guarded host, also outside a cluster.
+func (l *local) RemoveLocalVolume(ctx context.Context, r *api.RemoveLocalVolumeRequest) (*api.RemoveLocalVolumeReply, error) {
+	return &api.RemoveLocalVolumeReply{}, api.Error(warden.Wrap("deleting volume "+warden.Clip(r.Name), l.d.removeVolume(ctx, r.Name)))
+}
+
+func (d *Daemon) removeVolume(ctx context.Context, name string) error {
+	actor, err := d.actorOf(ctx)
+	if err != nil {
+		return err
+	}
+	d.op.Lock()
+	defer d.op.Unlock()
+	if d.hostGuard() == nil {
+		return warden.Hint(errNotGuarded, "run `wardenctl volume rm` on a manager")
+	}
+	d.mu.Lock()
+	a := d.agent
+	d.mu.Unlock()
+	// A missing volume is removed too, which completes an interrupted removal.
+	existed := d.dir.has(path.Join(volumesDir, name))
+	if a != nil {
+		err = a.RemoveVolume(ctx, name, "uid", actor.Name)
+	} else if volumes, able := d.cfg.Executor.(executor.Volumes); able {
+		d.logger.Info("deleting volume", "uid", actor.Name, "volume", name)
+		err = volumes.RemoveVolume(ctx, name)
+	}
+	if err == nil && !existed {
+		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "this host has no such volume"), "the host's volumes are the folders in "+d.dir.file(volumesDir))
+	}
+	return err
+}

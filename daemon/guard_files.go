@@ -1,0 +1,123 @@
+package daemon
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"warden"
+	"warden/guard"
+	"warden/guard/ledger"
+	"warden/internal/durable"
+	"warden/internal/textfile"
+)
+
+// Files of a guarded host. Both the pin and the zone keys are written before the node's key file.
+const (
+	// guardDir exists while the host is guarded. No wipe removes it.
+	guardDir  = "guard"
+	pinFile   = "guard/pin"
+	ledgerDir = "guard/ledger"
+	// zoneKeyFile is in identityDir, so every wipe removes it.
+	zoneKeyFile = "identity/zone.key"
+)
+
+const pinFileMax = 1 << 20
+
+// pins is the content of pinFile: the name of the zone, and each pin that the host was given. The
+// last pin is in force.
+type pins struct {
+	zone string
+	all  []guard.Hash
+}
+
+func (p pins) current() guard.Hash { return p.all[len(p.all)-1] }
+
+// with returns p with the pin in force.
+func (p pins) with(pin guard.Hash) pins {
+	others := slices.DeleteFunc(slices.Clone(p.all), func(h guard.Hash) bool { return h == pin })
+	return pins{p.zone, append(others, pin)}
+}
+
+// readPins returns at least one pin. Errors: CodeCorrupt, CodePermissions.
+func (s stateDir) readPins() (pins, error) {
+	path := s.file(pinFile)
+	hint := "write the name of the zone and its newest pin to " + path + ", on two lines and with mode 0600"
+	data, err := durable.ReadPrivate(path, pinFileMax)
+	if err != nil {
+		return pins{}, unusableGuard(err, hint)
+	}
+	damaged := unusableGuard(warden.Errorf(warden.CodeCorrupt, "reading "+path, "the file is cut short or damaged"), hint)
+	words := strings.Fields(string(textfile.Decode(data)))
+	if len(words) < 2 || warden.CheckName("zone", words[0]) != nil {
+		return pins{}, damaged
+	}
+	p := pins{zone: words[0]}
+	for _, word := range words[1:] {
+		pin, err := guard.ParsePin(word)
+		if err != nil {
+			return pins{}, damaged
+		}
+		p.all = append(p.all, pin)
+	}
+	return p, nil
+}
+
+func (s stateDir) writePins(p pins) error {
+	lines := []string{p.zone}
+	for _, pin := range p.all {
+		lines = append(lines, pin.String())
+	}
+	if err := durable.MkdirPrivate(s.file(guardDir)); err != nil {
+		return err
+	}
+	return durable.WriteFile(s.file(pinFile), []byte(strings.Join(lines, "\n")+"\n"), 0o600)
+}
+
+func (s stateDir) writeZoneKeys(keys *guard.Keys) error {
+	if err := durable.MkdirPrivate(s.file(identityDir)); err != nil {
+		return err
+	}
+	data := keys.Encode()
+	defer clear(data)
+	return durable.WriteFile(s.file(zoneKeyFile), data, 0o600)
+}
+
+// openLedger opens the ledger of a guarded node whose leaf names the zone. Errors: CodeCorrupt,
+// CodePermissions.
+func (s stateDir) openLedger(zone string) (*ledger.Ledger, error) {
+	p, err := s.readPins()
+	if err != nil {
+		return nil, err
+	}
+	path := s.file(zoneKeyFile)
+	hint := "copy the key file of zone " + zone + " to " + path + ", with mode 0600"
+	data, readErr := durable.ReadPrivate(path, guard.KeyFileMax)
+	defer clear(data)
+	keys, err := guard.ParseKeys(data)
+	if err := cmp.Or(readErr, warden.Wrap("reading "+path, err)); err != nil {
+		return nil, unusableGuard(err, hint)
+	}
+	if p.zone != zone || keys.Zone() != zone {
+		err := warden.Errorf(warden.CodeCorrupt, "", "the node is in zone %s, but has the pin of zone %s and the key of zone %s", zone, p.zone, keys.Zone())
+		return nil, unusableGuard(err, "correct "+s.file(pinFile)+", or "+hint)
+	}
+	return ledger.Open(s.file(ledgerDir), p.current(), keys), nil
+}
+
+// unusableGuard returns the error for a file that a guarded host cannot do without.
+func unusableGuard(err error, hint string) error {
+	if warden.CodeOf(err) == warden.CodePermissions {
+		return err
+	}
+	return warden.Hint(warden.Recode(warden.CodeCorrupt, "this host is guarded", err), hint)
+}
+
+// checkUnguarded returns CodeDenied if the host is guarded.
+func (s stateDir) checkUnguarded() error {
+	if !s.has(guardDir) {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeDenied, "", "this host is guarded, so it can only be a worker of its guarded zone"),
+		"join with `wardenctl swarm join --guard PIN --guard-key FILE`. To give managers control of this host and its volumes, run `wardenctl swarm leave --unguard`")
+}

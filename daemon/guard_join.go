@@ -1,0 +1,155 @@
+package daemon
+
+import (
+	"context"
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/ca"
+	"warden/guard"
+	"warden/guard/ledger"
+	"warden/internal/textfile"
+)
+
+// joinGuard holds the pin and the zone keys of one join. It is nil if the join is not guarded.
+type joinGuard struct {
+	pin  guard.Hash
+	keys *guard.Keys
+}
+
+// parseJoinGuard returns nil if s is nil. Errors: CodeInvalid, CodeTooLarge.
+func parseJoinGuard(s *api.GuardSettings) (*joinGuard, error) {
+	if s == nil {
+		return nil, nil
+	}
+	pin, err := pinOf(s.Pin)
+	if err != nil {
+		return nil, err
+	}
+	keys, err := guard.ParseKeys(s.Keys)
+	return &joinGuard{pin, keys}, err
+}
+
+func pinOf(b []byte) (guard.Hash, error) {
+	pin := guard.HashOf(b)
+	if pin == (guard.Hash{}) {
+		return pin, warden.Errorf(warden.CodeInvalid, "", "the pin is malformed")
+	}
+	return pin, nil
+}
+
+// joinGuard returns the guard with which the host joins by itself, or nil.
+func (c Config) joinGuard(ctx context.Context) (*joinGuard, error) {
+	if c.GuardKeyFile == "" {
+		return nil, nil
+	}
+	text, err := textfile.Read(ctx, c.GuardKeyFile, guard.KeyFileMax)
+	if err != nil {
+		return nil, warden.Hint(err, "copy the zone's key file there; the daemon needs no restart")
+	}
+	defer clear(text)
+	keys, err := guard.ParseKeys(text)
+	return &joinGuard{c.GuardPin, keys}, warden.Wrap("reading "+c.GuardKeyFile, err)
+}
+
+// checkUnguarded returns CodeDenied if the host is guarded, or is meant to become guarded.
+func (d *Daemon) checkUnguarded() error {
+	if d.cfg.GuardKeyFile != "" {
+		return warden.Hint(warden.Errorf(warden.CodeDenied, "", "the daemon runs with --guard, so this host can only be a worker of a guarded zone"),
+			"join with `wardenctl swarm join --guard PIN --guard-key FILE`, or start the daemon without --guard")
+	}
+	return d.dir.checkUnguarded()
+}
+
+// checkUnguardedMember keeps a node that obeys its managers from running where an operator would
+// take the node for guarded.
+func (d *Daemon) checkUnguardedMember() error {
+	const why = "this node has joined its cluster without --guard, and a member cannot become guarded"
+	switch {
+	case d.cfg.GuardKeyFile != "":
+		return warden.Hint(warden.Errorf(warden.CodeDenied, "starting with --guard", why), "start the daemon without --guard and --guard-key, or install the host anew")
+	case d.dir.has(guardDir):
+		return warden.Hint(warden.Errorf(warden.CodeForeign, "reading "+d.dir.file(guardDir), why), "delete that folder to run the node unguarded, or install the host anew")
+	}
+	return nil
+}
+
+// beginJoin refuses a join that does not fit the host's past, and returns the pin to tell the
+// manager. A fresh host is guarded from here on, even if the join fails. d.op is held.
+func (d *Daemon) beginJoin(g *joinGuard) (pin []byte, err error) {
+	p, err := d.pinsFor(g)
+	if err != nil || g == nil {
+		return nil, err
+	}
+	if !d.dir.wasMember() {
+		err = d.dir.writePins(p)
+	}
+	return p.current().Bytes(), err
+}
+
+func (s stateDir) wasMember() bool { return s.has(joinedFile) || s.has(ledgerDir) }
+
+// pinsFor returns the pins that the host has after a join with g. Errors: CodeDenied, and those of
+// readPins. d.op is held.
+func (d *Daemon) pinsFor(g *joinGuard) (pins, error) {
+	switch {
+	case g == nil:
+		return pins{}, d.checkUnguarded()
+	case !d.dir.wasMember(): // A failed join may have left a mistyped pin or the wrong zone.
+		return pins{zone: g.keys.Zone()}.with(g.pin), nil
+	case !d.dir.has(guardDir):
+		return pins{}, warden.Hint(warden.Errorf(warden.CodeDenied, "", "this host has been in a cluster and is not guarded, so managers may have had root here"),
+			"install the host anew. If you trust the host as it is, delete "+d.dir.file(joinedFile)+" and join again")
+	}
+	p, err := d.dir.readPins()
+	if err != nil {
+		return p, err
+	}
+	if err := p.checkKeys(g.keys); err != nil {
+		return p, err
+	}
+	// Managers can evict a node at any time, and a script may then repeat the first join. That join
+	// must not undo `swarm guard PIN`.
+	if slices.Contains(p.all, g.pin) || ledger.Open(d.dir.file(ledgerDir), g.pin, g.keys).Charter().Length() > 0 {
+		return p, nil
+	}
+	return p.with(g.pin), nil
+}
+
+// checkKeys refuses the keys of another zone.
+func (p pins) checkKeys(keys *guard.Keys) error {
+	if keys.Zone() == p.zone {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeDenied, "", "this host is guarded for zone %s, but the key file is for zone %s", p.zone, keys.Zone()),
+		"use the key file of zone "+p.zone+", or end the guard with `wardenctl swarm leave --unguard`")
+}
+
+// storeGuard checks the grant against g, and stores the pin and the keys. d.op is held.
+func (d *Daemon) storeGuard(g *joinGuard, grant *api.JoinGrant) error {
+	p, err := d.pinsFor(g)
+	if err != nil || g == nil {
+		return err
+	}
+	if err := checkPlace(p.zone, grant.Role.Word(), grant.Zone); err != nil {
+		d.refuse(err)
+		return warden.Hint(err, "use a token from `wardenctl swarm join-token --zone "+p.zone+" worker`")
+	}
+	if err := d.dir.writePins(p); err != nil {
+		return err
+	}
+	return d.dir.writeZoneKeys(g.keys)
+}
+
+// checkPlace returns CodeDenied unless a manager offers the role of a worker in the guarded zone.
+// Pure.
+func checkPlace(guarded, role, zone string) error {
+	switch {
+	case role != ca.RoleWorker:
+		return warden.Errorf(warden.CodeDenied, "", "a guarded node does not become a manager")
+	case zone != guarded:
+		return warden.Errorf(warden.CodeDenied, "", "a guarded node of zone %s does not move to zone %q", guarded, warden.Clip(zone))
+	}
+	return nil
+}
