@@ -42,6 +42,13 @@ func (c *Charter) Match(service string, claimed *api.TaskSpec) (signed *api.Task
 	return signed, orders, nil
 }
 
+// Covers reports whether an order with the signed spec covers a task with the claimed spec, as in
+// Match. It does not check that the charter lists what the spec refers to.
+func Covers(signed, claimed *api.TaskSpec) bool {
+	bound := bind(signed, claimed)
+	return bound != nil && !api.Changed(bound, claimed)
+}
+
 // MatchService returns the newest listed order that equals a manager's spec of a service. The spec
 // may have IDs and another number of replicas. It may also pin listed versions of secrets and
 // configs, as a rollback does. Errors: CodeDenied.

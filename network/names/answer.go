@@ -85,6 +85,9 @@ func (t *client) judge(query []byte, room int) verdict {
 	if x.closed(t.networks) {
 		return refuse(&q, dns.RcodeRefused)
 	}
+	if is := t.server.isReserved; is != nil && is(name, t.networks, t.searches) {
+		return refuse(&q, dns.RcodeNameError)
+	}
 	return verdict{outside: &q}
 }
 

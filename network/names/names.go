@@ -75,8 +75,9 @@ type Server struct {
 	queries fairshare.Pool // forwarded queries in flight
 	conns   fairshare.Pool // open TCP connections
 
-	knowing sync.RWMutex // guards index
-	index   index
+	knowing    sync.RWMutex // guards index and isReserved
+	index      index
+	isReserved func(name string, networks, searches []string) bool // nil unless Reserve was called
 
 	mu    sync.Mutex // guards tasks
 	tasks map[string]*client
@@ -150,6 +151,7 @@ type client struct {
 	ns       *os.File   // the task's network namespace, if queries are forwarded from there
 	address  netip.Addr
 	networks []string // IDs
+	searches []string // see Server.searchesOf
 
 	queries, conns fairshare.Claim
 	pace           pace
@@ -164,7 +166,7 @@ type client struct {
 }
 
 func newClient(s *Server, task *api.Task) *client {
-	t := &client{server: s, id: task.GetId(), host: hostname(task.GetId()), outside: s.outside}
+	t := &client{server: s, id: task.GetId(), host: hostname(task.GetId()), outside: s.outside, searches: s.searchesOf(task)}
 	t.servers = task.GetSpec().GetContainer().GetDnsServers()
 	if h := task.Hostname(); h != "" {
 		t.host = strings.ToLower(strings.TrimSuffix(h, "."))

@@ -35,9 +35,9 @@ func (k *keeper) check(ctx context.Context, task, address string) []*api.Network
 	found, isOpen, a := slices.Clone(k.findings), k.isOpen, k.attached[task]
 	var others []string
 	if isOpen && address == "" {
-		others = needed(&k.state)
+		others = needed(k.believed())
 	} else if ip, err := netip.ParseAddr(address); isOpen && err == nil {
-		if id := blocksOf(&k.state).node(ip); id != "" {
+		if id := blocksOf(k.believed()).node(ip); id != "" {
 			others = []string{id}
 		}
 	}
@@ -106,7 +106,7 @@ func (k *keeper) reach(ctx context.Context, nodes []string) []*api.NetworkFindin
 // way tests the tunnel to another node. It returns nil if the tunnel works.
 func (k *keeper) way(ctx context.Context, id string) *api.NetworkFinding {
 	k.mu.Lock()
-	peer, own := k.state.Peers().Peers[id], k.state.Settings.GetNumber()
+	peer, own := k.believed().Peers().Peers[id], k.believed().Settings.GetNumber()
 	k.mu.Unlock()
 	gateway, tries := peer.GetAddress(), echoTries
 	// Both nodes may be running a check, and simultaneous handshakes both fail. So the node with

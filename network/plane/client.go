@@ -33,6 +33,7 @@ type Config struct {
 	StateDir string // the daemon's state directory; the process uses its subfolder "network"
 	Version  string // the daemon's version; a process of another version is replaced
 	Logger   *slog.Logger
+	Guard    Ledger // nil unless the node is guarded
 
 	// at lets tests start the process in the network namespace of a simulated host. If at is nil,
 	// the process runs in the daemon's namespace.
@@ -42,11 +43,12 @@ type Config struct {
 // Client is the daemon's client of the network process. It starts the process if none is running,
 // and restarts it if it dies. It is safe for concurrent use.
 type Client struct {
-	cfg    Config
-	dir    string
-	conn   *grpc.ClientConn
-	remote api.PlaneClient
-	memory memory
+	cfg      Config
+	dir      string
+	conn     *grpc.ClientConn
+	remote   api.PlaneClient
+	memory   memory
+	delivery delivery
 	// former holds the readiness of each task, by ID, as last reported by a process that was
 	// replaced. Watch clears it after passing it on.
 	former map[string]*api.TaskReady
@@ -72,6 +74,12 @@ func Start(ctx context.Context, cfg Config) (*Client, error) {
 	if err := durable.MkdirPrivate(c.dir); err != nil {
 		return nil, err
 	}
+	if cfg.Guard != nil {
+		c.delivery.due = make(chan struct{}, 1)
+		if err := durable.WriteFile(filepath.Join(c.dir, guardedFile), nil, 0o600); err != nil {
+			return nil, err
+		}
+	}
 	var err error
 	c.conn, err = grpc.NewClient("passthrough:///network", grpc.WithContextDialer(c.dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithIdleTimeout(0), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(warden.MessageMax), grpc.MaxCallSendMsgSize(warden.MessageMax)),
@@ -88,12 +96,15 @@ func Start(ctx context.Context, cfg Config) (*Client, error) {
 		// This is not fatal, because Watch keeps retrying.
 		cfg.Logger.Warn("could not start the network process; trying again", "error", err)
 	}
+	if cfg.Guard != nil {
+		go c.deliverCharters(ctx) // ends with ctx
+	}
 	return c, nil
 }
 
 // replace stops the running process if it has another version than the daemon. The retry of the
 // call then starts a process of the daemon's version, which takes over the host's network and the
-// old process's state.
+// old process's state. On a guarded node, replace also stops a process that is not guarded.
 func (c *Client) replace(ctx context.Context) error {
 	hello := &api.PlaneHello{Version: c.cfg.Version}
 	return c.call(ctx, func(ctx context.Context) error {
@@ -106,7 +117,7 @@ func (c *Client) replace(ctx context.Context) error {
 				return err
 			}
 		}
-		if status.GetVersion() == c.cfg.Version {
+		if status.GetVersion() == c.cfg.Version && (c.cfg.Guard == nil || status.GetGuarded()) {
 			return nil
 		}
 		c.cfg.Logger.Info("replacing the network process of another version", "version", status.GetVersion())
@@ -144,6 +155,10 @@ func (c *Client) remember(ctx context.Context) error {
 func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error {
 	ctx, cancel := context.WithCancel(manager.Context())
 	defer cancel()
+	// This call fails if the process of a guarded node would believe the sets unchecked.
+	if err := c.call(ctx, c.deliverCharter); err != nil {
+		return err
+	}
 	stream, err := c.remote.Update(ctx, grpc.WaitForReady(true))
 	if err != nil {
 		return err
@@ -200,6 +215,9 @@ func (c *Client) Attach(ctx context.Context, task *api.Task, netns string) error
 		}
 	}
 	return c.call(ctx, func(ctx context.Context) error {
+		if err := c.deliverCharter(ctx); err != nil {
+			return err
+		}
 		_, err := c.remote.Attach(ctx, &api.AttachRequest{Task: task, Netns: netns})
 		return err
 	})
@@ -234,8 +252,10 @@ func (c *Client) Check(ctx context.Context, r *api.CheckNetworkRequest) (reply *
 func (c *Client) Remove(ctx context.Context) error {
 	c.memory.clear()
 	return c.call(ctx, func(ctx context.Context) error {
-		_, err := c.remote.Remove(ctx, &api.PlaneHello{Version: c.cfg.Version})
-		return err
+		if _, err := c.remote.Remove(ctx, &api.PlaneHello{Version: c.cfg.Version}); err != nil {
+			return err
+		}
+		return durable.RemoveAll(filepath.Join(c.dir, guardedFile))
 	})
 }
 
@@ -264,7 +284,7 @@ func Disconnect(ctx context.Context, cfg Config) error {
 // be reported as not ready, and would get no connections.
 func (c *Client) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 	heard, trouble := make(chan struct{}, 1), ""
-	go guard(ctx, heard, c.kill) // ends with ctx
+	go watchdog(ctx, heard, c.kill) // ends with ctx
 	for ctx.Err() == nil {
 		stream, err := c.remote.Watch(ctx, &api.PlaneHello{Version: c.cfg.Version})
 		for err == nil {
@@ -325,6 +345,8 @@ func (c *Client) call(ctx context.Context, f func(context.Context) error) error 
 
 // dial connects to the process. It starts the process if none is running.
 func (c *Client) dial(ctx context.Context, _ string) (net.Conn, error) {
+	c.delivery.dials.Add(1)
+	poke(c.delivery.due)
 	conn, err := c.connect(ctx)
 	if err == nil {
 		return conn, nil

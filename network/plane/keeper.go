@@ -57,8 +57,9 @@ type keeper struct {
 	end    chan struct{} // closed to end run
 	ended  chan struct{} // closed when run returns
 
-	mu       sync.Mutex // guards the fields below, and serializes changes to the host
-	state    network.State
+	mu       sync.Mutex     // guards the fields below, and serializes changes to the host
+	state    network.State  // as managers sent it; see believed
+	guarded  *guarded       // nil unless the node is guarded; the pointer never changes
 	batch    *network.Batch // the batch of the newest stream
 	delta    network.Delta  // changes to state that are not applied to the host yet
 	news     chan struct{}  // closed and replaced after each complete update of state
@@ -94,6 +95,7 @@ func (a *attached) netns() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getp
 func newKeeper(version string, logger *slog.Logger) *keeper {
 	k := &keeper{logger: logger, status: newStatus(version), wake: make(chan struct{}, 1), died: make(chan struct{}, 1), end: make(chan struct{}),
 		ended: make(chan struct{}), news: make(chan struct{}), attached: map[string]*attached{}, ports: ports{held: map[port][]int{}}}
+	k.guarded = findGuarded()
 	k.look()
 	go k.run()
 	go k.beat() // ends when k.end is closed
@@ -201,7 +203,7 @@ func (k *keeper) look() {
 func (k *keeper) report(trouble error) {
 	r := &api.NetworkReport{Ips: rules.HostIPs()}
 	if k.made != nil {
-		trouble = cmp.Or(k.made.tunnel.Conflict(), trouble)
+		trouble = cmp.Or(k.made.tunnel.Conflict(), trouble, k.guarded.trouble())
 		r.Keys, r.Tunnel = k.made.tunnel.Keys(), k.made.tunnel.Kind()
 	}
 	if trouble != nil {
@@ -238,7 +240,7 @@ func (k *keeper) claim() error {
 	m := &made{names: names.New(names.Config{Log: k.logger, Resolvers: "/etc/resolv.conf"}), ready: ready.New(k.status.setReady)}
 	dir, err := os.Getwd()
 	if err == nil {
-		m.rules, err = rules.New(rules.Config{})
+		m.rules, err = rules.New(rules.Config{Signed: k.guarded != nil})
 	}
 	if err == nil {
 		m.tunnel, err = tunnel.New(tunnel.Config{Dir: dir, Logger: k.logger, Prepare: m.rules.Tunnel, Died: func() { poke(k.died) }})
@@ -250,10 +252,11 @@ func (k *keeper) claim() error {
 	k.made = m
 	// An earlier process may have made the network, or the host may have loaded a saved ruleset.
 	k.isOpen = len(m.rules.Tasks()) > 0 || m.tunnel.IsOpen() || m.rules.HasTable()
-	if k.state.Index == 0 {
-		return nil
+	err = k.enforce()
+	if k.believed().Index == 0 {
+		return err
 	}
-	return k.follow(k.state.Everything())
+	return errors.Join(err, k.follow(k.believed().Everything()))
 }
 
 func hasCapability(pid, c int) bool {
@@ -348,7 +351,7 @@ func (k *keeper) take(set *api.NetworkSet) error {
 		return nil
 	}
 	d, k.delta = k.delta, network.Delta{}
-	if err := k.follow(d); err != nil {
+	if err := k.believe(d); err != nil {
 		k.report(err)
 		k.call()
 	}
@@ -367,14 +370,14 @@ func (k *keeper) follow(d network.Delta) error {
 	if k.made == nil {
 		return nil
 	}
-	moved, err := k.made.tunnel.Apply(&k.state, d)
+	moved, err := k.made.tunnel.Apply(k.believed(), d)
 	if d.Settings || len(d.Services) > 0 {
 		err = errors.Join(err, k.hold())
 	}
-	k.made.names.Update(&k.state, d)
+	k.made.names.Update(k.believed(), d)
 	if k.works {
 		err = errors.Join(err, k.move(d, moved))
-	} else if k.isOpen || len(k.state.Ports().Services) > 0 {
+	} else if k.isOpen || len(k.believed().Ports().Services) > 0 {
 		err = errors.Join(err, k.open())
 	}
 	k.watchReady(d)
@@ -391,7 +394,7 @@ func (k *keeper) hold() error {
 	for _, a := range k.attached {
 		local[a.task.GetServiceId()] = true
 	}
-	if !k.ports.hold(&k.state, local) {
+	if !k.ports.hold(k.believed(), local) {
 		return nil
 	}
 	return k.made.rules.Taken(k.ports.list())
@@ -400,11 +403,11 @@ func (k *keeper) hold() error {
 // move applies d to the rules. It also updates the routes to the nodes in moved, whose tunnel
 // device has changed.
 func (k *keeper) move(d network.Delta, moved []string) error {
-	scope := network.PeersScope(k.state.Settings.GetZone())
+	scope := network.PeersScope(k.believed().Settings.GetZone())
 	for _, id := range moved {
 		d.Peers = append(d.Peers, network.Entry{Scope: scope, ID: id})
 	}
-	return k.made.rules.Apply(&k.state, d, k.made.tunnel.Way)
+	return k.made.rules.Apply(k.believed(), d, k.made.tunnel.Way)
 }
 
 // open sets up the tunnels, routes and rules that every connected host needs. Until the first call,
@@ -426,10 +429,10 @@ func (k *keeper) open() error {
 // the published ports of its service have changed.
 func (k *keeper) watchReady(d network.Delta) {
 	for _, e := range d.Tasks {
-		k.made.ready.Know(e.ID, k.state.Ports().Tasks[e.ID])
+		k.made.ready.Know(e.ID, k.believed().Ports().Tasks[e.ID])
 	}
 	for _, e := range d.Services {
-		if e.Scope != network.PortsScope(k.state.Settings.GetZone()) {
+		if e.Scope != network.PortsScope(k.believed().Settings.GetZone()) {
 			continue
 		}
 		for _, a := range k.attached {
@@ -441,7 +444,7 @@ func (k *keeper) watchReady(d network.Delta) {
 }
 
 func (k *keeper) watch(a *attached) {
-	ports := k.state.Ports().Services[a.task.GetServiceId()].GetPorts()
+	ports := k.believed().Ports().Services[a.task.GetServiceId()].GetPorts()
 	if err := k.made.ready.Watch(a.task, ports, a.netns()); err != nil {
 		k.logger.Error("cannot find out when a task is ready", "task_id", a.task.GetId(), "error", err)
 	}
@@ -450,7 +453,7 @@ func (k *keeper) watch(a *attached) {
 // mend repairs the parts of the host's network that other programs or failures have changed.
 func (k *keeper) mend() error {
 	// Keep the setup of an earlier process until a manager has sent the node's settings.
-	if k.state.Settings.GetAddress() == "" {
+	if k.believed().Settings.GetAddress() == "" && (k.guarded == nil || k.believed().Index == 0) {
 		return nil
 	}
 	if err := k.open(); err != nil {
@@ -518,6 +521,11 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 		ns.Close()
 		return warden.Errorf(warden.CodeUnsupported, op, "%s", k.status.trouble())
 	}
+	var signed []*api.PortConfig
+	if a.task, signed, err = k.guarded.vet(task); err != nil {
+		ns.Close()
+		return warden.Wrap(op, err)
+	}
 	if old := k.attached[task.GetId()]; old != nil {
 		if same(old.ns, ns) {
 			ns.Close()
@@ -526,7 +534,7 @@ func (k *keeper) attach(ctx context.Context, task *api.Task, netns string) error
 		k.letGo(old)
 	}
 	k.attached[task.GetId()] = a
-	if err := k.connect(a); err != nil {
+	if err := k.connect(a, signed); err != nil {
 		k.letGo(a)
 		return warden.Wrap(op, errors.Join(err, k.made.rules.Detach(task.GetId())))
 	}
@@ -549,14 +557,15 @@ func same(a, b *os.File) bool {
 	return err == nil && err2 == nil && os.SameFile(x, y)
 }
 
-func (k *keeper) connect(a *attached) error {
+// connect sets up the network of a task. signed has the task's ports on a guarded node.
+func (k *keeper) connect(a *attached, signed []*api.PortConfig) error {
 	if err := errors.Join(k.open(), k.hold()); err != nil {
 		return err
 	}
-	if err := k.ports.refusal(k.state.Ports().Services[a.task.GetServiceId()].GetPorts()); err != nil {
+	if err := k.ports.refusal(k.believed().Ports().Services[a.task.GetServiceId()].GetPorts()); err != nil {
 		return err
 	}
-	local := rules.Local{TaskID: a.task.GetId(), Address: a.task.GetAddress(), Service: a.task.GetServiceId()}
+	local := rules.Local{TaskID: a.task.GetId(), Address: a.task.GetAddress(), Service: a.task.GetServiceId(), Ports: signed}
 	for _, n := range a.task.GetSpec().GetNetwork().GetNetworks() {
 		local.Networks = append(local.Networks, n.GetNetworkId())
 	}

@@ -5,7 +5,10 @@
 // host's network match that state, using network/rules, network/tunnel and network/names. It keeps
 // running when the daemon stops, so that DNS and repairs work while the daemon is updated. Tasks
 // talk to this process and never to the daemon, which holds the node's key. The only secrets of the
-// process are the private keys of the tunnels.
+// process are the keys of the tunnels.
+//
+// On a guarded node, the host follows only the part of the state that agrees with the zone's
+// charter (package network/vetted), and every tunnel needs the zone's preshared key.
 //
 // Invariants: a network namespace has at most one network process. Until a task is attached or a
 // port is published, the process creates nothing on the host except its lock (see tunnel.Lock).
@@ -43,6 +46,9 @@ const (
 	socketFile = "socket"
 	lockFile   = "lock"
 	logFile    = "log"
+	// guardedFile makes every process in the folder a guarded one, whichever program starts the
+	// process. The file is empty, and exists until the network is removed from the host.
+	guardedFile = "guarded"
 )
 
 const (

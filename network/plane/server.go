@@ -30,7 +30,11 @@ const endTime = time.Second
 // serve handles calls until ctx ends, a call ends the process, or the keeper is idle and no daemon
 // is connected.
 func (s *server) serve(ctx context.Context, l net.Listener) error {
-	g := grpc.NewServer(grpc.MaxRecvMsgSize(warden.MessageMax), grpc.MaxSendMsgSize(warden.MessageMax))
+	largest := warden.MessageMax
+	if s.keeper.guarded != nil {
+		largest = charterBytesMax
+	}
+	g := grpc.NewServer(grpc.MaxRecvMsgSize(largest), grpc.MaxSendMsgSize(warden.MessageMax))
 	api.RegisterPlaneServer(g, s)
 	callers := &callers{Listener: l, gone: make(chan struct{}, 1)}
 	served := make(chan error, 1)
@@ -110,7 +114,7 @@ func (c *caller) Close() error {
 
 func (s *server) Hello(context.Context, *api.PlaneHello) (*api.PlaneStatus, error) {
 	status, _ := s.keeper.status.since(&view{})
-	status.Have = s.keeper.have()
+	status.Have, status.Guarded = s.keeper.have(), s.keeper.guarded != nil
 	return status, nil
 }
 
@@ -134,6 +138,10 @@ func (s *server) Update(stream grpc.BidiStreamingServer[api.NetworkSet, api.Netw
 			return err
 		}
 	}
+}
+
+func (s *server) Guard(_ context.Context, c *api.PlaneCharter) (*api.DetachReply, error) {
+	return &api.DetachReply{}, api.Error(s.keeper.setCharter(c))
 }
 
 func (s *server) Attach(ctx context.Context, r *api.AttachRequest) (*api.AttachReply, error) {

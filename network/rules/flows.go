@@ -106,7 +106,7 @@ func (c *cluster) mayKeep(at key, address, target uint32) bool {
 // node's address as their source, while an outside client keeps its own address. Datagrams with the
 // wrong source are dropped on their way.
 func (h *Host) hidesWrongly(f connection, host map[uint32]bool) bool {
-	return !host[f.from] && !h.inPools(f.from) && h.has(setSources, key{f.from}) != (f.seenAs == h.own.address)
+	return !host[f.from] && !h.inPools(f.from) && h.has(setSources, key{f.from}) != (f.seenAs == h.own.address || h.cfg.Signed && f.seenAs == of4(hidden))
 }
 
 func (h *Host) has(set int, k key) bool {

@@ -49,11 +49,11 @@ var labTasks = []struct {
 	node string
 	Local
 }{
-	{"a", Local{"a1", "10.192.1.2", []string{red, blue}, ""}},
-	{"b", Local{"b1", "10.192.2.2", []string{red}, web}},
-	{"b", Local{"b2", "172.30.5.3", []string{blue}, ""}},
-	{"b", Local{"b3", "10.192.2.4", []string{red}, ""}},
-	{"c", Local{"c1", "10.192.3.2", []string{red}, ""}},
+	{"a", Local{TaskID: "a1", Address: "10.192.1.2", Networks: []string{red, blue}, Service: ""}},
+	{"b", Local{TaskID: "b1", Address: "10.192.2.2", Networks: []string{red}, Service: web}},
+	{"b", Local{TaskID: "b2", Address: "172.30.5.3", Networks: []string{blue}, Service: ""}},
+	{"b", Local{TaskID: "b3", Address: "10.192.2.4", Networks: []string{red}, Service: ""}},
+	{"c", Local{TaskID: "c1", Address: "10.192.3.2", Networks: []string{red}, Service: ""}},
 }
 
 // newLab builds a lab. The functions in before run before Warden sets up the nodes.
@@ -313,7 +313,7 @@ func TestServiceMoves(t *testing.T) {
 		l.takeAll(&api.NetworkScope{Id: red, PutTasks: tasks}, &api.NetworkScope{Id: network.PortsScope("default"), PutTasks: tasks})
 	}
 	// Attach c1 as a task of the service, so that its node admits outside clients.
-	if err := l.hosts["c"].Attach(Local{"c1", "10.192.3.2", []string{red}, web}, l.at["c1"]); err != nil {
+	if err := l.hosts["c"].Attach(Local{TaskID: "c1", Address: "10.192.3.2", Networks: []string{red}, Service: web}, l.at["c1"]); err != nil {
 		t.Fatal(err)
 	}
 	put(b1(false), c1)

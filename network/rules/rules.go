@@ -42,15 +42,18 @@ type Local struct {
 	Address  string
 	Networks []string // IDs
 	Service  string   // ID
+	// Ports are the ports that the task's orders publish. They count only with Config.Signed.
+	Ports []*api.PortConfig
 }
 
 // Ways returns the device through which packets to a node leave, or "" if there is none yet.
 type Ways func(nodeID string) (device string)
 
-// Config holds the settings of a Host. A real node uses the zero value.
+// Config holds the settings of a Host. A real node sets only Signed.
 type Config struct {
 	Netns    string // the path of the host's network namespace; empty for the process's own
 	NoEgress bool   // behave as if the kernel could not run BPF programs on outgoing packets
+	Signed   bool   // the node is in a guarded zone; see signedRuleset
 
 	unguarded bool // disables the guard, for tests that break rules on purpose
 }
@@ -93,6 +96,7 @@ type settings struct {
 // tasks that an earlier process attached.
 func New(cfg Config) (*Host, error) {
 	h := &Host{cfg: cfg, filter: newFilter(cfg.Netns, cfg.NoEgress)}
+	h.filter.isSigned = cfg.Signed
 	h.clear()
 	h.cutter.netns, h.cutter.isStale = cfg.Netns, h.isStale
 	err := inside(cfg.Netns, func() (err error) {
@@ -144,6 +148,9 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	defer h.mu.Unlock()
 	own := settings{number: s.Settings.GetNumber(), zone: s.Settings.GetZone(), pools: fmt.Sprint(s.Settings.GetPools())}
 	own.address, _ = parse4(s.Settings.GetAddress())
+	if own.address == 0 && h.cfg.Signed { // managers must not be able to freeze the rules
+		own.address = h.own.address
+	}
 	if own.address == 0 {
 		return nil
 	}
@@ -177,6 +184,7 @@ func (h *Host) clear() {
 	h.isLoaded = false
 	h.elements, h.routes = newElements(), newRoutes()
 	h.cluster = newCluster(h.elements, h.routes)
+	h.cluster.isSigned = h.cfg.Signed
 	h.peers, h.nodes = map[string]peer{}, map[key]int{}
 }
 

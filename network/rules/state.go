@@ -29,6 +29,7 @@ type cluster struct {
 	parting   map[uint32]bool   // addresses of tasks that have stopped being ready
 	locals    map[string]*local // tasks of this node, by ID
 	ports     string            // the ID of the scope of published ports
+	isSigned  bool              // see Config.Signed
 }
 
 // task is the entry of a local or remote task in one scope.
@@ -174,7 +175,7 @@ func (c *cluster) addTask(e network.Entry, t task) {
 		delete(c.parting, t.address)
 		c.enter(c.backends(network.Entry{Scope: e.Scope, ID: t.service}), t, c.locals[e.ID] != nil)
 	}
-	if l := c.locals[e.ID]; l != nil && l.netns == "" {
+	if l := c.locals[e.ID]; l != nil && l.netns == "" && !c.isSigned {
 		c.learn(l, e.Scope, t.service)
 	}
 }
@@ -323,6 +324,9 @@ func (c *cluster) detach(l *local) {
 func (c *cluster) join(l *local) {
 	var now []uint32
 	l.internal = len(l.Networks) > 0 // until one of its networks is known not to be internal
+	if c.isSigned && l.netns == "" {
+		l.internal = true // the task's orders are unknown until the task is attached again
+	}
 	for _, id := range l.Networks {
 		if n := c.numbers[id]; n != 0 {
 			now = append(now, n)
@@ -345,6 +349,7 @@ func (c *cluster) join(l *local) {
 }
 
 // publish updates the ports of a local task to which other nodes may pass clients on.
+// On a guarded node, they are all ports that clients may reach, in either mode.
 func (c *cluster) publish(l *local) {
 	for _, k := range l.published {
 		c.e.del(setPublished, k)
@@ -353,8 +358,12 @@ func (c *cluster) publish(l *local) {
 	if l.internal {
 		return
 	}
-	for _, p := range c.portsOf(l.Service) {
-		if !isHostMode(p) {
+	ports := c.portsOf(l.Service)
+	if c.isSigned {
+		ports = l.Ports
+	}
+	for _, p := range ports {
+		if c.isSigned || !isHostMode(p) {
 			k := key{l.address, protocolNumber(p.GetProtocol()), p.GetTarget()}
 			l.published = append(l.published, k)
 			c.e.put(setPublished, k, value{})

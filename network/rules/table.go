@@ -21,8 +21,9 @@ var egressTable = &nftables.Table{Family: nftables.TableFamilyNetdev, Name: "war
 
 // filter manages the kernel's packet filter in one network namespace.
 type filter struct {
-	netns  string
-	socket int // the netlink socket that owns the table; 0 if none is open
+	netns    string
+	isSigned bool // see Config.Signed
+	socket   int  // the netlink socket that owns the table; 0 if none is open
 	// The next fields describe the kernel's features. The first load detects them.
 	flags      uint32 // the table flags that the kernel supports
 	isBlind    bool   // the kernel cannot run egressProgram
@@ -111,6 +112,9 @@ func (f *filter) loadAs(own [4]byte, e *elements) error {
 	flags := f.wantedFlags()
 	t.replace(table, flags)
 	chains := ruleset(own, f.isBlind, f.isZoneless)
+	if f.isSigned {
+		chains = signedRuleset(chains)
+	}
 	for _, c := range chains {
 		t.chain(table, c.Chain)
 	}

@@ -72,6 +72,8 @@ type device struct {
 	// contacts them, and removes them from this map.
 	stale map[wgtypes.Key]bool
 
+	preshared wgtypes.Key // the preshared key of all peers, or zero
+
 	isPrepared bool // Config.Prepare has succeeded since the engine began
 	wasReady   bool // the device has been prepared at least once, so peers may know its key
 	isBlocked  bool // the device has never had an engine, and another program uses its port
@@ -119,7 +121,11 @@ func (d *device) set(want map[wgtypes.Key]link) error {
 		case l == link{}:
 			gone = append(gone, wgtypes.PeerConfig{PublicKey: key, Remove: true})
 		default:
-			put = append(put, l.config(key, old))
+			c := l.config(key, old)
+			if d.preshared != (wgtypes.Key{}) {
+				c.PresharedKey = &d.preshared
+			}
+			put = append(put, c)
 		}
 	}
 	if d.engine == nil || len(gone)+len(put) == 0 {

@@ -183,7 +183,8 @@ func addresses(self, p *api.NetworkPeer, pools []string) (all []netip.Addr) {
 // parseAll returns the distinct addresses among texts.
 func parseAll(texts []string) (all []netip.Addr) {
 	for _, text := range texts {
-		if ip, err := netip.ParseAddr(text); err == nil && !slices.Contains(all, ip.Unmap()) {
+		// The zone of an IPv6 address can be any text, also further lines for wireguard-go.
+		if ip, err := netip.ParseAddr(text); err == nil && ip.Zone() == "" && !slices.Contains(all, ip.Unmap()) {
 			all = append(all, ip.Unmap())
 		}
 	}

@@ -99,6 +99,8 @@ type Tunnels struct {
 	peers   map[string]*peer
 	settled bool      // no timer or rotation is pending, so Mend can skip the peers
 	looked  time.Time // when the handshake times were last read
+
+	preshared wgtypes.Key // the key that every peer must have; zero unless Require was called
 }
 
 // peer is another node.
@@ -476,6 +478,12 @@ func keyOf(p *peer, epoch uint64) (key wgtypes.Key) {
 func (t *Tunnels) set(d *device, gone map[wgtypes.Key]link, changed map[string]bool) error {
 	if d.engine == nil {
 		return nil
+	}
+	if d.preshared != t.preshared {
+		if err := d.require(t.preshared); err != nil {
+			return err
+		}
+		changed = nil
 	}
 	want := map[wgtypes.Key]link{}
 	for key := range gone {

@@ -78,6 +78,9 @@ func format(c wgtypes.Config) []byte {
 		if p.UpdateOnly {
 			line("update_only", true)
 		}
+		if p.PresharedKey != nil {
+			line("preshared_key", hex.EncodeToString(p.PresharedKey[:]))
+		}
 		if p.Endpoint != nil {
 			line("endpoint", p.Endpoint)
 		}
@@ -117,6 +120,8 @@ func parse(d *wgtypes.Device, key, value string) (err error) {
 	case p == nil:
 	case key == "public_key":
 		err = parseKey(&p.PublicKey, value)
+	case key == "preshared_key":
+		err = parseKey(&p.PresharedKey, value)
 	case key == "endpoint":
 		var at netip.AddrPort
 		at, err = netip.ParseAddrPort(value)

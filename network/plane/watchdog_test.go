@@ -17,7 +17,7 @@ func TestGuard(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		heard := make(chan struct{}, 1)
 		alarms := make(chan time.Duration, 10)
-		go guard(ctx, heard, func(silence time.Duration) { alarms <- silence }) // ends with ctx
+		go watchdog(ctx, heard, func(silence time.Duration) { alarms <- silence }) // ends with ctx
 		for range 1000 {
 			time.Sleep(beatTime)
 			heard <- struct{}{}

@@ -1,0 +1,34 @@
+package names
+
+import (
+	"github.com/miekg/dns"
+
+	"warden/api"
+)
+
+// Reserve keeps the server from forwarding the names for which isReserved returns true. Such a name
+// does not exist unless the network state has it. isReserved gets the name in lower case, and the
+// network IDs and search domains of the task that asks. The first call must come before Serve.
+func (s *Server) Reserve(isReserved func(name string, networks, searches []string) bool) {
+	s.knowing.Lock()
+	defer s.knowing.Unlock()
+	s.isReserved = isReserved
+}
+
+// searchesOf returns the search domains that executors give the task, or nil if the server reserves
+// no names.
+func (s *Server) searchesOf(task *api.Task) []string {
+	s.knowing.RLock()
+	defer s.knowing.RUnlock()
+	if s.isReserved == nil {
+		return nil
+	}
+	if own := task.GetSpec().GetContainer().GetDnsSearches(); len(own) > 0 {
+		return own
+	}
+	node, err := dns.ClientConfigFromFile(s.outside.file)
+	if err != nil {
+		return nil
+	}
+	return node.Search
+}

@@ -1,0 +1,98 @@
+package plane
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"warden/api"
+	"warden/guard"
+)
+
+// Ledger has the verified charter and the zone keys of a guarded node. Package guard/ledger
+// implements it.
+type Ledger interface {
+	Charter() *guard.Charter
+	Keys() *guard.Keys
+	// Watch calls f after each change of the charter or the keys.
+	Watch(f func()) (stop func())
+}
+
+// charterBytesMax bounds an api.PlaneCharter. It is above package guard's limits.
+const charterBytesMax = 1 << 30
+
+// delivery tracks which charter the network process has.
+type delivery struct {
+	dials atomic.Int64  // counts the connections, each of which may lead to a new process
+	due   chan struct{} // signals that the process may lack the current charter
+
+	mu   sync.Mutex // guards last, and keeps the deliveries in order
+	last delivered
+}
+
+type delivered struct {
+	charter *guard.Charter
+	keys    *guard.Keys
+	dials   int64
+}
+
+// deliverCharters gives each new charter to the process, and the charter to each new process, until
+// ctx ends.
+func (c *Client) deliverCharters(ctx context.Context) {
+	defer c.cfg.Guard.Watch(func() { poke(c.delivery.due) })()
+	for {
+		var again <-chan time.Time
+		if err := c.call(ctx, c.deliverCharter); err != nil && ctx.Err() == nil {
+			c.cfg.Logger.Error("could not give the charter to the network process; trying again", "error", err)
+			again = time.After(mendTime)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.delivery.due:
+		case <-again:
+		}
+	}
+}
+
+// deliverCharter returns nil once the process has the current charter, or if the node is not
+// guarded.
+func (c *Client) deliverCharter(ctx context.Context) error {
+	if c.cfg.Guard == nil {
+		return nil
+	}
+	d := &c.delivery
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := delivered{c.cfg.Guard.Charter(), c.cfg.Guard.Keys(), d.dials.Load()}
+	if now == d.last {
+		return nil
+	}
+	_, err := c.remote.Guard(ctx, planeCharter(now.charter, now.keys), grpc.MaxCallSendMsgSize(charterBytesMax))
+	if err == nil {
+		d.last = now
+	}
+	return err
+}
+
+// planeCharter returns what the network process may know. Of the zone key, the process gets only
+// the preshared key, which opens no secret.
+func planeCharter(c *guard.Charter, keys *guard.Keys) *api.PlaneCharter {
+	if c.Length() == 0 {
+		return &api.PlaneCharter{}
+	}
+	rules := c.Rules()
+	p := &api.PlaneCharter{Zone: c.Zone(), AddressPools: rules.GetAddressPools(), HostPorts: rules.GetHostPorts(), Networks: c.Networks()}
+	if keys != nil {
+		p.PresharedKey, _ = keys.Tunnel(rules.GetKey()) // the process reports a missing key
+	}
+	for _, o := range c.AllOrders() {
+		if o.Spec != nil {
+			p.Orders = append(p.Orders, o.Spec)
+		}
+	}
+	return p
+}

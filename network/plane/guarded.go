@@ -1,0 +1,110 @@
+package plane
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+
+	"warden"
+	"warden/api"
+	"warden/network"
+	"warden/network/vetted"
+)
+
+// guarded is what the keeper of a guarded node has in addition. Until the first charter arrives,
+// the view is empty, so the keeper leaves the host as an earlier process has set it up.
+type guarded struct {
+	charter   *vetted.Charter // nil until the first charter arrives
+	view      vetted.View
+	isTold    bool   // the daemon has called Guard, perhaps to say that it has no charter
+	preshared []byte // empty if the node may have no tunnel
+}
+
+// findGuarded returns nil unless the process's folder belongs to a guarded node.
+func findGuarded() *guarded {
+	if _, err := os.Lstat(guardedFile); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return &guarded{}
+}
+
+// trouble says why a guarded node has no tunnel. It returns nil if g is nil.
+func (g *guarded) trouble() error {
+	if g == nil || !g.isTold || len(g.preshared) > 0 {
+		return nil
+	}
+	return warden.Errorf(warden.CodeWrongKey, "", "this guarded node has no tunnel, because it lacks the zone's charter or the zone key that the charter names")
+}
+
+// believed returns the state that the host's network follows. The caller holds k.mu.
+func (k *keeper) believed() *network.State {
+	if k.guarded != nil {
+		return &k.guarded.view.State
+	}
+	return &k.state
+}
+
+// believe applies to the host what the node believes of the changes in k.state that d lists.
+func (k *keeper) believe(d network.Delta) error {
+	g := k.guarded
+	switch {
+	case g == nil:
+		return k.follow(d)
+	case g.charter == nil || k.state.Index == 0:
+		return nil
+	}
+	return k.follow(g.view.Update(g.charter, &k.state, d))
+}
+
+// setCharter makes the host follow a new charter. An empty charter ends all tunnels and leaves the
+// previous charter in force for the rest. Errors: CodeUnsupported if the process is not guarded.
+func (k *keeper) setCharter(signed *api.PlaneCharter) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	g := k.guarded
+	if g == nil {
+		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the network process was not started for a guarded node"), "restart the daemon")
+	}
+	g.isTold, g.preshared = true, signed.GetPresharedKey()
+	if signed.GetZone() != "" {
+		g.charter = vetted.NewCharter(signed)
+	}
+	err := errors.Join(k.enforce(), k.believe(network.Delta{}))
+	if k.made != nil { // otherwise the report says why the process cannot work
+		k.report(err)
+	}
+	if err != nil {
+		k.call()
+	}
+	return nil
+}
+
+// enforce applies the parts of the charter that do not depend on the network state.
+func (k *keeper) enforce() error {
+	g := k.guarded
+	if g == nil || !g.isTold || k.made == nil {
+		return nil
+	}
+	err := k.made.tunnel.Require(g.preshared)
+	if g.charter == nil {
+		return err
+	}
+	k.made.names.Reserve(g.charter.Reserves)
+	ports := map[string][]*api.PortConfig{}
+	for id, a := range k.attached {
+		// A task without an order loses its ports, and keeps its networks while the agent stops it.
+		_, ports[id], _ = g.charter.Task(a.task)
+	}
+	return errors.Join(err, k.made.rules.SetPorts(ports))
+}
+
+// vet is like vetted.Charter.Task. It returns the task unchanged if g is nil.
+func (g *guarded) vet(task *api.Task) (*api.Task, []*api.PortConfig, error) {
+	switch {
+	case g == nil:
+		return task, nil, nil
+	case g.charter == nil:
+		return nil, nil, warden.Errorf(warden.CodeUnavailable, "", "the network process does not have the zone's charter yet")
+	}
+	return g.charter.Task(task)
+}

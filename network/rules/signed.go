@@ -1,0 +1,82 @@
+package rules
+
+import (
+	"net/netip"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+
+	"warden/api"
+)
+
+// On a node of a guarded zone, the network state may lie about which task has which address. So the
+// task's own node decides which ports clients from outside may reach, from Local.Ports alone.
+//
+// For that, the node must recognize such clients. They always arrive through the VXLAN device, also
+// if their address is in setSources. With the address of the passing node, a client would count as
+// a task as soon as the state lists that address as a member of a network.
+
+// hidden is the source address with which a guarded node passes on a client from setSources.
+var hidden = netip.AddrFrom4([4]byte{169, 254, 3, 1})
+
+// signedRuleset adds the rules of a guarded node to the result of ruleset.
+func signedRuleset(chains []chain) []chain {
+	const afterFilter = 1
+	added := map[string]exprs{
+		// nft: ct mark 0xd6 ct direction original ip saddr != @pools meta mark set 0xd8
+		"way": rule(ctMark(markPort), direction(original), notFrom(setPools), number(markPass), setMark()),
+		// nft: oifname "wdx0" ip saddr @sources snat to 169.254.3.1
+		"source": rule(oif(passing), from(setSources), snat(hidden.AsSlice())),
+	}
+	for i, c := range chains {
+		if r := added[c.Name]; r != nil {
+			chains[i].rules = append(c.rules, r)
+		}
+	}
+	// A route of the host may lead addresses of the pools out of the cluster.
+	escapes := rule(notOif(ours), notOif("lo"), to(setPools))
+	return append(chains,
+		chain{hook("signed_forward", nftables.ChainTypeFilter, nftables.ChainHookForward, afterFilter), []exprs{
+			// nft: iifname "wd*" oifname != { "wd*", "lo" } ip daddr @pools drop
+			rule(iif(ours), escapes, drop()),
+			// nft: iifname != "wd*" oifname "wd*" ip saddr @pools drop
+			rule(notIif(ours), oif(ours), from(setPools), drop()),
+			// nft: iifname != "wd*" oifname "wdf*" drop
+			rule(notIif(ours), oif(tunnels), drop()),
+			// nft: iifname "wdx0" oifname "wdt*" goto signed_ports
+			rule(iif(passing), oif(tasks), goTo("signed_ports")),
+		}},
+		chain{hook("signed_out", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, afterFilter), []exprs{
+			// nft: oifname != { "wd*", "lo" } ip daddr @pools ct direction original ct status dnat
+			// drop
+			rule(escapes, direction(original), ct(expr.CtKeySTATUS), masked(expr.CmpOpNeq, statusDNAT, 0), drop()),
+			// nft: oifname != { "wd*", "lo" } ip daddr @pools udp dport 7790 drop
+			rule(escapes, udpPort(passPort), drop()),
+			// nft: oifname "wdt*" ct mark 0xd6 ct direction original goto signed_ports
+			rule(oif(tasks), ctMark(markPort), direction(original), goTo("signed_ports")),
+		}},
+		// This chain also sees the packets of open connections, because managers can give the
+		// address of one task to another.
+		chain{&nftables.Chain{Name: "signed_ports"}, []exprs{
+			// nft: ip daddr . meta l4proto . th dport @published accept
+			rule(target(), in(setPublished), accept()),
+			rule(state(expr.CtStateBitRELATED), accept()), // nft: ct state related accept
+			drop(),
+		}})
+}
+
+// SetPorts replaces Local.Ports of attached tasks. The keys of the map are the IDs of the tasks.
+func (h *Host) SetPorts(ports map[string][]*api.PortConfig) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for id, signed := range ports {
+		if l := h.cluster.locals[id]; l != nil {
+			l.Ports = signed
+			h.cluster.publish(l)
+		}
+	}
+	if !h.isLoaded {
+		return nil
+	}
+	return h.commit()
+}
