@@ -1,3 +1,5 @@
+//go:build linux
+
 package image
 
 import (
@@ -10,13 +12,8 @@ import (
 	"warden/internal/sensitive"
 )
 
-// Resolve pins a registry reference to the digest that its tag currently names, as in
-// "nginx:1.27@sha256:…". With the pinned reference, every node gets the same image for its
-// platform. Resolve also returns the platforms of a multi-platform image, or nil if they are
-// unknown. It downloads only one manifest.
-func Resolve(ctx context.Context, ref string, c sensitive.Login) (pinned string, platforms []string, err error) {
-	return Mirrors(nil).Resolve(ctx, ref, c)
-}
+// UseMirrors makes the store ask these mirrors. Call it before the first Get.
+func (s *Store) UseMirrors(m Mirrors) { s.mirrors = m }
 
 // Get returns an image, and downloads it if the node does not have it. For a tag that the node has,
 // it asks the registry with a HEAD request, which Docker Hub does not count as a pull. If the

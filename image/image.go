@@ -5,6 +5,8 @@
 // It does not mount, run or confine anything, and does not decide which images a node keeps or may
 // run. Every caller can get any image that the node has, so callers must check permission first.
 //
+// The store needs Linux. The functions that only ask a registry build on every system.
+//
 // Invariants:
 //   - A layer under its final name and an image in List are complete, even after a crash.
 //   - Every byte is checked against the digest of the image.
@@ -22,6 +24,9 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
 )
+
+// unpacking is how many layers a store unpacks at once.
+const unpacking = 3
 
 // Image is an image that is stored on the node. It cannot be pruned while its Hold file is open.
 type Image struct {

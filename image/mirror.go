@@ -110,15 +110,9 @@ func (m Mirrors) Resolve(ctx context.Context, ref string, c sensitive.Login) (pi
 	if r.remote == nil {
 		return "", nil, warden.Errorf(warden.CodeUnsupported, "looking for image "+short(ref), "each node has a file of its own")
 	}
-	err = m.ask(ctx, r, c, func(g *registry) error {
-		raw, digest, err := g.top(ctx, g.named)
-		if err == nil {
-			pinned, platforms = r.pinned(digest.String()), platformsOf(raw)
-		}
+	err = m.ask(ctx, r, c, func(g *registry) (err error) {
+		pinned, platforms, err = g.resolve(ctx, r)
 		return err
 	})
 	return pinned, platforms, err
 }
-
-// UseMirrors makes the store ask these mirrors. Call it before the first Get.
-func (s *Store) UseMirrors(m Mirrors) { s.mirrors = m }

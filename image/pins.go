@@ -1,3 +1,5 @@
+//go:build linux
+
 package image
 
 // begin pins the layers of an image, so that Prune keeps them. It returns the total size of the

@@ -60,15 +60,21 @@ type registry struct {
 }
 
 // dial prepares the requests to server for the image that r names.
-func dial(server name.Registry, r reference, c sensitive.Login) (g *registry, err error) {
-	g = &registry{repository: server.Repo(r.remote.Context().RepositoryStr()), auth: authn.Anonymous}
+func dial(server name.Registry, r reference, c sensitive.Login) (*registry, error) {
+	switch {
+	case c.User == "" && c.Password.Len() == 0:
+		return dialAs(server, r, authn.Anonymous)
+	case c.User == "" || c.Password.Len() == 0:
+		return nil, warden.Errorf(warden.CodeInvalid, "", "the credentials for registry %s lack the user or the password", server.Name())
+	}
+	return dialAs(server, r, (*authenticator)(&c))
+}
+
+// dialAs is like dial for credentials of any kind.
+func dialAs(server name.Registry, r reference, auth authn.Authenticator) (g *registry, err error) {
+	g = &registry{repository: server.Repo(r.remote.Context().RepositoryStr()), auth: auth}
 	if g.named = g.repository.Tag(r.remote.Identifier()); r.digest != "" {
 		g.named = g.repository.Digest(r.digest)
-	}
-	if c.User != "" || c.Password.Len() > 0 {
-		if g.auth = (*authenticator)(&c); c.User == "" || c.Password.Len() == 0 {
-			return nil, warden.Errorf(warden.CodeInvalid, "", "the credentials for registry %s lack the user or the password", server.Name())
-		}
 	}
 	g.puller, err = remote.NewPuller(remote.WithAuth(g.auth), remote.WithTransport(transports), remote.WithUserAgent(userAgent), remote.WithJobs(2*unpacking))
 	return g, err

@@ -1,3 +1,5 @@
+//go:build linux
+
 package image
 
 import (
@@ -39,9 +41,6 @@ const (
 // files. Until the layer is synced to disk, it also holds the machine's boot ID, so that the layer
 // can be discarded after a reboot. Only root can read it.
 const sizeAttr = "trusted.warden.size"
-
-// unpacking is how many layers a store unpacks at once.
-const unpacking = 3
 
 // Store holds the images of a node. Only one process at a time can open a store's folder. Safe for
 // concurrent use.

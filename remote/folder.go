@@ -33,6 +33,7 @@ const Default = "default"
 //	contexts/.lock        exclusive for writing "current"
 //	logins/ID             the key of a login that has not succeeded yet
 //	logins/lock           exclusive for a whole login
+//	sealed/HASH           the digest of a secret that this user sealed: see package guard/deploy
 //	sockets/NAME.sock     the socket of `wardenctl docker serve`
 type Folder string
 

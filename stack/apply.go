@@ -114,8 +114,9 @@ func (c *Change) made(reply *api.ChangeReply, err error) error {
 func (p *Plan) updateFile(ctx context.Context, f *fileChange) (err error) {
 	if f.update != nil {
 		_, err = ofKind(f.Kind, p.client.UpdateSecret, p.client.UpdateConfig)(ctx, f.update)
-	} else {
-		_, err = ofKind(f.Kind, p.client.RotateSecret, p.client.RotateConfig)(ctx, &api.RotateSecretRequest{Reference: f.ID, Data: f.request.Data})
+	}
+	if err == nil && f.rotates && len(f.update.GetData()) == 0 {
+		_, err = ofKind(f.Kind, p.client.RotateSecret, p.client.RotateConfig)(ctx, &api.RotateSecretRequest{Reference: f.ID, Data: f.request.Data, GuardedVersion: f.request.GuardedVersion})
 	}
 	return err
 }
@@ -130,6 +131,9 @@ func removal(ctx context.Context, c api.ControlClient, of *Change) job {
 		call = c.RemoveNetwork
 	}
 	return job{of, func() error {
+		if of.ID == "" { // Only the charter had the object.
+			return nil
+		}
 		err := of.made(call(ctx, &api.ReferenceRequest{Reference: of.ID}))
 		if err == nil || codeOf(err) == warden.CodeNotFound {
 			return nil
@@ -142,18 +146,25 @@ func removal(ctx context.Context, c api.ControlClient, of *Change) job {
 	}}
 }
 
+var errNoName = warden.Errorf(warden.CodeUsage, "removing a stack", "its name is empty")
+
 // Delete removes the services of a stack, and then its secrets, configs and networks. It calls done
 // for each object that it has removed, and returns the errors of the others. If a service cannot be
 // removed, all other kinds stay. Volumes always stay. The tasks may still be stopping when Delete
 // returns.
 func Delete(ctx context.Context, c api.ControlClient, name string, done func(*Change)) []error {
 	if name == "" { // It would match every object without a stack.
-		return []error{warden.Errorf(warden.CodeUsage, "removing a stack", "its name is empty")}
+		return []error{errNoName}
 	}
 	now, err := read(ctx, c, name, nil)
 	if err != nil {
 		return []error{err}
 	}
+	return deleteOwned(ctx, c, now, name, done)
+}
+
+// deleteOwned removes the objects that the stack has in now.
+func deleteOwned(ctx context.Context, c api.ControlClient, now *cluster, name string, done func(*Change)) []error {
 	for _, kinds := range [][]api.Kind{{api.Kind_KIND_SERVICE}, {api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_NETWORK}} {
 		var jobs []job
 		for _, kind := range kinds {

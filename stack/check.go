@@ -77,6 +77,9 @@ func (p *planner) check(ctx context.Context) error {
 // templates, but only the sizes of other secrets and configs.
 func (p *planner) sharedSteps() (steps []step) {
 	for _, c := range p.removals {
+		if c.ID == "" { // Only the charter has the service.
+			continue
+		}
 		steps = append(steps, step{&api.PlanStep{Of: &api.PlanStep_RemoveService{RemoveService: &api.ReferenceRequest{Reference: c.ID}}}, func(v *api.StepVerdict) {
 			for _, f := range findings(v) {
 				p.report(nil, "", warden.Code(f.Code), "pruning service "+c.Name+": "+reason(f), advice(f.Hint))
@@ -107,7 +110,7 @@ func (p *planner) sharedSteps() (steps []step) {
 		default:
 			r.Data = nil
 		}
-		rotation := &api.RotateSecretRequest{Reference: c.ID, Data: r.Data}
+		rotation := &api.RotateSecretRequest{Reference: c.ID, Data: r.Data, GuardedVersion: r.GuardedVersion}
 		switch secret := c.Kind == api.Kind_KIND_SECRET; {
 		case c.rotates && secret:
 			s.Of = &api.PlanStep_RotateSecret{RotateSecret: rotation}

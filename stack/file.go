@@ -27,7 +27,13 @@ type fileChange struct {
 	stored     *api.Secret // nil if the file is new
 	rotates    bool        // The value differs from the current version.
 	// update is nil if the managers are too old for the call. Only the value can change then.
+	// In a guarded zone, update changes only the labels, and is nil if they stay.
 	update *api.UpdateSecretRequest
+}
+
+// nextVersion returns the version that a rotation makes.
+func (f *fileChange) nextVersion() uint64 {
+	return cmp.Or(f.request.GuardedVersion, f.stored.CurrentVersion+1)
 }
 
 // declaredFiles returns the secrets and configs of the stack.
@@ -156,7 +162,7 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 	}
 	p.compareRecipe(f)
 	if f.rotates {
-		f.Fields = append([]Field{{"value", fmt.Sprintf("changes, and becomes version %d", f.stored.CurrentVersion+1)}}, f.Fields...)
+		f.Fields = append([]Field{{"value", fmt.Sprintf("changes, and becomes version %d", f.nextVersion())}}, f.Fields...)
 	}
 	if len(f.Fields) > 0 {
 		f.Action = Update
@@ -221,7 +227,7 @@ func (p *planner) followFiles() {
 		for _, r := range s.spec.Task.Files() {
 			if f := rotated[r.SecretId]; f != nil && r.Version == 0 && !seen[f.ID] {
 				seen[f.ID], s.Action, s.ReplacesTasks = true, Update, s.ReplacesTasks || !r.InPlace()
-				s.Fields = append(s.Fields, Field{f.Noun() + " " + f.Name, fmt.Sprintf("gets version %d", f.stored.CurrentVersion+1)})
+				s.Fields = append(s.Fields, Field{f.Noun() + " " + f.Name, fmt.Sprintf("gets version %d", f.nextVersion())})
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/guard/deploy"
 	"warden/taskspec"
 )
 
@@ -27,6 +28,7 @@ const imageField = "TaskTemplate.ContainerSpec.Image"
 // resolver asks for each image once, so that all its services get the same digest.
 type resolver struct {
 	client  api.ControlClient
+	direct  bool     // ask the registries, and no manager
 	replies sync.Map // from an image and a zone to a func() (*api.ResolveImageReply, error)
 }
 
@@ -43,7 +45,11 @@ func (r *resolver) choose(ctx context.Context, t, current *api.TaskSpec, mode Re
 		return "", nil
 	}
 	ask, _ := r.replies.LoadOrStore([2]string{image, t.Zone}, sync.OnceValues(func() (*api.ResolveImageReply, error) {
-		return r.client.ResolveImage(ctx, &api.ResolveImageRequest{Image: image, Zone: t.Zone})
+		request := &api.ResolveImageRequest{Image: image, Zone: t.Zone}
+		if r.direct {
+			return deploy.Registries{}.ResolveImage(ctx, request)
+		}
+		return r.client.ResolveImage(ctx, request)
 	}))
 	reply, err := ask.(func() (*api.ResolveImageReply, error))()
 	_, digest, _ := strings.Cut(reply.GetImage(), "@")

@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/guard/deploy"
 	"warden/servicespec"
 	"warden/stack/compose"
 )
@@ -27,6 +28,9 @@ type Options struct {
 	Resolve Resolve
 	// Nodes is passed to servicespec.Complete, and may be nil.
 	Nodes servicespec.NodeLister
+	// Guarded is set for a stack in a guarded zone, and replaces Zone, OwnZone and Nodes. NewPlan
+	// adds the stack's changes to this entry, which the caller signs before Plan.Apply.
+	Guarded *deploy.Edit
 }
 
 // Plan holds the changes that make a stack match its files.
@@ -79,8 +83,15 @@ type planner struct {
 // it cannot judge the stack, for example because no manager answers.
 //
 // To find out whether a secret has changed, NewPlan sends its value to the managers, who record the
-// comparison in the audit log.
+// comparison in the audit log. For a guarded zone, NewPlan sends only ciphertexts.
 func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles []compose.Problem, opt Options) (*Plan, error) {
+	guarded := opt.Guarded != nil
+	if guarded {
+		if err := checkSpecs(opt.Guarded); err != nil {
+			return nil, err
+		}
+		opt.Zone, opt.Nodes = opt.Guarded.Charter().Zone(), nil
+	}
 	p := &planner{Plan: &Plan{client: c, Problems: Problems(ofFiles)}, stack: s, opt: opt, users: map[key][]string{}, usable: map[key]bool{}}
 	p.ownZone = sync.OnceValues(func() (string, error) {
 		if opt.Zone != "" || opt.OwnZone == nil {
@@ -97,20 +108,34 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 		names[f.Kind] = append(names[f.Kind], f.Name)
 	}
 	var err error
-	if p.now, err = read(ctx, c, s.Name, names); err != nil {
+	if guarded {
+		p.now = listed(opt.Guarded.Charter())
+	} else if p.now, err = read(ctx, c, s.Name, names); err != nil {
 		return nil, err
 	}
-	p.Index = p.now.index
 	p.planRemovals(names[api.Kind_KIND_SERVICE])
 	p.parseServices(files)
 	p.planNetworks()
 	// A file that could not be read has a stand-in value, which must not be compared with a secret.
-	if err := p.planFiles(ctx, files, Errors(Problems(ofFiles)) == 0); err != nil {
+	if err := p.planFiles(ctx, files, !guarded && Errors(Problems(ofFiles)) == 0); err != nil {
 		return nil, err
 	}
 	if err := p.completeServices(ctx); err != nil {
 		return nil, err
 	}
+	if guarded {
+		if !p.failed() {
+			p.draft()
+		}
+		if p.failed() { // Some requests may still have plaintext, so no manager checks the plan.
+			p.Problems = sorted(p.Problems)
+			return p.Plan, nil
+		}
+		if err := p.meetManagers(ctx, names); err != nil {
+			return nil, err
+		}
+	}
+	p.Index = p.now.index
 	orderServices(p.services)
 	if err := p.check(ctx); err != nil {
 		return nil, err

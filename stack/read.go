@@ -167,18 +167,23 @@ func read(ctx context.Context, c api.ControlClient, stack string, names map[api.
 		return nil, err
 	}
 	for _, o := range slices.Concat(found...) { // A whole service replaces its short form.
-		switch of := o.GetOf().(type) {
-		case *api.Object_Service:
-			now.records[key{api.Kind_KIND_SERVICE, of.Service.GetSpec().GetName()}] = record{of.Service.GetId(), of.Service.GetSpec().GetLabels(), o}
-		case *api.Object_Network:
-			now.records[key{api.Kind_KIND_NETWORK, of.Network.GetName()}] = record{of.Network.GetId(), of.Network.GetLabels(), o}
-		case *api.Object_Secret:
-			now.records[key{api.Kind_KIND_SECRET, of.Secret.GetName()}] = record{of.Secret.GetId(), of.Secret.GetLabels(), o}
-		case *api.Object_Config:
-			now.records[key{api.Kind_KIND_CONFIG, of.Config.GetName()}] = record{of.Config.GetId(), of.Config.GetLabels(), o}
-		}
+		now.add(o)
 	}
 	return now, nil
+}
+
+// add stores a record under its name.
+func (c *cluster) add(o *api.Object) {
+	switch of := o.GetOf().(type) {
+	case *api.Object_Service:
+		c.records[key{api.Kind_KIND_SERVICE, of.Service.GetSpec().GetName()}] = record{of.Service.GetId(), of.Service.GetSpec().GetLabels(), o}
+	case *api.Object_Network:
+		c.records[key{api.Kind_KIND_NETWORK, of.Network.GetName()}] = record{of.Network.GetId(), of.Network.GetLabels(), o}
+	case *api.Object_Secret:
+		c.records[key{api.Kind_KIND_SECRET, of.Secret.GetName()}] = record{of.Secret.GetId(), of.Secret.GetLabels(), o}
+	case *api.Object_Config:
+		c.records[key{api.Kind_KIND_CONFIG, of.Config.GetName()}] = record{of.Config.GetId(), of.Config.GetLabels(), o}
+	}
 }
 
 // owned returns the sorted names of the stack's objects of one kind.

@@ -120,7 +120,7 @@ func networkKey(n *api.NetworkAttachment) key {
 // completeServices gives the specs their images and defaults, and compares them with the stored
 // ones.
 func (p *planner) completeServices(ctx context.Context) error {
-	images := &resolver{client: p.client}
+	images := &resolver{client: p.client, direct: p.opt.Guarded != nil}
 	// Registries can be slow, and a plan with errors needs no digests.
 	mode := p.opt.Resolve
 	if p.failed() {
@@ -139,7 +139,7 @@ func (p *planner) completeServices(ctx context.Context) error {
 		jobs = append(jobs, func() error {
 			at := &s.declared.Origin
 			switch warning, err := images.choose(ctx, s.spec.Task, s.stored.GetSpec().GetTask(), mode); {
-			case api.Transient(err):
+			case api.Transient(err) && !images.direct:
 				return err
 			case err != nil:
 				p.refuse(at, imageField, err)
@@ -156,13 +156,9 @@ func (p *planner) completeServices(ctx context.Context) error {
 			}
 			// These are the fields that a manager fills in.
 			for k, r := range references(spec.Task) {
-				f := p.now.records[k].file()
-				r.SecretId, r.Templated = f.GetId(), f.GetTemplateDriver() != "" || templates[k]
+				r.Templated = p.now.records[k].file().GetTemplateDriver() != "" || templates[k]
 			}
-			for _, n := range spec.Task.GetNetwork().GetNetworks() {
-				k := networkKey(n)
-				n.NetworkId, n.NetworkName = p.now.records[k].id, k.name
-			}
+			p.bind(spec.Task)
 			servicespec.Normalize(spec, p.now.version)
 			s.spec = spec
 			p.compareService(s)
@@ -170,6 +166,17 @@ func (p *planner) completeServices(ctx context.Context) error {
 		})
 	}
 	return cmp.Or(together(jobs)...)
+}
+
+// bind fills in the IDs of the secrets, configs and networks that exist.
+func (p *planner) bind(t *api.TaskSpec) {
+	for k, r := range references(t) {
+		r.SecretId = p.now.records[k].id
+	}
+	for _, n := range t.GetNetwork().GetNetworks() {
+		k := networkKey(n)
+		n.NetworkId, n.NetworkName = p.now.records[k].id, k.name
+	}
 }
 
 // compareService decides what happens to a service, apart from new versions of its files.

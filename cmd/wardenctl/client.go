@@ -39,6 +39,8 @@ type daemon struct {
 	changes atomic.Bool // a change was sent
 	done    sync.Map    // the changes that succeeded, by request ID
 	dialErr atomic.Pointer[error]
+	// vet can refuse a call before the call is sent. It may be nil.
+	vet func(ctx context.Context, d *daemon, method string, request any) error
 
 	reads bool // the command changes nothing, so "self" may be any manager
 	// the calls are those of other programs, so no change belongs to this run
@@ -58,7 +60,7 @@ func (c *cli) connect() (*daemon, error) {
 	if err := checkRequestID(c.requestID); err != nil {
 		return nil, err
 	}
-	d := &daemon{run: c.requestID}
+	d := &daemon{run: c.requestID, vet: c.keepSecrets}
 	if chosen != remote.Default {
 		d.remote, c.unused = c.unused, nil
 		err := d.useContext(chosen)
@@ -100,6 +102,11 @@ func (d *daemon) useSocket() error {
 func (d *daemon) unary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	if err := checkText(req); err != nil {
 		return err
+	}
+	if d.vet != nil {
+		if err := d.vet(ctx, d, method, req); err != nil {
+			return err
+		}
 	}
 	if d.patience > 0 {
 		var cancel context.CancelFunc

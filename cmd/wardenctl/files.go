@@ -21,7 +21,7 @@ type fileKind struct {
 	read   func(c *cli, ctx context.Context, what, path string) ([]byte, error) // reads a value
 	create func(api.ControlClient, context.Context, *api.CreateSecretRequest, ...grpc.CallOption) (*api.ChangeReply, error)
 	rotate func(api.ControlClient, context.Context, *api.RotateSecretRequest, ...grpc.CallOption) (*api.RotateSecretReply, error)
-	remove func(api.ControlClient, context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error)
+	remove removeCall
 }
 
 var (
@@ -43,7 +43,7 @@ func creates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 	request, labels := &api.CreateSecretRequest{}, pairs{}
 	cmd.Use = "create [flags] NAME FILE|-"
 	source := &valueSource{of: k}
-	source.add(cmd)
+	source.add(c, cmd)
 	cmd.ValidArgsFunction = func(_ *cobra.Command, given []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		// NAME is new and has no completions. FILE completes to file names.
 		return nil, map[bool]cobra.ShellCompDirective{true: noFiles, false: files}[len(given) == 0]
@@ -64,8 +64,8 @@ func creates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 					return err
 				}
 			}
-			reply, err := k.create(d.control, ctx, request)
-			if err != nil {
+			reply, err := k.createSigned(c, ctx, d, request)
+			if reply == nil {
 				return err
 			}
 			c.changed(reply)
@@ -83,7 +83,7 @@ func creates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 func rotates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 	cmd.Use, cmd.ValidArgsFunction = "rotate NAME FILE|-", name(c, k.kind, files)
 	source := &valueSource{of: k}
-	source.add(cmd)
+	source.add(c, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		data, asked, err := source.read(c, cmd, "new value of the "+k.noun, args)
 		if err != nil {
@@ -94,8 +94,8 @@ func rotates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 			if err := source.known(ctx, d, "rotate"); err != nil {
 				return err
 			}
-			reply, err := k.rotate(d.control, ctx, &api.RotateSecretRequest{Reference: args[0], Data: data, Generate: asked})
-			if err != nil {
+			reply, err := k.rotateSigned(c, ctx, d, &api.RotateSecretRequest{Reference: args[0], Data: data, Generate: asked})
+			if reply == nil {
 				return err
 			}
 			fmt.Fprintf(c.stdout, "%s: %s\n", clean(args[0]), rotated(reply))
@@ -136,7 +136,7 @@ func lists(c *cli, k fileKind, example string) *cobra.Command {
 // removes returns the command "rm".
 func removes(c *cli, k fileKind, example string) *cobra.Command {
 	noun := k.noun
-	return &cobra.Command{
+	return signedRemoval(c, k.kind, k.remove, &cobra.Command{
 		Use:     "rm " + strings.ToUpper(noun) + "[@VERSION]...",
 		Aliases: []string{"remove"},
 		Short:   fmt.Sprintf("Remove unused %[1]ss, or unused versions of %[1]ss", noun),
@@ -146,10 +146,5 @@ be removed while its last tasks are stopping.`, noun),
 		Example:           example,
 		Args:              takes(1, -1),
 		ValidArgsFunction: names(c, k.kind),
-		RunE: c.with(removal(c, func(d *daemon) func(context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error) {
-			return func(ctx context.Context, r *api.ReferenceRequest, o ...grpc.CallOption) (*api.ChangeReply, error) {
-				return k.remove(d.control, ctx, r, o...)
-			}
-		})),
-	}
+	})
 }

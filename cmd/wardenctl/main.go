@@ -43,6 +43,7 @@ func main() {
 // daemon.
 type cli struct {
 	console
+	unguarded bool // managers may know the secrets of this run: see keepSecrets
 	host      string
 	context   string
 	timeout   time.Duration

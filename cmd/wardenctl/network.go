@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 
 	"warden"
 	"warden/api"
@@ -50,6 +49,9 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 				}
 			}
 			request.Name, request.Labels = args[0], labels
+			if now, err := c.signNetwork(ctx, d, &request); !now {
+				return err
+			}
 			reply, err := d.control.CreateNetwork(ctx, &request)
 			if err != nil {
 				return err
@@ -59,6 +61,7 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 			return nil
 		}),
 	}
+	c.signFlags(cmd)
 	flags := cmd.Flags()
 	flags.BoolVar(&request.Attachable, "attachable", false, "record the network as attachable, as files written for Docker expect; only tasks of services can join it")
 	subnet := &eachOf{kind: "string", take: func(text string) error {
@@ -187,17 +190,14 @@ func (d *daemon) networkTasks(ctx context.Context, use *api.NetworkUse) (tasks [
 }
 
 func networkRemoveCommand(c *cli) *cobra.Command {
-	return &cobra.Command{
+	return signedRemoval(c, api.Kind_KIND_NETWORK, api.ControlClient.RemoveNetwork, &cobra.Command{
 		Use:               "rm NETWORK...",
 		Aliases:           []string{"remove"},
 		Short:             "Remove networks that no service is in",
 		Example:           "  wardenctl network rm backend",
 		Args:              takes(1, -1),
 		ValidArgsFunction: names(c, api.Kind_KIND_NETWORK),
-		RunE: c.with(removal(c, func(d *daemon) func(context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error) {
-			return d.control.RemoveNetwork
-		})),
-	}
+	})
 }
 
 func rotateTunnelKeysCommand(c *cli) *cobra.Command {

@@ -55,9 +55,12 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 		return leftToDo(err, "the nodes were removed, but no secret has a new value yet: run `wardenctl secret rotate NAME FILE` for each secret listed above, with --generate in place of FILE for a generated secret")
 	}
 	seen := clusterhealth.SeenBy(evicted, secrets)
+	seen, forSigners := withoutGuarded(seen)
 	if len(seen) == 0 {
-		return nil
+		return join(forSigners...)
 	}
+	// A signer is not asked for values, so the managers get only random ones: see newValue.
+	c.unguarded = true
 	fmt.Fprintln(c.stdout, "\nNew values:")
 	renewed, failed := regenerate(c, cmd, seen) // first, so that no prompt delays these secrets
 	made := false
@@ -108,7 +111,22 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 	if made {
 		fmt.Fprintln(c.stdout, "Random values are not shown: only tasks need them.")
 	}
-	return join(append(failed, stillPinned(c, cmd, seen))...)
+	return join(append(slices.Concat(failed, forSigners), stillPinned(c, cmd, seen))...)
+}
+
+// withoutGuarded returns the secrets outside guarded zones, and an error for each other secret. The
+// evicted node has the zone key, so a new value is safe only after that key was replaced.
+func withoutGuarded(seen []*clusterhealth.SeenSecret) (rest []*clusterhealth.SeenSecret, left several) {
+	for _, s := range seen {
+		if !s.Secret.GetGuarded() {
+			rest = append(rest, s)
+			continue
+		}
+		name, zone := s.Secret.GetName(), strings.Join(s.Secret.GetZones(), ",")
+		left = append(left, warden.Hint(warden.Errorf(warden.CodeDenied, "", "secret %s keeps its value, because the node also had the key of the guarded zone %s", name, zone),
+			fmt.Sprintf("replace that key with `wardenctl zone rotate-key %s`, and then run `wardenctl secret rotate` for every secret of the zone", zone)))
+	}
+	return rest, left
 }
 
 // regenerate has the leader replace each generated secret whose current value an evicted node had.
@@ -132,6 +150,10 @@ func regenerate(c *cli, cmd *cobra.Command, seen []*clusterhealth.SeenSecret) (r
 // the answer is empty.
 func newValue(c *cli, ctx context.Context, name string, generate bool) (value []byte, random bool, err error) {
 	if !generate {
+		// The managers chose the name, and could make it look like that of a guarded secret.
+		if folder, err := c.guarded(); folder != nil || err != nil {
+			return nil, false, warden.Errorf(warden.CodeDenied, "", "with a folder of guarded zones, this command does not ask for the value of secret %s", name)
+		}
 		t := c.terminal()
 		if t == nil {
 			return nil, false, warden.Errorf(warden.CodeDenied, "", "secret %s is not generated, and there is no terminal to ask for its new value", name)

@@ -29,7 +29,10 @@ echo writes. At a terminal "-" asks for the value without showing it: type or pa
 With --generate the leader makes a random value, which only tasks receive. The value has %d letters and digits, unless you give --length or
 --alphabet. It does not end with a newline.
 
-With --zone only nodes in these zones can receive the secret. Without it, nodes in any zone can.`, warden.SecretBytesMax>>10, recipe.DefaultLength),
+With --zone only nodes in these zones can receive the secret. Without it, nodes in any zone can.
+
+With a folder of guarded zones (--guard-dir), give either --zone with one guarded zone, or --unguarded. For a guarded zone, wardenctl generates and seals
+the value on this machine, and no manager can read it.`, warden.SecretBytesMax>>10, recipe.DefaultLength),
 		Example: `  wardenctl secret create db-password ./password.txt
   wardenctl secret create db-password --generate
   wardenctl secret create session-key --generate --length 64 --alphabet hex

@@ -20,16 +20,18 @@ type valueSource struct {
 }
 
 // add completes the command's usage line, and gives the command its arguments. Only the commands
-// for secrets get the flags.
-func (s *valueSource) add(cmd *cobra.Command) {
+// for secrets get the flags that generate a value.
+func (s *valueSource) add(c *cli, cmd *cobra.Command) {
+	c.signFlags(cmd)
 	if s.of.kind != api.Kind_KIND_SECRET {
 		cmd.Args = takes(2, 2)
 		return
 	}
 	cmd.Use += "|--generate"
 	cmd.Args = s.check
+	c.unguardedFlag(cmd)
 	f := cmd.Flags()
-	f.BoolVar(&s.generate, "generate", false, "let the leader make a random value that is shown to nobody")
+	f.BoolVar(&s.generate, "generate", false, "make a random value that is shown to nobody")
 	f.Uint32Var(&s.length, "length", 0, "generate `N` characters")
 	f.StringVar(&s.alphabet, "alphabet", "", "generate from this `ALPHABET`: "+recipe.Choices())
 }

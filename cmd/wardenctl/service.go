@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 
 	"warden"
 	"warden/api"
@@ -185,6 +184,7 @@ func serviceScaleCommand(c *cli) *cobra.Command {
 }
 
 func serviceRollbackCommand(c *cli) *cobra.Command {
+	var order string
 	var wait awaiting
 	cmd := &cobra.Command{
 		Use:   "rollback SERVICE",
@@ -197,19 +197,30 @@ The --rollback flags of "service create" and "service update" say how tasks are 
 		Args:              takes(1, 1),
 		ValidArgsFunction: name(c, api.Kind_KIND_SERVICE, noFiles),
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
-			return rollBack(c, ctx, d, args[0], &wait)
+			return rollBack(c, ctx, d, args[0], order, &wait)
 		}),
 	}
+	cmd.Flags().StringVar(&order, "order", "", "in a guarded zone, go back to the listed order with this `HASH`")
+	c.signFlags(cmd)
 	wait.addForService(c, cmd)
 	return cmd
 }
 
-func rollBack(c *cli, ctx context.Context, d *daemon, ref string, wait *awaiting) error {
+func rollBack(c *cli, ctx context.Context, d *daemon, ref, order string, wait *awaiting) error {
 	if err := d.needs(ctx, warden.ContainersVersion, "the rollback of services"); err != nil {
 		return err
 	}
-	reply, err := d.control.RollBackService(ctx, &api.ReferenceRequest{Reference: ref})
+	e, s, err := c.editService(ctx, d, ref, order)
 	if err != nil {
+		return err
+	}
+	var reply *api.ChangeReply
+	if e != nil {
+		reply, err = c.rollBackOrder(ctx, d, e, ref, order, s)
+	} else {
+		reply, err = d.control.RollBackService(ctx, &api.ReferenceRequest{Reference: ref})
+	}
+	if reply == nil {
 		return err
 	}
 	c.changed(reply)
@@ -218,15 +229,12 @@ func rollBack(c *cli, ctx context.Context, d *daemon, ref string, wait *awaiting
 }
 
 func serviceRemoveCommand(c *cli) *cobra.Command {
-	return &cobra.Command{
+	return signedRemoval(c, api.Kind_KIND_SERVICE, api.ControlClient.RemoveService, &cobra.Command{
 		Use:               "rm SERVICE...",
 		Aliases:           []string{"remove"},
 		Short:             "Remove services and stop their tasks",
 		Example:           "  wardenctl service rm web",
 		Args:              takes(1, -1),
 		ValidArgsFunction: names(c, api.Kind_KIND_SERVICE),
-		RunE: c.with(removal(c, func(d *daemon) func(context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error) {
-			return d.control.RemoveService
-		})),
-	}
+	})
 }

@@ -48,9 +48,11 @@ type serviceChange struct {
 	restartWindow                time.Duration
 	update, rollback             policyChange
 	force                        bool
-	asIs                         bool // do not pin the image to a digest
-	withLogin                    bool // --with-registry-auth
-	nothing                      bool // no flag names a change: continue a paused update
+	asIs                         bool   // do not pin the image to a digest
+	withLogin                    bool   // --with-registry-auth
+	nothing                      bool   // no flag names a change: continue a paused update
+	signs                        bool   // a flag other than --replicas names a change
+	order                        string // the order from which a guarded update starts
 	network                      networkChange
 	container                    containerChange
 	mounts                       mountChange
@@ -84,6 +86,7 @@ func newServiceChange(c *cli, cmd *cobra.Command, create bool) *serviceChange {
 	u.addHealth(flags)
 	u.addLogs(flags)
 	u.addIdentity(flags)
+	c.signFlags(cmd)
 	u.wait.addForService(c, cmd)
 	return u
 }
@@ -118,6 +121,7 @@ func (u *serviceChange) addRemovals(flags *pflag.FlagSet) {
 	flags.StringVar(&u.image, "image", "", "`IMAGE` to run")
 	flags.StringVar(&u.args, "args", "", "`COMMAND` as one string: it is split at spaces outside quotes; an empty string runs the image's default command")
 	flags.BoolVar(&u.rollBack, "rollback", false, "undo the last update, like \"service rollback\"")
+	flags.StringVar(&u.order, "order", "", "in a guarded zone, start from the listed order with this `HASH` (default: the newest)")
 	flags.BoolVar(&u.force, "force", false, "replace all tasks, even if nothing else changes")
 	flags.StringArrayVar(&u.envRemove, "env-rm", nil, "remove the environment variable `KEY` (repeatable)")
 	flags.StringArrayVar(&u.secretRemove, "secret-rm", nil, "remove a secret: `NAME` or NAME@VERSION (repeatable)")
@@ -154,11 +158,11 @@ func (u *serviceChange) addScalars(flags *pflag.FlagSet) {
 
 // check validates the flags without looking at the service. Errors: CodeUsage.
 func (u *serviceChange) check(cmd *cobra.Command) error {
-	something := u.command != nil
+	u.signs = u.command != nil || u.order != "" && !u.rollBack
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
-		something = something || f.Changed && !slices.Contains([]string{"detach", "quiet", "rollback", "help", "no-resolve-image", "with-registry-auth"}, f.Name)
+		u.signs = u.signs || f.Changed && !slices.Contains([]string{"detach", "quiet", "rollback", "help", "no-resolve-image", "with-registry-auth", "propose", "yes", "order", "replicas"}, f.Name)
 	})
-	u.nothing = !something
+	u.nothing = !u.signs && !u.given("replicas")
 	if u.given("args") {
 		if u.command != nil {
 			return usage(cmd, `give the command with --args or after "--", not both`)

@@ -56,21 +56,23 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 		u.apply(spec, nil, nil)
 		u.connect(spec)
 		return c.with(func(ctx context.Context, d *daemon, _ []string) error {
-			version, err := u.checkVersion(ctx, d)
-			if err != nil {
-				return err
-			}
 			if spec.Name == "" {
 				spec.Name = servicespec.ChooseName(spec.GetTask(), c.requestID)
 			}
-			spec, err := u.complete(c, ctx, d, spec, servicespec.Options{ApplyVersion: version, Nodes: d})
+			spec, e, err := u.completeNew(c, ctx, d, spec)
 			if err != nil {
 				return err
 			}
 			if dry {
 				return explainPlacement(c, ctx, d, &listFlags{}, explainShown, &api.ExplainPlacementRequest{Spec: spec})
 			}
-			reply, err := d.control.CreateService(ctx, &api.CreateServiceRequest{Spec: spec})
+			request := &api.CreateServiceRequest{Spec: spec}
+			if e != nil {
+				if signed, err := c.commit(ctx, d, e, &api.PlanStep{Of: &api.PlanStep_CreateService{CreateService: request}}); !signed {
+					return err
+				}
+			}
+			reply, err := d.control.CreateService(ctx, request)
 			if err != nil {
 				return err
 			}
@@ -84,6 +86,27 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 		})(cmd, args)
 	}
 	return cmd
+}
+
+// completeNew returns the spec of a new service with its defaults. For a guarded zone, it also
+// returns the change to sign.
+func (u *serviceChange) completeNew(c *cli, ctx context.Context, d *daemon, spec *api.ServiceSpec) (*api.ServiceSpec, *edit, error) {
+	e, err := c.editIn(ctx, d, cmp.Or(spec.Task.Zone, warden.DefaultZone))
+	if err = cmp.Or(err, c.checkIntent(e)); err != nil {
+		return nil, nil, err
+	}
+	if e != nil {
+		if spec, err = u.completeOrder(c, ctx, d, spec, nil); err != nil {
+			return nil, nil, err
+		}
+		return spec, e, e.CreateService(spec)
+	}
+	version, err := u.checkVersion(ctx, d)
+	if err != nil {
+		return nil, nil, err
+	}
+	spec, err = u.complete(c, ctx, d, spec, servicespec.Options{ApplyVersion: version, Nodes: d})
+	return spec, nil, err
 }
 
 // createArgs checks the arguments of "service create". As in Docker, a flag after the image becomes

@@ -53,7 +53,7 @@ The first new tasks must run for ` + warden.UpdateMonitor.String() + ` (--update
 				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--rollback cannot be combined with a change"), "roll back first, and make the change with a second command")
 			}
 			return c.with(func(ctx context.Context, d *daemon, args []string) error {
-				return rollBack(c, ctx, d, args[0], &u.wait)
+				return rollBack(c, ctx, d, args[0], u.order, &u.wait)
 			})(cmd, args)
 		}
 		var err error
@@ -94,8 +94,25 @@ func (d *daemon) files(ctx context.Context, k fileKind, references []string) (ma
 	return all, nil
 }
 
-// updateService reads the service and applies the change. It retries after a conflict.
+// updateService changes a listed order if the change needs a signature, and otherwise the managers'
+// record. Scaling and continuing a paused update need no signature.
 func updateService(c *cli, ctx context.Context, d *daemon, ref string, u *serviceChange) error {
+	if u.signs {
+		e, s, err := c.editService(ctx, d, ref, u.order)
+		if err != nil {
+			return err
+		}
+		if e != nil {
+			return updateOrder(c, ctx, d, e, ref, s, u)
+		}
+	} else if err := c.unsigned(); err != nil {
+		return err
+	}
+	return updateRecord(c, ctx, d, ref, u)
+}
+
+// updateRecord reads the service and applies the change. It retries after a conflict.
+func updateRecord(c *cli, ctx context.Context, d *daemon, ref string, u *serviceChange) error {
 	secrets, err := d.files(ctx, secretFiles, u.secretAdd)
 	if err != nil {
 		return err
@@ -144,19 +161,24 @@ func updateService(c *cli, ctx context.Context, d *daemon, ref string, u *servic
 		if err != nil {
 			return err
 		}
-		for _, m := range missing {
-			c.warn("service %s has no %s", s.GetSpec().GetName(), m)
-		}
-		if had := s.GetSpec().GetTask().GetNetwork(); len(u.network.ports) > 0 && had.GetMode() == api.NetworkMode_NETWORK_MODE_HOST {
-			c.warn("service %s publishes ports, so its tasks leave the host network and get their own network namespace", s.GetSpec().GetName())
-		}
-		c.changed(reply)
-		u.strangers(c, ctx, d, s.GetSpec().GetName())
-		if reply.GetVersion() == s.GetMeta().GetVersion() {
-			fmt.Fprintf(c.stdout, "%s: nothing changed\n", clean(ref))
-		} else {
-			fmt.Fprintln(c.stdout, clean(ref))
-		}
-		return u.wait.service(ctx, d, s.GetId(), s.GetSpec().GetName(), "updated")
+		return u.updated(c, ctx, d, ref, s, missing, reply)
 	}
+}
+
+// updated reports an update and waits for the tasks. s is the record from before the update.
+func (u *serviceChange) updated(c *cli, ctx context.Context, d *daemon, ref string, s *api.Service, missing []string, reply *api.ChangeReply) error {
+	for _, m := range missing {
+		c.warn("service %s has no %s", s.GetSpec().GetName(), m)
+	}
+	if had := s.GetSpec().GetTask().GetNetwork(); len(u.network.ports) > 0 && had.GetMode() == api.NetworkMode_NETWORK_MODE_HOST {
+		c.warn("service %s publishes ports, so its tasks leave the host network and get their own network namespace", s.GetSpec().GetName())
+	}
+	c.changed(reply)
+	u.strangers(c, ctx, d, s.GetSpec().GetName())
+	if reply.GetVersion() == s.GetMeta().GetVersion() {
+		fmt.Fprintf(c.stdout, "%s: nothing changed\n", clean(ref))
+	} else {
+		fmt.Fprintln(c.stdout, clean(ref))
+	}
+	return u.wait.service(ctx, d, s.GetId(), s.GetSpec().GetName(), "updated")
 }

@@ -26,6 +26,7 @@ type stackDeploy struct {
 	wait      awaiting
 	dry       bool
 	withLogin bool
+	edit      *edit // nil unless the stack is in a guarded zone
 }
 
 func stackDeployCommand(c *cli) *cobra.Command {
@@ -40,6 +41,7 @@ The whole stack is checked before anything changes, and all problems are reporte
 whose file has changed gets a new version. If a deploy is interrupted, run it again.
 
 A service is in the zone that its file names, or else in that of --zone. New networks, secrets and configs get the zones of the services that use them.
+A stack in a guarded zone is in no other zone, and one signature covers all its changes.
 
 At a terminal the command waits for all services and shows their progress. The exit code is 0 only if all of them came up. Ctrl-C then stops only the waiting. In
 a script the command returns at once. With --detach=false it waits there, too, and gives up after a minute without progress. --timeout limits the whole command.`,
@@ -52,6 +54,8 @@ a script the command returns at once. With --detach=false it waits there, too, a
 	u := &stackDeploy{c: c, cmd: cmd}
 	u.files.add(c, cmd)
 	u.wait.addForService(c, cmd)
+	c.signFlags(cmd)
+	c.unguardedFlag(cmd)
 	flags := cmd.Flags()
 	flags.BoolVar(&u.opt.Prune, "prune", false, "remove the stack's services that the files do not name")
 	flags.StringVar(&u.opt.Zone, "zone", "", "`ZONE` of new services whose file names none (default: your only zone, or else default)")
@@ -99,7 +103,13 @@ func (u *stackDeploy) plan(ctx context.Context, d *daemon, s *compose.Stack, pro
 	d.run = warden.NewID()
 	opt := u.opt
 	opt.Nodes, opt.OwnZone = d, func(ctx context.Context) (string, error) { return d.ownZone(ctx, policy.Deploy) }
-	if opt.Resolve != stack.ResolveNever && !u.wait.quiet {
+	var err error
+	if u.edit, err = u.c.editStack(ctx, d, s, opt.Zone); err != nil {
+		return nil, err
+	}
+	if u.edit != nil {
+		opt.Guarded = u.edit.Edit
+	} else if opt.Resolve != stack.ResolveNever && !u.wait.quiet {
 		defer u.c.noteAfter(2*resolveSoon, "waiting for the managers, who ask registries for the digests of images; --resolve-image=never skips this")()
 	}
 	return stack.NewPlan(ctx, d.control, s, problems, opt)
@@ -112,6 +122,11 @@ func (u *stackDeploy) deploy(ctx context.Context, d *daemon, s *compose.Stack, p
 	}
 	if err := u.checkLogins(ctx, d, s); err != nil {
 		return err
+	}
+	if u.edit != nil && !u.dry {
+		if signed, err := c.signEdit(ctx, d, u.edit); !signed {
+			return err
+		}
 	}
 	changes := slices.DeleteFunc(plan.Changes(), func(ch *stack.Change) bool { return ch.Action == stack.Keep })
 	if len(changes) == 0 {
@@ -216,11 +231,14 @@ At a terminal, or with --detach=false, the command waits until the tasks have st
 		ValidArgsFunction: stackNames(c, -1),
 	}
 	cmd.RunE = c.with(func(ctx context.Context, d *daemon, args []string) error {
+		if len(args) > 1 && c.proposes() {
+			return usage(cmd, "a proposal can remove only one stack")
+		}
 		var services []string
 		err := c.each(args, func(name string) (string, error) {
 			removed := 0
-			failed := stack.Delete(ctx, d.control, name, func(ch *stack.Change) {
-				if removed++; ch.Kind == api.Kind_KIND_SERVICE {
+			failed := c.deleteStack(ctx, d, name, func(ch *stack.Change) {
+				if removed++; ch.Kind == api.Kind_KIND_SERVICE && ch.ID != "" {
 					services = append(services, ch.ID)
 				}
 				c.printChange(ch)
@@ -231,7 +249,7 @@ At a terminal, or with --detach=false, the command waits until the tasks have st
 				return "", join(failed...)
 			case len(failed) > 0:
 				return "", d.stopped(cmd, failed, "removing stack "+name, plural(removed, "object was", "objects were")+" removed")
-			case removed == 0:
+			case removed == 0 && !c.proposes():
 				c.warn("there is no stack %s", name)
 			}
 			return "", nil
@@ -239,11 +257,12 @@ At a terminal, or with --detach=false, the command waits until the tasks have st
 		if many, ok := err.(several); ok {
 			err = join(many...)
 		}
-		if err != nil {
+		if err != nil || c.proposes() {
 			return err
 		}
 		return wait.stackGone(ctx, d, args, services)
 	})
+	c.signFlags(cmd)
 	wait.addForService(c, cmd)
 	cmd.Flags().Lookup("detach").Usage = "return at once; this is the default without a terminal. --detach=false waits until all tasks have stopped"
 	return cmd

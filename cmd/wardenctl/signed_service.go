@@ -1,0 +1,169 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"warden"
+	"warden/api"
+	"warden/guard"
+	"warden/guard/deploy"
+	"warden/servicespec"
+)
+
+// completeOrder is like complete for a guarded zone, and takes nothing from a manager. base is the
+// signed spec from which an update starts, or nil.
+func (u *serviceChange) completeOrder(c *cli, ctx context.Context, d *daemon, spec, base *api.ServiceSpec) (*api.ServiceSpec, error) {
+	if err := u.checkLogin(ctx, d, spec.Task.Image); err != nil {
+		return nil, err
+	}
+	if err := u.chooseInit(spec.Task, base.GetTask(), warden.GuardVersion); err != nil {
+		return nil, err
+	}
+	opt := servicespec.Options{ApplyVersion: warden.GuardVersion, Current: base}
+	if !u.asIs {
+		opt.Images = deploy.Registries{}
+	}
+	u.pruneDockerFields(spec)
+	answered := c.noteAfter(resolveSoon, "waiting for the registry to tell the digest of image "+spec.Task.Image)
+	spec, warnings, err := servicespec.Complete(ctx, spec, opt)
+	answered()
+	for _, w := range warnings {
+		c.warn("%s", w.Text)
+	}
+	if spec.GetTask().GetIdentity() != nil && u.identifies() != "" {
+		c.warn("%s", deploy.IdentityWarning)
+	}
+	return spec, err
+}
+
+// namedFiles is like daemon.files for a guarded zone, where a reference is always a name.
+func namedFiles(references []string) map[string]*api.Secret {
+	all := map[string]*api.Secret{}
+	for _, s := range references {
+		r, _ := parseSecretReference(s) // checked before
+		all[r.GetSecretName()] = &api.Secret{Name: r.GetSecretName()}
+	}
+	return all
+}
+
+// editService returns the change of a guarded service and the managers' record of the service. It
+// returns nil for a service that the folder does not list. order is the value of --order.
+func (c *cli) editService(ctx context.Context, d *daemon, name, order string) (*edit, *api.Service, error) {
+	e, err := c.editOf(ctx, d, api.Kind_KIND_SERVICE, name)
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case e == nil && order != "":
+		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "--order was given, but no guarded zone lists service %q", name), "check the name and --guard-dir")
+	case e == nil:
+		return nil, nil, c.unlisted(ctx, d, name)
+	}
+	s, err := d.service(ctx, name, false)
+	if warden.CodeOf(api.FromError(err)) == warden.CodeNotFound {
+		err = warden.Hint(api.FromError(err), "the charter lists the service, so `wardenctl zone push "+e.Charter().Zone()+"` creates it")
+	}
+	return e, s, err
+}
+
+// updateOrder applies the flags to a listed order of the service, and never to the record s.
+func updateOrder(c *cli, ctx context.Context, d *daemon, e *edit, name string, s *api.Service, u *serviceChange) error {
+	base, err := e.Order(name, u.order)
+	if err != nil {
+		return err
+	}
+	spec := api.Clone(base.Spec)
+	missing := append(u.apply(spec, namedFiles(u.secretAdd), namedFiles(u.configAdd)), u.connect(spec)...)
+	if spec.Task.Zone != base.Spec.Task.Zone {
+		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "updating service "+name, "a service cannot leave the guarded zone %s", base.Spec.Task.Zone),
+			"remove the service, and create it in the other zone")
+	}
+	if u.force { // Tasks may run any listed order, and all of them must be replaced.
+		for _, o := range e.Charter().Orders(name) {
+			spec.Task.Force = max(spec.Task.Force, o.Spec.GetTask().GetForce()+1)
+		}
+	}
+	if err := checkConnected(spec); err != nil {
+		return err
+	}
+	if spec, err = u.completeOrder(c, ctx, d, spec, base.Spec); err != nil {
+		return err
+	}
+	if drift := e.Drift(base, s.GetSpec()); drift != "" && u.order == "" {
+		c.warn("%s", drift)
+	}
+	reply, err := c.deployOrder(ctx, d, e, s, spec, u.given("replicas"))
+	if reply == nil {
+		return err
+	}
+	return u.updated(c, ctx, d, name, s, missing, reply)
+}
+
+// deployOrder signs the spec and gives it to the service. Unless scales is set, the service keeps
+// its number of replicas. The reply is nil after an error or a proposal.
+func (c *cli) deployOrder(ctx context.Context, d *daemon, e *edit, s *api.Service, spec *api.ServiceSpec, scales bool) (*api.ChangeReply, error) {
+	if err := e.SetService(spec); err != nil {
+		return nil, err
+	}
+	request := func() *api.UpdateServiceRequest {
+		r := &api.UpdateServiceRequest{Reference: spec.Name, Version: s.GetMeta().GetVersion(), Spec: api.Clone(spec)}
+		if !scales {
+			r.Spec.Replicas = s.GetSpec().GetReplicas()
+		}
+		return r
+	}
+	// retrying repeats a call after the record has changed, as it does during a rollout.
+	retrying := func(call func() error) error {
+		for try := 1; ; try++ {
+			err := call()
+			if warden.CodeOf(api.FromError(err)) != warden.CodeConflict || try == updateTries {
+				return err
+			}
+			if s, err = d.service(ctx, spec.Name, false); err != nil {
+				return err
+			}
+		}
+	}
+	if err := retrying(func() error {
+		return deploy.Try(ctx, d.control, &api.PlanStep{Of: &api.PlanStep_UpdateService{UpdateService: request()}})
+	}); err != nil {
+		return nil, err
+	}
+	if signed, err := c.commit(ctx, d, e); !signed {
+		return nil, err
+	}
+	var reply *api.ChangeReply
+	err := retrying(func() (err error) {
+		reply, err = d.control.UpdateService(ctx, request())
+		return err
+	})
+	return reply, err
+}
+
+// rollBackOrder makes an earlier order the newest, so that the next update starts from that order,
+// and rolls the service back. The reply is nil after an error or a proposal.
+func (c *cli) rollBackOrder(ctx context.Context, d *daemon, e *edit, name, order string, s *api.Service) (_ *api.ChangeReply, err error) {
+	var target *guard.Order
+	previous := deploy.Previous(s)
+	if order == "" {
+		target, err = e.RollbackTarget(name, previous)
+	} else {
+		target, err = e.Order(name, order)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if known, _ := e.Charter().MatchService(previous); known != target {
+		return c.deployOrder(ctx, d, e, s, api.Clone(target.Spec), false)
+	}
+	if err := e.SetService(api.Clone(target.Spec)); err != nil {
+		return nil, err
+	}
+	if e.Draft().Empty() {
+		fmt.Fprintf(c.stderr, "wardenctl: note: service %s goes back to its newest order %s, so nothing is signed\n", name, target.Hash.Short())
+	}
+	if signed, err := c.commit(ctx, d, e); !signed {
+		return nil, err
+	}
+	return d.control.RollBackService(ctx, &api.ReferenceRequest{Reference: name})
+}

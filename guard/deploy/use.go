@@ -1,0 +1,152 @@
+package deploy
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/guard"
+)
+
+// use is what the managers say about one service.
+type use struct {
+	name     string
+	spec     *api.ServiceSpec
+	previous *api.ServiceSpec // the target of a rollback, with its versions pinned; may be nil
+	tasks    []*api.TaskSpec  // of the tasks that have not ended
+}
+
+func (u *use) runs(r removal) bool {
+	return r.neededBy(u.spec.GetTask()) || slices.ContainsFunc(u.tasks, r.neededBy)
+}
+
+// Previous returns the spec to which the managers would roll a service back, with the versions that
+// its tasks had. It returns nil if there is no such spec.
+func Previous(s *api.Service) *api.ServiceSpec {
+	spec := api.Clone(s.GetPrevious().GetSpec())
+	for i, r := range spec.GetTask().Files() {
+		if was := s.Previous.SecretVersions; i < len(was) && !r.InPlace() {
+			r.Version = was[i]
+		}
+	}
+	return spec
+}
+
+// Finish asks the managers what runs. It refuses a removal that would stop the tasks of another
+// service. It also removes the outdated lines of each changed object, so that the object never
+// reaches its limit of lines. A line stays if it was the newest, runs, is the target of a rollback,
+// or is pinned. A false answer can only stop tasks or keep a listed line, as managers can anyway.
+func (e *Edit) Finish(ctx context.Context, c api.ControlClient) error {
+	orders, versions := e.outdated()
+	concerned := slices.DeleteFunc(slices.Clone(e.removed), func(r removal) bool { return r.kind == api.Kind_KIND_SERVICE })
+	if len(orders)+len(versions)+len(concerned) == 0 {
+		return nil
+	}
+	for o := range e.values {
+		concerned = append(concerned, removal{object: o})
+	}
+	uses, err := e.readUses(ctx, c, concerned)
+	if err != nil {
+		return err
+	}
+	for _, u := range uses {
+		if i := slices.IndexFunc(e.removed, u.runs); i >= 0 {
+			return warden.Hint(warden.Errorf(warden.CodeInUse, "removing "+e.removed[i].String(), "tasks of service %s still use it", u.name),
+				"try again when an update has replaced those tasks: see `wardenctl service ps "+u.name+"`")
+		}
+		needed := e.ordersOf(u)
+		orders = slices.DeleteFunc(orders, func(o *guard.Order) bool { return needed[o] })
+		versions = slices.DeleteFunc(versions, func(v *api.ValueLine) bool {
+			return u.runs(versionOf(v)) || versionOf(v).neededBy(u.previous.GetTask())
+		})
+	}
+	for _, o := range orders {
+		e.draft.RemoveOrder(o)
+	}
+	for _, v := range versions {
+		e.drop(v)
+	}
+	return nil
+}
+
+func versionOf(v *api.ValueLine) removal { return removal{valueObject(v.Config, v.Name), v.Version} }
+
+// outdated returns the lines of the changed objects that the charter gives no reason to keep.
+func (e *Edit) outdated() (orders []*guard.Order, versions []*api.ValueLine) {
+	var specs []*api.TaskSpec
+	for _, o := range e.orders {
+		specs = append(specs, o.Spec.Task)
+	}
+	for _, service := range e.charter.Services() {
+		for i, o := range e.charter.Orders(service) {
+			if specs = append(specs, o.Spec.GetTask()); i > 0 && e.orders[service] != nil {
+				orders = append(orders, o)
+			}
+		}
+	}
+	return orders, slices.DeleteFunc(e.charter.Values(), func(v *api.ValueLine) bool {
+		return e.values[versionOf(v).object] == nil || v == e.charter.Value(v.Config, v.Name, 0) || slices.ContainsFunc(specs, versionOf(v).neededBy)
+	})
+}
+
+// ordersOf returns the orders that a service and its tasks need.
+func (e *Edit) ordersOf(u *use) map[*guard.Order]bool {
+	needed := map[*guard.Order]bool{}
+	for _, spec := range []*api.ServiceSpec{u.spec, u.previous} {
+		if o, err := e.charter.MatchService(spec); err == nil {
+			needed[o] = true
+		}
+	}
+	for _, t := range u.tasks {
+		if _, covering, err := e.charter.Match(u.name, t); err == nil {
+			needed[covering[0]] = true
+		}
+	}
+	return needed
+}
+
+// readUses reads the services that change, and those with an order that names a concerned object.
+func (e *Edit) readUses(ctx context.Context, c api.ControlClient, concerned []removal) (uses []*use, err error) {
+	names := slices.DeleteFunc(e.charter.Services(), func(name string) bool {
+		return e.removes(name) || e.orders[name] == nil && !slices.ContainsFunc(e.charter.Orders(name), func(o *guard.Order) bool {
+			return slices.ContainsFunc(concerned, func(r removal) bool { return removal{object: r.object}.neededBy(o.Spec.GetTask()) })
+		})
+	})
+	if len(names) == 0 {
+		return nil, nil
+	}
+	byID, tasks := map[string]*use{}, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Whole: true}
+	err = browse(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Whole: true, Filters: []*api.Filter{{Key: "name", Values: names}}}, func(o *api.Object) {
+		s := o.GetService()
+		if !slices.Contains(names, s.GetSpec().GetName()) { // The filter also matches prefixes.
+			return
+		}
+		u := &use{name: s.Spec.Name, spec: s.Spec, previous: Previous(s)}
+		uses, byID[s.Id], tasks.Services = append(uses, u), u, append(tasks.Services, s.Id)
+	})
+	if err != nil || len(uses) == 0 {
+		return nil, err
+	}
+	return uses, browse(ctx, c, tasks, func(o *api.Object) {
+		if t := o.GetTask(); byID[t.GetServiceId()] != nil && !t.GetStatus().GetState().Ended() {
+			byID[t.GetServiceId()].tasks = append(byID[t.GetServiceId()].tasks, t.GetSpec())
+		}
+	})
+}
+
+func browse(ctx context.Context, c api.ControlClient, r *api.BrowseRequest, each func(*api.Object)) error {
+	stream, err := c.Browse(ctx, r)
+	for err == nil {
+		var reply *api.BrowseReply
+		reply, err = stream.Recv()
+		for _, line := range reply.GetLines() {
+			each(line.GetObject())
+		}
+	}
+	if err == io.EOF {
+		return nil
+	}
+	return err
+}
