@@ -72,6 +72,9 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 		return nil, warden.Wrap(op, err)
 	}
 	grant, err := d.askReady(ctx, r, token, request)
+	if g != nil && join.Refused(err) && !slices.Equal(request.GuardPin, g.pin.Bytes()) {
+		err = warden.Wrap("keeping the host's own pin, which only `wardenctl swarm guard PIN` takes back", err)
+	}
 	if err != nil {
 		return nil, err
 	}

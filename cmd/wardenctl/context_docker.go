@@ -22,6 +22,13 @@ func exportDocker(c *cli, cmd *cobra.Command, args []string, ttl time.Duration) 
 	}
 	c.context, c.host = args[0], ""
 	return c.with(func(ctx context.Context, d *daemon, _ []string) error {
+		folder, err := c.guarded()
+		if err != nil {
+			return err
+		}
+		if folder != nil {
+			c.warn("with these files, Docker's clients send secrets to the managers in clear, also those for a guarded zone: `wardenctl docker serve` holds secrets back")
+		}
 		key, err := d.remote.ExportDocker(ctx, dir, ttl)
 		if err != nil {
 			return err

@@ -35,12 +35,17 @@ func dockerServeCommand(c *cli) *cobra.Command {
 		Long: `Serve Docker's API on a private socket of this machine, and forward each request over the context or to --host. The command prints the line that
 points Docker's clients to the socket, and runs until it is interrupted. It renews the context's key, and moves to another manager if one fails.
 
-Only you and root can use the socket. Its clients have your grants, and the audit log names you. The managers need no flag for this.`,
+Only you and root can use the socket. Its clients have your grants, and the audit log names you. The managers need no flag for this.
+With a folder of guarded zones (--guard-dir), the command forwards no value of a secret.`,
 		Example: `  wardenctl docker serve
   wardenctl docker serve --context prod --socket /run/user/1000/prod.sock
   wardenctl docker serve --host ssh://m1.example`,
 		Args: takes(0, 0),
 		RunE: c.streaming(func(ctx context.Context, d *daemon, _ []string) error {
+			folder, err := c.guarded()
+			if err != nil {
+				return err
+			}
 			// Report an unreachable daemon now, and not to each client.
 			if _, err := d.local.Info(ctx, &api.InfoRequest{}); err != nil {
 				return err
@@ -58,6 +63,9 @@ Only you and root can use the socket. Its clients have your grants, and the audi
 			}
 			fmt.Fprintf(c.stderr, "Forwarding Docker's API to %s. Run the line above in another shell. Ctrl-C ends the forwarding.\n", clean(d.to.name))
 			caller := d.dockerCaller()
+			if folder != nil {
+				caller.Control = withoutSecrets{caller.Control}
+			}
 			return dockerapi.NewServer(dockerapi.Config{
 				Version: version, Logger: slog.New(slog.NewTextHandler(c.stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 				Accept: func(ctx context.Context, conn net.Conn) (context.Context, *dockerapi.Caller, error) {

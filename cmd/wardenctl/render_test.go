@@ -197,7 +197,7 @@ func TestScreens(t *testing.T) {
 	}
 	key, _ := new(keyio.Flags).New(fixed)
 	show("swarm init --autolock", key.Write(&out, false))
-	show("swarm join-token", writeToken(&out, &api.CreateTokenRequest{Role: api.Role_ROLE_WORKER}, &api.CreateTokenReply{Id: "tok", Token: fakeToken, ExpiresNs: before(-time.Hour)}, testNow))
+	show("swarm join-token", writeToken(&out, &api.CreateTokenRequest{Role: api.Role_ROLE_WORKER}, &api.CreateTokenReply{Id: "tok", Token: fakeToken, ExpiresNs: before(-time.Hour)}, "", testNow))
 	golden(t, "screens.txt", out.Bytes())
 
 	for name, want := range map[*health]warden.Code{manager: warden.CodeUnavailable, worker: warden.CodeUnavailable, locked: warden.CodeLocked, mute: warden.CodeUnavailable,

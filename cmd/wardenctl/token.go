@@ -49,15 +49,28 @@ or is revoked. --node-name and --cidr limit it to one host name and to one netwo
 						return warden.Wrap("minting a token for a worker", err)
 					}
 				}
+				folder, err := c.guarded()
+				if err != nil {
+					return err
+				}
 				reply, err := d.control.CreateToken(ctx, &request)
 				if err != nil {
 					return err
+				}
+				guardFlags := ""
+				if !quiet {
+					guardFlags = d.guardFlagsFor(ctx, folder, cmp.Or(request.Zone, warden.DefaultZone))
+				}
+				if folder != nil || guardFlags != "" {
+					if err := checkPastable(reply); err != nil {
+						return err
+					}
 				}
 				if quiet {
 					_, err := fmt.Fprintln(c.stdout, reply.GetToken())
 					return writeFailed(err)
 				}
-				return writeToken(c.stdout, &request, reply, time.Now())
+				return writeToken(c.stdout, &request, reply, guardFlags, time.Now())
 			})(cmd, args)
 		},
 	}
@@ -72,13 +85,19 @@ or is revoked. --node-name and --cidr limit it to one host name and to one netwo
 	return cmd
 }
 
-// writeToken prints a new token as Docker does, followed by its limits.
-func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateTokenReply, now time.Time) error {
+// writeToken prints a new token as Docker does, followed by its limits. guardFlags is empty unless
+// the zone is guarded.
+func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateTokenReply, guardFlags string, now time.Time) error {
 	role := request.GetRole().Word()
 	if request.GetRotate() {
 		fmt.Fprintf(w, "Successfully rotated %s join token: %s revoked.\n\n", role, plural(int(reply.GetRevoked()), "token", "tokens"))
 	}
-	fmt.Fprintf(w, "To add a %s to this swarm, run the following command:\n\n    %s\n\n", role, joinCommand(reply))
+	command := joinCommand(reply)
+	if guardFlags != "" {
+		command = strings.Replace(command, "--token", guardFlags+" --token", 1) +
+			"\n\nThe zone is guarded. FILE is the zone's key file. Take the pin only from a signer, never from a manager."
+	}
+	fmt.Fprintf(w, "To add a %s to this swarm, run the following command:\n\n    %s\n\n", role, command)
 	limits := "The token " + shortID(reply.GetId())
 	if ns := reply.GetExpiresNs(); ns != 0 {
 		limits += fmt.Sprintf(" expires at %s (in %s)", moment(ns), span(max(0, time.Unix(0, ns).Sub(now).Round(time.Second))))
