@@ -36,6 +36,7 @@ import (
 	"warden/dockertls"
 	"warden/executor"
 	"warden/guard"
+	"warden/guard/ledger"
 	"warden/identity/workloadapi"
 	"warden/internal/courier"
 	"warden/internal/cpulevel"
@@ -102,6 +103,8 @@ type Config struct {
 	// node belongs to a cluster, even while the node is locked. If Network is nil, the node
 	// supports no networks.
 	Network func(ctx context.Context) (Network, error)
+	// GuardedNetwork replaces Network on a guarded node, whose network must follow the ledger.
+	GuardedNetwork func(ctx context.Context, l *ledger.Ledger) (Network, error)
 }
 
 // hostname returns the name that the node reports. It drops unprintable characters from the host's

@@ -26,17 +26,31 @@ func (d *Daemon) startNetwork() {
 	d.mu.Lock()
 	there := d.network != nil
 	d.mu.Unlock()
-	if d.cfg.Network == nil || there {
+	start := d.networkStarter()
+	if start == nil || there {
 		return
 	}
 	ctx, cancel := context.WithCancel(d.ctx)
-	n, err := d.cfg.Network(ctx)
+	n, err := start(ctx)
 	if err != nil {
 		cancel()
 		d.logger.Error("cannot connect tasks to networks", "error", err)
 		return
 	}
 	d.set(func() { d.network, d.leaveNetwork = n, cancel })
+}
+
+// networkStarter returns the function that starts the node's network, or nil. A guarded node never
+// falls back to Config.Network, which would believe the managers.
+func (d *Daemon) networkStarter() func(context.Context) (Network, error) {
+	l := d.ledger()
+	switch {
+	case l == nil:
+		return d.cfg.Network
+	case d.cfg.GuardedNetwork == nil:
+		return nil
+	}
+	return func(ctx context.Context) (Network, error) { return d.cfg.GuardedNetwork(ctx, l) }
 }
 
 // networkSocket exists in the state directory while a network process runs. It stays behind if the

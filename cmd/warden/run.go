@@ -14,6 +14,7 @@ import (
 
 	"warden"
 	"warden/daemon"
+	"warden/guard/ledger"
 	"warden/image"
 	"warden/internal/collector"
 	"warden/network/plane"
@@ -162,6 +163,9 @@ func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 	}
 	cfg.Network = func(ctx context.Context) (daemon.Network, error) {
 		return plane.Start(ctx, plane.Config{StateDir: dir, Version: version, Logger: cfg.Logger.With("part", "network")})
+	}
+	cfg.GuardedNetwork = func(ctx context.Context, l *ledger.Ledger) (daemon.Network, error) {
+		return plane.Start(ctx, plane.Config{StateDir: dir, Version: version, Logger: cfg.Logger.With("part", "network"), Guard: l})
 	}
 	cfg.Executor, err = o.newExecutor(cmd.Context(), filepath.Join(dir, "tasks"), cfg.Logger)
 	return cfg, err

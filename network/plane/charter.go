@@ -28,6 +28,7 @@ const charterBytesMax = 1 << 30
 type delivery struct {
 	dials atomic.Int64  // counts the connections, each of which may lead to a new process
 	due   chan struct{} // signals that the process may lack the current charter
+	stop  func()        // ends deliverCharters
 
 	mu   sync.Mutex // guards last, and keeps the deliveries in order
 	last delivered

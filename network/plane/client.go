@@ -97,7 +97,9 @@ func Start(ctx context.Context, cfg Config) (*Client, error) {
 		cfg.Logger.Warn("could not start the network process; trying again", "error", err)
 	}
 	if cfg.Guard != nil {
-		go c.deliverCharters(ctx) // ends with ctx
+		delivering, stop := context.WithCancel(ctx)
+		c.delivery.stop = stop
+		go c.deliverCharters(delivering) // ends with ctx, or in Remove
 	}
 	return c, nil
 }
@@ -250,6 +252,9 @@ func (c *Client) Check(ctx context.Context, r *api.CheckNetworkRequest) (reply *
 // Remove undoes everything that the process has set up on this host, and ends the process. A node
 // calls it when it leaves its cluster. The next call of any method starts the process again.
 func (c *Client) Remove(ctx context.Context) error {
+	if c.cfg.Guard != nil {
+		c.delivery.stop() // a delivery would start the process again
+	}
 	c.memory.clear()
 	return c.call(ctx, func(ctx context.Context) error {
 		if _, err := c.remote.Remove(ctx, &api.PlaneHello{Version: c.cfg.Version}); err != nil {

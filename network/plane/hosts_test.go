@@ -41,7 +41,8 @@ type cluster struct {
 	epoch   uint64
 	tasks   []*api.TaskEndpoint
 	keys    map[int][]*api.TunnelKey
-	changed chan struct{} // closed at the next change
+	edit    func(*node, *api.NetworkSet) // if set, changes each set before it is sent
+	changed chan struct{}                // closed at the next change
 }
 
 // node is a host with a network process and a simulated daemon.
@@ -50,6 +51,7 @@ type node struct {
 	c      *cluster
 	dir    string
 	client *Client
+	ledger Ledger // nil unless the node is guarded
 	end    context.CancelFunc
 
 	mu    sync.Mutex // guards the fields below
@@ -67,19 +69,23 @@ type task struct {
 
 func newCluster(t *testing.T, nodes int) *cluster {
 	c := &cluster{t: t, keys: map[int][]*api.TunnelKey{}, changed: make(chan struct{}), index: 1}
-	for _, h := range wire.Hosts(t, nodes) {
-		n := &node{Host: h, c: c, dir: t.TempDir(), ready: map[string]bool{}, tasks: map[string]*task{}}
+	c.addNodes(wire.Hosts(t, nodes), nil)
+	return c
+}
+
+func (c *cluster) addNodes(hosts []wire.Host, ledger Ledger) {
+	for _, h := range hosts {
+		n := &node{Host: h, c: c, ledger: ledger, dir: c.t.TempDir(), ready: map[string]bool{}, tasks: map[string]*task{}}
 		c.nodes = append(c.nodes, n)
 	}
 	for _, n := range c.nodes {
 		n.begin()
-		t.Cleanup(n.leave)
+		c.t.Cleanup(n.leave)
 	}
-	return c
 }
 
 func (n *node) config() Config {
-	return Config{StateDir: n.dir, Version: "1", Logger: slog.New(slog.NewTextHandler(n.c.t.Output(), nil)).With("host", n.Number),
+	return Config{StateDir: n.dir, Version: "1", Guard: n.ledger, Logger: slog.New(slog.NewTextHandler(n.c.t.Output(), nil)).With("host", n.Number),
 		at: func(f func() error) error { return netns.Do(n.Netns, f) }}
 }
 
@@ -184,6 +190,10 @@ func (c *cluster) set(n *node) (*api.NetworkSet, <-chan struct{}) {
 		}
 	}
 	s.Scopes = []*api.NetworkScope{peers, members, ports}
+	if c.edit != nil {
+		s = api.Clone(s)
+		c.edit(n, s)
+	}
 	return s, c.changed
 }
 
@@ -216,8 +226,15 @@ func (s *stream) Send(*api.NetworkAck) error { return nil }
 func (c *cluster) start(n *node, number int, service string) *task {
 	c.t.Helper()
 	id := fmt.Sprintf("task%d%d", n.Number, number)
-	t := &task{ns: wire.Space(c.t), node: n, record: &api.Task{Id: id, ServiceId: service, Address: fmt.Sprintf("10.192.%d.%d", n.Number, number), Spec: &api.TaskSpec{
+	if n.ledger != nil { // a guarded node ignores malformed IDs
+		id += red[len(id):]
+	}
+	t := &task{ns: wire.Space(c.t), node: n, record: &api.Task{Id: id, ServiceId: service, ServiceName: strings.TrimRight(service, "0"), Address: fmt.Sprintf("10.192.%d.%d", n.Number, number), Spec: &api.TaskSpec{
 		Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN, Networks: []*api.NetworkAttachment{{NetworkId: red, NetworkName: "red"}}}}}}
+	if n.ledger != nil {
+		t.record.Spec = api.Clone(n.ledger.Charter().Orders(t.record.ServiceName)[0].Spec.Task)
+		t.record.Spec.Network.Networks[0].NetworkId = red
+	}
 	endpoint := &api.TaskEndpoint{TaskId: id, ServiceId: service, Address: t.record.Address}
 	c.change(func() {
 		c.tasks = append(slices.Clone(c.tasks), endpoint)

@@ -57,19 +57,20 @@ type keeper struct {
 	end    chan struct{} // closed to end run
 	ended  chan struct{} // closed when run returns
 
-	mu       sync.Mutex     // guards the fields below, and serializes changes to the host
-	state    network.State  // as managers sent it; see believed
-	guarded  *guarded       // nil unless the node is guarded; the pointer never changes
-	batch    *network.Batch // the batch of the newest stream
-	delta    network.Delta  // changes to state that are not applied to the host yet
-	news     chan struct{}  // closed and replaced after each complete update of state
-	attached map[string]*attached
-	made     *made // nil while the process cannot work on this host
-	isOpen   bool  // the host's network is at least partly set up
-	works    bool  // the host's network is completely set up
-	findings []*api.NetworkFinding
-	ports    ports
-	trial    trial
+	mu        sync.Mutex     // guards the fields below, and serializes changes to the host
+	state     network.State  // as managers sent it; see believed
+	guarded   *guarded       // nil unless the node is guarded; the pointer never changes
+	batch     *network.Batch // the batch of the newest stream
+	delta     network.Delta  // changes to state that are not applied to the host yet
+	news      chan struct{}  // closed and replaced after each complete update of state
+	attached  map[string]*attached
+	made      *made // nil while the process cannot work on this host
+	isOpen    bool  // the host's network is at least partly set up
+	works     bool  // the host's network is completely set up
+	isRemoved bool  // remove has succeeded, so a late set or charter must set up nothing
+	findings  []*api.NetworkFinding
+	ports     ports
+	trial     trial
 }
 
 // made holds the components that run the host's network.
@@ -367,7 +368,7 @@ func join(a, b network.Delta) network.Delta {
 
 // follow applies the changes that d lists to the host.
 func (k *keeper) follow(d network.Delta) error {
-	if k.made == nil {
+	if k.made == nil || k.isRemoved {
 		return nil
 	}
 	moved, err := k.made.tunnel.Apply(k.believed(), d)
@@ -639,6 +640,7 @@ func (k *keeper) remove() error {
 			return err
 		}
 	}
+	k.isRemoved = true
 	k.release()
 	return nil
 }
