@@ -1,7 +1,6 @@
 package control
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -20,13 +19,11 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	op := "creating zone " + r.Name
 	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_ZONE)
 	return s.alter(ctx, func(v *store.View) (change, error) {
-		asked := r.GetTaskPolicy()
-		policy, err := changePolicy(nil, &api.UpdateZoneRequest{Confinement: asked.GetConfinement(), CapabilityAdd: asked.GetCapabilityAdd(), CapabilityDrop: asked.GetCapabilityDrop(), ImagesAdd: asked.GetImages(), BindMountsAdd: asked.GetBindMounts(),
-			ExecForbidden: new(asked.GetExecForbidden()), SetuidAllowed: new(asked.GetSetuidAllowed()), ReadApi: new(asked.GetReadApi()), IdentityDnsAdd: asked.GetIdentityDns()})
+		policy, err := r.GetTaskPolicy().Normalized()
 		if err != nil {
 			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
 		}
-		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden, HostPorts: sortedPorts(r.HostPorts), TaskPolicy: policy, OfflineLimitNs: r.OfflineLimitNs}
+		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden, HostPorts: api.ChangeHostPorts(nil, nil, r.HostPorts), TaskPolicy: policy, OfflineLimitNs: r.OfflineLimitNs}
 		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
 			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
 		}
@@ -76,9 +73,8 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 		if r.HostNetworkForbidden != nil {
 			z.HostNetworkForbidden = *r.HostNetworkForbidden
 		}
-		z.HostPorts = slices.DeleteFunc(z.HostPorts, func(p *api.HostPort) bool { return hasPort(r.HostPortsRemove, p) })
-		z.HostPorts = sortedPorts(append(z.HostPorts, r.HostPortsAdd...))
-		if z.TaskPolicy, err = changePolicy(now.TaskPolicy, r); err != nil {
+		z.HostPorts = api.ChangeHostPorts(z.HostPorts, r.HostPortsRemove, r.HostPortsAdd)
+		if z.TaskPolicy, err = now.TaskPolicy.Changed(r); err != nil {
 			return c, warden.Wrap(op, err)
 		}
 		if !proto.Equal(now.TaskPolicy, z.TaskPolicy) {
@@ -173,22 +169,4 @@ func (s *call) removeZone(ctx context.Context, r *api.ReferenceRequest) (*api.Ch
 
 func noZone(op, name string) error {
 	return warden.Hint(warden.Errorf(warden.CodeNotFound, op, "there is no zone %q", name), "create it first with `wardenctl zone create`, or see `wardenctl zone ls`")
-}
-
-func hasPort(ports []*api.HostPort, p *api.HostPort) bool {
-	return slices.ContainsFunc(ports, func(q *api.HostPort) bool { return q.GetProtocol() == p.GetProtocol() && q.GetPort() == p.GetPort() })
-}
-
-// sortedPorts returns the ports in order, each once.
-func sortedPorts(ports []*api.HostPort) []*api.HostPort {
-	var out []*api.HostPort
-	for _, p := range ports {
-		if !hasPort(out, p) {
-			out = append(out, p)
-		}
-	}
-	slices.SortFunc(out, func(a, b *api.HostPort) int {
-		return cmp.Or(cmp.Compare(a.GetPort(), b.GetPort()), cmp.Compare(a.GetProtocol(), b.GetProtocol()))
-	})
-	return out
 }

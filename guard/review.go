@@ -30,7 +30,7 @@ func (c *Charter) Review(p *api.Proposal) (*Review, error) {
 		}
 	}
 	for _, line := range r.Entry.Add.GetOrders() {
-		if err := r.After.checkRunnable(r.After.Order(HashOf(line.Hash))); err != nil {
+		if err := r.After.CheckRunnable(r.After.Order(HashOf(line.Hash))); err != nil {
 			return nil, warden.Wrap("service "+line.Service, err)
 		}
 	}
@@ -48,7 +48,8 @@ func (c *Charter) Review(p *api.Proposal) (*Review, error) {
 	return r, nil
 }
 
-func (c *Charter) checkRunnable(o *Order) error {
+// CheckRunnable refuses an order that breaks the rules, or that needs something unlisted.
+func (c *Charter) CheckRunnable(o *Order) error {
 	if o.Err != nil {
 		return o.Err
 	}

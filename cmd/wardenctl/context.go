@@ -17,7 +17,7 @@ import (
 
 func contextCommand(c *cli) *cobra.Command {
 	cmd := group("context", "Choose among the clusters that you have logged in to", "  wardenctl context ls\n  wardenctl context use prod",
-		contextListCommand(c), contextUseCommand(c), contextShowCommand(c), contextRemoveCommand(c), contextExportCommand(c), contextImportCommand(c))
+		contextListCommand(c), contextUseCommand(c), contextShowCommand(c), contextRemoveCommand(c), contextExportCommand(c), contextImportCommand(c), contextUpdateCommand(c))
 	cmd.Long = `Choose among the clusters that you have logged in to. "wardenctl login" makes a context. The built-in context "default" is the socket of the
 daemon on this machine.
 
@@ -63,13 +63,13 @@ func contextListCommand(c *cli) *cobra.Command {
 				names = append(names, chosen) // a path, or a context that is missing
 			}
 			l := listing{
-				fields: []string{"Name", "Current", "Operator", "Cluster", "Addresses", "Key", "Expires", "Error"},
+				fields: []string{"Name", "Current", "Operator", "Cluster", "Addresses", "Key", "Expires", "Error", "GuardDir", "SignKey"},
 				shown:  []string{"Name", "Operator", "Cluster", "Addresses", "Key", "Expires", "Error"},
 				key:    "Name",
 			}
 			var rows []row
 			for _, name := range append([]string{remote.Default}, names...) {
-				r := row{"Name": name, "Current": name == chosen, "Operator": "", "Cluster": "", "Addresses": "", "Key": "", "Expires": "", "Error": ""}
+				r := row{"Name": name, "Current": name == chosen, "Operator": "", "Cluster": "", "Addresses": "", "Key": "", "Expires": "", "Error": "", "GuardDir": "", "SignKey": ""}
 				if name == chosen && !flags.quiet && flags.format == "" {
 					r["Name"] = name + " *"
 				}
@@ -79,6 +79,7 @@ func contextListCommand(c *cli) *cobra.Command {
 					r["Error"] = err.Error()
 				} else {
 					r["Operator"], r["Cluster"], r["Addresses"] = stored.Operator, flags.id(stored.ClusterID), strings.Join(stored.Endpoints(), ",")
+					r["GuardDir"], r["SignKey"] = stored.GuardDir, stored.SignKey
 					r["Key"], r["Expires"] = keyKind(stored.Static), moment(stored.Expires.UnixNano())
 				}
 				rows = append(rows, r)

@@ -3,11 +3,13 @@ package main
 import (
 	"cmp"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"warden"
+	"warden/api"
 	"warden/guard/signer"
 	"warden/remote"
 )
@@ -81,4 +83,50 @@ func (c *cli) guarded() (*signer.Folder, error) {
 	}
 	c.signing.folder, err = signer.Open(dir)
 	return c.signing.folder, err
+}
+
+// guardDir is for the commands that cannot work without a folder. The folder need not exist.
+func (c *cli) guardDir() (string, error) {
+	dir, _, err := c.signerPaths()
+	if err == nil && dir == "" {
+		err = warden.Hint(warden.Errorf(warden.CodeUsage, "", "this command needs the folder in which signers keep the charters of guarded zones"),
+			"add --guard-dir FOLDER, set WARDEN_GUARD_DIR, or store the folder with `wardenctl context update`")
+	}
+	return dir, err
+}
+
+// charterOf returns a zone that must be in the folder.
+func (c *cli) charterOf(name string) (*signer.Zone, error) {
+	dir, err := c.guardDir()
+	if err != nil {
+		return nil, err
+	}
+	folder, err := c.guarded()
+	if err == nil && folder.Zone(name) == nil {
+		err = warden.Hint(warden.Errorf(warden.CodeNotFound, "", "the guard folder %s has no charter of zone %q", dir, warden.Clip(name)),
+			"update the folder from version control, or run `wardenctl zone pull ZONE --pin PIN`; `wardenctl zone guard` makes a new guarded zone")
+	}
+	return folder.Zone(name), err
+}
+
+// compareGuarded warns of the zones that only the folder knows as guarded.
+func (c *cli) compareGuarded(zones []*api.Zone) {
+	folder, err := c.guarded()
+	if err != nil {
+		c.warn("%v", err)
+	}
+	for _, z := range zones {
+		if z.GetGuard() == nil && folder.Zone(z.GetName()) != nil {
+			c.warn("the guard folder has a charter of zone %s, but the managers say that the zone is not guarded", z.GetName())
+		}
+	}
+}
+
+// charterNames completes the names of the folder's zones.
+func (c *cli) charterNames(_ *cobra.Command, given []string, begun string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
+	folder, _ := c.guarded()
+	for _, z := range folder.Zones() {
+		names = append(names, z.Name())
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return len(given) > 0 || !strings.HasPrefix(name, begun) }), noFiles
 }

@@ -54,3 +54,11 @@ func (c *cli) passphrase(ctx context.Context) ([]byte, error) {
 	}
 	return t.Ask(ctx, "passphrase of the signing key", passphraseMax)
 }
+
+// needsAnswer refuses to go on unasked with a change that the command line does not spell out.
+func (c *cli) needsAnswer() error {
+	if c.signing.yes || terminalOf(c.stdin) != nil {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing has changed, because there is no terminal at which to ask you"), "read the change above, and repeat the command with --yes")
+}

@@ -21,7 +21,8 @@ import (
 
 func zoneCommand(c *cli) *cobra.Command {
 	return group("zone", "Manage security zones", "  wardenctl zone create pci\n  wardenctl zone ls",
-		zoneCreateCommand(c), zoneUpdateCommand(c), zoneListCommand(c), zoneInspectCommand(c), zoneRemoveCommand(c))
+		zoneCreateCommand(c), zoneUpdateCommand(c), zoneListCommand(c), zoneInspectCommand(c), zoneRemoveCommand(c),
+		zoneGuardCommand(c), zoneCharterCommand(c), zoneSignCommand(c), zonePushCommand(c), zonePullCommand(c), zoneTidyCommand(c), zoneVerifyCommand(c), zoneRotateKeyCommand(c))
 }
 
 func zoneCreateCommand(c *cli) *cobra.Command {
@@ -89,17 +90,22 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 			return nil
 		}),
 	}
-	flagOf(cmd.Flags(), &forbid, "host-network", "allow|forbid", "whether tasks can use the host network (default allow)", parseHostNetwork)
-	cmd.Flags().Var((*hostPorts)(&ports), "host-port", "let each task call this port of its own node, such as 53/udp (repeatable)")
-	taskPolicyFlags(cmd.Flags(), &policy.Confinement, &policy.CapabilityAdd, &policy.CapabilityDrop)
-	flagOf(cmd.Flags(), &policy.SetuidAllowed, "setuid", "allow|forbid", "whether set-uid programs such as sudo work (default forbid)", parseAllowed)
-	cmd.Flags().StringArrayVar(&policy.BindMounts, "bind-mount", nil, "allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
-	cmd.Flags().StringArrayVar(&policy.Images, "image", nil, "allow only `IMAGE` and others that are named so: a repository, REGISTRY/FOLDER/*, a digest, or host (repeatable; default any)")
+	newZoneFlags(cmd.Flags(), &forbid, &ports, &policy)
 	offlineFlag(cmd.Flags(), &offline)
 	execFlag(cmd.Flags(), &noExec)
 	readAPIFlag(cmd.Flags(), &readAPI)
-	cmd.Flags().StringSliceVar(&policy.IdentityDns, "identity-dns", nil, "allow services to add the DNS name `NAME` to their certificates; '*.example.org' allows all names below example.org (repeatable; default none)")
 	return cmd
+}
+
+// newZoneFlags are the flags that create and guard have in common.
+func newZoneFlags(flags *pflag.FlagSet, forbid *bool, ports *[]*api.HostPort, policy *api.TaskPolicy) {
+	flagOf(flags, forbid, "host-network", "allow|forbid", "whether tasks can use the host network (default allow)", parseHostNetwork)
+	flags.Var((*hostPorts)(ports), "host-port", "let each task call this port of its own node, such as 53/udp (repeatable)")
+	taskPolicyFlags(flags, &policy.Confinement, &policy.CapabilityAdd, &policy.CapabilityDrop)
+	flagOf(flags, &policy.SetuidAllowed, "setuid", "allow|forbid", "whether set-uid programs such as sudo work (default forbid)", parseAllowed)
+	flags.StringArrayVar(&policy.BindMounts, "bind-mount", nil, "allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
+	flags.StringArrayVar(&policy.Images, "image", nil, "allow only `IMAGE` and others that are named so: a repository, REGISTRY/FOLDER/*, a digest, or host (repeatable; default any)")
+	flags.StringSliceVar(&policy.IdentityDns, "identity-dns", nil, "allow services to add the DNS name `NAME` to their certificates; '*.example.org' allows all names below example.org (repeatable; default none)")
 }
 
 // taskPolicyFlags are the flags that create and update have in common.
@@ -143,6 +149,7 @@ func zoneUpdateCommand(c *cli) *cobra.Command {
 		setuid  bool
 		offline time.Duration
 		request api.UpdateZoneRequest
+		rules   rulesChange
 	)
 	cmd := &cobra.Command{
 		Use:   "update [flags] ZONE",
@@ -151,8 +158,8 @@ func zoneUpdateCommand(c *cli) *cobra.Command {
 
 ` + hostNetworkHelp + taskPolicyHelp + `
 
-Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` + readAPIHelp + offlineHelp,
-		Example: "  wardenctl zone update --host-network forbid pci\n  wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci\n  wardenctl zone update --cap-add NET_ADMIN default\n  wardenctl zone update --offline-limit 12h shops",
+Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` + readAPIHelp + offlineHelp + rulesHelp,
+		Example: "  wardenctl zone update --host-network forbid pci\n  wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci\n  wardenctl zone update --cap-add NET_ADMIN default\n  wardenctl zone update --offline-limit 12h shops\n  wardenctl zone update --deployer-add bob.pub --deployer-threshold 2 pci",
 		Args:    takes(1, 1), ValidArgsFunction: name(c, api.Kind_KIND_ZONE, noFiles),
 	}
 	cmd.RunE = c.with(func(ctx context.Context, d *daemon, args []string) error {
@@ -168,8 +175,11 @@ Running tasks continue when the zone forbids what they have, but their services 
 				return err
 			}
 		}
-		if proto.Size(&request) == 0 {
+		if proto.Size(&request) == 0 && rules.given() == "" {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "`wardenctl zone update --help` lists the flags")
+		}
+		if done, err := rules.update(ctx, c, d, args[0], &request); done || err != nil {
+			return err
 		}
 		if request.GetConfinement() != 0 || len(request.GetCapabilityAdd())+len(request.GetCapabilityDrop())+len(request.GetImagesAdd())+len(request.GetImagesRemove())+len(request.GetBindMountsAdd())+len(request.GetBindMountsRemove()) > 0 {
 			if err := d.needs(ctx, warden.ContainersVersion, "a zone's choice of what may run there"); err != nil {
@@ -217,6 +227,8 @@ Running tasks continue when the zone forbids what they have, but their services 
 	cmd.Flags().StringArrayVar(&request.BindMountsRemove, "bind-mount-rm", nil, "remove `PATH` from those that tasks may mount (repeatable)")
 	cmd.Flags().StringArrayVar(&request.ImagesAdd, "image-add", nil, "allow `IMAGE` and others that are named so; '*' allows any (repeatable)")
 	cmd.Flags().StringArrayVar(&request.ImagesRemove, "image-rm", nil, "remove `IMAGE` from the images that the zone allows (repeatable)")
+	rules.addFlags(cmd)
+	c.signFlags(cmd)
 	offlineFlag(cmd.Flags(), &offline)
 	execFlag(cmd.Flags(), &request.ExecForbidden)
 	readAPIFlag(cmd.Flags(), &request.ReadApi)
@@ -273,6 +285,7 @@ func zoneListCommand(c *cli) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			c.compareGuarded(zones)
 			return flags.print(c, zoneListing(zones, f, time.Now()))
 		}),
 	}
@@ -282,7 +295,7 @@ func zoneListCommand(c *cli) *cobra.Command {
 
 // zoneListing returns the table of zones, sorted by name. Pure.
 func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
-	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI"}}
+	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI", "Guarded"}}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	var rows []row
 	for _, z := range zones {
@@ -293,7 +306,8 @@ func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
 			}
 			policy := z.GetTaskPolicy().Values()
 			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z), "Setuid": dockerview.Setuid(z), "DockerAPI": dockerview.DockerAPI(z), "IdentityDNS": strings.Join(policy.IdentityDNS, ","),
-				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","), "Images": strings.Join(policy.AllowedImages(), ","), "BindMounts": strings.Join(policy.BindMounts, ","), "OfflineLimit": dockerview.OfflineLimit(z), "CreatedAt": ago(z.GetMeta().GetCreatedNs(), now)})
+				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","), "Images": strings.Join(policy.AllowedImages(), ","), "BindMounts": strings.Join(policy.BindMounts, ","), "OfflineLimit": dockerview.OfflineLimit(z), "CreatedAt": ago(z.GetMeta().GetCreatedNs(), now),
+				"Guarded": map[bool]string{true: "yes", false: "no"}[z.GetGuard() != nil]})
 		}
 	}
 	l.rows = rowsOf(rows)

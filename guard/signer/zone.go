@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -116,15 +117,8 @@ func (z *Zone) loadSpecs(c *guard.Charter) error {
 	return nil
 }
 
-func withoutSpec(c *guard.Charter) (orders []*guard.Order) {
-	for _, service := range c.Services() {
-		for _, o := range c.Orders(service) {
-			if o.Encoded == nil {
-				orders = append(orders, o)
-			}
-		}
-	}
-	return orders
+func withoutSpec(c *guard.Charter) []*guard.Order {
+	return slices.DeleteFunc(c.AllOrders(), func(o *guard.Order) bool { return o.Encoded != nil })
 }
 
 // Missing returns the listed orders and versions whose bytes the folder lacks.

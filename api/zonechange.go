@@ -1,27 +1,33 @@
-package control
+package api
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"warden"
-	"warden/api"
 	"warden/taskspec"
 )
 
-// changePolicy returns a zone's task policy after applying r, or nil if the result is the default
+// Normalized returns the policy as a new zone stores it. Errors: those of Changed.
+func (p *TaskPolicy) Normalized() (*TaskPolicy, error) {
+	return new(TaskPolicy).Changed(&UpdateZoneRequest{Confinement: p.GetConfinement(), CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), ImagesAdd: p.GetImages(), BindMountsAdd: p.GetBindMounts(),
+		ExecForbidden: new(p.GetExecForbidden()), SetuidAllowed: new(p.GetSetuidAllowed()), ReadApi: new(p.GetReadApi()), IdentityDnsAdd: p.GetIdentityDns()})
+}
+
+// Changed returns a zone's task policy after applying r, or nil if the result is the default
 // policy. Errors: CodeInvalid, CodeTooLarge.
-func changePolicy(now *api.TaskPolicy, r *api.UpdateZoneRequest) (*api.TaskPolicy, error) {
-	next := &api.TaskPolicy{}
-	if now != nil {
-		next = api.Clone(now)
+func (p *TaskPolicy) Changed(r *UpdateZoneRequest) (*TaskPolicy, error) {
+	next := &TaskPolicy{}
+	if p != nil {
+		next = Clone(p)
 	}
 	switch r.GetConfinement() {
-	case api.Confinement_CONFINEMENT_UNSPECIFIED:
-	case api.Confinement_CONFINEMENT_ORDINARY:
-		next.Confinement = api.Confinement_CONFINEMENT_UNSPECIFIED
-	case api.Confinement_CONFINEMENT_STRICT:
+	case Confinement_CONFINEMENT_UNSPECIFIED:
+	case Confinement_CONFINEMENT_ORDINARY:
+		next.Confinement = Confinement_CONFINEMENT_UNSPECIFIED
+	case Confinement_CONFINEMENT_STRICT:
 		next.Confinement = r.GetConfinement()
 	default:
 		return nil, warden.Errorf(warden.CodeInvalid, "", "the confinement is neither strict nor ordinary")
@@ -84,4 +90,23 @@ func changeImages(now, remove, add []string) ([]string, error) {
 	}
 	slices.Sort(next)
 	return slices.Compact(next), nil
+}
+
+func hasPort(ports []*HostPort, p *HostPort) bool {
+	return slices.ContainsFunc(ports, func(q *HostPort) bool { return q.GetProtocol() == p.GetProtocol() && q.GetPort() == p.GetPort() })
+}
+
+// ChangeHostPorts returns the ports after the removals and then the additions, sorted, each once.
+func ChangeHostPorts(now, remove, add []*HostPort) []*HostPort {
+	kept := slices.DeleteFunc(slices.Clone(now), func(p *HostPort) bool { return hasPort(remove, p) })
+	var out []*HostPort
+	for _, p := range append(kept, add...) {
+		if !hasPort(out, p) {
+			out = append(out, p)
+		}
+	}
+	slices.SortFunc(out, func(a, b *HostPort) int {
+		return cmp.Or(cmp.Compare(a.GetPort(), b.GetPort()), cmp.Compare(a.GetProtocol(), b.GetProtocol()))
+	})
+	return out
 }

@@ -1,0 +1,294 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/guard"
+	"warden/guard/signer"
+)
+
+// founding holds the flags of "zone guard".
+type founding struct {
+	c                 *cli
+	keyOut            string
+	replace           bool
+	owners, deployers signersChange
+	pools             []string
+	forbid            bool
+	ports             []*api.HostPort
+	policy            api.TaskPolicy
+	offline           time.Duration
+	noExec, readAPI   *bool
+}
+
+func zoneGuardCommand(c *cli) *cobra.Command {
+	f := &founding{c: c}
+	cmd := &cobra.Command{
+		Use:   "guard [flags] ZONE",
+		Short: "Make a zone whose nodes run only what its signers have signed",
+		Long: `Make a guarded zone. Its nodes run only what the zone's signers have signed, and no manager can open its secrets. The zone must be new or
+empty. Run the command on your own machine, never on a manager.
+
+The command writes the first entry of the zone's charter to the folder --guard-dir, writes the zone key to --key-out, and prints the pin. Hosts join
+with the pin and the zone key. The context remembers the folder and --sign-key.
+
+Owners sign the rules: the signers, the policy and the zone key. Deployers sign services, secrets, configs and networks. Your own key gets both roles,
+and --owner and --deployer add others. Keep a spare owner's key offline. The policy comes only from the flags, which "wardenctl zone create --help"
+explains. A guarded zone has no exec and no read-only API.
+
+--replace is for lost or stolen keys of owners. It starts a new charter with the zone key, the policy and the lines that the folder has, but with only
+the signers that you name. Each node then needs "wardenctl swarm guard PIN".`,
+		Example: `  wardenctl zone guard --guard-dir ./charters --sign-key ~/.ssh/warden --key-out pci.key pci
+  wardenctl zone guard --key-out pci.key --owner spare.pub --deployer bob.pub --deployer-threshold 2 pci
+  wardenctl zone guard --replace --sign-key ~/.ssh/warden-new --deployer ci.pub pci`,
+		Args:              takes(1, 1),
+		ValidArgsFunction: name(c, api.Kind_KIND_ZONE, noFiles),
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case args[0] == warden.DefaultZone:
+				return usage(cmd, "zone %s cannot be guarded, because hosts join that zone by default", args[0])
+			case !f.replace && (f.keyOut == "" || f.keyOut == "-"):
+				return usage(cmd, "--key-out must name a new file for the zone key")
+			case f.replace && (f.keyOut != "" || f.forbid || len(f.ports)+len(f.pools)+proto.Size(&f.policy) > 0):
+				return usage(cmd, "--replace keeps the zone key, the policy and the address pools; change them afterwards with `wardenctl zone update`")
+			}
+			return cmp.Or(checkGuardable(f.noExec, f.readAPI), api.CheckOfflineLimit(int64(f.offline)))
+		},
+		RunE: c.with(f.run),
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.keyOut, "key-out", "", "write the zone key to the new `FILE`, outside the guard folder")
+	flags.BoolVar(&f.replace, "replace", false, "start a new charter with the same zone key and lines, and with other signers")
+	flags.StringArrayVar(&f.owners.add, "owner", nil, "`FILE` with the public SSH key of another owner (repeatable)")
+	flags.StringArrayVar(&f.deployers.add, "deployer", nil, "`FILE` with the public SSH key of another deployer (repeatable)")
+	f.owners.thresholdFlag(flags, "owner", " (default 1)")
+	f.deployers.thresholdFlag(flags, "deployer", " (default 1)")
+	flags.StringSliceVar(&f.pools, "address-pool", nil, "`PREFIX` in which nodes accept the addresses of tasks (repeatable; default: the cluster's pools, if they are private)")
+	newZoneFlags(flags, &f.forbid, &f.ports, &f.policy)
+	offlineFlag(flags, &f.offline)
+	execFlag(flags, &f.noExec)
+	readAPIFlag(flags, &f.readAPI)
+	flags.MarkHidden("exec")
+	flags.MarkHidden("docker-api")
+	c.yesFlag(cmd, "sign without asking")
+	return cmd
+}
+
+func (f *founding) run(ctx context.Context, d *daemon, args []string) error {
+	c := f.c
+	dir, err := c.guardDir()
+	if err != nil {
+		return err
+	}
+	z, err := signer.OpenZone(dir, args[0])
+	if err != nil {
+		return err
+	}
+	if err := d.needs(ctx, warden.GuardVersion, "zone guard"); err != nil {
+		return err
+	}
+	steps := replacedSteps
+	if f.replace {
+		err = f.restart(ctx, d, z)
+	} else {
+		steps, err = foundedSteps, f.start(ctx, d, z, dir)
+	}
+	if err != nil {
+		return err
+	}
+	c.rememberSigner(ctx, d)
+	if err := pushStored(ctx, d, z, f.replace); err != nil {
+		return err
+	}
+	fmt.Fprintln(c.stdout, z.Charter().Pin())
+	fmt.Fprintf(c.stderr, steps, z.Name(), clean(dir), z.Charter().Pin(), clean(f.keyOut))
+	if f.offline != 0 {
+		_, err = d.control.UpdateZone(ctx, &api.UpdateZoneRequest{Reference: z.Name(), OfflineLimitNs: new(int64(f.offline))})
+	}
+	return err
+}
+
+const foundedSteps = `Zone %[1]s is guarded. Next steps:
+  1. Put %[2]s under version control, and share it with the other signers and CI.
+  2. Copy %[4]s to each fresh host, but never to or through a manager. The file opens all secrets of the zone.
+  3. Get a token with "wardenctl swarm join-token --zone %[1]s worker", and add these flags to "swarm join":
+       --guard %[3]s --guard-key FILE
+  4. Check the hosts with "wardenctl zone verify %[1]s".
+`
+
+const replacedSteps = `Zone %[1]s has a new charter. Each node obeys the old signers until it gets the new pin. Next steps:
+  1. On each node, run: wardenctl swarm guard %[3]s
+  2. Give the new pin to the hosts that join by themselves.
+  3. Commit %[2]s, so that the other signers and CI get the new charter.
+  4. Check the hosts with "wardenctl zone verify %[1]s".
+`
+
+// start writes the zone key, and then the first entry.
+func (f *founding) start(ctx context.Context, d *daemon, z *signer.Zone, dir string) error {
+	if z.Charter().Length() > 0 {
+		return warden.Hint(warden.Errorf(warden.CodeExists, "", "the guard folder already has a charter of zone %s", z.Name()),
+			"upload it with `wardenctl zone push "+z.Name()+"`; if the owners' keys are lost, use --replace")
+	}
+	if err := cmp.Or(checkNewKeyFile(f.keyOut, dir), f.checkUnused(ctx, d, z.Name())); err != nil {
+		return err
+	}
+	keys, err := guard.NewKeys(z.Name())
+	if err != nil {
+		return err
+	}
+	rules := &api.CharterRules{Key: keys.Public(), HostNetworkForbidden: f.forbid, HostPorts: api.ChangeHostPorts(nil, nil, f.ports)}
+	if rules.TaskPolicy, err = f.policy.Normalized(); err != nil {
+		return err
+	}
+	if rules.AddressPools, err = f.addressPools(ctx, d); err != nil {
+		return err
+	}
+	key, err := f.setSigners(ctx, rules)
+	if err != nil {
+		return err
+	}
+	draft := z.Charter().Draft()
+	draft.SetRules(rules)
+	p, err := f.signFirst(ctx, z, draft, key)
+	if err != nil {
+		return err
+	}
+	if err := createKeyFile(f.keyOut, keys); err != nil {
+		return err
+	}
+	return warden.Hint(z.Store(ctx, p), "unless `wardenctl zone charter "+z.Name()+"` shows zone key "+guard.KeyID(rules.Key)+", remove "+f.keyOut+" and start again")
+}
+
+// restart pulls nothing, because a thief of the old keys may have signed the managers' entries.
+func (f *founding) restart(ctx context.Context, d *daemon, z *signer.Zone) error {
+	if _, err := f.c.charterOf(z.Name()); err != nil {
+		return err
+	}
+	rules := api.Clone(z.Charter().Rules())
+	key, err := f.setSigners(ctx, rules)
+	if err != nil {
+		return err
+	}
+	draft, leftOut, err := z.Successor(rules)
+	if err != nil {
+		return err
+	}
+	for _, why := range leftOut {
+		f.c.warn("the new charter leaves out %v", why)
+	}
+	zones, _ := listed(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, z.Name())
+	if len(zones) == 1 && zones[0].GetGuard().GetLength() > z.Charter().Length() {
+		f.c.warn("the managers have entries that the folder lacks, and the new charter undoes them; to keep them, first run `wardenctl zone pull %s`", z.Name())
+	}
+	p, err := f.signFirst(ctx, z, draft, key)
+	if err != nil {
+		return err
+	}
+	return z.Restart(ctx, p)
+}
+
+func (f *founding) signFirst(ctx context.Context, z *signer.Zone, draft *guard.Draft, key *signer.Key) (*api.Proposal, error) {
+	p, err := draft.Propose(time.Now())
+	if err != nil {
+		return nil, err
+	}
+	r, err := guard.New(z.Name()).Review(p)
+	if err != nil {
+		return nil, err
+	}
+	return p, f.c.showAndSign(ctx, z, r, p, key)
+}
+
+// checkUnused finds the common reasons for which managers refuse a first entry, before a file is
+// written.
+func (f *founding) checkUnused(ctx context.Context, d *daemon, name string) error {
+	zones, err := listed(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone)
+	i := slices.IndexFunc(zones, func(z *api.Zone) bool { return z.Name == name })
+	if i < 0 {
+		return err
+	}
+	if zones[i].Guard != nil {
+		return warden.Hint(warden.Errorf(warden.CodeExists, "", "zone %s is already guarded", name), "get the guard folder from a signer, or run `wardenctl zone pull "+name+" --pin PIN`")
+	}
+	for n, err := range d.NodesOf(ctx, name) {
+		return cmp.Or(err, warden.Hint(warden.Errorf(warden.CodeInUse, "guarding zone "+name, "node %s is in the zone", n.GetHostname()),
+			"guard a new or empty zone: managers have already had access to everything in this zone"))
+	}
+	if z := zones[i]; z.TaskPolicy != nil || z.HostNetworkForbidden || len(z.HostPorts) > 0 {
+		f.c.warn("the flags of this command replace the policy that the managers have for zone %s", name)
+	}
+	return nil
+}
+
+// setSigners fills in the owners and the deployers, and returns the user's own key. It never picks
+// an arbitrary key of ssh-agent, since a login key may get forwarded to a manager.
+func (f *founding) setSigners(ctx context.Context, rules *api.CharterRules) (*signer.Key, error) {
+	rules.Owners, rules.Deployers = &api.Signers{Threshold: 1}, &api.Signers{Threshold: 1}
+	if err := cmp.Or(f.owners.apply(rules.Owners, "owner"), f.deployers.apply(rules.Deployers, "deployer")); err != nil {
+		return nil, err
+	}
+	key, err := f.c.namedKey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if key == nil {
+		held, _ := signer.AgentKeys(ctx)
+		i := slices.IndexFunc(held, func(k *signer.Key) bool { return guard.Find(rules.Owners, k.Public) != nil })
+		if i < 0 {
+			return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "a guarded zone needs your SSH key"),
+				"make a key for this purpose alone with `ssh-keygen -t ed25519 -f FILE`, and add --sign-key FILE")
+		}
+		key = held[i]
+	}
+	addSigner(rules.Owners, key.Signer())
+	addSigner(rules.Deployers, key.Signer())
+	return key, nil
+}
+
+// addressPools takes only private ranges from a manager. Nodes route the pools to tasks, so a
+// public range would let a manager divert the calls to outside hosts.
+func (f *founding) addressPools(ctx context.Context, d *daemon) ([]string, error) {
+	cluster, err := d.clusterBasics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(f.pools) > 0 {
+		f.c.warnOfPools(cluster, f.pools)
+		return f.pools, nil
+	}
+	for _, pool := range cluster.GetAddressPools() {
+		if !withinAny(pool, "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16") {
+			return nil, warden.Hint(warden.Errorf(warden.CodeDenied, "", "the managers name the address pool %q, which is not a private range", warden.Clip(pool)),
+				"if you have chosen this pool yourself, name all pools with --address-pool")
+		}
+	}
+	return cluster.GetAddressPools(), nil
+}
+
+// warnOfPools warns of the cluster's pools that the signed pools do not cover.
+func (c *cli) warnOfPools(cluster *api.Cluster, signed []string) {
+	for _, pool := range cluster.GetAddressPools() {
+		if !withinAny(pool, signed...) {
+			c.warn("the charter lacks the cluster's address pool %s, so nodes refuse tasks with such an address; an owner adds a pool with `wardenctl zone update --address-pool-add`", warden.Clip(pool))
+		}
+	}
+}
+
+// withinAny reports whether one of the ranges contains the whole pool. Pure.
+func withinAny(pool string, ranges ...string) bool {
+	inner, err := netip.ParsePrefix(pool)
+	return err == nil && slices.ContainsFunc(ranges, func(text string) bool {
+		outer, err := netip.ParsePrefix(text)
+		return err == nil && outer.Bits() <= inner.Bits() && outer.Contains(inner.Addr())
+	})
+}

@@ -1,0 +1,131 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/guard"
+	"warden/internal/durable"
+)
+
+func zoneRotateKeyCommand(c *cli) *cobra.Command {
+	var fresh string
+	cmd := &cobra.Command{
+		Use:   "rotate-key [flags] FILE",
+		Short: "Add a new key to the key file of a guarded zone",
+		Long: `Add a new zone key to the file that "wardenctl zone guard" wrote, after the theft of a node or of the file. The file keeps the old keys, which
+still open the old secrets. The command needs no cluster, and prints the steps that put the new key into use.
+
+If no copy of the file is left, --new writes a file with only a new key. A node with that file cannot open the old secrets.`,
+		Example:           "  wardenctl zone rotate-key pci.key\n  wardenctl zone rotate-key --new pci pci.key",
+		Args:              takes(1, 1),
+		ValidArgsFunction: fileNames,
+		RunE: func(_ *cobra.Command, args []string) (err error) {
+			var keys *guard.Keys
+			if fresh == "" {
+				keys, err = rotateKeyFile(args[0])
+			} else {
+				keys, err = c.freshKeyFile(args[0], fresh)
+			}
+			if err != nil {
+				return err
+			}
+			fmt.Fprintln(c.stdout, guard.KeyID(keys.Public()))
+			fmt.Fprintf(c.stderr, rotatedSteps, keys.Zone(), clean(args[0]))
+			return nil
+		},
+	}
+	cmd.Flags().StringVar(&fresh, "new", "", "write a new file for `ZONE`, whose key file is lost")
+	return cmd
+}
+
+const rotatedSteps = `%[2]s has a new key, which zone %[1]s does not use yet. Next steps:
+  1. Copy the file to each node, but never through a manager, and run there: wardenctl swarm guard --key FILE
+  2. Sign the new key as an owner, and commit the guard folder: wardenctl zone update --key %[2]s %[1]s
+  3. Check that all nodes have the key and the entry: wardenctl zone verify %[1]s
+  4. Give each secret a new value: wardenctl secret rotate NAME FILE
+  5. Remove the old versions: wardenctl zone tidy %[1]s
+"wardenctl zone charter %[1]s" marks the secrets that are still sealed to an old key.
+`
+
+func readKeyFile(path string) (*guard.Keys, error) {
+	data, err := readFile("reading the zone key", path, guard.KeyFileMax)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(data)
+	keys, err := guard.ParseKeys(data)
+	return keys, warden.Wrap("reading the zone key from "+path, err)
+}
+
+func rotateKeyFile(path string) (*guard.Keys, error) {
+	keys, err := readKeyFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if keys, err = keys.Rotated(); err != nil {
+		return nil, err
+	}
+	data := keys.Encode()
+	defer clear(data)
+	return keys, durable.WriteFile(realPath(path), data, 0o600)
+}
+
+func (c *cli) freshKeyFile(path, zone string) (*guard.Keys, error) {
+	dir, _, err := c.signerPaths()
+	if err := cmp.Or(err, warden.CheckName("zone", zone), checkNewKeyFile(path, dir)); err != nil {
+		return nil, err
+	}
+	keys, err := guard.NewKeys(zone)
+	if err != nil {
+		return nil, err
+	}
+	return keys, createKeyFile(path, keys)
+}
+
+// checkNewKeyFile refuses a file that exists, or that lies in the guard folder dir.
+func checkNewKeyFile(path, dir string) error {
+	const op = "writing the zone key"
+	if _, err := os.Lstat(path); err == nil {
+		return warden.Hint(warden.Errorf(warden.CodeExists, op, "%s exists", path), "name a new file; wardenctl never overwrites a key")
+	}
+	// Some file systems ignore the case of letters.
+	below, err := filepath.Rel(strings.ToLower(realPath(dir)), strings.ToLower(realPath(path)))
+	if dir != "" && err == nil && filepath.IsLocal(below) {
+		return warden.Hint(warden.Errorf(warden.CodeUsage, op, "%s is inside the guard folder, which signers share", path), "name a file outside the folder and outside version control")
+	}
+	return nil
+}
+
+// realPath resolves the links in the part of a path that exists.
+func realPath(path string) string {
+	path = absolutePath(path)
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		return real
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(realPath(parent), filepath.Base(path))
+	}
+	return path
+}
+
+func createKeyFile(path string, keys *guard.Keys) error {
+	const op = "writing the zone key"
+	file, err := durable.CreatePrivate(path)
+	if err != nil {
+		return warden.Recode(warden.CodeInvalid, op, err)
+	}
+	data := keys.Encode()
+	defer clear(data)
+	_, err = file.Write(data)
+	if err = cmp.Or(err, file.Sync(), file.Close(), durable.SyncDir(filepath.Dir(path))); err != nil {
+		os.Remove(path)
+	}
+	return warden.Recode(warden.CodeInternal, op, err)
+}

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/guard"
+	"warden/guard/signer"
+)
+
+func zoneSignCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "sign [flags] FILE",
+		Short: "Read and sign a change that somebody has proposed for a guarded zone",
+		Long: `Show the change that --propose has written to FILE, and sign it. If more signatures are needed, yours is added to FILE, which you hand to the next
+signer. The last signer's command stores the entry in the guard folder and carries the change out. It does not wait for tasks.
+
+Without a terminal and without --yes, the command only shows the change. If another entry comes first, the change must be proposed again.`,
+		Example:           "  wardenctl service update --image nginx:1.29 --propose web.change web\n  wardenctl zone sign web.change",
+		Args:              takes(1, 1),
+		ValidArgsFunction: fileNames,
+		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
+			p, err := readProposal(args[0])
+			if err != nil {
+				return err
+			}
+			z, r, err := c.reviewProposal(ctx, d, p)
+			if err != nil {
+				return err
+			}
+			rest, err := c.cosign(ctx, z, r, p)
+			if err != nil {
+				return err
+			}
+			if !rest.Complete() {
+				return c.saveProposal(args[0], p, rest)
+			}
+			if err := z.Store(ctx, p); err != nil {
+				return err
+			}
+			if err := pushStored(ctx, d, z, false); err != nil {
+				return err
+			}
+			return c.carryOut(ctx, d, z, r)
+		}),
+	}
+	c.yesFlag(cmd, "sign without asking")
+	return cmd
+}
+
+// reviewProposal checks a proposal against the newest charter of its zone.
+func (c *cli) reviewProposal(ctx context.Context, d *daemon, p *api.Proposal) (*signer.Zone, *guard.Review, error) {
+	entry := &api.CharterEntry{}
+	if proto.Unmarshal(p.Entry.Body, entry) != nil {
+		return nil, nil, warden.Errorf(warden.CodeInvalid, "reading the proposal", "the entry is malformed")
+	}
+	z, err := c.charterOf(entry.Zone)
+	if err == nil {
+		err = z.Pull(ctx, d.control)
+	}
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case z.Charter().Contains(guard.Sum(p.Entry.Body)):
+		return nil, nil, warden.Hint(warden.Errorf(warden.CodeExists, "", "the proposal is already entry %d of zone %s", entry.Number, z.Name()),
+			"if the cluster lacks the change, run `wardenctl zone push "+z.Name()+"`")
+	case z.Outdates(p):
+		return nil, nil, warden.Hint(warden.Errorf(warden.CodeConflict, "", "the proposal is outdated, because another change has become entry %d of zone %s", entry.Number, z.Name()),
+			"ask the proposer to repeat the command with --propose")
+	}
+	r, err := z.Charter().Review(p)
+	if warden.CodeOf(err) == warden.CodeConflict {
+		err = warden.Hint(err, "the proposer has entries that you lack: update the guard folder from version control")
+	}
+	return z, r, err
+}
+
+// cosign shows a proposal, also to a user who cannot sign it, and adds the user's signature. It
+// returns the signatures that are still missing.
+func (c *cli) cosign(ctx context.Context, z *signer.Zone, r *guard.Review, p *api.Proposal) (guard.Tally, error) {
+	err := c.needsAnswer()
+	if err == nil && !r.Tally.Complete() {
+		var key *signer.Key
+		if key, err = c.keyFor(ctx, r); err == nil {
+			return tallyWith(r, key), c.showAndSign(ctx, z, r, p, key)
+		}
+	}
+	defer c.signing.deadline.pause()()
+	if fmt.Fprint(c.stderr, z.Show(r)); err != nil {
+		return r.Tally, err
+	}
+	return r.Tally, c.confirm(ctx, "The entry has all its signatures. Carry it out?")
+}

@@ -1,0 +1,119 @@
+package signer
+
+import (
+	"cmp"
+	"context"
+
+	"warden/api"
+	"warden/guard"
+)
+
+// Usage is what the managers say about the services of a zone, and about their tasks that have not
+// ended.
+type Usage struct {
+	Services []*api.Service
+	Tasks    []*api.Task
+}
+
+// ReadUsage asks the managers what runs in the zone.
+func (z *Zone) ReadUsage(ctx context.Context, control api.ControlClient) (u Usage, err error) {
+	services, err := servicesOf(ctx, control, z.Name())
+	if err != nil || len(services) == 0 {
+		return u, err
+	}
+	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Whole: true}
+	for _, s := range services {
+		u.Services, tasks.Services = append(u.Services, s), append(tasks.Services, s.Id)
+	}
+	err = browse(ctx, control, tasks, func(o *api.Object) {
+		if t := o.GetTask(); !t.GetStatus().GetState().Ended() {
+			u.Tasks = append(u.Tasks, t)
+		}
+	})
+	return u, err
+}
+
+// Stay says why a line remains in the charter.
+type Stay struct {
+	Line, Why string
+	// Claimed is true if the reason is only a manager's word.
+	Claimed bool
+}
+
+// Tidy drafts the removal of the unused orders and versions. Whatever the usage says, the newest
+// order of each service, the versions that it pins, and each newest version stay. Pure.
+func Tidy(c *guard.Charter, u Usage) (d *guard.Draft, stays []Stay) {
+	k := keeper{c, map[*guard.Order]Stay{}, map[*api.ValueLine]Stay{}}
+	for _, v := range c.Values() {
+		k.values[c.Value(v.Config, v.Name, 0)] = Stay{Why: "the newest version"}
+	}
+	for _, service := range c.Services() {
+		o := newest(c, service)
+		k.orders[o] = Stay{Why: "the newest order"}
+		k.keep(o, o.Spec.GetTask(), Stay{Why: "pinned by service " + service})
+		if o.Spec == nil {
+			for _, v := range c.Values() {
+				k.values[v] = cmp.Or(k.values[v], Stay{Why: "perhaps pinned by service " + service + ", whose spec cannot be read"})
+			}
+		}
+	}
+	for _, t := range u.Tasks {
+		if signed, orders, err := c.Match(t.GetServiceName(), t.GetSpec()); err == nil {
+			k.keep(orders[0], signed, Stay{Why: "used by a task of service " + t.ServiceName, Claimed: true})
+		}
+	}
+	for _, s := range u.Services {
+		k.keepService(s.Spec, "used by service ")
+		if s.UpdateStatus.GetState() == api.UpdateState_UPDATE_UPDATING || s.UpdateStatus.GetState().Paused() {
+			k.keepService(rollbackOf(s), "needed to roll back the unfinished update of service ")
+		}
+	}
+	d = c.Draft()
+	for _, o := range c.AllOrders() {
+		if stay, kept := k.orders[o]; kept {
+			stays = append(stays, Stay{orderName(o.Line()), stay.Why, stay.Claimed})
+		} else {
+			d.RemoveOrder(o)
+		}
+	}
+	for _, v := range c.Values() {
+		if stay, kept := k.values[v]; kept {
+			stays = append(stays, Stay{ValueName(v), stay.Why, stay.Claimed})
+		} else {
+			d.RemoveValue(v)
+		}
+	}
+	return d, stays
+}
+
+// rollbackOf returns the spec of a service after a rollback, with its versions pinned, or nil.
+func rollbackOf(s *api.Service) *api.ServiceSpec {
+	spec := api.Clone(s.Previous.GetSpec())
+	for i, r := range spec.GetTask().Files() {
+		if was := s.Previous.SecretVersions; i < len(was) && !r.InPlace() {
+			r.Version = was[i]
+		}
+	}
+	return spec
+}
+
+// keeper has the first reason for each line that stays.
+type keeper struct {
+	charter *guard.Charter
+	orders  map[*guard.Order]Stay
+	values  map[*api.ValueLine]Stay
+}
+
+func (k keeper) keep(o *guard.Order, t *api.TaskSpec, why Stay) {
+	k.orders[o] = cmp.Or(k.orders[o], why)
+	for i, r := range t.Files() {
+		v := k.charter.Value(i >= len(t.Secrets), r.SecretName, r.Version)
+		k.values[v] = cmp.Or(k.values[v], why)
+	}
+}
+
+func (k keeper) keepService(spec *api.ServiceSpec, why string) {
+	if o, err := k.charter.MatchService(spec); err == nil {
+		k.keep(o, spec.Task, Stay{Why: why + o.Service, Claimed: true})
+	}
+}

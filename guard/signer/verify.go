@@ -1,0 +1,187 @@
+package signer
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/guard"
+)
+
+// State says how a host's chain compares with the folder's chain, or why that is unknown.
+type State string
+
+// The states of a host.
+const (
+	Current     State = "current"
+	Behind      State = "behind"
+	Ahead       State = "ahead"
+	OtherBranch State = "other branch"
+	NoAnswer    State = "no answer" // the managers name the host, but bring no statement
+	Unsigned    State = "unsigned"  // the statement is not fresh, or lacks the zone key's signature
+	Missing     State = "missing"   // only the caller's list names the host
+)
+
+// answersMax bounds the answers that a manager can make Verify keep.
+const answersMax = 100_000
+
+// Verdict is the result of Verify for one host. Its texts may have control characters.
+type Verdict struct {
+	Host  string
+	State State
+	// Statement is nil unless it is verified. Without it, Host is not the node's own word.
+	Statement *api.NodeStatement
+	// Running names the orders and versions of the host's tasks.
+	Running  []string
+	Problems []string
+}
+
+// Well reports whether the host has the newest entry, and runs only the newest orders and versions.
+func (v *Verdict) Well() bool { return v.State == Current && len(v.Problems) == 0 }
+
+// Verify asks the zone's nodes for fresh statements, and returns verdicts, sorted by host. Managers
+// can leave a node out, which only the caller's own list of hosts reveals. The list may be empty.
+func (z *Zone) Verify(ctx context.Context, control api.ControlClient, hosts []string) ([]*Verdict, error) {
+	nonce := make([]byte, guard.NonceBytes)
+	rand.Read(nonce)
+	stream, err := control.VerifyZone(ctx, &api.VerifyZoneRequest{Zone: z.Name(), Nonce: nonce})
+	if err != nil {
+		return nil, err
+	}
+	var verdicts []*Verdict
+	for range answersMax {
+		reply, err := stream.Recv()
+		if err == io.EOF {
+			return compareHosts(verdicts, hosts), nil
+		} else if err != nil {
+			return nil, err
+		}
+		verdicts = append(verdicts, judge(z.charter, nonce, reply))
+	}
+	return nil, warden.Errorf(warden.CodeTooLarge, "verifying zone "+z.Name(), "the managers have sent %d answers", answersMax)
+}
+
+func judge(c *guard.Charter, nonce []byte, reply *api.VerifyZoneReply) *Verdict {
+	claimed := warden.Clip(reply.Hostname)
+	if reply.Statement == nil {
+		return &Verdict{Host: claimed, State: NoAnswer, Problems: []string{fmt.Sprintf("the managers say %.200q", reply.Error)}}
+	}
+	s, err := c.Statement(reply.Statement, nonce)
+	if err != nil {
+		return &Verdict{Host: claimed, State: Unsigned, Problems: []string{err.Error()}}
+	}
+	v := &Verdict{Host: s.Hostname, State: Current, Statement: s}
+	switch length := s.Report.GetLength(); {
+	case length > c.Length():
+		v.State = Ahead
+	case c.PinAt(length) != guard.HashOf(s.Report.GetPin()):
+		v.State = OtherBranch
+	case length < c.Length():
+		v.State = Behind
+	}
+	if trouble := s.Report.GetTrouble(); trouble != "" {
+		v.Problems = append(v.Problems, "starts no task: "+trouble)
+	}
+	counts, outdated := map[string]int{}, false
+	for _, t := range s.Tasks {
+		text, current := describeTask(c, t)
+		counts[text]++
+		outdated = outdated || !current
+	}
+	for _, text := range slices.Sorted(maps.Keys(counts)) {
+		if n := counts[text]; n > 1 {
+			text = fmt.Sprintf("%d x %s", n, text)
+		}
+		v.Running = append(v.Running, text)
+	}
+	if outdated {
+		v.Problems = append(v.Problems, "runs outdated tasks")
+	}
+	return v
+}
+
+// describeTask also reports whether the task has the newest order, and the versions that it names.
+func describeTask(c *guard.Charter, t *api.StatedTask) (text string, current bool) {
+	current = true
+	mark := func(listed, newest bool) string {
+		switch current = current && listed && newest; {
+		case !listed:
+			return " (not listed)"
+		case !newest:
+			return " (not the newest)"
+		}
+		return ""
+	}
+	service, h := t.Order.GetService(), guard.HashOf(t.Order.GetHash())
+	o := c.Order(h)
+	text = service + "@" + h.Short() + mark(o != nil, o == newest(c, service))
+	var values []string
+	for _, v := range t.Values {
+		line, name := c.Value(v.Config, v.Name, v.Version), fmt.Sprintf("%s@%d", v.Name, v.Version)
+		if line != nil && pins(o, v) {
+			values = append(values, name+" (pinned)")
+		} else {
+			values = append(values, name+mark(line != nil, line == c.Value(v.Config, v.Name, 0)))
+		}
+	}
+	if len(values) > 0 {
+		text += " [" + strings.Join(values, " ") + "]"
+	}
+	return text, current
+}
+
+// pins reports whether the order, which may be nil, asks for exactly this version.
+func pins(o *guard.Order, v *api.ValueLine) bool {
+	if o == nil {
+		return false
+	}
+	files := o.Spec.GetTask().GetSecrets()
+	if v.Config {
+		files = o.Spec.GetTask().GetConfigs()
+	}
+	return slices.ContainsFunc(files, func(r *api.SecretReference) bool { return r.SecretName == v.Name && r.Version == v.Version })
+}
+
+// compareHosts marks duplicates, with which a manager could cover for a hidden node, and compares
+// the verdicts with the caller's list.
+func compareHosts(verdicts []*Verdict, hosts []string) []*Verdict {
+	answers, expected := map[string]int{}, map[string]bool{}
+	for _, v := range verdicts {
+		answers[strings.ToLower(v.Host)]++
+	}
+	for _, host := range hosts {
+		name := strings.ToLower(host)
+		if answers[name] == 0 && !expected[name] {
+			verdicts = append(verdicts, &Verdict{Host: host, State: Missing, Problems: []string{"the managers do not name this host"}})
+		}
+		expected[name] = true
+	}
+	for _, v := range verdicts {
+		name := strings.ToLower(v.Host)
+		if answers[name] > 1 {
+			v.Problems = append(v.Problems, "duplicate host name")
+		}
+		if len(hosts) > 0 && !expected[name] {
+			v.Problems = append(v.Problems, "not in your list of hosts")
+		}
+	}
+	slices.SortStableFunc(verdicts, func(a, b *Verdict) int { return cmp.Compare(a.Host, b.Host) })
+	return verdicts
+}
+
+// ParseHosts reads names that commas or white space separate. A # starts a comment.
+func ParseHosts(data []byte) (hosts []string) {
+	separators := strings.NewReplacer(",", " ", ";", " ", `"`, " ")
+	for _, line := range textLines(data) {
+		line, _, _ = strings.Cut(line, "#")
+		hosts = append(hosts, strings.Fields(separators.Replace(line))...)
+	}
+	return hosts
+}
