@@ -16,3 +16,9 @@ const (
 func (a *Agent) Assign(stream grpc.BidiStreamingServer[api.AssignmentSet, api.AssignmentAck]) error {
 	return newSession(a, "manager").Assign(stream)
 }
+
+// GuardedCalls lists the calls that a guarded node answers.
+var GuardedCalls = guardedCalls
+
+// Vet returns the record that a guarded node builds for a new task.
+func (a *Agent) Vet(claimed *api.Task) (*api.Task, error) { return a.vet(claimed, a.cfg.Describe()) }

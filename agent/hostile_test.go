@@ -27,7 +27,7 @@ var self = strings.Repeat("n", warden.IDLength)
 // session on clients.
 type host struct {
 	*agent.Agent
-	t       *testing.T
+	t       testing.TB
 	exec    *fakeExecutor
 	clients chan api.SessionClient
 	pruned  atomic.Bool // whether the agent has removed all images
@@ -46,7 +46,7 @@ func (h *host) dialled() []time.Time {
 	return slices.Clone(h.dials)
 }
 
-func newHost(t *testing.T) *host {
+func newHost(t testing.TB) *host {
 	h := &host{t: t, exec: newFakeExecutor(), clients: make(chan api.SessionClient, 100)}
 	h.Agent = agent.New(agent.Config{
 		NodeID: self, Zone: func() string { return "default" }, Executor: withImages{h.exec, &h.pruned}, Logger: slog.New(slog.DiscardHandler),

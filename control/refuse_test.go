@@ -305,6 +305,8 @@ func TestRefusals(t *testing.T) {
 		{method: "Images", req: &api.NodeImagesRequest{Reference: "nobody"}, code: warden.CodeNotFound, text: "nobody"},
 		{method: "RotateIdentity", req: &api.RotateIdentityRequest{OverlapNs: new(int64(warden.IdentityOverlapMax) + 1)}, code: warden.CodeInvalid, text: "90 days"},
 		{method: "RotateIdentity", req: &api.RotateIdentityRequest{OverlapNs: new(int64(1)), Compromised: true}, code: warden.CodeInvalid, text: "without an overlap"},
+		{method: "PushCharter", req: &api.PushCharterRequest{Zone: "a/b"}, code: warden.CodeInvalid, text: "a/b"},
+		{method: "ReadCharter", req: &api.ReadCharterRequest{Zone: "default"}, code: warden.CodeNotFound, text: "no guarded zone"},
 		{method: "IssueIdentity", req: &api.IssueIdentityRequest{Name: "a/b"}, code: warden.CodeInvalid, text: "a/b"},
 		{method: "UpdateCluster", req: &api.UpdateClusterRequest{TrustDomain: "Example.org"}, code: warden.CodeInvalid, text: "lower case"},
 		{method: "UpdateCluster", req: &api.UpdateClusterRequest{IdentityTtlNs: int64(warden.IdentityTTLMin) - 1}, code: warden.CodeInvalid, text: "SVID lifetime"},

@@ -38,6 +38,11 @@ var wholeViews = map[string]string{
 	"visibleStates":   "says whether a manager is reachable",
 	"askRegistry":     "uses the login that the zone's nodes get, and returns only a digest",
 	"loginZones":      "says that the registry's one login is taken",
+	"of":              "reads the charter of a zone in which the caller may deploy",
+	"readCharter":     "reads the charter of a zone in which the caller may deploy",
+	"pushCharter":     "reads the charter of a zone in which the caller may deploy",
+	"firstGuarded":    "looks at zones that a visible record or an allowed change names",
+	"checkGuards":     "compares an allowed change with the records that it replaces",
 	"createVolume":    "says that the name is taken",
 	"removeVolume":    "finishes a removal that the caller was allowed to begin",
 	"keepVolume":      "finishes a removal that the caller was allowed to begin",
@@ -131,7 +136,7 @@ func TestWhatEachRoleSees(t *testing.T) {
 				t.Errorf("%s learns too little about the manager: %v\n%v", grants, status, who)
 			}
 			var counts []string
-			for kind := api.Kind(1); int(kind) < len(api.Kind_name); kind++ {
+			for kind := api.Kind(1); kind < api.Kind_KIND_CHARTER_ITEM; kind++ {
 				counts = append(counts, fmt.Sprintf("%s:%d", store.Noun(kind), len(w.listed(t, kind))))
 			}
 			if got := strings.Join(counts, " "); got != want {
@@ -281,7 +286,7 @@ func TestSensitiveReadsAreRecorded(t *testing.T) {
 			return lines
 		}
 		for _, actor := range []*api.Actor{w.alice, root} {
-			for kind := api.Kind(1); int(kind) < len(api.Kind_name); kind++ {
+			for kind := api.Kind(1); kind < api.Kind_KIND_CHARTER_ITEM; kind++ {
 				w.must(t, actor, "List", &api.ListRequest{Kind: kind})
 			}
 			w.must(t, actor, "List", &api.ListRequest{Kind: api.Kind_KIND_CONFIG, References: []string{"a-conf"}})

@@ -50,6 +50,7 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 			{"Engine", Object{{"EngineVersion", d.GetVersion()}, {"Labels", labelsOf(d.GetEngineLabels())}}},
 			{"Executor", d.GetExecutor()},
 			{"SecretMounts", d.GetSecretMounts()},
+			{"Guard", nodeGuard(d.GetGuard())},
 			{"Advertise", d.GetAdvertise()},
 			{"Abilities", abilityViews(d.GetAbilities())},
 			{"ApplyVersion", d.GetApplyVersion()},
@@ -126,4 +127,12 @@ func certificateView(n *api.Node) Object {
 		{"Unexpired", issued},
 		{"RenewalApproved", Stamp(n.GetApprovedNs())},
 	}
+}
+
+// nodeGuard shows what a guarded node has reported, or nil for another node.
+func nodeGuard(r *api.GuardReport) Object {
+	if r == nil {
+		return nil
+	}
+	return Object{{"Trouble", r.GetTrouble()}, {"LastRefusal", r.GetRefusal()}, {"RefusedAt", Stamp(r.GetRefusedNs())}}
 }

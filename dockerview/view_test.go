@@ -43,6 +43,8 @@ func TestInspectShowsNothingSecret(t *testing.T) {
 	} {
 		marks := map[string]string{}
 		fill(c.message.ProtoReflect(), "", marks)
+		// only a signed statement has the length
+		delete(marks, "description.guard.length")
 		// the number of replicas tells it
 		delete(marks, "nodes")
 		// the versions that tasks had are shown in their place

@@ -83,6 +83,8 @@ func init() {
 		{1, "IdentityStatus", func(*controlled) proto.Message { return &api.IdentityStatusRequest{} }, nil, always},
 		{1, "RotateIdentity", rotateIdentity, checkRotateIdentity, never},
 		{2, "IssueIdentity", issueIdentity, checkIssueIdentity, never},
+		{2, "PushCharter", pushCharter, checkPushCharter, never},
+		{1, "ReadCharter", readCharter, nil, always},
 		{2, "UpdateZone", updateZone, nil, never},
 		{3, "CreateNetwork", createNetwork, checkCreateNetwork, never},
 		{2, "RemoveNetwork", reference(api.Kind_KIND_NETWORK), checkRemoved(api.Kind_KIND_NETWORK), mayRemoveNetwork},

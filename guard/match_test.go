@@ -84,6 +84,7 @@ func TestAnOrderLeavesNothingToManagers(t *testing.T) {
 		"a numbered port":        {port(80), ""},
 		"a port without number":  {port(0), warden.CodeInvalid},
 		"a port in another zone": {port(80, "edge"), warden.CodeInvalid},
+		"the node's ID":          {func(s *api.ServiceSpec) { s.Task.Templates, s.Task.Env = true, []string{"A={{ .Node.ID }}"} }, warden.CodeInvalid},
 		"a tag":                  {func(s *api.ServiceSpec) { s.Task.Image = "nginx:1" }, warden.CodeInvalid},
 		"another zone":           {func(s *api.ServiceSpec) { s.Task.Zone = "edge" }, warden.CodeInvalid},
 		"an unknown field":       {func(s *api.ServiceSpec) { s.Task.Secrets[0].ProtoReflect().SetUnknown(unknownField) }, warden.CodeUnsupported},

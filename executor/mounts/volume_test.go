@@ -281,3 +281,24 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("a volume that was not made left %v, %v", left, err)
 	}
 }
+
+// On a guarded node, a slot that a manager chooses cannot spell the volume of another service.
+func TestDataOfAnotherService(t *testing.T) {
+	needsRoot(t)
+	for _, c := range []struct {
+		user                            string
+		makerLiteral, userLiteral, want bool
+	}{{"db", false, false, true}, {"web", true, true, true}, {"web", true, false, false}, {"web", false, true, false}} {
+		node := mounts.Node{Volumes: filepath.Join(t.TempDir(), "volumes")}
+		m := taskspec.Mount{Type: taskspec.MountVolume, Source: "data-2", Target: "/data", Service: "db", Literal: c.makerLiteral}
+		open(t, node, m).Close()
+		m.Service, m.Literal = c.user, c.userLiteral
+		opened, err := node.Open(t.Context(), []taskspec.Mount{m}, "")
+		if err == nil {
+			opened.Close()
+		}
+		if (err == nil) != c.want {
+			t.Errorf("Open(%+v) = %v", c, err)
+		}
+	}
+}

@@ -152,7 +152,7 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 	case *api.Operation_Put:
 		kind, r := Unwrap(of.Put.GetObject())
 		switch {
-		case r == nil || kind == api.Kind_KIND_TASK:
+		case r == nil || kind == api.Kind_KIND_TASK || kind == api.Kind_KIND_CHARTER_ITEM:
 		case of.Put.GetExpect() == 0:
 			return Key{kind, r.GetId()}, plainActions[kind]["create"]
 		default:

@@ -25,7 +25,7 @@ var (
 		next_key_hash leaf issued network was_manager approved_ns`)
 	containerParts = partsOf(&api.Container{}, `confinement read_only user groups capability_add capability_drop hostname workdir entrypoint tty
 		stop_signal sysctls ulimits dns_servers dns_searches dns_options hosts init no_new_privileges stdin report_exposed`)
-	secretParts  = partsOf(&api.Secret{}, `labels zones current_version login template_driver recipe`)
+	secretParts  = partsOf(&api.Secret{}, `labels zones current_version login template_driver recipe guarded`)
 	versionParts = partsOf(&api.SecretVersion{}, `ciphertext wrapped_key keyset_generation`)
 	networkParts = partsOf(&api.Network{}, `labels zones`)
 	volumeParts  = partsOf(&api.Volume{}, `labels service_name slot zone removing`)
@@ -64,6 +64,7 @@ func (list parts) changed(names []string, old, next proto.Message) []string {
 var partVersions = map[string]uint32{
 	"trust_domain": warden.IdentityVersion, "identity_ttl": warden.IdentityVersion, "workload_ca": warden.IdentityVersion,
 	"recipe":        warden.GenerateVersion,
+	"guarded":       warden.GuardVersion,
 	"auto_unlock":   warden.AutoUnlockVersion,
 	"docker_fields": warden.DockerFieldsVersion, "no_new_privileges": warden.NoNewPrivilegesVersion,
 	"api_ca_cert": warden.DockerTLSVersion, "sealed_api_ca_key": warden.DockerTLSVersion,

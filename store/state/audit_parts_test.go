@@ -92,7 +92,7 @@ unspecified,unspecified,rollback_started,,4,
 unspecified,unspecified,rollback_paused,,5,
 unspecified,unspecified,rollback_completed,,6,
 unspecified,unspecified,unspecified,,7,
-cluster,node,tombstone,zone,token,service,task,secret,secret version,exposure,network,address block,config,config version,volume,operator,`
+cluster,node,tombstone,zone,token,service,task,secret,secret version,exposure,network,address block,config,config version,volume,operator,charter item,`
 	if got.String() != want {
 		t.Errorf("the words are\n%s\nwant\n%s", &got, want)
 	}

@@ -208,7 +208,7 @@ var publicFields = strings.Fields(`AddressBlock.id AuditKey.verifier BackupRecip
 	SecretReference.secret_name SecretVersion.id SecretVersion.secret_id ServiceSpec.name Service.id TaskPolicy.bind_mounts TaskPolicy.capability_add
 	TaskIdentity.dns_names TaskPolicy.identity_dns
 	TaskPolicy.capability_drop TaskPolicy.images TaskSpec.image TaskSpec.zone Token.cidr Token.hostname Token.id Token.operator_id Token.zone
-	Tombstone.hostname Tombstone.id Tombstone.zone Volume.id Volume.name Volume.node_id Volume.service_name Volume.zone Zone.id Zone.name
+	Tombstone.hostname Tombstone.id Tombstone.zone Volume.id Volume.name Volume.node_id Volume.service_name Volume.zone Zone.id Zone.name ZoneGuard.pin
 	Cluster.trust_domain IdentityRotation.reason`)
 
 // plantCanaries sets every text and byte string in m to the name of its field in angle brackets,

@@ -1,0 +1,215 @@
+package agent_test
+
+import (
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/agent"
+	"warden/api"
+	"warden/executor"
+	"warden/guard"
+	"warden/guard/ledger"
+	"warden/test/guardtest"
+)
+
+// guarded is a guarded agent for which the test plays both the signer and the manager.
+type guarded struct {
+	*host
+	*guardtest.Zone
+	executor executor.Executor
+	dir      string // of the ledger; empty for an agent that is not guarded
+	stop     func() error
+
+	client   api.SessionClient
+	sets     api.Session_AssignClient
+	reports  api.Session_WatchClient
+	sequence uint64
+	states   map[string]*api.TaskStatus
+}
+
+func newGuarded(t testing.TB) *guarded {
+	g := &guarded{host: newHost(t), Zone: guardtest.New(t, "pci"), dir: filepath.Join(t.TempDir(), "guard")}
+	g.executor = g.exec
+	g.restart()
+	return g
+}
+
+func (g *guarded) must(err error) {
+	g.host.t.Helper()
+	if err != nil {
+		g.host.t.Fatal(err)
+	}
+}
+
+// restart replaces the agent as a restart of the daemon does, and opens a session.
+func (g *guarded) restart() {
+	if g.stop != nil {
+		g.stop()
+	}
+	cfg := agent.Config{NodeID: self, Zone: g.Keys.Zone, Executor: g.executor, Logger: slog.New(slog.DiscardHandler), Dial: g.dial,
+		Describe: func() *api.NodeDescription { return &api.NodeDescription{Hostname: "own"} }}
+	if g.dir != "" {
+		cfg.Guard = ledger.Open(g.dir, g.Charter.PinAt(1), g.Keys)
+	}
+	g.Agent = agent.New(cfg)
+	g.stop, g.sequence, g.states = g.start(), 0, map[string]*api.TaskStatus{}
+	g.client = <-g.clients
+	var err error
+	g.sets, err = g.client.Assign(g.host.t.Context(), grpc.WaitForReady(true))
+	g.must(err)
+	g.reports, err = g.client.Watch(g.host.t.Context())
+	g.must(err)
+}
+
+// sendCharter sends what the signer has signed.
+func (g *guarded) sendCharter() {
+	has, err := g.client.Charter(g.host.t.Context(), &api.CharterPart{})
+	g.must(err)
+	_, err = g.client.Charter(g.host.t.Context(), g.Part(has.Length))
+	g.must(err)
+}
+
+func (g *guarded) send(set *api.AssignmentSet) error {
+	g.sequence++
+	set.Sequence, set.Complete, set.Zone = g.sequence, g.sequence == 1, "pci"
+	g.must(g.reports.Send(&api.WatchRequest{TimeNs: 1}))
+	return push(g.sets, set)
+}
+
+// await returns the first status of the task that holds.
+func (g *guarded) await(task *api.Task, holds func(*api.TaskStatus) bool) *api.TaskStatus {
+	for !holds(g.states[task.Id]) {
+		reply, err := g.reports.Recv() // The agent ends a silent session.
+		g.must(err)
+		for _, r := range reply.Reports {
+			g.states[r.TaskId] = r.Status
+		}
+	}
+	return g.states[task.Id]
+}
+
+func began(s *api.TaskStatus) bool { return s.GetState() >= api.TaskState_TASK_RUNNING }
+func ended(s *api.TaskStatus) bool { return s.GetState().Ended() }
+
+// want sends a task. The task must run if refusal is empty, and be rejected with that text if not.
+func (g *guarded) want(task *api.Task, refusal string, values ...*api.SecretMaterial) {
+	g.host.t.Helper()
+	g.must(g.send(&api.AssignmentSet{PutTasks: []*api.Task{task}, PutSecrets: values}))
+	if s := g.await(task, began); (s.State == api.TaskState_TASK_RUNNING) != (refusal == "") || !strings.Contains(s.Error, refusal) {
+		g.host.t.Fatalf("the task has the status %v, want the refusal %q", s, refusal)
+	}
+}
+
+func (g *guarded) statement() *api.NodeStatement {
+	nonce := make([]byte, guard.NonceBytes)
+	signed, err := g.client.Attest(g.host.t.Context(), &api.AttestRequest{Nonce: nonce})
+	g.must(err)
+	s, err := g.Charter.Statement(signed, nonce)
+	g.must(err)
+	return s
+}
+
+// withSecret signs a secret and a service that gets new versions of the secret in place.
+func (g *guarded) withSecret(name string, command ...string) (*api.ServiceSpec, *api.SecretMaterial) {
+	value := &api.SecretMaterial{SecretId: warden.NewID(), Version: 1, Data: g.Value(&api.ValueLine{Name: name}, "of "+name)}
+	spec := g.Spec(name, command...)
+	spec.Task.Secrets = []*api.SecretReference{{SecretId: value.SecretId, SecretName: name, Target: "key", Mode: 0o400, OnChange: api.OnChange_ON_CHANGE_NONE}}
+	g.Order(spec)
+	return spec, value
+}
+
+func taskOf(spec *api.ServiceSpec) *api.Task {
+	return &api.Task{Id: warden.NewID(), NodeId: self, ServiceName: spec.Name, Slot: 1, DesiredState: api.TaskState_TASK_RUNNING,
+		Spec: api.Clone(api.Resolve(spec.Task, func(string) uint64 { return 1 }))}
+}
+
+func TestATaskRunsOnlyWhileItsOrderIsListed(t *testing.T) {
+	g := newGuarded(t)
+	spec := g.Spec("web", "true")
+	order, task := g.Order(spec), taskOf(spec)
+	g.want(taskOf(spec), "no manager has sent the node a charter")
+	g.sendCharter()
+	g.want(task, "")
+	g.restart() // The new agent is never told of the task.
+	if s := g.statement(); s.Hostname != "own" || len(s.Tasks) != 1 || guard.HashOf(s.Tasks[0].Order.Hash) != order.Hash {
+		t.Errorf("Attest = %v, want the task with its order", s)
+	}
+	g.Sign(func(d *guard.Draft) { d.RemoveOrder(order) })
+	g.sendCharter()
+	g.await(task, ended)
+	g.restart()
+	g.want(taskOf(spec), "does not list service")
+}
+
+func TestARunningTaskKeepsItsService(t *testing.T) {
+	g := newGuarded(t)
+	web, token := g.withSecret("web", "true")
+	db, password := g.withSecret("db", "true")
+	g.sendCharter()
+	task := taskOf(web)
+	g.want(task, "", token)
+	g.restart()
+	relabelled := taskOf(db)
+	relabelled.Id, relabelled.Refreshes = task.Id, 1
+	g.want(relabelled, "", password)
+	if s := g.statement(); s.Tasks[0].Order.Service != "web" || s.Report.Refusal == "" {
+		t.Errorf("Attest = %v, want a task of web, and a refusal", s)
+	}
+}
+
+func TestAStatementNamesTheVersionThatATaskHas(t *testing.T) {
+	g := newGuarded(t)
+	spec, first := g.withSecret("web", "true")
+	second := &api.SecretMaterial{SecretId: first.SecretId, Version: 2, Data: g.Value(&api.ValueLine{Name: "web"}, "new")}
+	g.sendCharter()
+	task := taskOf(spec)
+	g.want(task, "", first)
+	task.Spec.Secrets[0].Version, task.Refreshes = 2, 1
+	g.want(task, "") // The manager holds the value back.
+	g.await(task, func(s *api.TaskStatus) bool { return s.Error != "" })
+	if got := g.statement().Tasks[0].Values[0].Version; got != 1 {
+		t.Errorf("the node states version %d before it has the value, want 1", got)
+	}
+	g.must(g.send(&api.AssignmentSet{PutSecrets: []*api.SecretMaterial{second}}))
+	g.await(task, func(s *api.TaskStatus) bool { return s.Refreshes == 1 })
+	if got := g.statement().Tasks[0].Values[0].Version; got != 2 {
+		t.Errorf("the node states version %d, want 2", got)
+	}
+}
+
+func TestTheCharterOverrulesTheManager(t *testing.T) {
+	g := newGuarded(t)
+	single, named, own := g.Spec("single", "true"), g.Spec("named", "true"), g.Spec("own", "true")
+	single.Placement = &api.Placement{ReplicasMaxPerNode: 1}
+	named.Task.Templates, named.Task.Container = true, &api.Container{Hostname: "{{.Node.Hostname}}-{{.Task.Slot}}"}
+	named.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Source: "data-{{.Task.Slot}}", Target: "/data"}}
+	own.Task.Network.Mode = api.NetworkMode_NETWORK_MODE_OWN
+	for _, spec := range []*api.ServiceSpec{single, named, own} {
+		g.Order(spec)
+	}
+	g.sendCharter()
+	g.want(taskOf(single), "")
+	g.want(taskOf(single), "to 1 on each node")
+
+	task := taskOf(named)
+	task.Node, task.OnlyNode, task.AwaitClient = &api.TaskNode{Hostname: "chosen"}, self, true
+	g.want(task, "")
+	g.exec.mu.Lock()
+	if name, m := g.exec.containers[task.Id].Hostname, g.exec.mounts[task.Id][0]; name != "own-1" || m.Service != "named" || m.Literal {
+		t.Errorf("the task has the host name %q and the mount %+v, want own-1 and a volume of its service alone", name, m)
+	}
+	g.exec.mu.Unlock()
+
+	task = taskOf(own)
+	task.Address = "192.0.2.1"
+	g.want(task, "outside the address pools")
+
+	g.Rules(func(r *api.CharterRules) { r.HostNetworkForbidden = true })
+	g.sendCharter()
+	g.want(taskOf(named), "forbids")
+}
