@@ -14,7 +14,7 @@ import (
 type withoutSecrets struct{ api.ControlClient }
 
 func notForwarded(command string) error {
-	return api.Error(warden.Hint(warden.Errorf(warden.CodeDenied, "", "`wardenctl docker serve` has a folder of guarded zones, so it sends no secret to the managers in clear"),
+	return api.Error(warden.Hint(warden.Errorf(warden.CodeInvalid, "", "`wardenctl docker serve` has a folder of guarded zones, so it sends no secret to the managers in clear"),
 		"use `wardenctl "+command+"` or `wardenctl stack deploy`"))
 }
 

@@ -204,7 +204,7 @@ func TestAGuardFolderChangesJoinTokenAndDockerServe(t *testing.T) {
 	}
 
 	s.m.CtlIn("value", "secret", "create", "old", "-")
-	update := "/secrets/old/update?version=" + s.m.Line("secret", "inspect", "--format", "{{.Version.Index}}", "old")
+	const update = "/secrets/old/update?version=1"
 	alice.Start(folder, "docker", "serve", "--socket", socket)
 	for _, c := range []struct{ path, body, want string }{
 		{"/secrets/create", `{"Name":"new","Data":"eA=="}`, "wardenctl secret create"},
