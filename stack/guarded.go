@@ -95,7 +95,8 @@ func (p *planner) draft() {
 		refuse(nil, e.Remove(c.Kind, c.Name, 0))
 	}
 	for _, n := range p.networks {
-		if line, r := e.Charter().Network(n.Name), n.request; line != nil { // A network never changes.
+		// A network never changes.
+		if line, r := e.Charter().Network(n.Name), n.request; line != nil {
 			r.Zones, r.Subnet, r.Labels, r.Attachable, r.Options = n.Zones, line.Subnet, line.Labels, line.Attachable, line.Options
 		}
 		refuse(n.origin, e.CreateNetwork(n.request))

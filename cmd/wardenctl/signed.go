@@ -52,7 +52,8 @@ func (c *cli) editOf(ctx context.Context, d *daemon, kind api.Kind, name string)
 }
 
 // zoneListing returns the zone of the folder whose charter lists the named thing, or "". If it
-// finds none, it pulls the charters and looks again, because another signer may have added the thing.
+// finds none, it pulls the charters and looks again, because another signer may have added the
+// thing.
 func (c *cli) zoneListing(ctx context.Context, d *daemon, name string, lists func(*guard.Charter) bool) (string, error) {
 	folder, err := c.guarded()
 	if folder == nil {
@@ -127,7 +128,7 @@ func (c *cli) unsigned() error {
 // It pushes the charters, because an interrupted command may have signed the object's removal.
 func (c *cli) unlisted(ctx context.Context, d *daemon, ref string) error {
 	if folder, _ := c.guarded(); folder != nil && !c.proposes() {
-		fmt.Fprintf(c.stderr, "wardenctl: note: no guarded zone lists the name %q, so nothing is signed for it\n", ref)
+		fmt.Fprintf(c.stderr, "wardenctl: note: no guarded zone lists the name %q, so nothing is signed; guarded objects go by their exact names\n", ref)
 		for _, z := range folder.Zones() {
 			z.Push(ctx, d.control, false) // After a failure, the managers refuse the ordinary call.
 		}

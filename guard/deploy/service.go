@@ -99,7 +99,7 @@ func (e *Edit) Drift(base *guard.Order, stored *api.ServiceSpec) string {
 	case err != nil || runs.Service != base.Service:
 		return "the managers have a spec of service " + base.Service + " that the charter does not list" + starts
 	case runs != base:
-		return "the managers say that service " + base.Service + " runs the older order " + runs.Hash.Short() + ", as after a rollback" + starts +
+		return "the managers say that service " + base.Service + " runs the older order " + runs.Hash.Short() + ", as after a rollback or an interrupted update" + starts +
 			"; to start from the older one, add --order " + runs.Hash.Short()
 	}
 	pinned, signed := "", base.Spec.Task.Files()

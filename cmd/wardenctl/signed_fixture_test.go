@@ -1,0 +1,191 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"encoding/pem"
+	"log/slog"
+	"net"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/crypto/ssh"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/control"
+	"warden/guard"
+	"warden/guard/signer"
+	"warden/secrets"
+	"warden/store"
+	"warden/store/storetest"
+	"warden/test/guardtest"
+)
+
+// plaintext is the value that no request may contain. The file "value" holds it.
+const plaintext = "hunter2-e81c"
+
+// desk is the working directory of the only signer of zone pci, and a manager without nodes.
+type desk struct {
+	t     *testing.T
+	store *store.Store
+	keys  *guard.Keys
+
+	leaked atomic.Bool                     // A request contained plaintext.
+	fails  atomic.Value                    // the name of a call that fails
+	lie    atomic.Pointer[func(reply any)] // changes each reply
+}
+
+func newDesk(t *testing.T) *desk {
+	k, dir := &desk{t: t}, t.TempDir()
+	t.Chdir(dir)
+	t.Setenv("WARDEN_CONFIG", filepath.Join(dir, "config"))
+	t.Setenv("DOCKER_CONFIG", dir)
+	t.Setenv("WARDEN_GUARD_DIR", "charters")
+	t.Setenv("WARDEN_SIGN_KEY", "key")
+	k.write("value", plaintext)
+	k.serve(filepath.Join(dir, "s"))
+	k.guard()
+	return k
+}
+
+func (k *desk) check(err error) {
+	k.t.Helper()
+	if err != nil {
+		k.t.Fatal(err)
+	}
+}
+
+func (k *desk) write(name, content string) { k.check(os.WriteFile(name, []byte(content), 0o600)) }
+
+func (k *desk) serve(socket string) {
+	self, cluster := warden.NewID(), storetest.Cluster(warden.NewID())
+	cluster.ApplyVersion = warden.ApplyVersion
+	keyset, err := secrets.NewKeyset()
+	k.check(err)
+	cluster.Keyset, err = keyset.Bytes()
+	k.check(err)
+	k.store = storetest.Open(k.t, cluster.Id, self, store.Wrap(cluster), store.Wrap(storetest.Zone(warden.DefaultZone)), store.Wrap(storetest.Manager(self)))
+	server := grpc.NewServer(grpc.UnaryInterceptor(func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		if sent, _ := proto.Marshal(request.(proto.Message)); bytes.Contains(sent, []byte(plaintext)) {
+			k.leaked.Store(true)
+		}
+		if k.fails.Load() == path.Base(info.FullMethod) {
+			return nil, os.ErrClosed
+		}
+		reply, err := handle(ctx, request)
+		if err != nil {
+			return nil, err
+		}
+		return k.told(reply), nil
+	}), grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+		return handle(srv, deskStream{s, k})
+	}))
+	api.RegisterControlServer(server, control.New(control.Config{NodeID: self, ClusterID: cluster.Id, Store: k.store, Cluster: noSessions{}, Logger: slog.New(slog.DiscardHandler)}).As(&api.Actor{Kind: "uid", Name: "0", Via: self}))
+	l, err := net.Listen("unix", socket)
+	k.check(err)
+	go server.Serve(l) // ends with Stop
+	k.t.Cleanup(server.Stop)
+	k.t.Setenv("WARDEN_HOST", "unix://"+socket)
+}
+
+type deskStream struct {
+	grpc.ServerStream
+	k *desk
+}
+
+func (s deskStream) SendMsg(m any) error { return s.ServerStream.SendMsg(s.k.told(m)) }
+
+func (k *desk) told(reply any) any {
+	if lie := k.lie.Load(); lie != nil {
+		reply = proto.Clone(reply.(proto.Message))
+		(*lie)(reply)
+	}
+	return reply
+}
+
+// falsify makes the manager change each record that it lists.
+func (k *desk) falsify(change func(*api.Object)) {
+	k.lie.Store(new(func(reply any) {
+		switch r := reply.(type) {
+		case *api.ListReply:
+			for _, o := range r.Objects {
+				change(o)
+			}
+		case *api.BrowseReply:
+			for _, line := range r.Lines {
+				change(line.Object)
+			}
+		}
+	}))
+}
+
+// guard signs and pushes the first entry.
+func (k *desk) guard() {
+	_, private, _ := ed25519.GenerateKey(nil)
+	block, err := ssh.MarshalPrivateKey(private, "")
+	k.check(err)
+	k.write("key", string(pem.EncodeToMemory(block)))
+	key, err := ssh.NewSignerFromKey(private)
+	k.check(err)
+	k.keys, err = guard.NewKeys("pci")
+	k.check(err)
+	z := k.zone()
+	draft := z.Charter().Draft()
+	draft.SetRules(&api.CharterRules{Owners: guardtest.Signers(1, key), Deployers: guardtest.Signers(1, key), Key: k.keys.Public(), AddressPools: []string{"10.0.0.0/8"}})
+	p, err := draft.Propose(time.Now())
+	k.check(err)
+	k.check(guard.Sign(p.Entry, key))
+	k.check(z.Store(k.t.Context(), p))
+	d, err := new(cli).connect()
+	k.check(err)
+	defer d.close()
+	k.check(z.Push(k.t.Context(), d.control, false))
+}
+
+func (k *desk) zone() *signer.Zone {
+	z, err := signer.OpenZone("charters", "pci")
+	k.check(err)
+	return z
+}
+
+func (k *desk) orders(service string) []*guard.Order { return k.zone().Charter().Orders(service) }
+
+// opened returns the newest value of a secret, as a node reads it.
+func (k *desk) opened(name string) (value string) {
+	line := k.zone().Charter().Value(false, name, 0)
+	stored, err := k.zone().Value(guard.HashOf(line.GetHash()))
+	k.check(err)
+	b, err := k.keys.Open(line, stored)
+	k.check(err)
+	k.check(b.Use(func(b []byte) error { value = string(b); return nil }))
+	return value
+}
+
+// try runs a command, and checks whether it succeeds, how many entries it signs and what it prints.
+func (k *desk) try(succeeds bool, entries uint64, command, want string) {
+	k.t.Helper()
+	before := k.zone().Charter().Length()
+	var stdout, stderr strings.Builder
+	code := run(k.t.Context(), strings.Fields(command), strings.NewReader(""), &stdout, &stderr)
+	out, signed := stderr.String()+stdout.String(), k.zone().Charter().Length()-before
+	k.t.Logf("$ %s\n%s", command, out)
+	if code == 0 != succeeds || signed != entries || !strings.Contains(out, want) {
+		k.t.Errorf("wardenctl %s = exit %d and %d entries, want success %t, %d entries and %q", command, code, signed, succeeds, entries, want)
+	}
+	if k.leaked.Swap(false) && !(succeeds && strings.Contains(command, "--unguarded")) || strings.Contains(out, plaintext) {
+		k.t.Errorf("wardenctl %s sent or printed the value of a secret", command)
+	}
+}
+
+func (k *desk) signs(command, want string)   { k.t.Helper(); k.try(true, 1, command, want) }
+func (k *desk) passes(command, want string)  { k.t.Helper(); k.try(true, 0, command, want) }
+func (k *desk) refuses(command, want string) { k.t.Helper(); k.try(false, 0, command, want) }
