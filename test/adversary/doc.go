@@ -44,4 +44,7 @@
 //     refuses: nothing of ours sees it.
 //   - Task after another task's secrets: TestAdversaries/OnTheNode/TaskAgainstTask,
 //     TestContainerAgainstContainer. Counted as: the same.
+//
+// TestHostileManager stands apart. Its attacker has all keys of the cluster, and attacks the nodes
+// and the signer of a guarded zone. The files siege*_test.go belong to that test.
 package adversary

@@ -8,11 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"warden/test/bed"
 	"warden/test/leaktest"
 	"warden/test/testcluster"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) { bed.Main(); leaktest.Main(m) }
 
 // intruderBin returns the path of the intruder, which everybody may execute.
 func intruderBin(t testing.TB) string {
