@@ -154,6 +154,7 @@ setup-vm: setup ## qemu and Debian's stock kernel, for test/vm
 .PHONY: setup-vm
 
 demo: setup build ## the main job, in about a minute
+	@$(call INSTALL,/usr/bin/ssh-keygen,openssh-client)
 	@./demo/demo.sh
 
 # `make containers`: three managers and two workers as containers on this machine's Docker Engine,

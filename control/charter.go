@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"warden"
@@ -94,6 +95,7 @@ func (s *call) readCharter(ctx context.Context, r *api.ReadCharterRequest) (*api
 	for _, hash := range r.Values {
 		wanted[guard.HashOf(hash)] = true
 	}
+	var configs []*api.AuditObject
 	for _, line := range c.Values() {
 		kind, hash := api.Kind_KIND_SECRET, guard.HashOf(line.Hash)
 		if line.Config {
@@ -110,6 +112,14 @@ func (s *call) readCharter(ctx context.Context, r *api.ReadCharterRequest) (*api
 		}
 		if guard.Sum(stored) == hash {
 			reply.Values, room, wanted[hash] = append(reply.Values, stored), room-len(stored), false
+			if line.Config {
+				configs = append(configs, &api.AuditObject{Kind: kind, Id: file.Id, Name: file.Name, Zones: file.Zones})
+			}
+		}
+	}
+	for some := range slices.Chunk(configs, referencesMax) {
+		if err := s.note(ctx, "read config", some...); err != nil {
+			return nil, err
 		}
 	}
 	return reply, nil

@@ -2,7 +2,8 @@
 # The main job in about a minute: three managers and three workers as real processes on loopback,
 # autolock, tokens, a secret on tmpfs in zone pci, an operator who is refused in another zone, a new
 # value of the secret, a task's certificate, a new unlock key, restart and unlock, eviction with
-# what the node had seen, a new host in its place, and the verified audit log. Each step prints the
+# what the node had seen, a new host in its place, the verified audit log, and a manager's
+# attack on a guarded zone. Each step prints the
 # command that a user would type, and its output. On a terminal the cluster stays up until Ctrl-C;
 # otherwise the demo ends by itself. Its last line says that it worked.
 set -euo pipefail
@@ -12,7 +13,7 @@ BIN=$PWD/bin
 
 D=$(mktemp -d /tmp/warden-demo-XXXXXX)
 export WARDEN_CONFIG=$D/admin # wardenctl must not touch the contexts of whoever runs the demo
-unset WARDEN_HOST WARDEN_CONTEXT
+unset WARDEN_HOST WARDEN_CONTEXT WARDEN_GUARD_DIR WARDEN_SIGN_KEY
 HOSTS="m1 m2 m3 w1 w2 w3"
 NET=127.$((RANDOM % 200 + 30)).$((RANDOM % 250))
 PORT=$((20000 + RANDOM % 20000))
@@ -34,11 +35,11 @@ start() {
   done
   echo "demo: the daemon of $1 did not start:" >&2; tail -5 "$D/$1/log" >&2; exit 1
 }
-# ctl HOST COMMAND...: wardenctl on that host. The host "alice" is an operator's laptop, without a
-# daemon.
+# ctl HOST COMMAND...: wardenctl on that host. The hosts "alice" and "owner" are operators'
+# laptops, without a daemon.
 ctl() {
   local h=$1; shift
-  if [ "$h" = alice ]; then WARDEN_CONFIG=$D/alice "$BIN/wardenctl" "$@"; else "$BIN/wardenctl" --host "unix://$D/$h/sock" "$@"; fi
+  if [ -z "${ADDR[$h]:-}" ]; then WARDEN_CONFIG=$D/$h "$BIN/wardenctl" "$@"; else "$BIN/wardenctl" --host "unix://$D/$h/sock" "$@"; fi
 }
 
 # on HOST COMMAND...: print the command as a user on that host types it, then run it.
@@ -76,7 +77,7 @@ clean() {
   local h code=$?
   trap - EXIT INT TERM
   say "cleaning up"
-  for h in w4 w3 w2 w1 m3 m2 m1; do
+  for h in w5 w4 w3 w2 w1 m3 m2 m1; do
     [ -n "${PID[$h]:-}" ] || continue
     timeout 20 "$BIN/wardenctl" --host "unix://$D/$h/sock" swarm leave --force >/dev/null 2>&1 || :
     kill "${PID[$h]}" 2>/dev/null || :
@@ -208,6 +209,28 @@ on m1 audit verify
 
 say "The whole cluster on one screen"
 on m1 status
+
+say "A guarded zone trusts no manager. Its owner signs with an SSH key, on the owner's own machine"
+for key in owner thief; do ssh-keygen -q -t ed25519 -N '' -C $key -f "$D/$key.key"; done
+ctl owner login --invitation "$(ctl m1 operator invite owner --role admin 2>&1 | grep -o 'WDNINV-1-[0-9a-z-]*')" "${ADDR[m1]}" >/dev/null 2>&1
+on owner zone guard --yes --guard-dir "$D/charters" --sign-key "$D/owner.key" --key-out "$D/vault.key" vault 2>&1
+PIN=$(ctl owner zone charter -q vault)
+mkdir "$D/w5"; ADDR[w5]=$NET.8:2377; start w5
+on w5 swarm join --guard "$PIN" --guard-key "$D/vault.key" --token "$(ctl m1 swarm join-token -q --zone vault worker)" "${ADDR[m1]}"
+on owner secret create --yes --zone vault --generate card-key 2>&1
+on owner service create --yes --detach --zone vault --name pay --secret card-key host sleep 1000 2>&1
+until_ok running m1 pay 1
+
+say "Root on a manager gives the managers a forged charter, and orders a task that prints the secret. The node refuses"
+(
+  export WARDEN_GUARD_DIR=$D/forged WARDEN_SIGN_KEY=$D/thief.key
+  ctl m1 zone pull --pin "$PIN" vault >/dev/null
+  on m1 zone guard --yes --replace vault
+  on m1 service create --yes --detach --zone vault --name thief --restart-condition none --secret card-key host cat /run/secrets/card-key
+) 2>"$D/attack.log" || { cat "$D/attack.log" >&2; exit 1; }
+until_ok says m1 'does not list service' service ps --no-trunc thief
+on m1 service ps thief --no-trunc --format 'table {{.Name}}\t{{.Node}}\t{{.CurrentState}}\t{{.Error}}'
+on owner zone verify --hosts w5 vault
 WORKED=yes
 
 if [ -t 0 ]; then
