@@ -1,0 +1,43 @@
+package tunnel
+
+import (
+	"bytes"
+	"testing"
+	"time"
+)
+
+func TestPresharedKey(t *testing.T) {
+	hosts := connected(t, 2)
+	a, b := hosts[0], hosts[1]
+	require := func(h *host, key []byte) { h.in(func() error { return h.Require(key) }) }
+	apart := func(when string) {
+		t.Helper()
+		if speaks(b, a, 300*time.Millisecond) {
+			t.Errorf("the hosts exchange packets %s", when)
+		}
+	}
+	key := bytes.Repeat([]byte{1}, 32)
+	require(a, key)
+	apart("over a session from before the key")
+	require(b, bytes.Repeat([]byte{2}, 32))
+	apart("with different keys")
+	require(b, key)
+	meet(hosts)
+
+	a.Close()
+	a.begin()
+	require(a, key)
+	if !speaks(b, a, firstTime) {
+		t.Error("the next process has ended a session with the right key")
+	}
+	tell(hosts, 0)
+	require(a, nil)
+	require(b, nil)
+	apart("although both lack the key")
+}
+
+func TestAddressesHaveNoZone(t *testing.T) {
+	if got := parseAll([]string{"fe80::1%eth0\nsecond line", "fd00::1"}); len(got) != 1 {
+		t.Errorf("parseAll() = %q, want only fd00::1", got)
+	}
+}
