@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -226,7 +227,7 @@ func TestGuardedProcessFailsClosed(t *testing.T) {
 	c.a.begin()
 	c.a.kill("internal-network")
 	c.send(c.edit)
-	if _, err := c.a.client.remote.Attach(t.Context(), &api.AttachRequest{Task: server.record, Netns: server.ns}); warden.CodeOf(api.FromError(err)) != warden.CodeUnavailable {
+	if _, err := c.a.client.remote.Attach(t.Context(), &api.AttachRequest{Task: server.record, Netns: strings.Replace(server.ns, "self", strconv.Itoa(os.Getpid()), 1)}); warden.CodeOf(api.FromError(err)) != warden.CodeUnavailable {
 		t.Errorf("Attach() without a charter = %v, want unavailable", err)
 	}
 	works("without a charter")

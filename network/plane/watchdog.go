@@ -18,10 +18,10 @@ const (
 	patienceMax = 16 * patience
 )
 
-// watchdog finds a hung process. Until ctx ends, it calls replace whenever nothing has arrived on heard for
-// too long. It counts its own ticks instead of reading the clock, so that a suspended or overloaded
-// machine causes no false alarm. Each alarm doubles the timeout, so that a process that is merely
-// slow eventually finishes its work.
+// watchdog finds a hung process. Until ctx ends, it calls replace whenever nothing has arrived on
+// heard for too long. It counts its own ticks instead of reading the clock, so that a suspended or
+// overloaded machine causes no false alarm. Each alarm doubles the timeout, so that a process that
+// is merely slow eventually finishes its work.
 func watchdog(ctx context.Context, heard <-chan struct{}, replace func(silence time.Duration)) {
 	ticks := time.NewTicker(tick)
 	defer ticks.Stop()
