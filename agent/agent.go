@@ -394,7 +394,7 @@ func (a *Agent) forget(t *task) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.tasks, t.id)
-	if t.signed != nil {
+	if t.signed.Task != nil {
 		a.cfg.Guard.Unbind(t.id)
 	}
 	a.wake()

@@ -67,11 +67,11 @@ func (s *session) Attest(_ context.Context, req *api.AttestRequest) (*api.Signed
 	charter := l.Charter()
 	a.mu.Lock()
 	for _, t := range a.tasks {
-		if t.status.GetState().Ended() || t.signed == nil && t.exec == nil {
+		if t.status.GetState().Ended() || t.signed.Task == nil && t.exec == nil {
 			continue
 		}
 		stated, spec := &api.StatedTask{TaskId: t.id, Slot: t.signed.GetSlot(), Order: &api.OrderLine{Service: t.signed.GetServiceName()}}, t.signed.GetSpec()
-		if _, orders, err := charter.Match(stated.Order.Service, spec); err == nil {
+		if orders, err := t.signed.Covered(charter); err == nil {
 			stated.Order = orders[0].Line()
 		}
 		for i, r := range spec.Files() {

@@ -7,6 +7,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/guard"
+	"warden/guard/ledger"
 	"warden/internal/sensitive"
 	"warden/taskspec"
 )
@@ -68,12 +69,14 @@ func (a *Agent) vet(claimed *api.Task, self *api.NodeDescription) (*api.Task, er
 // versions of files that are replaced in place can change. After an error, nothing changes. The
 // caller holds Agent.mu.
 func (t *task) amend(claimed *api.Task) (*api.Task, error) {
-	record := api.Shallow(cmp.Or(t.record, t.signed, &api.Task{Id: t.id}))
-	spec, _, err := t.a.cfg.Guard.Charter().Match(record.ServiceName, claimed.GetSpec())
+	record := api.Shallow(cmp.Or(t.record, t.signed.Task, &api.Task{Id: t.id}))
+	charter := t.a.cfg.Guard.Charter()
+	spec, _, err := charter.Match(record.ServiceName, claimed.GetSpec())
 	if err != nil {
 		return record, err
 	}
-	if api.Changed(spec, record.Spec) || !api.MayRefresh(record.Spec, api.Refreshed(spec, record.Spec)) {
+	// Changed compares the IDs of files, which the manager chooses, so Covers compares their names.
+	if api.Changed(spec, record.Spec) || !guard.Covers(spec, api.Refreshed(spec, record.Spec)) || !api.MayRefresh(record.Spec, api.Refreshed(spec, record.Spec)) {
 		return record, invalid("task %s has started with another spec", t.id)
 	}
 	record.Spec, record.Refreshes = api.Shallow(api.Refreshed(spec, record.Spec)), claimed.GetRefreshes()
@@ -88,9 +91,9 @@ func (t *task) checkSigned(record *api.Task) error {
 	if l == nil {
 		return nil
 	}
-	_, orders, err := l.Charter().Match(record.ServiceName, record.Spec)
+	orders, err := t.binding(record).Covered(l.Charter())
 	if err = cmp.Or(l.Trouble(), err); err == nil {
-		err = t.checkRoom(orders[0].Spec)
+		_, err = t.checkRoom(orders[0].Spec)
 	}
 	if err != nil {
 		t.a.refuse(err, "task_id", t.id)
@@ -99,34 +102,52 @@ func (t *task) checkSigned(record *api.Task) error {
 	return t.bind(record)
 }
 
+// binding returns the record together with the values that spec has just opened for the record.
+func (t *task) binding(record *api.Task) ledger.Binding {
+	return ledger.Binding{Task: record, Values: guard.Sum(t.opened)}
+}
+
 // bind notes that the task runs the record. The caller holds Agent.mu.
 func (t *task) bind(record *api.Task) error {
 	if t.a.cfg.Guard == nil {
 		return nil
 	}
-	t.signed = record
-	return warden.Wrap("recording the task's order", t.a.cfg.Guard.Bind(record))
+	t.signed = t.binding(record)
+	t.obey(t.a.cfg.Guard.Charter()) // An entry may have arrived during a refresh.
+	return warden.Wrap("recording the task's order", t.a.cfg.Guard.Bind(t.signed))
 }
 
-// checkRoom enforces the order's limit of tasks on one node. A stopping task counts only if the
-// service has volumes. The caller holds Agent.mu.
-func (t *task) checkRoom(order *api.ServiceSpec) error {
+// checkRoom enforces the order's limit of tasks on one node. soon reports that a task which counts
+// towards the limit is stopping. The caller holds Agent.mu.
+func (t *task) checkRoom(order *api.ServiceSpec) (soon bool, err error) {
 	limit, others := order.Placement.GetReplicasMaxPerNode(), uint32(0)
 	if limit == 0 {
-		return nil
+		return false, nil
 	}
 	for _, other := range t.a.tasks {
-		if other != t && other.signed.GetServiceName() == order.Name && !other.status.GetState().Ended() && (!other.stopping || !t.volumesFree()) {
+		if other != t && other.signed.GetServiceName() == order.Name && !other.status.GetState().Ended() {
 			others++
+			soon = soon || other.stopping
 		}
 	}
 	if order.Update.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST || order.Rollback.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST {
 		others /= 2 // Each task may run beside its successor.
 	}
 	if others >= limit {
-		return invalid("the signers have limited the tasks of service %s to %d on each node", order.Name, limit)
+		return soon, invalid("the signers have limited the tasks of service %s to %d on each node", order.Name, limit)
 	}
-	return nil
+	return soon, nil
+}
+
+// waitsForRoom reports whether the task's service has a limit for each node, and a task here that
+// is still stopping. The caller holds Agent.mu.
+func (t *task) waitsForRoom() (waits bool) {
+	if l := t.a.cfg.Guard; l != nil {
+		if _, orders, err := l.Charter().Match(t.record.GetServiceName(), t.record.GetSpec()); err == nil {
+			waits, _ = t.checkRoom(orders[0].Spec)
+		}
+	}
+	return waits
 }
 
 // obeyCharter takes the zone's rules from the charter, and stops the tasks that the charter does
@@ -137,14 +158,23 @@ func (a *Agent) obeyCharter() {
 	defer a.mu.Unlock()
 	a.hostForbidden, a.taskPolicy = charter.Rules().GetHostNetworkForbidden(), charter.Rules().GetTaskPolicy()
 	for _, t := range a.tasks {
-		record := cmp.Or(t.signed, t.record)
-		if t.stopping || t.status.GetState().Ended() || record != nil && charter.Length() == 0 {
-			continue
-		}
-		if _, _, err := charter.Match(record.GetServiceName(), record.GetSpec()); err != nil {
-			a.cfg.Logger.Info("stopping a task that the charter does not cover", "task_id", t.id, "reason", err)
-			t.order(false)
-		}
+		t.obey(charter)
+	}
+}
+
+// obey stops the task unless the charter covers it. The caller holds Agent.mu.
+func (t *task) obey(charter *guard.Charter) {
+	started := t.signed.Task != nil
+	if t.stopping || t.status.GetState().Ended() || started && charter.Length() == 0 {
+		return
+	}
+	_, err := t.signed.Covered(charter)
+	if !started {
+		_, _, err = charter.Match(t.record.GetServiceName(), t.record.GetSpec())
+	}
+	if err != nil {
+		t.a.cfg.Logger.Info("stopping a task that the charter does not cover", "task_id", t.id, "reason", err)
+		t.order(false)
 	}
 }
 
@@ -157,6 +187,7 @@ func (t *task) open(config bool, ref *api.SecretReference, sent sensitive.Bytes)
 	if line == nil {
 		return value, invalid("the charter does not list version %d of %s %s", ref.GetVersion(), guard.Noun(config), ref.GetSecretName())
 	}
+	t.opened = append(t.opened, line.Hash...)
 	err = sent.Use(func(stored []byte) (err error) {
 		value, err = l.Keys().Open(line, stored)
 		return err

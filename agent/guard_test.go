@@ -213,3 +213,52 @@ func TestTheCharterOverrulesTheManager(t *testing.T) {
 	g.sendCharter()
 	g.want(taskOf(named), "forbids")
 }
+
+// The node gets both entries at once, so no charter of the node lacks version 1.
+func TestATaskStopsWhenItsSecretIsCreatedAgain(t *testing.T) {
+	g := newGuarded(t)
+	spec, leaked := g.withSecret("web", "true")
+	g.sendCharter()
+	task := taskOf(spec)
+	g.want(task, "", leaked)
+	g.Sign(func(d *guard.Draft) { d.RemoveValue(g.Charter.Value(false, "web", 1)) })
+	g.Value(&api.ValueLine{Name: "web"}, "new")
+	g.sendCharter()
+	g.await(task, ended)
+}
+
+func TestARefreshDoesNotMixTwoOrders(t *testing.T) {
+	g := newGuarded(t)
+	following, _ := g.withSecret("web", "true")
+	g.Value(&api.ValueLine{Name: "web"}, "second")
+	pinning := api.Clone(following)
+	ref := pinning.Task.Secrets[0]
+	ref.SecretName, ref.Version, ref.OnChange = "pinned", 1, 0
+	first := &api.SecretMaterial{SecretId: ref.SecretId, Version: 1, Data: g.Value(&api.ValueLine{Name: "pinned"}, "first")}
+	second := &api.SecretMaterial{SecretId: ref.SecretId, Version: 2, Data: g.Value(&api.ValueLine{Name: "pinned"}, "second")}
+	g.Order(pinning)
+	g.sendCharter()
+	task := taskOf(pinning)
+	g.want(task, "", first)
+	g.restart()
+	task.Spec, task.Refreshes = api.Resolve(following.Task, func(string) uint64 { return 2 }), 1
+	g.want(task, "", second)
+	if s := g.statement(); !strings.Contains(s.Report.Refusal, "another spec") {
+		t.Errorf("Attest = %v, want a refusal", s)
+	}
+}
+
+func TestAStoppingTaskCountsTowardsTheLimit(t *testing.T) {
+	g := newGuarded(t)
+	spec := g.Spec("db", "true")
+	spec.Placement, spec.Task.StopGraceNs = &api.Placement{ReplicasMaxPerNode: 1}, int64(warden.StopGraceMax)
+	g.Order(spec)
+	g.sendCharter()
+	old, next := taskOf(spec), taskOf(spec)
+	g.want(old, "")
+	g.exec.task(old.Id).stubborn = true
+	g.must(g.send(&api.AssignmentSet{RemoveTasks: []string{old.Id}, PutTasks: []*api.Task{next}}))
+	g.await(next, func(s *api.TaskStatus) bool { return strings.Contains(s.GetMessage(), "waiting for another task") })
+	g.exec.end(old.Id)
+	g.want(next, "")
+}

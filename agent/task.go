@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/executor"
+	"warden/guard/ledger"
 	"warden/identity/keeper"
 	"warden/taskspec"
 )
@@ -50,7 +51,8 @@ type task struct {
 
 	// The fields below are guarded by Agent.mu.
 	record             *api.Task       // nil for an adopted task until a manager assigns it
-	signed             *api.Task       // on a guarded node, what the started task runs
+	signed             ledger.Binding  // on a guarded node, what the started task runs
+	opened             []byte          // the hashes of the values that spec last opened
 	status             *api.TaskStatus // replaced, never modified
 	stopping, dropping bool            // whether stop and drop are closed
 	grace              time.Duration
@@ -413,6 +415,7 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 // result. It returns CodeTooLarge if the files or a result exceed their limit.
 func (t *task) spec(record *api.Task) (executor.Spec, error) {
 	s := record.GetSpec()
+	t.opened = nil
 	values, err := taskspec.Expand(s.Values(0), record.Facts())
 	if err != nil {
 		return executor.Spec{}, err

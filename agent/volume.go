@@ -67,12 +67,16 @@ func (a *Agent) volumeUser(volume string) string {
 func (t *task) awaitVolumes(ctx context.Context) bool {
 	for {
 		t.a.mu.Lock()
-		free, changed := t.volumesFree(), t.a.changed
+		free, crowded, changed := t.volumesFree(), t.waitsForRoom(), t.a.changed
 		t.a.mu.Unlock()
-		if free {
+		switch {
+		case !free:
+			t.set(api.TaskState_TASK_ACCEPTED, waitsForVolume, "")
+		case crowded:
+			t.set(api.TaskState_TASK_ACCEPTED, "waiting for another task of the service to end on this node", "")
+		default:
 			return true
 		}
-		t.set(api.TaskState_TASK_ACCEPTED, waitsForVolume, "")
 		select {
 		case <-changed:
 		case <-t.stop:

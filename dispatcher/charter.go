@@ -13,21 +13,25 @@ import (
 // about half as many.
 const charterRoundsMax = 1024
 
-// sendCharter gives a node of a guarded zone the charter that the view holds. A node that does not
-// take the charter keeps its session, so that `zone verify` can show the reason.
-func (p *pusher) sendCharter(ctx context.Context, view *store.View) {
+// sendCharter gives a node of a guarded zone the charter that the view holds. A node that refuses
+// the charter keeps its session, so that `zone verify` can show the reason. Any other failure is an
+// error, because the node would reject the tasks that depend on the new entries.
+func (p *pusher) sendCharter(ctx context.Context, view *store.View) error {
 	zone := view.Zone(p.s.peer.Zone)
 	if zone.GetGuard() == nil || zone.Meta.Index == p.chartered {
-		return
+		return nil
 	}
 	part := &api.CharterPart{}
 	for range charterRoundsMax {
 		call, cancel := context.WithTimeout(ctx, ackTimeout)
 		has, err := p.s.client.Charter(call, part, recvMax(guard.PartBytes))
 		cancel()
+		if err = api.FromError(err); api.Transient(err) || warden.CodeOf(err) == warden.CodeInternal {
+			return warden.Wrap("sending the charter", err)
+		}
 		if err != nil { // The next push tries again.
-			p.s.d.cfg.Logger.Warn("could not send the charter", "node_id", p.s.peer.NodeID, "error", api.FromError(err))
-			return
+			p.s.d.cfg.Logger.Warn("could not send the charter", "node_id", p.s.peer.NodeID, "error", err)
+			return nil
 		}
 		if has.Length > 0 && guard.Sum(view.CharterEntry(zone.Name, has.Length).GetBody()) != guard.HashOf(has.Pin) {
 			p.s.d.cfg.Logger.Warn("a node has an entry that this manager's chain lacks", "node_id", p.s.peer.NodeID, "entry", has.Length)
@@ -41,6 +45,7 @@ func (p *pusher) sendCharter(ctx context.Context, view *store.View) {
 		}
 	}
 	p.chartered = zone.Meta.Index
+	return nil
 }
 
 // Attest asks a guarded node for its signed statement. Errors: as for Images.

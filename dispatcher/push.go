@@ -62,7 +62,9 @@ func (p *pusher) push(ctx context.Context) (done bool, err error) {
 		p.showView(false)
 		return true, nil
 	}
-	p.sendCharter(ctx, view)
+	if err := p.sendCharter(ctx, view); err != nil {
+		return false, err
+	}
 	want, refused := wanted(view, p.s.peer.NodeID, p.s.peer.Zone, p.broken)
 	p.log(refused)
 	p.identify(want)

@@ -6,7 +6,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"warden"
 	"warden/api"
+	"warden/guard"
 )
 
 // tasksDir has one file for each task that the node has started. Without these files, a manager
@@ -15,9 +17,34 @@ import (
 // of the host.
 const tasksDir = "tasks"
 
+// Binding is what a started task runs. Its file has the field Values, followed by the record.
+type Binding struct {
+	*api.Task
+	// Values is the sum of the hashes of the task's secrets and configs. Names and versions are not
+	// enough, because a secret that is removed and created again starts at version 1.
+	Values guard.Hash
+}
+
+// Covered returns the listed orders that cover the task with its values. Errors: CodeDenied.
+func (b Binding) Covered(c *guard.Charter) ([]*guard.Order, error) {
+	spec := b.GetSpec()
+	_, orders, err := c.Match(b.GetServiceName(), spec)
+	if err != nil {
+		return nil, err
+	}
+	var hashes []byte
+	for i, r := range spec.Files() {
+		hashes = append(hashes, c.Value(i >= len(spec.Secrets), r.SecretName, r.Version).GetHash()...)
+	}
+	if guard.Sum(hashes) != b.Values {
+		return nil, warden.Errorf(warden.CodeDenied, "", "the task has a secret or config that the signers have removed")
+	}
+	return orders, nil
+}
+
 // Bind records what a task runs.
-func (l *Ledger) Bind(task *api.Task) error {
-	data, err := proto.Marshal(task)
+func (l *Ledger) Bind(task Binding) error {
+	data, err := proto.MarshalOptions{}.MarshalAppend(task.Values.Bytes(), task.Task)
 	if err != nil {
 		return err
 	}
@@ -37,15 +64,16 @@ func (l *Ledger) Unbind(taskID string) {
 }
 
 // Bound returns the records of the tasks that exist, by ID, and removes all other records.
-func (l *Ledger) Bound(exists func(taskID string) bool) map[string]*api.Task {
-	all := map[string]*api.Task{}
+func (l *Ledger) Bound(exists func(taskID string) bool) map[string]Binding {
+	const n = len(guard.Hash{})
+	all := map[string]Binding{}
 	files, _ := os.ReadDir(filepath.Join(l.dir, tasksDir)) // The node stops a task without a record.
 	for _, file := range files {
 		id, task := file.Name(), &api.Task{}
 		if !exists(id) {
 			l.Unbind(id)
-		} else if data, err := os.ReadFile(filepath.Join(l.dir, tasksDir, id)); err == nil && proto.Unmarshal(data, task) == nil && task.Id == id {
-			all[id] = task
+		} else if data, err := os.ReadFile(filepath.Join(l.dir, tasksDir, id)); err == nil && len(data) > n && proto.Unmarshal(data[n:], task) == nil && task.Id == id {
+			all[id] = Binding{task, guard.HashOf(data[:n])}
 		}
 	}
 	return all
