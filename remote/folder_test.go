@@ -46,3 +46,22 @@ func TestCommandsTakeTurnsAtWritingTheCurrentContext(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestAContextKeepsItsGuardFolder(t *testing.T) {
+	c := newCluster(t)
+	c.start(ca.RoleManager)
+	f := c.login(aged)
+	plain := must(f.Read("a"))
+	want := func(step string, err error, dir, format string) {
+		t.Helper()
+		got := must(f.Read("a"))
+		if err != nil || got.GuardDir != dir || got.SignKey != "/key" || !bytes.Contains(must(os.ReadFile(f.path("a", ".json"))), []byte(`"Format": `+format)) {
+			t.Errorf("%s = %v with %q and %q, want %q, the key, and format %s", step, err, got.GuardDir, got.SignKey, dir, format)
+		}
+	}
+	want("SetSigner", f.SetSigner(t.Context(), "a", new("/charters"), new("/key")), "/charters", "2")
+	_, _, err := command(t.Context(), f, "a")
+	want("a renewal", err, "/charters", "2")
+	want("a new login", f.add(t.Context(), "a", plain), "/charters", "2")
+	want("SetSigner(no folder)", f.SetSigner(t.Context(), "a", new(""), nil), "", "1")
+}
