@@ -114,7 +114,7 @@ func Parse(data []byte) (*Context, error) {
 	}
 	c, text := new(Context), textfile.Decode(data)
 	err := json.Unmarshal(text, c)
-	if c.Format == formatGuarded {
+	if c.Format == formatGuarded && c.GuardDir != "" {
 		c.Format = format
 	}
 	switch {

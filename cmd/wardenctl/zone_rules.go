@@ -206,7 +206,8 @@ func (s *signersChange) apply(signers *api.Signers, role string) error {
 // findSigners returns the listed keys that a name, a fingerprint or a file stands for.
 func findSigners(signers *api.Signers, role, reference string) ([]*api.Signer, error) {
 	const hint = "`wardenctl zone charter ZONE` shows the names and the fingerprints"
-	// The owner of a key chooses its name, which could spell the file or fingerprint of another key.
+	// The owner of a key chooses its name, which could spell the file or fingerprint of another
+	// key.
 	inFile, _ := signer.ReadPublicKeys(reference)
 	var byKey, byName []*api.Signer
 	for _, k := range signers.Keys {

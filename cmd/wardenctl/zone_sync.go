@@ -34,10 +34,10 @@ an automatic rollback. Existing services keep their number of replicas. The comm
 			if err := d.needs(ctx, warden.GuardVersion, "zone push"); err != nil {
 				return err
 			}
-			// An outdated folder must not undo the changes of other signers, so a pull follows.
 			if err := z.Push(ctx, d.control, replace); err != nil {
 				return err
 			}
+			// An outdated folder must not undo the changes of other signers.
 			if err := z.Pull(ctx, d.control); err != nil {
 				return err
 			}
@@ -120,7 +120,7 @@ change. The discarded entry stays validly signed, so check the nodes with "warde
 		for _, v := range values {
 			c.warn("neither the folder nor the managers have %s: update the folder from version control", signer.ValueName(v))
 		}
-		fmt.Fprintf(c.stderr, "The folder has %s of zone %s, and had %d before.\n", plural(int(z.Charter().Length()), "entry", "entries"), z.Name(), had)
+		fmt.Fprintf(c.stderr, "The folder has %s of zone %s.\n", plural(int(z.Charter().Length()), "entry", "entries"), z.Name())
 		fmt.Fprintln(c.stdout, z.Charter().Pin())
 		return nil
 	})

@@ -101,7 +101,7 @@ func judge(c *guard.Charter, nonce []byte, reply *api.VerifyZoneReply) *Verdict 
 		}
 		v.Running = append(v.Running, text)
 	}
-	if outdated {
+	if outdated && v.State != Ahead {
 		v.Problems = append(v.Problems, "runs outdated tasks")
 	}
 	return v

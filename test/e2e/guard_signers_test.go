@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -90,7 +91,7 @@ func TestTwoSignersAndCI(t *testing.T) {
 	if info, err := os.Stat(z.key); err != nil || info.Mode() != 0o600 {
 		t.Errorf("the key file = %v, %v, want mode 0600", info, err)
 	}
-	alice.says(0, `GUARDED\n.*pci [^\n]*yes`, "zone ls")
+	alice.says(0, `GUARDED\n.*pci [^\n]*forbid +off +yes`, "zone ls")
 	alice.says(1, "no node has answered", "zone verify pci")
 	alice.says(1, "never overwrites", "zone guard other --key-out", z.key)
 	alice.says(2, "no read-only API", "zone guard other --docker-api read-only --key-out", change)
@@ -120,8 +121,8 @@ func TestTwoSignersAndCI(t *testing.T) {
 	alice.does("service scale --detach web=2")
 	both(`\+ task.env.0.: "A=1"`, "service update", "--env-add A=1 web")
 	bob.verifies("2 x web@")
-	both("updated service web", "service update", "--replicas 3 web")
-	both("stored version 2", "secret rotate", "token -")
+	both("updated service web", "service update", "--replicas 3 --env-add B=1 web")
+	both("stored version 2", "secret rotate", "token "+ciKey+".pub")
 	bob.verifies("3 x web@.*token@2")
 	testcluster.AwaitOutput(t, bob, "completed", "service", "inspect", "web")
 	both("remove the older order.*remove version 1 of secret token", "zone tidy", "pci")
@@ -138,6 +139,12 @@ func TestTwoSignersAndCI(t *testing.T) {
 	runner.does("context export", runner.does("context update --guard-dir", z.folder, runner.Line("context", "show")), exported)
 	ci := z.desk("ci", "WARDEN_CONTEXT="+exported, "WARDEN_SIGN_KEY="+ciKey)
 	ci.does("network create --zone pci back")
+	// A pipe can be read only once, for both the connection and the guard folder.
+	piped := exec.Command("sh", "-c", `cat "$1" | "$0" --context /dev/stdin --sign-key "$2" network create --zone pci piped`, filepath.Join(testcluster.Bin(t), "wardenctl"), exported, ciKey)
+	piped.Env = []string{"PATH=" + os.Getenv("PATH"), "WARDEN_CONFIG=" + ci.Config}
+	if out, err := piped.CombinedOutput(); err != nil {
+		t.Errorf("wardenctl with a piped context = %v\n%s", err, out)
+	}
 	ci.says(3, "owner must sign", "zone update --cap-add ALL pci")
 	alice.does("zone update --deployer-rm ci --offline-limit 12h --host-port-add 53/udp pci")
 	alice.says(0, "12h.* 53/udp", "zone ls --format", "{{.OfflineLimit}} {{.HostPorts}}")
@@ -161,6 +168,9 @@ func TestSignersRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	alice.does("zone rotate-key", z.key)
+	foreign := filepath.Join(z.dir, "other.key")
+	alice.does("zone rotate-key --new other", foreign)
+	alice.says(3, "key of zone other", "zone update pci --key", foreign)
 	w.Ctl("swarm", "guard", "--key", z.key)
 	alice.does("zone update pci --key", z.key)
 	alice.says(3, "already replaced", "zone update pci --key", stolen)
