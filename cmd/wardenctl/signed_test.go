@@ -338,3 +338,22 @@ func TestSignedDigestsComeFromTheRegistry(t *testing.T) {
 	k.signs("service update --force web", "")
 	k.signs("service create --zone pci "+pinned, "")
 }
+
+func TestSignedVersionsStayDuringARefresh(t *testing.T) {
+	k := newDesk(t)
+	k.signs("secret create --zone pci db value", "")
+	k.signs(createWeb+"--secret source=db,on-change=none host true", "")
+	k.signs("secret rotate db --generate", "")
+	web := k.store.View().ServiceByName("web")
+	task := &api.Task{ServiceId: web.Id, Refreshes: 1, Spec: api.Resolve(web.Spec.Task, func(string) uint64 { return 2 })}
+	k.lie.Store(new(func(reply any) {
+		if r, ok := reply.(*api.BrowseReply); ok && len(r.Lines) == 0 { // the list of tasks
+			r.Lines = []*api.Line{{Object: &api.Object{Of: &api.Object_Task{Task: task}}}}
+		}
+	}))
+	k.signs("secret rotate db --generate", "")
+	if k.zone().Charter().Value(false, "db", 1) == nil {
+		t.Error("version 1 was removed, although the task may still have it")
+	}
+	k.refuses("secret rm db@1", "still use it")
+}

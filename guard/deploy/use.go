@@ -16,10 +16,12 @@ type use struct {
 	spec     *api.ServiceSpec
 	previous *api.ServiceSpec // the target of a rollback, with its versions pinned; may be nil
 	tasks    []*api.TaskSpec  // of the tasks that have not ended
+	// These tasks wait for new versions in place, and may still have any earlier version.
+	refreshing []*api.TaskSpec
 }
 
 func (u *use) runs(r removal) bool {
-	return r.neededBy(u.spec.GetTask()) || slices.ContainsFunc(u.tasks, r.neededBy)
+	return r.neededBy(u.spec.GetTask()) || slices.ContainsFunc(u.tasks, r.neededBy) || slices.ContainsFunc(u.refreshing, removal{object: r.object}.neededBy)
 }
 
 // Previous returns the spec to which the managers would roll a service back, with the versions that
@@ -130,8 +132,12 @@ func (e *Edit) readUses(ctx context.Context, c api.ControlClient, concerned []re
 		return nil, err
 	}
 	return uses, browse(ctx, c, tasks, func(o *api.Object) {
-		if t := o.GetTask(); byID[t.GetServiceId()] != nil && !t.GetStatus().GetState().Ended() {
-			byID[t.GetServiceId()].tasks = append(byID[t.GetServiceId()].tasks, t.GetSpec())
+		t := o.GetTask()
+		if u := byID[t.GetServiceId()]; u != nil && !t.GetStatus().GetState().Ended() {
+			u.tasks = append(u.tasks, t.GetSpec())
+			if t.Refreshing() {
+				u.refreshing = append(u.refreshing, t.GetSpec())
+			}
 		}
 	})
 }
