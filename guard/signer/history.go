@@ -23,12 +23,18 @@ type record struct {
 	under   *api.CharterRules // the rules that let the signers sign
 }
 
-// history decodes a chain that guard.Charter.Append has accepted, so no decoding can fail.
+// decode cannot fail, because guard.Charter.Append has accepted the entry.
+func decode(signed *api.SignedEntry) *api.CharterEntry {
+	entry := &api.CharterEntry{}
+	_ = proto.Unmarshal(signed.Body, entry)
+	return entry
+}
+
+// history decodes a whole chain that guard.Charter.Append has accepted.
 func history(chain []*api.SignedEntry) (records []record) {
 	var rules *api.CharterRules
 	for _, signed := range chain {
-		r := record{CharterEntry: &api.CharterEntry{}, pin: guard.Sum(signed.Body)}
-		_ = proto.Unmarshal(signed.Body, r.CharterEntry)
+		r := record{CharterEntry: decode(signed), pin: guard.Sum(signed.Body)}
 		r.under = cmp.Or(rules, r.Rules)
 		for _, encoded := range signed.Signatures {
 			sig, _ := sshsig.ParseSignature(encoded)

@@ -72,6 +72,7 @@ type manager struct {
 	zone    *guardtest.Zone
 	values  [][]byte
 	forgets bool
+	pushes  int
 }
 
 func (m *manager) ReadCharter(_ context.Context, r *api.ReadCharterRequest, _ ...grpc.CallOption) (*api.ReadCharterReply, error) {
@@ -81,7 +82,7 @@ func (m *manager) ReadCharter(_ context.Context, r *api.ReadCharterRequest, _ ..
 }
 
 func (m *manager) PushCharter(_ context.Context, r *api.PushCharterRequest, _ ...grpc.CallOption) (_ *api.CharterProgress, err error) {
-	if !m.forgets {
+	if m.pushes++; !m.forgets {
 		m.zone.Charter = m.zone.Charter.Clone()
 		err = m.zone.Charter.Take(r.Part)
 	}

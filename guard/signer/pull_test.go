@@ -100,3 +100,13 @@ func TestOnlyASignedRivalMakesAFork(t *testing.T) {
 		t.Error("the folder lacks the rival's chain, or the two discarded entries")
 	}
 }
+
+func TestAnEntryAndItsSpecsAreOnePush(t *testing.T) {
+	g := guardtest.New(t, "pci")
+	m := &manager{zone: branch(g)}
+	g.Order(g.Spec("web", "true"))
+	_, z := folderOf(t, g)
+	if err := z.Push(t.Context(), m, false); err != nil || m.pushes != 1 {
+		t.Errorf("Push = %v after %d calls, want one call", err, m.pushes)
+	}
+}

@@ -60,6 +60,9 @@ func Tidy(c *guard.Charter, u Usage) (d *guard.Draft, stays []Stay) {
 	for _, t := range u.Tasks {
 		if signed, orders, err := c.Match(t.GetServiceName(), t.GetSpec()); err == nil {
 			k.keep(orders[0], signed, Stay{Why: "used by a task of service " + t.ServiceName, Claimed: true})
+			if t.Refreshing() {
+				k.keepRefreshed(signed, Stay{Why: "perhaps still in a task of service " + t.ServiceName + " that awaits a new version", Claimed: true})
+			}
 		}
 	}
 	for _, s := range u.Services {
@@ -109,6 +112,18 @@ func (k keeper) keep(o *guard.Order, t *api.TaskSpec, why Stay) {
 	for i, r := range t.Files() {
 		v := k.charter.Value(i >= len(t.Secrets), r.SecretName, r.Version)
 		k.values[v] = cmp.Or(k.values[v], why)
+	}
+}
+
+// keepRefreshed keeps all versions of the files that change in place. Until a node confirms such a
+// change, the task's record does not say which version the task has.
+func (k keeper) keepRefreshed(t *api.TaskSpec, why Stay) {
+	for i, r := range t.Files() {
+		if r.InPlace() {
+			for _, v := range k.charter.Versions(i >= len(t.Secrets), r.SecretName) {
+				k.values[v] = cmp.Or(k.values[v], why)
+			}
+		}
 	}
 }
 

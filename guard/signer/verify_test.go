@@ -93,3 +93,18 @@ func TestTidyKeepsTheNewestWhateverManagersSay(t *testing.T) {
 		}
 	}
 }
+
+func TestTidyWaitsForAChangeInPlace(t *testing.T) {
+	g, older, _ := shop(t)
+	spec := api.Clone(older.Spec)
+	spec.Task.Secrets[0].OnChange, spec.Task.Secrets[0].Signal = api.OnChange_ON_CHANGE_SIGNAL, "SIGHUP"
+	g.Order(spec)
+	for refreshes, want := range []int{1, 3} {
+		task := &api.Task{ServiceName: "web", Spec: api.Resolve(spec.Task, func(string) uint64 { return 3 }), Refreshes: uint32(refreshes),
+			DesiredState: api.TaskState_TASK_RUNNING, Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING}}
+		d, _ := Tidy(g.Charter, Usage{Tasks: []*api.Task{task}})
+		if got := len(review(g.Charter, func(into *guard.Draft) { *into = *d }).After.Values()); got != want {
+			t.Errorf("Tidy(%d unconfirmed changes) keeps %d versions, want %d", refreshes, got, want)
+		}
+	}
+}
