@@ -2,9 +2,9 @@
 // runs them through the executor and reports their states.
 //
 // The agent does not handle TLS or the node's identity; Config.Dial, Config.Renew and
-// Config.Install do. It writes to disk only through Config.Guard. It never calls a manager, but only serves the
-// manager's calls on the connection that it dialled (invariant I5). It starts each task once and
-// never restarts it.
+// Config.Install do. It writes to disk only through Config.Guard. It never calls a manager, but
+// only serves the manager's calls on the connection that it dialled (invariant I5). It starts each
+// task once and never restarts it.
 //
 // Invariants:
 //   - If an assignment set breaks a rule, no part of the set is applied.
@@ -17,9 +17,9 @@
 //   - The state of a task only moves forward.
 //
 // The agent trusts the manager that Dial authenticated to decide what runs, within the limits that
-// Assignment checks. On a guarded node, the charter decides instead. It trusts the executor to isolate tasks from each other. If the node has no
-// contact with a manager for longer than its zone allows, the agent stops the tasks. The protocol
-// is defined in api/node.proto.
+// Assignment checks. On a guarded node, the charter decides instead. It trusts the executor to
+// isolate tasks from each other. If the node has no contact with a manager for longer than its zone
+// allows, the agent stops the tasks. The protocol is defined in api/node.proto.
 package agent
 
 import (

@@ -13,9 +13,9 @@ import (
 	"warden/test/guardtest"
 )
 
-// BenchmarkGuardedStart measures the time from sending a task with one secret until the node reports
-// that the program runs. A guarded and an ordinary agent take turns, each with the real executor.
-// The metrics are the medians.
+// BenchmarkGuardedStart measures the time from sending a task with one secret until the node
+// reports that the program runs. A guarded and an ordinary agent take turns, each with the real
+// executor. The metrics are the medians.
 func BenchmarkGuardedStart(b *testing.B) {
 	program, err := os.Executable()
 	if err != nil {

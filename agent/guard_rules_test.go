@@ -29,8 +29,8 @@ const (
 // closedCalls lists the calls that a guarded node refuses. agent.GuardedCalls lists the others.
 const closedCalls = "Exec Signal DeleteVolume Push"
 
-// fieldRules has a rule for each field that reaches a guarded node. Before you add a field here, ask
-// what a hostile manager could do with it.
+// fieldRules has a rule for each field that reaches a guarded node. Before you add a field here,
+// ask what a hostile manager could do with it.
 var fieldRules = map[protoreflect.Name]map[rule]string{
 	// Package daemon checks the role and the zone in the certificate.
 	"JoinGrant":      {checked: "chain role zone", obeyed: "cluster_id node_id managers withdrawn approved", ignored: "lock operator"},

@@ -15,8 +15,8 @@ import (
 // On a guarded node, no record of a manager reaches a task. The node builds its own record from a
 // signed order, and takes from the manager only what guard_rules_test.go lists.
 
-// putGuarded is like put, on a guarded node. It rejects a task that the charter does not cover. self
-// describes this node. The caller holds mu.
+// putGuarded is like put, on a guarded node. It rejects a task that the charter does not cover.
+// self describes this node. The caller holds mu.
 func (a *Agent) putGuarded(claimed *api.Task, self *api.NodeDescription) {
 	t := a.tasks[claimed.GetId()]
 	var record *api.Task

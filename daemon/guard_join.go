@@ -77,15 +77,15 @@ func (d *Daemon) checkUnguardedMember() error {
 
 // beginJoin refuses a join that does not fit the host's past, and returns the pin to tell the
 // manager. A fresh host is guarded from here on, even if the join fails. d.op is held.
-func (d *Daemon) beginJoin(g *joinGuard) (pin []byte, err error) {
+func (d *Daemon) beginJoin(g *joinGuard) (pin guard.Hash, err error) {
 	p, err := d.pinsFor(g)
 	if err != nil || g == nil {
-		return nil, err
+		return pin, err
 	}
 	if !d.dir.wasMember() {
 		err = d.dir.writePins(p)
 	}
-	return p.current().Bytes(), err
+	return p.current(), err
 }
 
 func (s stateDir) wasMember() bool { return s.has(joinedFile) || s.has(ledgerDir) }

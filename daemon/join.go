@@ -14,6 +14,7 @@ import (
 	"warden/autolock"
 	"warden/ca"
 	"warden/discovery"
+	"warden/guard"
 	"warden/join"
 	"warden/tokens"
 )
@@ -72,7 +73,7 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 		return nil, warden.Wrap(op, err)
 	}
 	grant, err := d.askReady(ctx, r, token, request)
-	if g != nil && join.Refused(err) && !slices.Equal(request.GuardPin, g.pin.Bytes()) {
+	if g != nil && join.Refused(err) && request.GuardPin != g.pin {
 		err = warden.Wrap("keeping the host's own pin, which only `wardenctl swarm guard PIN` takes back", err)
 	}
 	if err != nil {
@@ -94,7 +95,7 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 // then renews the certificate. d.op is held.
 func (d *Daemon) comeBack(ctx context.Context, r *api.LocalJoinRequest, token tokens.Token) (*api.LocalJoinReply, error) {
 	key := d.identity.certificate().PrivateKey.(crypto.Signer)
-	grant, err := d.askToJoin(ctx, r, token, join.Request{Key: key, Hostname: d.cfg.hostname(), Version: d.cfg.Version, Approve: true, GuardPin: d.hostGuard().GetPin()})
+	grant, err := d.askToJoin(ctx, r, token, join.Request{Key: key, Hostname: d.cfg.hostname(), Version: d.cfg.Version, Approve: true, GuardPin: guard.HashOf(d.hostGuard().GetPin())})
 	if err != nil {
 		return nil, err
 	}

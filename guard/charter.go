@@ -10,8 +10,8 @@ import (
 )
 
 // Charter is the result of a chain: the rules and the lines that remain, with the specs of the
-// orders. Only Append, AddSpec and Take change a Charter. To share one between goroutines, change a Clone
-// and publish that. Callers must not modify the messages that a Charter returns.
+// orders. Only Append, AddSpec and Take change a Charter. To share one between goroutines, change a
+// Clone and publish that. Callers must not modify the messages that a Charter returns.
 type Charter struct {
 	zone  string
 	pins  []Hash

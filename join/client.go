@@ -32,7 +32,7 @@ type Request struct {
 	// Approve uses the token to approve an existing node, whose key is Key, instead of adding a
 	// node. The grant then has no chain.
 	Approve  bool
-	GuardPin []byte // set if the host is guarded
+	GuardPin [32]byte // zero unless the host is guarded
 	withdraw bool
 	login    bool
 }
@@ -197,7 +197,7 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 	err = writeFrame(conn, &api.JoinRequest{
 		TokenId: t.ID, Csr: csr, Proof: tokens.Prove(key, export, csr), Hostname: req.Hostname, Advertise: req.Advertise,
 		Availability: req.Availability, TimeNs: time.Now().UnixNano(), Version: req.Version, ApplyVersion: applyVersion,
-		Answers: newer && req.Answers, Withdraw: newer && req.withdraw, Approve: req.Approve, Login: req.login, GuardPin: req.GuardPin,
+		Answers: newer && req.Answers, Withdraw: newer && req.withdraw, Approve: req.Approve, Login: req.login, GuardPin: req.pin(),
 	}, warden.JoinFrameMax)
 	if err != nil {
 		return nil, err
@@ -304,4 +304,12 @@ func checkGrant(g *api.JoinGrant, root *x509.Certificate, pub crypto.PublicKey) 
 		return warden.Errorf(warden.CodeInvalid, op, "autolock is on, but the unlock recipient is malformed")
 	}
 	return nil
+}
+
+// pin returns the value of JoinRequest.guard_pin. Older managers refuse a request with that field.
+func (r Request) pin() []byte {
+	if r.GuardPin == [32]byte{} {
+		return nil
+	}
+	return r.GuardPin[:]
 }

@@ -35,8 +35,9 @@ type Admission struct {
 	Answers      bool     // the joining node runs Answer, so Reach can check its address
 	Withdraw     bool     // asks Admit to undo the join, and to confirm that in the grant
 	GuardPin     [32]byte // the pin of a host that joins a guarded zone; otherwise zero
-	Approve      bool     // asks Admit to approve an existing node, and to confirm that in the grant
-	Login        bool     // the key is an operator's; such a request goes to Server.Login
+	// asks Admit to approve an existing node, and to confirm that in the grant
+	Approve bool
+	Login   bool // the key is an operator's; such a request goes to Server.Login
 }
 
 // Server serves the join door. Set its fields before the first call of Serve. Safe for concurrent

@@ -67,7 +67,8 @@ func (l *Ledger) Unbind(taskID string) {
 func (l *Ledger) Bound(exists func(taskID string) bool) map[string]Binding {
 	const n = len(guard.Hash{})
 	all := map[string]Binding{}
-	files, _ := os.ReadDir(filepath.Join(l.dir, tasksDir)) // The node stops a task without a record.
+	// The node stops a task without a record.
+	files, _ := os.ReadDir(filepath.Join(l.dir, tasksDir))
 	for _, file := range files {
 		id, task := file.Name(), &api.Task{}
 		if !exists(id) {
