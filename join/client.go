@@ -306,7 +306,7 @@ func checkGrant(g *api.JoinGrant, root *x509.Certificate, pub crypto.PublicKey) 
 	return nil
 }
 
-// pin returns the value of JoinRequest.guard_pin. Older managers refuse a request with that field.
+// pin returns the value of JoinRequest.guard_pin.
 func (r Request) pin() []byte {
 	if r.GuardPin == [32]byte{} {
 		return nil
