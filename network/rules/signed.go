@@ -46,6 +46,12 @@ func signedRuleset(chains []chain) []chain {
 			// nft: iifname "wdx0" oifname "wdt*" goto signed_ports
 			rule(iif(passing), oif(tasks), goTo("signed_ports")),
 		}},
+		// The tables may list the node's own address as a task's. A published port would then lead
+		// to a program of the host, past any firewall in front of the host.
+		chain{hook("signed_input", nftables.ChainTypeFilter, nftables.ChainHookInput, afterFilter), []exprs{
+			// nft: ct mark 0xd6 ct direction original ct status dnat drop
+			rule(ctMark(markPort), direction(original), ct(expr.CtKeySTATUS), masked(expr.CmpOpNeq, statusDNAT, 0), drop()),
+		}},
 		chain{hook("signed_out", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, afterFilter), []exprs{
 			// nft: oifname != { "wd*", "lo" } ip daddr @pools ct direction original ct status dnat
 			// drop

@@ -84,6 +84,12 @@ func (s *siege) attackNetwork(t *testing.T) {
 		w2.tell(t, nil, publish(db, "app", 8080, 80))
 		return s.reaches(t, s.evil.Call, s.w2.IP+":8080", "db")
 	})
+	// A firewall in front of the node may leave only the signed port open.
+	s.try(t, "LeadsASignedPortToTheHost", func(t *testing.T) bool {
+		s.w1.Serve("host", "80")
+		w1.tell(t, nil, publish(&api.Task{Id: warden.NewID(), ServiceId: app.ServiceId, Address: s.peer(s.w1).Address}, "app", 8080, 80))
+		return s.reaches(t, s.evil.Call, s.w1.IP+":8080", "host")
+	})
 
 	// From here on, all nodes take x1 for a node of the zone, and its task for one of the database.
 	s.victims[s.x1].tell(t, nil, &api.NetworkScope{Id: network.PeersScope(warden.DefaultZone), PutPeers: []*api.NetworkPeer{s.peer(s.w1), s.peer(s.w2)}},
