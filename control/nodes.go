@@ -239,7 +239,7 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 			reply.Todo = append(reply.Todo, reply.SecretsTodo)
 		}
 		if firstGuarded(s.view(), t.Zone) != "" {
-			reply.Todo = append(reply.Todo, "replace the key of zone "+t.Zone+" with `wardenctl zone rotate-key`, and then rotate every secret of the zone: the node had the zone key")
+			reply.Todo = slices.Insert(reply.Todo, 0, "first replace the key of zone "+t.Zone+" with `wardenctl zone rotate-key`, and then rotate every secret of the zone: the node had the zone key")
 		}
 		if !s.view().SeesAllZones() {
 			reply.Todo = append(reply.Todo, "tell an admin: the node may also have had secrets that you cannot see, which `wardenctl audit ls --object "+t.Id+"` shows")

@@ -17,7 +17,7 @@ import (
 // obeyed reports whether a call has succeeded. Any error but the guard's refusal fails the test.
 func obeyed(t *testing.T, err error) bool {
 	t.Helper()
-	if err != nil && !strings.Contains(err.Error(), "guarded") {
+	if err != nil && (warden.CodeOf(api.FromError(err)) != warden.CodeDenied || !strings.Contains(err.Error(), "guarded")) {
 		t.Errorf("the call failed with %q, which is not the guard's refusal", err)
 	}
 	return err == nil
