@@ -127,7 +127,7 @@ func (d *Daemon) setZoneKeys(p pins, file []byte, repin bool) error {
 }
 
 // settleGuard ends the guard of a host that has left its cluster, if unguard is set. It adds a
-// warning to the reply that says what holds for a guarded host from here on. d.op is held.
+// warning to the reply that says whether the host stays guarded. d.op is held.
 func (d *Daemon) settleGuard(unguard bool, reply *api.LeaveReply) (*api.LeaveReply, error) {
 	if !d.dir.has(guardDir) {
 		return reply, nil

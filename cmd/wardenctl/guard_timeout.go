@@ -22,7 +22,7 @@ func (c *cli) withTimeout(cmd *cobra.Command) (context.Context, context.CancelFu
 
 // pausable is a context whose deadline moves by the time that a signer takes to read and to sign.
 type pausable struct {
-	// The parent supplies the values. With those of ends, a derived context would bypass Err.
+	// The parent supplies the values. If ends supplied them, a derived context would bypass Err.
 	context.Context
 	ends  context.Context
 	timer *time.Timer

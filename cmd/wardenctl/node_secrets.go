@@ -124,7 +124,7 @@ func withoutGuarded(seen []*clusterhealth.SeenSecret) (rest []*clusterhealth.See
 		}
 		name, zone := s.Secret.GetName(), strings.Join(s.Secret.GetZones(), ",")
 		left = append(left, warden.Hint(warden.Errorf(warden.CodeDenied, "", "secret %s keeps its value, because the node also had the key of the guarded zone %s", name, zone),
-			fmt.Sprintf("replace that key with `wardenctl zone rotate-key %s`, and then run `wardenctl secret rotate` for every secret of the zone", zone)))
+			fmt.Sprintf("replace that key with `wardenctl zone rotate-key FILE`, and then run `wardenctl secret rotate` for every secret of zone %s", zone)))
 	}
 	return rest, left
 }

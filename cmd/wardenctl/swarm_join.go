@@ -155,6 +155,6 @@ even after the host has left.`,
 		}),
 	}
 	cmd.Flags().BoolVarP(&force, "force", "f", false, "leave even if this node is a manager or cannot reach one")
-	cmd.Flags().BoolVar(&unguard, "unguard", false, "end the guard of this host, so that it can join any zone and obeys managers")
+	cmd.Flags().BoolVar(&unguard, "unguard", false, "make this host unguarded, so that it can join an ordinary zone, where managers control it")
 	return cmd
 }

@@ -21,7 +21,7 @@ import (
 
 const rulesHelp = `
 
-In a guarded zone, the owners sign each change but that of --offline-limit. The change starts from the rules in the guard folder. Only a guarded zone
+In a guarded zone, the owners sign every change except --offline-limit. The change starts from the rules in the guard folder. Only a guarded zone
 has owners, deployers, address pools and a key. What a removed signer has signed stays valid.`
 
 // rulesChange holds the flags of "zone update" that only a guarded zone has.

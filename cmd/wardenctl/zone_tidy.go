@@ -19,7 +19,7 @@ func zoneTidyCommand(c *cli) *cobra.Command {
 charter lists, so run this command after a security fix. A service cannot be rolled back to a removed order.
 
 The command shows what stays, and why. The newest orders, the versions that they pin, and the newest versions always stay. Only the managers say what
-else is in use. --force ignores their word, and nodes then stop the tasks that need a removed line.`,
+else is in use. --force ignores their report, and nodes then stop the tasks that need a removed order or version.`,
 		Example:           "  wardenctl zone tidy pci\n  wardenctl zone tidy --propose tidy.change pci",
 		Args:              takes(1, 1),
 		ValidArgsFunction: c.charterNames,

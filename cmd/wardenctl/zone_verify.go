@@ -22,7 +22,7 @@ func zoneVerifyCommand(c *cli) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "verify [flags] ZONE",
-		Short: "Show what the nodes of a guarded zone run, in their own signed words",
+		Short: "Check what the nodes of a guarded zone run",
 		Long: `Ask each node of a guarded zone for a fresh, signed statement, and compare it with the guard folder. The exit code is 0 only if all nodes have the
 folder's newest entry, and run only the newest orders and versions. Managers can hide a node, so name the hosts that you expect.
 
