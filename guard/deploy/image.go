@@ -12,7 +12,7 @@ import (
 // Registries asks registries for digests directly, with the credentials of `docker login`.
 type Registries struct{}
 
-// ResolveImage implements servicespec.ImageResolver. A registry that cannot tell is an error,
+// ResolveImage implements servicespec.ImageResolver. It fails if the registry returns no digest,
 // because an order needs a digest.
 func (Registries) ResolveImage(ctx context.Context, r *api.ResolveImageRequest) (*api.ResolveImageReply, error) {
 	if taskspec.IsFile(r.Image) {

@@ -92,7 +92,7 @@ func (a *applier) upload(ctx context.Context, calls valueCalls, last *api.ValueL
 		}
 		if len(reply.GetValues()) == 0 {
 			if _, err := calls.remove(ctx, &api.ReferenceRequest{Reference: stored.Id}); err != nil {
-				return warden.Hint(warden.Wrap("the managers have another value as "+ValueName(last), api.FromError(err)),
+				return warden.Hint(warden.Wrap("the managers have a different value for "+ValueName(last), api.FromError(err)),
 					"remove the services that use it with `wardenctl service rm`, run `wardenctl zone push "+a.zone.Name()+"`, and create the services again")
 			}
 			stored = nil

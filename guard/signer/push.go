@@ -39,7 +39,7 @@ func (z *Zone) Push(ctx context.Context, control api.ControlClient, replace bool
 		case err != nil || proto.Size(part) == 0:
 			return err
 		case sent[first]:
-			return warden.Errorf(warden.CodeUnavailable, "", "the managers do not keep the charter of zone %s", z.Name())
+			return warden.Errorf(warden.CodeUnavailable, "", "the managers did not store the uploaded charter of zone %s", z.Name())
 		}
 		sent[first] = true
 		if progress, err = control.PushCharter(ctx, &api.PushCharterRequest{Zone: z.Name(), Part: part, Replace: replace}); err != nil {

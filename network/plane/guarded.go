@@ -44,7 +44,7 @@ func (k *keeper) believed() *network.State {
 	return &k.state
 }
 
-// believe applies to the host what the node believes of the changes in k.state that d lists.
+// believe checks the changes in d against the charter, and applies the valid ones to the host.
 func (k *keeper) believe(d network.Delta) error {
 	g := k.guarded
 	switch {

@@ -20,7 +20,7 @@ type View struct {
 }
 
 // Update brings the view up to date, and returns what changed in the view. d lists the changes of
-// sent since the last call. The cost depends on the size of d, unless the charter is another one.
+// sent since the last call. The cost depends on the size of d, unless the charter has changed.
 func (v *View) Update(c *Charter, sent *network.State, d network.Delta) (out network.Delta) {
 	isNew := c != v.charter
 	v.charter, v.State.Index = c, sent.Index
