@@ -142,6 +142,9 @@ func (c *cluster) host(id string) *host {
 		down: alive == api.Liveness_LIVENESS_DOWN, drained: n.GetAvailability() == api.Availability_AVAILABILITY_DRAIN, leaves: n.Leaves(),
 		unplaced: len(d.GetNetwork().GetKeys()) > 0 && n.GetNetwork() == nil,
 	}
+	if h.CharterTrouble = d.GetGuard().GetTrouble(); h.CharterTrouble == "" {
+		h.Can |= scheduler.FollowCharter
+	}
 	h.zone = c.zoneOf(h)
 	if !h.zone.GetHostNetworkForbidden() {
 		h.Can |= scheduler.ShareHost
@@ -188,7 +191,7 @@ func sameNode(a, b *api.Node) bool {
 		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && variant(d) == variant(e) && maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
 		d.GetNanoCpus() == e.GetNanoCpus() && d.GetMemoryBytes() == e.GetMemoryBytes() && maps.Equal(d.GetGenericResources(), e.GetGenericResources()) &&
 		abilities(d) == abilities(e) && reach(d) == reach(e) && trouble(d) == trouble(e) && connects(a) == connects(b) && d.GetNetwork().GetTrouble() == e.GetNetwork().GetTrouble() &&
-		d.GetApplyVersion() == e.GetApplyVersion()
+		d.GetApplyVersion() == e.GetApplyVersion() && d.GetGuard().GetTrouble() == e.GetGuard().GetTrouble()
 }
 
 // group returns the requirements that the task places on a node. The group is broken, and fits no
@@ -206,6 +209,9 @@ func (c *cluster) group(t *api.Task) *group {
 	g.Ports, g.Remedy = c.portsOf(t.GetServiceId()), c.remedy(t)
 	if c.service(t.GetServiceId()).GetSpec().GetRun().GetAwaitClient() {
 		g.Needs |= scheduler.Attach
+	}
+	if c.zone(spec.GetZone()).GetGuard() != nil {
+		g.Needs |= scheduler.FollowCharter
 	}
 	if t.NeedsCapitals() {
 		g.Needs |= scheduler.Capitals

@@ -124,6 +124,8 @@ func (p *placer) refusals(g *Group, left set, all []refused) []refused {
 		switch needs[i].need {
 		case RunImage:
 			trouble = p.trouble(left, able, func(n *Node) string { return n.Trouble })
+		case FollowCharter:
+			trouble = p.trouble(left, able, func(n *Node) string { return n.CharterTrouble })
 		case Connect:
 			trouble = p.trouble(left, able, func(n *Node) string { return n.NetworkTrouble })
 		}

@@ -61,6 +61,8 @@ const (
 
 	Identify     Needs = 1 << (iota - 1) // give a task an identity
 	DetachMounts Needs = 1 << (iota - 1) // build a mount that has no path on the host
+	// FollowCharter is the ability to check a task against the charter of a guarded zone.
+	FollowCharter Needs = 1 << (iota - 1)
 )
 
 // needs lists each single ability, in the order in which nodes are checked for them. In a reason,
@@ -69,6 +71,7 @@ var needs = []struct {
 	need        Needs
 	text, class string
 }{
+	{FollowCharter, "follow the zone's charter", ClassAbility},
 	{RunHost, `run the image "host"`, ClassAbility}, {RunImage, "run images", ClassAbility},
 	{RunFile, "run images from files", ClassAbility},
 	{LimitHostCPU, "limit CPU", ClassAbility}, {LimitImageCPU, "limit the CPU of images", ClassAbility},
@@ -112,6 +115,8 @@ type Node struct {
 	Trouble string
 	// NetworkTrouble says why the node cannot connect tasks to networks, if it reported a reason.
 	NetworkTrouble string
+	// CharterTrouble says why a guarded node starts no task at the moment.
+	CharterTrouble string
 	// NanoCPUs and MemoryBytes are the node's total capacity. 0 means unknown, and then only tasks
 	// without a reservation fit.
 	NanoCPUs, MemoryBytes int64
