@@ -33,6 +33,7 @@ type node struct {
 	evict    func(context.Context, *api.EvictRequest) error
 	identify func(*api.IdentifyRequest) *api.IdentifyReply
 	wipe     func(context.Context) error
+	charter  error // the answer to each call of Charter
 	network  func(grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error
 }
 
