@@ -48,7 +48,7 @@ func SeenBy(evicted []*api.RemoveNodeReply, secrets []*api.Secret) []*SeenSecret
 		if x == nil && names[s.GetName()] {
 			x = &SeenSecret{Earlier: true}
 		}
-		if all {
+		if all && !s.GetGuarded() { // A manager has only the ciphertext of a guarded secret.
 			x = &SeenSecret{upTo: math.MaxUint64}
 		}
 		if x != nil {

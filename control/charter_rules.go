@@ -195,3 +195,13 @@ func (s *call) guardValue(v *store.View, next *api.Secret, version uint64, data 
 		return len(data) > 0 && guard.HashOf(line.GetHash()) == guard.Sum(data) && line.Templated == (next.TemplateDriver != "")
 	})
 }
+
+// poolWarnings returns one warning for each guarded zone about an address pool that is being added.
+func poolWarnings(v *store.View, pool string) (warnings []string) {
+	for _, z := range v.Zones() {
+		if z.Guard != nil {
+			warnings = append(warnings, "the nodes of the guarded zone "+z.Name+" refuse addresses of this pool unless an owner has run `wardenctl zone update --address-pool-add "+pool+" "+z.Name+"`")
+		}
+	}
+	return warnings
+}

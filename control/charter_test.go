@@ -11,6 +11,8 @@ import (
 	"warden"
 	"warden/api"
 	"warden/guard"
+	"warden/store"
+	"warden/store/storetest"
 	"warden/test/guardtest"
 )
 
@@ -95,4 +97,63 @@ func TestManagersRefuseWhatIsNotSigned(t *testing.T) {
 	w.refuses(t, "UpdateZone", &api.UpdateZoneRequest{Reference: "vault", BindMountsAdd: []string{"/srv"}}, "wardenctl zone update")
 	w.refuses(t, "CreateToken", &api.CreateTokenRequest{Role: api.Role_ROLE_MANAGER, Zone: "vault"}, "cannot be managers")
 	w.refuses(t, "UpdateNode", &api.UpdateNodeRequest{Reference: w.store.View().Nodes()[0].Id, Zone: "vault"}, "no node moves")
+}
+
+// withVault returns a staffed world with the guarded zone vault, which has a secret and a config.
+func withVault(t *testing.T) (w staffed, config []byte) {
+	w, z, zones := newStaffed(t), guardtest.New(t, "vault"), []string{"vault"}
+	secret, config := z.Value(&api.ValueLine{Name: "card"}, "number"), z.Value(&api.ValueLine{Name: "site", Config: true}, "text")
+	w.must("ada", "PushCharter", pushOf(z))
+	w.must("ada", "CreateSecret", &api.CreateSecretRequest{Name: "card", Zones: zones, Data: secret, GuardedVersion: 1})
+	w.must("ada", "CreateConfig", &api.CreateSecretRequest{Name: "site", Zones: zones, Data: config, GuardedVersion: 1})
+	return w, config
+}
+
+func TestReadingACharterNeedsAGrantAndIsAudited(t *testing.T) {
+	w, config := withVault(t)
+	answers := func(zone string) string {
+		_, read := callAs(t.Context(), w.Server, "dana", "ReadCharter", &api.ReadCharterRequest{Zone: zone})
+		verify := api.FromError(w.As(staffActor("dana")).VerifyZone(&api.VerifyZoneRequest{Zone: zone}, &stream[api.VerifyZoneReply]{ctx: t.Context()}))
+		wantError(t, "ReadCharter", read, warden.CodeDenied)
+		wantError(t, "VerifyZone", verify, warden.CodeDenied)
+		return strings.ReplaceAll(fmt.Sprint(read, verify), zone, "ZONE")
+	}
+	if hidden, missing := answers("vault"), answers("nowhere"); hidden != missing {
+		t.Errorf("a hidden zone gives %q, and a missing zone gives %q", hidden, missing)
+	}
+
+	w.must("ada", "ReadCharter", &api.ReadCharterRequest{Zone: "vault", Values: [][]byte{guard.Sum(config).Bytes()}})
+	found, _, err := searched(t, w.world, &api.SearchAuditRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if last := found[len(found)-1]; last.ActorName != "ada" || last.Action != "read config" || last.Objects[0].Name != "site" {
+		t.Errorf("the last audit record = %v, want that ada has read config site", last)
+	}
+}
+
+func TestRemovalKnowsWhoHadTheZoneKey(t *testing.T) {
+	w, _ := withVault(t)
+	w.must("ada", "CreateSecret", &api.CreateSecretRequest{Name: "plain", Data: []byte("x")})
+	token := storetest.Token(api.Role_ROLE_WORKER)
+	token.Zone = "vault"
+	storetest.Propose(t, w.store, store.Put(token, 0))
+	storetest.Propose(t, w.store, storetest.Join(storetest.Node("v1", token))...)
+	remove := func(name string) *api.RemoveNodeReply {
+		return do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: name, Compromised: true, Force: true})
+	}
+	if got := remove("v1").Todo; len(got) == 0 || !strings.Contains(got[0], "zone rotate-key") {
+		t.Errorf("RemoveNode(a guarded node).Todo = %q, want the zone key first", got)
+	}
+	if got := remove("m2"); len(got.Exposures) != 1 || got.Exposures[0].SecretName != "plain" || !strings.Contains(fmt.Sprint(got.Todo), "zone verify vault") {
+		t.Errorf("RemoveNode(a manager) = %v, want only the secret plain, and the advice to verify the zone", got)
+	}
+}
+
+func TestANewPoolNeedsTheOwners(t *testing.T) {
+	w, _ := withVault(t)
+	got := do[*api.ChangeReply](t, w.Server, "UpdateCluster", &api.UpdateClusterRequest{AddressPoolsAdd: []string{"172.20.0.0/16"}}).Warnings
+	if len(got) != 1 || !strings.Contains(got[0], "--address-pool-add 172.20.0.0/16 vault") {
+		t.Errorf("UpdateCluster warns %q, want the command for the owners of vault", got)
+	}
 }

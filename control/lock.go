@@ -75,6 +75,7 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 			}
 			if !slices.Contains(c.AddressPools, pool) {
 				c.AddressPools, changed = append(c.AddressPools, pool), true
+				warnings = append(warnings, poolWarnings(s.view(), pool)...)
 			}
 		}
 		if r.AutoUnlock != nil {

@@ -441,15 +441,24 @@ func (s *call) afterManager(ctx context.Context, reply *api.RemoveNodeReply, rev
 		reply.Todo = append(reply.Todo, "check the operators, their grants and their keys with `wardenctl operator ls`: the removed manager could add some in anybody's name")
 	}
 	reply.SecretsTodo = "rotate every secret with `wardenctl secret rotate`: the removed manager could read all of them"
+	for _, z := range s.view().Zones() {
+		if z.Guard != nil {
+			reply.SecretsTodo = "rotate every secret outside guarded zones with `wardenctl secret rotate`: the removed manager could read all of them"
+			reply.Todo = append(reply.Todo, "let a signer run `wardenctl zone verify "+z.Name+"`: the removed manager could open no secret of this guarded zone, but may have held changes back")
+		}
+	}
 	reply.Todo = append(reply.Todo, reply.SecretsTodo)
 	return nil
 }
 
-// allSecrets lists every version of every secret: a manager could read them all. Times are those of
-// an assignment, and zero where the node was assigned none.
+// allSecrets lists every version of every secret that a manager can open. Times are those of an
+// assignment, and zero where the node was assigned none.
 func allSecrets(v *store.View, nodeID string) []*api.Exposure {
 	var out []*api.Exposure
 	for _, sec := range v.Secrets() {
+		if sec.Guarded {
+			continue
+		}
 		for _, sv := range v.SecretVersions(sec.Id) {
 			e := &api.Exposure{Id: store.ExposureID(nodeID, sec.Id, sv.Version), NodeId: nodeID, SecretId: sec.Id, SecretName: sec.Name, Version: sv.Version, Registry: sec.GetLogin().GetRegistry()}
 			if seen := v.Object(api.Kind_KIND_EXPOSURE, e.Id).GetExposure(); seen != nil {

@@ -102,9 +102,19 @@ func (s *scene) limits() map[string]string {
 func (s *scene) zoneRows() map[string]any {
 	rows := map[string]any{}
 	for _, z := range s.zones {
-		rows[z.GetName()] = zoneRow{Name: z.GetName(), HostPorts: hostPorts(z)}
+		rows[z.GetName()] = zoneRow{Name: z.GetName(), HostPorts: hostPorts(z), Guarded: z.GetGuard() != nil}
 	}
 	return rows
+}
+
+// guardedZones returns the names of the zones that the managers call guarded.
+func (s *scene) guardedZones() (names []string) {
+	for _, z := range s.zones {
+		if z.GetGuard() != nil {
+			names = append(names, z.GetName())
+		}
+	}
+	return names
 }
 
 func hostPorts(z *api.Zone) (ports []string) {

@@ -132,6 +132,24 @@ func TestTheftOfAnEarlierSecret(t *testing.T) {
 	}
 }
 
+// New values would be encrypted for the stolen key, so the key must be replaced first.
+func TestTheftOfAGuardedNode(t *testing.T) {
+	s := &scene{records: records{zones: []*api.Zone{{Name: "pci", Guard: &api.ZoneGuard{Length: 1}}, {Name: "lab"}}}}
+	for zone, guarded := range map[string]bool{"pci": true, "lab": false} {
+		got := text(s.theftOf(worker("a", zone)))
+		if strings.Contains(got, "zone rotate-key") != guarded || strings.Contains(got, "--rotate") == guarded || s.zoneRows()[zone].(zoneRow).Guarded != guarded {
+			t.Errorf("zone %s has the row %v and the theft %s, want guarded: %t", zone, s.zoneRows()[zone], got, guarded)
+		}
+	}
+}
+
+func TestTheftOfAManagerSparesGuardedSecrets(t *testing.T) {
+	s := &scene{records: records{secrets: map[string]*api.Secret{"1": {Id: "1", Name: "card", Guarded: true}, "2": {Id: "2", Name: "plain"}}}}
+	if got := s.theftOf(&api.Node{WasManager: true}).Secrets; len(got) != 1 || got[0].Name != "plain" {
+		t.Errorf("theftOf(a manager).Secrets = %s, want only plain", text(got))
+	}
+}
+
 func TestTheftOfIdentitiesAndGeneratedSecrets(t *testing.T) {
 	n, secret := worker("a", "default"), storetest.Secret("key")
 	secret.Recipe = &api.SecretRecipe{}

@@ -40,6 +40,14 @@ func (s *scene) theftOf(n *api.Node) theft {
 	}
 	s.addStolenData(&t)
 	t.Steps = []step{s.removeStolen(n, "If the node is stolen, remove it and give its secrets new values")}
+	switch guarded := s.guardedZones(); {
+	case slices.Contains(guarded, n.GetZone()):
+		t.Summary += " The node also has the zone key. A thief who gets the managers' state or the guard folder as well can open every secret of the zone."
+		t.Steps = []step{s.onNode(n, "If the node is stolen, remove it", "node rm --compromised %s"),
+			s.step("Let an owner replace the zone key in FILE, and only then rotate every secret of the zone", "zone rotate-key FILE")}
+	case t.Everything && len(guarded) > 0:
+		t.Summary += " Guarded zones are the exception: a manager has their secrets only in encrypted form, and their nodes run only signed services."
+	}
 	for _, seen := range s.seenBy(n) { // The removal rotates neither of these kinds.
 		switch st := s.rotation(seen.Secret); {
 		case seen.Secret.GetLogin() != nil:

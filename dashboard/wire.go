@@ -71,6 +71,7 @@ type clusterRow struct {
 type zoneRow struct {
 	Name      string   `json:"name"`
 	HostPorts []string `json:"hostPorts,omitempty"` // ports of nodes that tasks may call
+	Guarded   bool     `json:"guarded,omitempty"`
 }
 
 type nodeRow struct {

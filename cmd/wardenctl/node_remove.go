@@ -92,7 +92,7 @@ func writeRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates 
 	if compromised || len(reply.GetExposures()) > 0 || reply.GetAllSecrets() {
 		fmt.Fprintf(w, "\nSecrets that %s had:\n", name)
 		if reply.GetAllSecrets() {
-			fmt.Fprintln(w, "  Every secret: a manager has the whole replicated state.")
+			fmt.Fprintln(w, "  Every secret: a manager has the whole replicated state. Only guarded zones keep their secrets from managers.")
 		}
 		if len(reply.GetExposures()) == 0 && !reply.GetAllSecrets() {
 			fmt.Fprintln(w, "  No secret was ever assigned to it.")

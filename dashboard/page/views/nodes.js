@@ -5,7 +5,7 @@ import { colourOf } from '../colours.js';
 import { h } from '../dom.js';
 import { icon } from '../icons.js';
 import { nodesIn, tables, tasksOn, zones } from '../model.js';
-import { empty, limits, muted, name, noMatch, nodeLink, note, status, unseen } from '../parts.js';
+import { empty, limits, muted, name, noMatch, nodeLink, note, status, tag, unseen } from '../parts.js';
 import { href } from '../route.js';
 import { nodeRole, nodeState, taskState } from '../states.js';
 import { count, number } from '../words.js';
@@ -62,6 +62,7 @@ function zoneBox({ key, zone, cards, queue }) {
   return h('section.zone', { key, class: `width-${width}` },
     h('header',
       h('h2', icon('zone'), unseen('Zone '), name(zone.name)),
+      zone.guarded && tag('guarded'),
       muted(`${count(cards.length, 'node')} · ${count(tasks, 'task')}`),
       dense && unwell > 0 && status({ tone: 'bad', text: `${number(unwell)} not ready` })),
     h('div.cards', !dense && cards.map(card), queue.length > 0 && queueCard(queue)),

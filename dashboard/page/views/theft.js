@@ -4,7 +4,7 @@ import { step } from '../commands.js';
 import { get, link } from '../connection.js';
 import { h } from '../dom.js';
 import { icon } from '../icons.js';
-import { derived, nodes, rowsOf, secretsOn, tables, tasksOn } from '../model.js';
+import { derived, nodes, rowsOf, secretsOn, tables, tasksOn, zones } from '../model.js';
 import {
   empty, facts, figure, gone, limit, limits, muted, name, noMatch, nodeLink, note, onward, panel,
   secretLink, serviceLink, several, status, tag, when,
@@ -23,8 +23,9 @@ export function targetsView({ filter, matches }) {
   const rows = targets().filter((node) =>
     matches(node.name, `zone:${node.zone}`, node.role, secretsOn(node.key).map((secret) => secret.name)));
   const nothing = filter ? noMatch(filter) : empty('nodes', 'Your zones have no nodes');
+  const every = zones().some((zone) => zone.guarded) ? 'Every secret outside guarded zones' : 'Every secret';
   const held = (node) => (hasAll(node)
-    ? status({ tone: 'warn', text: node.role === 'manager' ? 'Every secret' : 'Every secret, as a former manager' })
+    ? status({ tone: 'warn', text: node.role === 'manager' ? every : `${every}, as a former manager` })
     : several(secretsOn(node.key), secretLink, { most: 4, to: href('theft', node.key) }));
   return {
     title: 'Exposure',
