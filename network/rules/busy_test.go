@@ -12,7 +12,7 @@ import (
 // TestMendBesideABusyFirewall checks that Mend reports no error while another program keeps
 // changing its own rules, although each such change interrupts Warden's reading of the ruleset.
 func TestMendBesideABusyFirewall(t *testing.T) {
-	l := newLab(t, Config{unguarded: true})
+	l := newLab(t, Config{unwatched: true})
 	var other *nftables.Conn
 	within(t, l.at["b"], func() (err error) {
 		other, err = nftables.New(nftables.AsLasting())

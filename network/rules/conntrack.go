@@ -69,6 +69,11 @@ func (c *cutter) cut(p sweep) {
 	}
 }
 
+// cutNow deletes the connections of an address before it returns. The caller may hold Host.mu.
+func (c *cutter) cutNow(address uint32) error {
+	return inside(c.netns, func() error { return c.pass(sweep{gone: map[uint32]bool{address: true}}) })
+}
+
 // run performs passes until no request is pending.
 func (c *cutter) run() {
 	for {

@@ -190,7 +190,8 @@ func (h *Host) followTunnels() error {
 }
 
 // recover finds the tasks that an earlier process attached, and the devices between which it
-// blocked forwarding. The tasks' services and networks are filled in later from the network state.
+// blocked forwarding. The tasks' services and networks are filled in later from the network state,
+// or on a guarded node by Attach.
 func (h *Host) recover() error {
 	all, err := h.rt.LinkList()
 	if err != nil {
@@ -237,9 +238,11 @@ func (h *Host) connect(l Local, netns string) error {
 	case len(l.Networks) > attachments:
 		return warden.Errorf(warden.CodeTooLarge, "", "the task is in %d networks; the limit is %d", len(l.Networks), attachments)
 	}
+	isReused := false
 	for _, old := range h.cluster.locals {
 		// An earlier task with the same address has ended, even if it has not been detached yet.
 		if old.TaskID == l.TaskID || old.address == address {
+			isReused = isReused || old.TaskID != l.TaskID
 			h.cluster.detach(old)
 			// The kernel deletes this route with the old device.
 			h.routes.del(route{tableNodes, single(old.address)})
@@ -248,6 +251,12 @@ func (h *Host) connect(l Local, netns string) error {
 	h.add(&local{Local: l, netns: netns, address: address})
 	if err := h.plug(h.cluster.locals[l.TaskID]); err != nil {
 		return err
+	}
+	// The earlier task's connections must end before the new task has a route.
+	if isReused {
+		if err := h.cutter.cutNow(address); err != nil {
+			return fmt.Errorf("ending the connections of an earlier task: %w", err)
+		}
 	}
 	return h.commit()
 }
@@ -265,6 +274,8 @@ func (h *Host) Detach(taskID string) error {
 	var err error
 	if h.own.address != 0 {
 		err = h.commit()
+	} else {
+		h.cutter.cut(sweep{gone: map[uint32]bool{l.address: true}})
 	}
 	link, found := h.rt.LinkByName(taskDevice(l.address))
 	if found == nil {

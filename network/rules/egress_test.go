@@ -8,7 +8,7 @@ import (
 // TestEgressProgramComesBack checks that Mend restores the BPF program. Without it, a client that
 // connects through another node gets no answer.
 func TestEgressProgramComesBack(t *testing.T) {
-	l := newLab(t, Config{unguarded: true})
+	l := newLab(t, Config{unwatched: true})
 	h := l.hosts["b"]
 	if h.filter.isBlind {
 		t.Fatal("the kernel did not take the program")

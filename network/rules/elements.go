@@ -122,6 +122,9 @@ func newElements() *elements {
 	return e
 }
 
+// isPending reports whether the kernel may lack some of the desired content.
+func (e *elements) isPending() bool { return e.isNew || len(e.changed) > 0 }
+
 func (e *elements) note(set int, k key) {
 	if e.isNew {
 		return

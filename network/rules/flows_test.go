@@ -181,7 +181,7 @@ func TestSteadySenderBecomesANode(t *testing.T) {
 // reaches its task once they are restored. Another firewall keeps connection tracking active in the
 // meantime.
 func TestSteadySenderAfterAFlush(t *testing.T) {
-	l := newLab(t, Config{unguarded: true})
+	l := newLab(t, Config{unwatched: true})
 	h := l.hosts["a"]
 	within(t, l.at["a"], func() error {
 		c := &nftables.Conn{}

@@ -146,7 +146,7 @@ func TestLegacyHint(t *testing.T) {
 // TestOperatorsRulesHold checks that rules that the operator adds later, to block a destination and
 // a client, also apply to tasks.
 func TestOperatorsRulesHold(t *testing.T) {
-	l := newLab(t, Config{unguarded: true}, func(l *lab) { program(t, l.at["b"], "nft", strictFirewall) })
+	l := newLab(t, Config{unwatched: true}, func(l *lab) { program(t, l.at["b"], "nft", strictFirewall) })
 	l.try("b1", both, "10.99.0.100:7000", "client sees 10.99.0.2")
 	l.try("client", both, "10.99.0.2:80", "b1 sees 10.99.0.100")
 	program(t, l.at["b"], "nft", "add rule inet filter forward ip daddr 10.99.0.100 drop; add rule inet filter forward ip saddr 10.99.0.100 drop")
@@ -176,7 +176,7 @@ func TestOwnedTables(t *testing.T) {
 				}
 				must(t, owner.send(b))
 			}
-			l := newLab(t, Config{unguarded: true}, func(l *lab) {
+			l := newLab(t, Config{unwatched: true}, func(l *lab) {
 				owner = newFilter(l.at["b"], false)
 				own(drop())
 				program(t, l.at["b"], "nft", strictFirewall)

@@ -48,7 +48,7 @@ func (l *lab) drops(what, source, task, to string, send error) {
 }
 
 func TestForgedSources(t *testing.T) {
-	l := newLab(t, Config{unguarded: true})
+	l := newLab(t, Config{unwatched: true})
 	const b1, b2 = "10.192.2.2:8080", "172.30.5.3:8080"
 
 	l.drops("a task claims another task's address", "10.192.3.2", "b1", b1, forge(l.at["b3"], "10.192.3.2", b1))

@@ -27,7 +27,7 @@ const glance = 200 * time.Millisecond
 
 // watch starts the guard unless it is already running.
 func (h *Host) watch() error {
-	if h.guard != nil || h.cfg.unguarded {
+	if h.guard != nil || h.cfg.unwatched {
 		return nil
 	}
 	g := &guard{stop: make(chan struct{})}

@@ -25,7 +25,7 @@ const (
 // Warden's rules in other firewalls. If no rule on the host has changed since the last successful
 // check, mend costs one short netlink request.
 func (f *filter) mend(e *elements, load func() error) error {
-	if f.hasWrongOwner() {
+	if e.isPending() || f.hasWrongOwner() {
 		return load()
 	}
 	generation, err := f.now()

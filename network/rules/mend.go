@@ -28,6 +28,7 @@ func (h *Host) Mend(ctx context.Context) ([]*api.NetworkFinding, error) {
 		func() error { return h.filter.mendEgress(h.loadFilter) },
 		func() error { return h.filter.mend(h.elements, h.loadFilter) },
 		func() error { return h.sync() },
+		h.watch,
 	)
 	if err != nil {
 		h.isLoaded = false

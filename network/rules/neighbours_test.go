@@ -31,7 +31,7 @@ func program(t testing.TB, netns string, argv ...string) string {
 // TestDocker checks that tasks work behind the rules of dockerd, which drop forwarded packets by
 // default. It also simulates a restart of dockerd.
 func TestDocker(t *testing.T) {
-	l := newLab(t, Config{unguarded: true})
+	l := newLab(t, Config{unwatched: true})
 	b := l.at["b"]
 	start := func() {
 		for _, rule := range []string{

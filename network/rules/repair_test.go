@@ -232,7 +232,7 @@ func TestFirewallRulesComeBack(t *testing.T) {
 // TestGlanceTakesNothingForSeen checks that glance returns the generation from before its repair,
 // so that it does not miss a change that a firewall makes during the repair.
 func TestGlanceTakesNothingForSeen(t *testing.T) {
-	l := newLab(t, Config{unguarded: true})
+	l := newLab(t, Config{unwatched: true})
 	h := l.hosts["b"]
 	program(t, l.at["b"], "iptables-nft", "-P", "FORWARD", "DROP")
 	before, err := h.filter.now()
@@ -248,7 +248,7 @@ func TestGlanceTakesNothingForSeen(t *testing.T) {
 // TestCallersOfATaskThatEnded checks that Mend copes with a failed neighbour entry. The kernel
 // creates such an entry when a client still sends to a task that has ended.
 func TestCallersOfATaskThatEnded(t *testing.T) {
-	l := newLab(t, Config{unguarded: true})
+	l := newLab(t, Config{unwatched: true})
 	within(t, l.at["b"], func() error {
 		link, err := netlink.LinkByName(passing)
 		if err != nil {

@@ -55,7 +55,7 @@ type Config struct {
 	NoEgress bool   // behave as if the kernel could not run BPF programs on outgoing packets
 	Signed   bool   // the node is in a guarded zone; see signedRuleset
 
-	unguarded bool // disables the guard, for tests that break rules on purpose
+	unwatched bool // disables watch, for tests that break rules on purpose
 }
 
 // Host manages the network of one host. A network namespace can have only one. Safe for concurrent
@@ -316,6 +316,8 @@ func (h *Host) loadFilter() error {
 		h.filter.openNeighbours()
 		// UDP flows may have begun while the rules were missing or different.
 		h.cutter.cut(sweep{udp: true})
+	} else if h.cfg.Signed {
+		err = errors.Join(err, h.shut())
 	}
 	if h.filter.isBlind != wasBlind { // the return routes to other nodes depend on isBlind
 		h.routes.del(route{tableBack, everywhere})

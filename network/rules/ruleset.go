@@ -268,8 +268,9 @@ var gateway = [4]byte{169, 254, 1, 1}
 func virtualName(k int) string { return fmt.Sprintf("virtual_%d", 1<<k) }
 func portName(k int) string    { return fmt.Sprintf("port_%d", 1<<k) }
 
-// sizeOf returns the size class of a service with n ready tasks; see spreads.
-func sizeOf(n int) int { return bits.Len(uint(n - 1)) }
+// sizeOf returns the size class of a service with n ready tasks; see spreads. Tasks beyond the last
+// class get no connections.
+func sizeOf(n int) int { return min(bits.Len(uint(n-1)), spreads-1) }
 
 // virtualChain returns the chain that balances connections to a virtual IP over up to 2^k tasks:
 //

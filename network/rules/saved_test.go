@@ -26,7 +26,7 @@ func (l *lab) save(node string) (path, text string) {
 // TestSavedRulesetLoadsAtBoot loads a saved ruleset into a namespace that has none of Warden's
 // devices, and starts a Host there.
 func TestSavedRulesetLoadsAtBoot(t *testing.T) {
-	l := newLab(t, Config{unguarded: true}, func(l *lab) {
+	l := newLab(t, Config{unwatched: true}, func(l *lab) {
 		// Turn forwarding off, so that setClosed gets elements.
 		within(t, l.at["b"], sysctl{"ipv4/ip_forward", 0}.set)
 		program(t, l.at["b"], "nft", strictFirewall)
@@ -39,7 +39,7 @@ func TestSavedRulesetLoadsAtBoot(t *testing.T) {
 	must(t, os.WriteFile(path, []byte("flush ruleset\n"+text), 0o600))
 	program(t, booted, "nft", "-f", path)
 
-	h, err := New(Config{Netns: booted, unguarded: true})
+	h, err := New(Config{Netns: booted, unwatched: true})
 	must(t, err)
 	defer h.Close()
 	if closed := h.elements.has[setClosed]; len(closed) > 0 {
@@ -57,7 +57,7 @@ func TestSavedRulesetLoadsAtBoot(t *testing.T) {
 
 // TestSavedRulesetLoadsAgain simulates a restart of nftables.service on a running node.
 func TestSavedRulesetLoadsAgain(t *testing.T) {
-	l := newLab(t, Config{unguarded: true}, func(l *lab) { program(t, l.at["b"], "nft", strictFirewall) })
+	l := newLab(t, Config{unwatched: true}, func(l *lab) { program(t, l.at["b"], "nft", strictFirewall) })
 	h := l.hosts["b"]
 	seen := h.glance(0)
 	path, _ := l.save("b")

@@ -1,10 +1,12 @@
 package rules
 
 import (
+	"errors"
 	"net/netip"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
 
 	"warden/api"
 )
@@ -12,9 +14,9 @@ import (
 // On a node of a guarded zone, the network state may lie about which task has which address. So the
 // task's own node decides which ports clients from outside may reach, from Local.Ports alone.
 //
-// For that, the node must recognize such clients. They always arrive through the VXLAN device, also
-// if their address is in setSources. With the address of the passing node, a client would count as
-// a task as soon as the state lists that address as a member of a network.
+// The node must therefore recognize such clients. Other nodes pass them on through the VXLAN
+// device, even if a client's address is in setSources. A client that had the address of the passing
+// node would count as a task, as soon as the state listed that address as a member of a network.
 
 // hidden is the source address with which a guarded node passes on a client from setSources.
 var hidden = netip.AddrFrom4([4]byte{169, 254, 3, 1})
@@ -46,7 +48,7 @@ func signedRuleset(chains []chain) []chain {
 			// nft: iifname "wdx0" oifname "wdt*" goto signed_ports
 			rule(iif(passing), oif(tasks), goTo("signed_ports")),
 		}},
-		// The tables may list the node's own address as a task's. A published port would then lead
+		// Managers may list the node's own address as a task's. A published port would then lead
 		// to a program of the host, past any firewall in front of the host.
 		chain{hook("signed_input", nftables.ChainTypeFilter, nftables.ChainHookInput, afterFilter), []exprs{
 			// nft: ct mark 0xd6 ct direction original ct status dnat drop
@@ -85,4 +87,21 @@ func (h *Host) SetPorts(ports map[string][]*api.PortConfig) error {
 		return nil
 	}
 	return h.commit()
+}
+
+// shut loads a filter that lets no task send or accept a connection. A guarded node does so if the
+// kernel refuses the desired filter, because managers may have provoked the refusal in order to
+// keep an outdated filter. The next commit or Mend tries the desired filter again.
+func (h *Host) shut() error {
+	bare := newElements()
+	bare.has[setClosed] = h.elements.has[setClosed]
+	h.isLoaded, h.elements.isNew = false, true
+	return h.filter.load(h.own.bytes(), bare)
+}
+
+// IsBehind reports whether the kernel has a packet filter that may differ from the desired one.
+func (h *Host) IsBehind() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.elements.isPending() && !errors.Is(h.filter.find(table), unix.ENOENT)
 }

@@ -166,13 +166,12 @@ func (f *filter) delete(t *batch, of *nftables.Table) error {
 func (t *batch) all(s *set, has map[key]value) {
 	part := make([]element, 0, min(len(has), perMessage))
 	for k, v := range has {
-		if part = append(part, element{k, v}); len(part) == perMessage {
+		if part = append(part, element{k, v}); len(part) == perMessage && !s.isRanges {
 			t.elements(unix.NFT_MSG_NEWSETELEM, s, part)
 			part = part[:0]
 		}
 	}
-	// The kernel requires the end of each range to follow its start. Ranges are few, so they all
-	// fit into this last part.
+	// The kernel requires the end of each range to follow its start, so ranges stay in one part.
 	if s.isRanges {
 		slices.SortFunc(part, func(a, b element) int { return slices.Compare(a.key[:], b.key[:]) })
 	}

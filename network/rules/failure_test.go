@@ -1,0 +1,110 @@
+package rules
+
+import (
+	"fmt"
+	"testing"
+
+	"warden/api"
+)
+
+// spoil adds an element that makes the kernel refuse every load and update of the filter.
+func spoil(h *Host) (undo func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.elements.put(setVirtual, key{1}, value{spreads})
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.elements.del(setVirtual, key{1})
+	}
+}
+
+// A refused transaction leaves the kernel's generation as it was, so the generation alone cannot
+// show that the filter is current.
+func TestMendRetriesARefusedChange(t *testing.T) {
+	l := newLab(t, Config{unwatched: true})
+	h := l.hosts["a"]
+	mend := func(wantError bool) {
+		t.Helper()
+		if _, err := h.Mend(t.Context()); (err != nil) != wantError {
+			t.Errorf("Mend() = %v, want an error: %t", err, wantError)
+		}
+	}
+	for _, isNew := range []bool{false, true} {
+		mend(false)
+		h.elements.isNew, h.isLoaded = isNew, !isNew // as after new settings
+		undo := spoil(h)
+		if h.Taken([]*api.HostPort{{Protocol: api.Protocol_PROTOCOL_TCP, Port: 80}}) == nil && !isNew {
+			t.Fatal("Taken() = nil, want the kernel's refusal")
+		}
+		mend(true)
+		undo()
+		mend(false)
+		l.try("client", "tcp", "10.99.0.1:80", refused)
+		if err := h.Taken(nil); err != nil {
+			t.Fatal(err)
+		}
+		l.try("client", "tcp", "10.99.0.1:80", "b1 sees 10.99.0.100")
+	}
+}
+
+func TestAGuardedNodeClosesAfterARefusedChange(t *testing.T) {
+	l := newLab(t, Config{Signed: true, unwatched: true})
+	h, ports := l.hosts["b"], map[string][]*api.PortConfig{"b1": {{Target: 8080}}}
+	if err := h.SetPorts(ports); err != nil {
+		t.Fatal(err)
+	}
+	l.try("client", "tcp", "10.99.0.2:80", "b1 sees 10.99.0.100")
+	undo := spoil(h)
+	if err := h.SetPorts(map[string][]*api.PortConfig{"b1": nil}); err == nil || !h.IsBehind() {
+		t.Fatalf("SetPorts() = %v and IsBehind() = %t, want an error and true", err, h.IsBehind())
+	}
+	l.try("client", "tcp", "10.99.0.2:80", refused)
+	undo()
+	if err := h.SetPorts(ports); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := h.Mend(t.Context()); err != nil || h.IsBehind() {
+		t.Fatalf("Mend() = %v and IsBehind() = %t, want nil and false", err, h.IsBehind())
+	}
+	l.try("client", "tcp", "10.99.0.2:80", "b1 sees 10.99.0.100")
+}
+
+func TestEveryNumberOfBackendsHasAChain(t *testing.T) {
+	if got := sizeOf(1 << 24); got != spreads-1 {
+		t.Errorf("sizeOf(1<<24) = %d, want the last class, %d", got, spreads-1)
+	}
+}
+
+func TestMorePoolsThanOneMessageHolds(t *testing.T) {
+	l := newLab(t, Config{})
+	settings := api.Clone(l.states["a"].Settings)
+	for i := range perMessage {
+		settings.Pools = append(settings.Pools, fmt.Sprintf("172.%d.%d.0/25", 20+i/256, i%256))
+	}
+	l.take("a", &api.NetworkSet{Settings: settings})
+	l.try("client", "tcp", "10.99.0.1:80", "b1 sees 10.99.0.100")
+}
+
+func TestATaskInheritsNoConnectionWithAnAddress(t *testing.T) {
+	l := newLab(t, Config{})
+	l.try("a1", "udp", "10.99.0.100:7000", "client sees 10.99.0.1")
+	task := labTasks[0].Local
+	address, _ := parse4(task.Address)
+	for _, c := range []struct {
+		id, netns string
+		want      int
+	}{{"a1", l.at["a1"], 1}, {"next", namespace(t), 0}} {
+		task.TaskID = c.id
+		if err := l.hosts["a"].Attach(task, c.netns); err != nil {
+			t.Fatal(err)
+		}
+		within(t, l.at["a"], func() error {
+			open, err := Openers()
+			if got := open[to4(address)]; got != c.want {
+				t.Errorf("after Attach(%s), the address has %d connections, want %d", c.id, got, c.want)
+			}
+			return err
+		})
+	}
+}
