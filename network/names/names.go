@@ -39,7 +39,7 @@
 //
 // Invariants: a task learns only the names and addresses of its own networks. A task that floods
 // the server uses at most half a core, and the other tasks still get answers. The cost of a lookup
-// does not grow with the cluster.
+// does not grow with the cluster, apart from the check that [Server.Reserve] adds.
 package names
 
 import (

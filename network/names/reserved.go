@@ -1,6 +1,9 @@
 package names
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/miekg/dns"
 
 	"warden/api"
@@ -15,7 +18,7 @@ func (s *Server) Reserve(isReserved func(name string, networks, searches []strin
 	s.isReserved = isReserved
 }
 
-// searchesOf returns the search domains that executors give the task, or nil if the server reserves
+// searchesOf returns the search domains that the task may use, or nil if the server reserves
 // no names.
 func (s *Server) searchesOf(task *api.Task) []string {
 	s.knowing.RLock()
@@ -23,12 +26,13 @@ func (s *Server) searchesOf(task *api.Task) []string {
 	if s.isReserved == nil {
 		return nil
 	}
-	if own := task.GetSpec().GetContainer().GetDnsSearches(); len(own) > 0 {
-		return own
+	searches := task.GetSpec().GetContainer().GetDnsSearches()
+	if node, err := dns.ClientConfigFromFile(s.outside.file); len(searches) == 0 && err == nil {
+		searches = node.Search
 	}
-	node, err := dns.ClientConfigFromFile(s.outside.file)
-	if err != nil {
-		return nil
+	// Without a search list, resolvers use the domain of the host name; see resolv.conf(5).
+	if _, domain, _ := strings.Cut(task.Hostname(), "."); domain != "" {
+		searches = append(slices.Clip(searches), domain)
 	}
-	return node.Search
+	return searches
 }

@@ -30,7 +30,7 @@ type Charter struct {
 	services  map[string]bool // names in lower case
 }
 
-// signedNetwork is a listed network with the names that orders have in the network.
+// signedNetwork is a listed network with the DNS names of its services and tasks.
 type signedNetwork struct {
 	record  *api.Network
 	subnet  netip.Prefix

@@ -21,7 +21,7 @@ func (c *Charter) settings(sent *api.NetworkSettings) *api.NetworkSettings {
 	return s
 }
 
-// peer does not decide whether the peer belongs to the zone. The preshared key decides that.
+// peer confines a peer to the signed pools. A peer without the preshared key gets no tunnel.
 func (c *Charter) peer(scope string, sent *api.NetworkPeer) *api.NetworkPeer {
 	if scope != network.PeersScope(c.zone) || !c.hasAddress(sent.GetAddress()) {
 		return nil

@@ -10,7 +10,7 @@ import (
 	"warden/taskspec"
 )
 
-// names holds the DNS names that orders have in one network, in lower case.
+// names holds the signed DNS names of one network, in lower case.
 type names struct {
 	services map[string]bool // the names and the aliases of services
 	hosts    map[string]bool // host names without placeholders
@@ -38,6 +38,9 @@ func (n names) add(spec *api.ServiceSpec, aliases []string) {
 	switch host := task.GetContainer().GetHostname(); {
 	case task.GetTemplates() && taskspec.HasPlaceholder(host):
 		text, isOpen := taskspec.HostnamePattern(host, spec.GetName(), task.GetServiceLabels())
+		if _, known := n.patterns[text]; known {
+			return
+		}
 		if compiled, err := regexp.Compile(text); err == nil {
 			n.patterns[text] = hostPattern{compiled, isOpen}
 		}
