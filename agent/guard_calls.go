@@ -58,12 +58,13 @@ func (s *session) Charter(_ context.Context, part *api.CharterPart) (*api.Charte
 }
 
 // Attest returns a signed statement of what this node runs.
-func (s *session) Attest(_ context.Context, req *api.AttestRequest) (*api.SignedStatement, error) {
+func (s *session) Attest(ctx context.Context, req *api.AttestRequest) (*api.SignedStatement, error) {
 	a, l := s.a, s.a.cfg.Guard
 	if l == nil {
 		return nil, errNotGuarded
 	}
 	statement := &api.NodeStatement{Nonce: req.GetNonce(), Zone: l.Keys().Zone(), Hostname: a.cfg.Describe().GetHostname(), NodeId: a.cfg.NodeID, Report: l.Report()}
+	statement.NetworkLag = a.networkLag(ctx) // after Report, so that the answer covers its entry
 	charter := l.Charter()
 	a.mu.Lock()
 	for _, t := range a.tasks {
@@ -81,6 +82,17 @@ func (s *session) Attest(_ context.Context, req *api.AttestRequest) (*api.Signed
 	}
 	a.mu.Unlock()
 	return l.Keys().Attest(statement)
+}
+
+// networkLag returns api.NodeStatement.NetworkLag.
+func (a *Agent) networkLag(ctx context.Context) string {
+	switch n := a.cfg.Network.(type) {
+	case nil:
+		return ""
+	case interface{ CharterLag(context.Context) string }:
+		return OneLine(n.CharterLag(ctx))
+	}
+	return "the node's network does not know charters"
 }
 
 // guardReport returns the guard's part of the node's description. The part lacks the newest entry,

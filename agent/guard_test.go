@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"context"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -22,6 +23,7 @@ type guarded struct {
 	*host
 	*guardtest.Zone
 	executor executor.Executor
+	network  agent.Network
 	dir      string // of the ledger; empty for an agent that is not guarded
 	stop     func() error
 
@@ -51,7 +53,7 @@ func (g *guarded) restart() {
 	if g.stop != nil {
 		g.stop()
 	}
-	cfg := agent.Config{NodeID: self, Zone: g.Keys.Zone, Executor: g.executor, Logger: slog.New(slog.DiscardHandler), Dial: g.dial,
+	cfg := agent.Config{NodeID: self, Zone: g.Keys.Zone, Executor: g.executor, Network: g.network, Logger: slog.New(slog.DiscardHandler), Dial: g.dial,
 		Describe: func() *api.NodeDescription { return &api.NodeDescription{Hostname: "own"} }}
 	if g.dir != "" {
 		cfg.Guard = ledger.Open(g.dir, g.Charter.PinAt(1), g.Keys)
@@ -261,4 +263,20 @@ func TestAStoppingTaskCountsTowardsTheLimit(t *testing.T) {
 	g.await(next, func(s *api.TaskStatus) bool { return strings.Contains(s.GetMessage(), "waiting for another task") })
 	g.exec.end(old.Id)
 	g.want(next, "")
+}
+
+type laggingNetwork struct{ *fakeNetwork }
+
+func (laggingNetwork) CharterLag(context.Context) string { return "outdated" }
+
+func TestAStatementNamesTheLagOfTheNetwork(t *testing.T) {
+	g := newGuarded(t)
+	g.sendCharter()
+	for want, n := range map[string]agent.Network{"": nil, "outdated": laggingNetwork{newFakeNetwork()}, "the node's network does not know charters": newFakeNetwork()} {
+		g.network = n
+		g.restart()
+		if got := g.statement().NetworkLag; got != want {
+			t.Errorf("Attest states the lag %q, want %q", got, want)
+		}
+	}
 }

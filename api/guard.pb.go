@@ -1212,7 +1212,9 @@ type NodeStatement struct {
 	NodeId   string       `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Report   *GuardReport `protobuf:"bytes,5,opt,name=report,proto3" json:"report,omitempty"`
 	// The tasks that have not ended.
-	Tasks         []*StatedTask `protobuf:"bytes,6,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	Tasks []*StatedTask `protobuf:"bytes,6,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	// Why the node's network may not follow the newest entry of the report. Usually empty.
+	NetworkLag    string `protobuf:"bytes,7,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1287,6 +1289,13 @@ func (x *NodeStatement) GetTasks() []*StatedTask {
 		return x.Tasks
 	}
 	return nil
+}
+
+func (x *NodeStatement) GetNetworkLag() string {
+	if x != nil {
+		return x.NetworkLag
+	}
+	return ""
 }
 
 type StatedTask struct {
@@ -1581,14 +1590,16 @@ const file_guard_proto_rawDesc = "" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1e\n" +
 	"\n" +
 	"signatures\x18\x02 \x03(\fR\n" +
-	"signatures\"\xcb\x01\n" +
+	"signatures\"\xec\x01\n" +
 	"\rNodeStatement\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\fR\x05nonce\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x1a\n" +
 	"\bhostname\x18\x03 \x01(\tR\bhostname\x12\x17\n" +
 	"\anode_id\x18\x04 \x01(\tR\x06nodeId\x12.\n" +
 	"\x06report\x18\x05 \x01(\v2\x16.warden.v1.GuardReportR\x06report\x12+\n" +
-	"\x05tasks\x18\x06 \x03(\v2\x15.warden.v1.StatedTaskR\x05tasks\"\x93\x01\n" +
+	"\x05tasks\x18\x06 \x03(\v2\x15.warden.v1.StatedTaskR\x05tasks\x12\x1f\n" +
+	"\vnetwork_lag\x18\a \x01(\tR\n" +
+	"networkLag\"\x93\x01\n" +
 	"\n" +
 	"StatedTask\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +

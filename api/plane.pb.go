@@ -77,7 +77,10 @@ type PlaneStatus struct {
 	// True if this message is only a heartbeat and nothing changed.
 	Beat bool `protobuf:"varint,5,opt,name=beat,proto3" json:"beat,omitempty"`
 	// True if the process checks the network state against a charter. Set only by Hello.
-	Guarded       bool `protobuf:"varint,6,opt,name=guarded,proto3" json:"guarded,omitempty"`
+	Guarded bool `protobuf:"varint,6,opt,name=guarded,proto3" json:"guarded,omitempty"`
+	// Why the host's network may still allow something that the process's charter forbids. Set only
+	// by Hello.
+	Lag           string `protobuf:"bytes,7,opt,name=lag,proto3" json:"lag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -152,6 +155,13 @@ func (x *PlaneStatus) GetGuarded() bool {
 		return x.Guarded
 	}
 	return false
+}
+
+func (x *PlaneStatus) GetLag() string {
+	if x != nil {
+		return x.Lag
+	}
+	return ""
 }
 
 // PlaneCharter is the part of a guarded zone's charter that decides the network. The daemon has
@@ -492,14 +502,15 @@ const file_plane_proto_rawDesc = "" +
 	"node.proto\x1a\vguard.proto\"&\n" +
 	"\n" +
 	"PlaneHello\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\tR\aversion\"\xa2\x02\n" +
+	"\aversion\x18\x01 \x01(\tR\aversion\"\xb4\x02\n" +
 	"\vPlaneStatus\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x124\n" +
 	"\x04have\x18\x02 \x03(\v2 .warden.v1.PlaneStatus.HaveEntryR\x04have\x120\n" +
 	"\x06report\x18\x03 \x01(\v2\x18.warden.v1.NetworkReportR\x06report\x12*\n" +
 	"\x05tasks\x18\x04 \x03(\v2\x14.warden.v1.TaskReadyR\x05tasks\x12\x12\n" +
 	"\x04beat\x18\x05 \x01(\bR\x04beat\x12\x18\n" +
-	"\aguarded\x18\x06 \x01(\bR\aguarded\x1a7\n" +
+	"\aguarded\x18\x06 \x01(\bR\aguarded\x12\x10\n" +
+	"\x03lag\x18\a \x01(\tR\x03lag\x1a7\n" +
 	"\tHaveEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x84\x02\n" +

@@ -47,8 +47,8 @@ func TestOtherZonesChangeNoAnswer(t *testing.T) {
 func TestTheLawReachesEveryCall(t *testing.T) {
 	t.Parallel()
 	missing := slices.DeleteFunc(controlMethods(), func(method string) bool {
-		// The drawn clusters have no guarded zone. TestReadingACharterNeedsAGrantAndIsAudited covers
-		// these two calls.
+		// The drawn clusters have no guarded zone. TestReadingACharterNeedsAGrantAndIsAudited
+		// covers these two calls.
 		return method == "ReadCharter" || method == "VerifyZone" || policy.Permit("alice", []*api.Grant{{Role: policy.Maintainer, Zones: []string{"a"}}}, service+method, "") != nil
 	})
 	for seed := 0; len(missing) > 0; seed++ {

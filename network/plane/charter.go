@@ -79,6 +79,21 @@ func (c *Client) deliverCharter(ctx context.Context) error {
 	return err
 }
 
+// CharterLag says why the host's network may still allow something that the current charter
+// forbids. It returns "" if the network follows the charter.
+func (c *Client) CharterLag(ctx context.Context) string {
+	var status *api.PlaneStatus
+	if err := c.call(ctx, func(ctx context.Context) (err error) {
+		if err = c.deliverCharter(ctx); err == nil {
+			status, err = c.remote.Hello(ctx, &api.PlaneHello{Version: c.cfg.Version})
+		}
+		return err
+	}); err != nil {
+		return "the network process does not answer: " + err.Error()
+	}
+	return status.GetLag()
+}
+
 // planeCharter returns what the network process may know. Of the zone key, the process gets only
 // the preshared key, which opens no secret.
 func planeCharter(c *guard.Charter, keys *guard.Keys) *api.PlaneCharter {

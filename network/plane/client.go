@@ -122,7 +122,7 @@ func (c *Client) replace(ctx context.Context) error {
 		if status.GetVersion() == c.cfg.Version && (c.cfg.Guard == nil || status.GetGuarded()) {
 			return nil
 		}
-		c.cfg.Logger.Info("replacing the network process of another version", "version", status.GetVersion())
+		c.cfg.Logger.Info("replacing the network process of another version or mode", "version", status.GetVersion(), "guarded", status.GetGuarded())
 		c.former = map[string]*api.TaskReady{}
 		for _, t := range status.GetTasks() {
 			c.former[t.GetTaskId()] = t
@@ -157,7 +157,7 @@ func (c *Client) remember(ctx context.Context) error {
 func (c *Client) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error {
 	ctx, cancel := context.WithCancel(manager.Context())
 	defer cancel()
-	// This call fails if the process of a guarded node would believe the sets unchecked.
+	// On a guarded node, only a process that has accepted the charter may get the sets.
 	if err := c.call(ctx, c.deliverCharter); err != nil {
 		return err
 	}

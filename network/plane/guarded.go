@@ -1,6 +1,7 @@
 package plane
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -11,10 +12,11 @@ import (
 	"warden/network/vetted"
 )
 
-// guarded is what the keeper of a guarded node has in addition. Until the first charter arrives,
-// the view is empty, so the keeper leaves the host as an earlier process has set it up.
+// guarded holds the charter of a guarded node, and the vetted state. Until the first charter
+// arrives, the view is empty, so the keeper leaves the host as an earlier process has set it up.
 type guarded struct {
 	charter   *vetted.Charter // nil until the first charter arrives
+	viewed    *vetted.Charter // the charter with which the view was last updated
 	view      vetted.View
 	isTold    bool   // the daemon has called Guard, perhaps to say that it has no charter
 	preshared []byte // empty if the node may have no tunnel
@@ -33,7 +35,29 @@ func (g *guarded) trouble() error {
 	if g == nil || !g.isTold || len(g.preshared) > 0 {
 		return nil
 	}
-	return warden.Errorf(warden.CodeWrongKey, "", "this guarded node has no tunnel, because it lacks the zone's charter or the zone key that the charter names")
+	return warden.Errorf(warden.CodeWrongKey, "", "this guarded node has no tunnel, because it lacks the zone's charter or the zone key that the charter names; `wardenctl swarm guard` on the node shows which")
+}
+
+// lag returns api.PlaneStatus.Lag. Managers can make the setup of the host fail or wait, and the
+// rules of an earlier charter then stay in the kernel.
+func (k *keeper) lag() string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	switch g := k.guarded; {
+	case g == nil:
+	case k.isStuck:
+		return k.status.trouble()
+	case k.made == nil || !k.isOpen: // The node has no rules and no tunnels.
+	case g.charter == nil:
+		return "the network process has no charter"
+	case g.viewed != g.charter:
+		return "no manager has sent the network state"
+	case k.made.tunnel.IsBehind():
+		return "a tunnel has an earlier zone key"
+	case k.made.rules.IsBehind():
+		return "the packet filter is outdated"
+	}
+	return ""
 }
 
 // believed returns the state that the host's network follows. The caller holds k.mu.
@@ -53,21 +77,27 @@ func (k *keeper) believe(d network.Delta) error {
 	case g.charter == nil || k.state.Index == 0:
 		return nil
 	}
+	g.viewed = g.charter
 	return k.follow(g.view.Update(g.charter, &k.state, d))
 }
 
-// setCharter makes the host follow a new charter. An empty charter ends all tunnels and leaves the
-// previous charter in force for the rest. Errors: CodeUnsupported if the process is not guarded.
-func (k *keeper) setCharter(signed *api.PlaneCharter) error {
+// setCharter makes the host follow a new charter. An empty charter ends all tunnels, while ports
+// and names keep following the previous charter. Failures on the host show in the report and in
+// lag. Errors: CodeUnsupported if the process is not guarded, or the error of ctx.
+func (k *keeper) setCharter(ctx context.Context, signed *api.PlaneCharter) error {
+	charter := vetted.NewCharter(signed)
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if ctx.Err() != nil { // The daemon has given up, and may have delivered a newer charter since.
+		return ctx.Err()
+	}
 	g := k.guarded
 	if g == nil {
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the network process was not started for a guarded node"), "restart the daemon")
 	}
 	g.isTold, g.preshared = true, signed.GetPresharedKey()
 	if signed.GetZone() != "" {
-		g.charter = vetted.NewCharter(signed)
+		g.charter = charter
 	}
 	err := errors.Join(k.enforce(), k.believe(network.Delta{}))
 	if k.made != nil { // otherwise the report says why the process cannot work

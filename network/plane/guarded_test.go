@@ -2,6 +2,7 @@ package plane
 
 import (
 	"context"
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -256,6 +258,51 @@ func TestGuardedProcessFailsClosed(t *testing.T) {
 		})
 	})
 	c.misses(caller.ns, address, "without the zone key")
+}
+
+// Managers can keep a new process from touching the rules of its predecessor.
+func TestAnOutdatedFilterShowsAsLag(t *testing.T) {
+	c := newGuardedCluster(t)
+	lags := func(want string) {
+		t.Helper()
+		wire.Until(t, "the lag is "+strconv.Quote(want), func() bool { return c.a.client.CharterLag(t.Context()) == want })
+	}
+	c.start(c.a, 2, web)
+	c.send(func(_ *node, s *api.NetworkSet) { s.Settings.Address = "" })
+	lags("")
+	c.a.mu.Lock()
+	c.a.tasks = nil
+	c.a.mu.Unlock()
+	c.a.kill("internal-network")
+	lags("the packet filter is outdated")
+	c.send(nil)
+	lags("")
+}
+
+// The first setup fails while another device has the VXLAN device's ID and port.
+func TestChangesDuringAFailedSetupAreNotLost(t *testing.T) {
+	c := newGuardedCluster(t)
+	c.start(c.a, 2, web)
+	c.send(func(_ *node, s *api.NetworkSet) { s.Scopes[2].PutTasks = nil })
+	rival := &netlink.Vxlan{LinkAttrs: netlink.LinkAttrs{Name: "rival"}, VxlanId: 7001, Port: warden.PassPort}
+	stopped, _ := os.FindProcess(c.b.process("internal-network"))
+	c.b.Do(t, func() error {
+		return errors.Join(stopped.Signal(syscall.SIGSTOP), netlink.LinkDel(&netlink.Vxlan{LinkAttrs: netlink.LinkAttrs{Name: "wdx0"}}), netlink.LinkAdd(rival))
+	})
+	c.b.kill("internal-network")
+	wire.Until(t, "the setup fails", func() bool { return strings.Contains(c.b.client.CharterLag(t.Context()), "outdated") })
+	c.send(nil)
+	c.b.Do(t, func() error { return netlink.LinkDel(rival) })
+	wire.Until(t, "the port leads to the task", func() bool { return connects(c.outside.Netns, c.b.IP()+":80", briefly) })
+}
+
+func TestAnAbandonedCharterIsIgnored(t *testing.T) {
+	k := &keeper{guarded: &guarded{}}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := k.setCharter(ctx, &api.PlaneCharter{Zone: "old"}); err == nil || k.guarded.charter != nil {
+		t.Errorf("setCharter(a cancelled call) = %v, want an error and no charter", err)
+	}
 }
 
 func TestGuardedNodeReplacesAnUnguardedProcess(t *testing.T) {

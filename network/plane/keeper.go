@@ -65,6 +65,8 @@ type keeper struct {
 	news      chan struct{}  // closed and replaced after each complete update of state
 	attached  map[string]*attached
 	made      *made // nil while the process cannot work on this host
+	isStuck   bool  // claim could not take over the setup of an earlier process
+	hasRules  bool  // made.rules has the state, and so needs each later change
 	isOpen    bool  // the host's network is at least partly set up
 	works     bool  // the host's network is completely set up
 	isRemoved bool  // remove has succeeded, so a late set or charter must set up nothing
@@ -246,7 +248,7 @@ func (k *keeper) claim() error {
 	if err == nil {
 		m.tunnel, err = tunnel.New(tunnel.Config{Dir: dir, Logger: k.logger, Prepare: m.rules.Tunnel, Died: func() { poke(k.died) }})
 	}
-	if err != nil {
+	if k.isStuck = err != nil; k.isStuck {
 		m.close()
 		return warden.Wrap("opening the network of this host", err)
 	}
@@ -376,11 +378,14 @@ func (k *keeper) follow(d network.Delta) error {
 		err = errors.Join(err, k.hold())
 	}
 	k.made.names.Update(k.believed(), d)
-	if k.works {
-		err = errors.Join(err, k.move(d, moved))
-	} else if k.isOpen || len(k.believed().Ports().Services) > 0 {
-		err = errors.Join(err, k.open())
+	var failed error
+	if k.hasRules {
+		failed = k.move(d, moved)
 	}
+	if failed == nil && (k.isOpen || len(k.believed().Ports().Services) > 0) {
+		failed = k.open()
+	}
+	err = errors.Join(err, failed)
 	k.watchReady(d)
 	if err == nil && d.Settings { // new settings may have caused a new tunnel key
 		k.report(nil)
@@ -420,7 +425,7 @@ func (k *keeper) open() error {
 	k.isOpen = true
 	err := k.made.tunnel.Open()
 	if err == nil {
-		err = k.move(network.Delta{Settings: true}, nil)
+		k.hasRules, err = true, k.move(network.Delta{Settings: true}, nil)
 	}
 	k.works = err == nil
 	return err
@@ -635,7 +640,7 @@ func (k *keeper) remove() error {
 	k.ports.close()
 	if k.isOpen {
 		err := errors.Join(k.made.rules.Remove(), k.made.tunnel.Remove())
-		k.isOpen, k.works = err != nil, false
+		k.isOpen, k.hasRules, k.works = err != nil, false, false
 		if err != nil {
 			return err
 		}

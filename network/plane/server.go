@@ -114,7 +114,7 @@ func (c *caller) Close() error {
 
 func (s *server) Hello(context.Context, *api.PlaneHello) (*api.PlaneStatus, error) {
 	status, _ := s.keeper.status.since(&view{})
-	status.Have, status.Guarded = s.keeper.have(), s.keeper.guarded != nil
+	status.Have, status.Guarded, status.Lag = s.keeper.have(), s.keeper.guarded != nil, s.keeper.lag()
 	return status, nil
 }
 
@@ -140,8 +140,8 @@ func (s *server) Update(stream grpc.BidiStreamingServer[api.NetworkSet, api.Netw
 	}
 }
 
-func (s *server) Guard(_ context.Context, c *api.PlaneCharter) (*api.DetachReply, error) {
-	return &api.DetachReply{}, api.Error(s.keeper.setCharter(c))
+func (s *server) Guard(ctx context.Context, c *api.PlaneCharter) (*api.DetachReply, error) {
+	return &api.DetachReply{}, api.Error(s.keeper.setCharter(ctx, c))
 }
 
 func (s *server) Attach(ctx context.Context, r *api.AttachRequest) (*api.AttachReply, error) {

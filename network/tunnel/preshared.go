@@ -29,6 +29,13 @@ func (t *Tunnels) Require(preshared []byte) error {
 	return failed
 }
 
+// IsBehind reports whether a device may still have sessions from before the last call of Require.
+func (t *Tunnels) IsBehind() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(t.devices, func(d *device) bool { return d.engine != nil && d.preshared != t.preshared })
+}
+
 // require sets the preshared key for the peers that the device gets from now on. If a present peer
 // has another key, require removes all peers: WireGuard uses the key only in handshakes, so a
 // session would outlive a mere change of the key by minutes.

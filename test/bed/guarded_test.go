@@ -16,7 +16,7 @@ import (
 func TestGuardedNetwork(t *testing.T) {
 	t.Parallel()
 	b, dir := bed.New(t), t.TempDir()
-	hosts := b.Hosts([]string{"m1", "w1", "w2"})
+	hosts := b.Hosts([]string{"m1", "w1", "w2", "m2"})
 	m, w1, w2, client := hosts[0], hosts[1], hosts[2], b.Client("client")
 	b.Echo(w1, w2, client)
 	m.Ctl("swarm", "init")
@@ -31,7 +31,7 @@ func TestGuardedNetwork(t *testing.T) {
 		return strings.TrimSpace(m.Ctl(append(append(flags, strings.Fields(command)...), args...)...))
 	}
 	pin := sign("zone guard vault --key-out", zoneKey)
-	for _, w := range hosts[1:] {
+	for _, w := range hosts[1:3] {
 		w.Ctl("swarm", "join", "--guard", pin, "--guard-key", zoneKey, "--token", m.Token("--zone", "vault", "worker"), m.Address())
 	}
 	b.AwaitReady(m, 3)
@@ -89,4 +89,10 @@ func TestGuardedNetwork(t *testing.T) {
 	reaches(client.Call, "udp", w1.IP+":8082", "app")
 	reaches(w2.Call, "udp", w1.IP+":8082", "app")
 	works()
+
+	// A node has one session, so one of the two managers must relay the question.
+	hosts[3].Ctl("swarm", "join", "--token", m.Token("manager"), m.Address())
+	for _, via := range []*bed.Host{m, hosts[3]} {
+		testcluster.AwaitSuccess(t, via, "--guard-dir", filepath.Join(dir, "charters"), "zone", "verify", "--hosts", "w1,w2", "vault")
+	}
 }
