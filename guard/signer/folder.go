@@ -40,6 +40,10 @@ const (
 	specsDir     = "specs"
 	valuesDir    = "values"
 	discardedDir = "discarded"
+
+	// These exist only while a chain is replaced. The zone's .gitignore covers them.
+	oldEntriesDir = ".entries.tmp-old"
+	newEntriesDir = ".entries.tmp-new"
 )
 
 // Open reads and verifies all charters in dir. A folder without any charter is an error, because a
@@ -61,7 +65,7 @@ func Open(dir string) (*Folder, error) {
 			return nil, err
 		case len(z.entries) > 0:
 			f.zones[name] = z
-		case exists(z.path(entriesDir)) || exists(z.path(specsDir)) || exists(z.path(valuesDir)):
+		case exists(z.path(entriesDir)) || exists(z.path(specsDir)) || exists(z.path(valuesDir)) || exists(z.path(discardedDir)):
 			return nil, damaged(z.entryPath(1), errors.New("the file is missing"))
 		}
 	}

@@ -108,17 +108,63 @@ func TestACrashLeavesAWholeCharter(t *testing.T) {
 	p := branch(g).Sign(func(d *guard.Draft) { must(d.AddOrder(g.Spec("web", "true"))) })
 	for cut, err := 1, os.ErrClosed; err != nil; cut++ {
 		dir, z := folderOf(t, g)
-		left := cut
-		undo := durable.SetFault(func(string) error {
-			if left--; left == 0 {
-				return os.ErrClosed
-			}
-			return nil
-		})
-		err = z.Store(t.Context(), p)
-		undo()
-		if orders, _ := must(Open(dir)).Zone("pci").Missing(); len(orders) > 0 || err != nil && left > 0 {
+		err = crashAt(t, cut, func() error { return z.Store(t.Context(), p) })
+		if orders, _ := must(Open(dir)).Zone("pci").Missing(); len(orders) > 0 {
 			t.Fatalf("Store with a crash at step %d = %v, and %d specs are missing", cut, err, len(orders))
 		}
+	}
+}
+
+// crashAt runs change with a failure at the given step of its writes.
+func crashAt(t *testing.T, step int, change func() error) error {
+	t.Helper()
+	defer durable.SetFault(func(string) error {
+		if step--; step == 0 {
+			return os.ErrClosed
+		}
+		return nil
+	})()
+	err := change()
+	if step > 0 {
+		wantCode(t, "a change without a crash", err, "")
+	}
+	return err
+}
+
+func TestACrashLeavesTheOldChainOrTheNewOne(t *testing.T) {
+	g, fresh := guardtest.New(t, "pci"), guardtest.New(t, "pci")
+	g.Sign(network("a"))
+	g.Sign(network("b"))
+	for name, c := range map[string]struct {
+		old, next guard.Hash
+		change    func(*Zone) error
+	}{
+		"PullPinned": {guard.Hash{}, g.Charter.Pin(), func(z *Zone) error { return z.PullPinned(t.Context(), &manager{zone: g}, g.Charter.Pin()) }},
+		"Restart":    {g.Charter.Pin(), fresh.Charter.Pin(), func(z *Zone) error { return z.Restart(t.Context(), &api.Proposal{Entry: fresh.Entries[0]}) }},
+	} {
+		for cut, err := 1, os.ErrClosed; err != nil; cut++ {
+			dir := t.TempDir()
+			if c.old == g.Charter.Pin() {
+				dir, _ = folderOf(t, g)
+			}
+			err = crashAt(t, cut, func() error { return c.change(must(OpenZone(dir, "pci"))) })
+			z := must(OpenZone(dir, "pci"))
+			if z.Charter().Pin() == c.old {
+				wantCode(t, "a repeated "+name, c.change(z), "")
+			}
+			if got := must(OpenZone(dir, "pci")).Charter(); got.Pin() != c.next {
+				t.Errorf("%s with a crash at step %d leaves %d entries, want a whole chain", name, cut, got.Length())
+			}
+		}
+	}
+}
+
+func TestTheOldChainCountsUntilTheNewOneIsInPlace(t *testing.T) {
+	g := guardtest.New(t, "pci")
+	dir, z := folderOf(t, g)
+	wantCode(t, "moving the entries", errors.Join(makeDir(z.path(newEntriesDir)), os.Rename(z.path(entriesDir), z.path(oldEntriesDir))), "")
+	wantCode(t, "Store", must(Open(dir)).Zone("pci").Store(t.Context(), g.Sign(network("a"))), "")
+	if files := must(os.ReadDir(z.path(entriesDir))); len(files) != 2 {
+		t.Errorf("the folder has the entries %v, want 2", files)
 	}
 }

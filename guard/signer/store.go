@@ -2,8 +2,8 @@ package signer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -59,6 +59,11 @@ func (z *Zone) commit(ctx context.Context, w write) error {
 		return err
 	}
 	defer unlock()
+	if dir := z.chainDir(); dir != z.path(entriesDir) {
+		if err := rename(dir, z.path(entriesDir)); err != nil {
+			return err
+		}
+	}
 	kept := w.charter.Length() - uint64(len(w.entries))
 	chain := slices.Concat(z.entries[:kept], w.entries)
 	if !z.undisturbed(chain, kept) {
@@ -71,13 +76,13 @@ func (z *Zone) commit(ctx context.Context, w write) error {
 			}
 		}
 	}
-	if err := z.discardAfter(kept); err != nil {
-		return err
+	if kept < z.charter.Length() || len(chain) > 1 && !exists(z.entryPath(1)) {
+		err = z.replaceChain(chain, kept)
+	} else {
+		err = writeEntries(z.path(entriesDir), kept, w.entries)
 	}
-	for i, entry := range w.entries {
-		if err := writeFile(z.entryPath(kept+uint64(i)+1), FormatProposal(&api.Proposal{Entry: entry})); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	z.entries, z.charter = chain, w.charter
 	return z.loadSpecs(z.charter)
@@ -87,7 +92,7 @@ func (z *Zone) commit(ctx context.Context, w write) error {
 // have added entries, if they agree with the new chain.
 func (z *Zone) undisturbed(chain []*api.SignedEntry, kept uint64) bool {
 	holds := func(number uint64, want *api.SignedEntry) bool {
-		stored, err := z.readEntry(number)
+		stored, err := readEntry(z.entryPath(number))
 		return err == nil && bytes.Equal(stored.Body, want.Body)
 	}
 	known := z.charter.Length()
@@ -105,20 +110,49 @@ func (z *Zone) undisturbed(chain []*api.SignedEntry, kept uint64) bool {
 	return true
 }
 
-// discardAfter sets entries aside, newest first, so that a crash leaves a valid chain. The file of
-// the oldest one stays until commit replaces it, so that the zone never appears to be unguarded.
-func (z *Zone) discardAfter(kept uint64) error {
-	for number := z.charter.Length(); number > kept; number-- {
-		name := fmt.Sprintf("%08d-%s", number, z.charter.PinAt(number).Short())
-		err := writeFile(z.path(discardedDir, name), FormatProposal(&api.Proposal{Entry: z.entries[number-1]}))
-		if err == nil && number > kept+1 {
-			err = durable.RemoveAll(z.entryPath(number))
+// replaceChain stores a whole chain, and sets aside the present entries after number kept. A crash
+// leaves the old chain or the new one, but never only the first entries of either. Those entries
+// would be valid, and could name a stolen key.
+func (z *Zone) replaceChain(chain []*api.SignedEntry, kept uint64) error {
+	for number := kept + 1; number <= z.charter.Length(); number++ {
+		name := entryName(number) + "-" + z.charter.PinAt(number).Short()
+		if err := writeFile(z.path(discardedDir, name), FormatProposal(&api.Proposal{Entry: z.entries[number-1]})); err != nil {
+			return err
 		}
-		if err != nil {
+	}
+	entries, old, next := z.path(entriesDir), z.path(oldEntriesDir), z.path(newEntriesDir)
+	if err := cmp.Or(durable.RemoveAll(old), durable.RemoveAll(next)); err != nil {
+		return err
+	}
+	if err := writeEntries(next, 0, chain); err != nil {
+		return err
+	}
+	if exists(entries) {
+		if err := rename(entries, old); err != nil {
+			return err
+		}
+	}
+	if err := rename(next, entries); err != nil {
+		return err
+	}
+	return durable.RemoveAll(old)
+}
+
+// writeEntries writes the entries that follow number after, oldest first.
+func writeEntries(dir string, after uint64, entries []*api.SignedEntry) error {
+	for i, entry := range entries {
+		if err := writeFile(filepath.Join(dir, entryName(after+uint64(i)+1)), FormatProposal(&api.Proposal{Entry: entry})); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func rename(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return fileError("writing to the guard folder", err)
+	}
+	return durable.SyncDir(filepath.Dir(to))
 }
 
 func (z *Zone) lock(ctx context.Context) (unlock func(), err error) {

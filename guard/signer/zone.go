@@ -31,7 +31,7 @@ func OpenZone(dir, name string) (*Zone, error) {
 		return nil, err
 	}
 	z := &Zone{dir: filepath.Join(dir, name), charter: guard.New(name)}
-	files, err := os.ReadDir(z.path(entriesDir))
+	files, err := os.ReadDir(z.chainDir())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fileError("reading the guard folder", err)
 	}
@@ -42,7 +42,7 @@ func OpenZone(dir, name string) (*Zone, error) {
 		}
 	}
 	for number := uint64(1); number <= newest; number++ {
-		entry, err := z.readEntry(number)
+		entry, err := readEntry(z.entryPath(number))
 		if err == nil {
 			err = z.charter.Append(entry)
 		}
@@ -66,12 +66,21 @@ func (z *Zone) Value(h guard.Hash) ([]byte, error) { return z.readBlob(valuesDir
 
 func (z *Zone) path(names ...string) string { return filepath.Join(z.dir, filepath.Join(names...)) }
 
-func (z *Zone) entryPath(number uint64) string {
-	return z.path(entriesDir, fmt.Sprintf("%08d", number))
+// chainDir returns the folder of the entries. Between the two renames of replaceChain, the old
+// chain still counts.
+func (z *Zone) chainDir() string {
+	if !exists(z.path(entriesDir)) && exists(z.path(oldEntriesDir)) && exists(z.path(newEntriesDir)) {
+		return z.path(oldEntriesDir)
+	}
+	return z.path(entriesDir)
 }
 
-func (z *Zone) readEntry(number uint64) (*api.SignedEntry, error) {
-	data, err := readFile(z.entryPath(number))
+func entryName(number uint64) string { return fmt.Sprintf("%08d", number) }
+
+func (z *Zone) entryPath(number uint64) string { return filepath.Join(z.chainDir(), entryName(number)) }
+
+func readEntry(path string) (*api.SignedEntry, error) {
+	data, err := readFile(path)
 	if err != nil {
 		return nil, err
 	}
