@@ -3,6 +3,7 @@ package signer
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -81,9 +82,17 @@ func orderName(o *api.OrderLine) string {
 	return "order " + guard.HashOf(o.Hash).Short() + " of service " + o.Service
 }
 
-// Retired reports whether the owners have replaced this zone key.
+// Retired reports whether the owners have replaced this zone key, in the folder's chain or in a
+// discarded one.
 func (z *Zone) Retired(key *api.ZonePublicKey) bool {
-	return !proto.Equal(key, z.charter.Rules().GetKey()) && slices.ContainsFunc(history(z.entries), func(r record) bool { return proto.Equal(r.Rules.GetKey(), key) })
+	entries := slices.Clone(z.entries)
+	files, _ := os.ReadDir(z.path(discardedDir)) // Most zones have discarded nothing.
+	for _, file := range files {
+		if entry, err := readEntry(z.path(discardedDir, file.Name())); err == nil {
+			entries = append(entries, entry)
+		}
+	}
+	return !proto.Equal(key, z.charter.Rules().GetKey()) && slices.ContainsFunc(entries, func(e *api.SignedEntry) bool { return proto.Equal(decode(e).Rules.GetKey(), key) })
 }
 
 // Describe returns the pin, the rules and the lines of the charter.

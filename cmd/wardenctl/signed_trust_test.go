@@ -1,0 +1,31 @@
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+// newZoneKey signs the zone key in new.key. The file old.key has the first key.
+func (k *desk) newZoneKey(flags string) {
+	k.write("old.key", string(k.keys.Encode()))
+	k.write("new.key", string(k.keys.Encode()))
+	k.passes("zone rotate-key new.key", "")
+	k.output("zone update pci --key new.key " + flags)
+}
+
+// output runs a command that must succeed, and returns all that it prints.
+func (k *desk) output(command string) string {
+	k.t.Helper()
+	var stdout, stderr strings.Builder
+	if code := run(k.t.Context(), strings.Fields(command), strings.NewReader(""), &stdout, &stderr); code != 0 {
+		k.t.Fatalf("wardenctl %s = exit %d\n%s", command, code, &stderr)
+	}
+	return stderr.String() + stdout.String()
+}
+
+func TestSignedKeysStayRetiredInANewCharter(t *testing.T) {
+	k := newDesk(t)
+	k.newZoneKey("")
+	k.output("zone guard --replace pci")
+	k.refuses("zone update pci --key old.key", "already replaced")
+}
