@@ -31,7 +31,7 @@ func (c *cli) editIn(ctx context.Context, d *daemon, zones ...string) (*edit, er
 		return nil, nil
 	}
 	zone := folder.Zone(zones[i])
-	if err := zone.Pull(ctx, d.control); err != nil {
+	if err := c.pull(ctx, d, zone); err != nil {
 		return nil, err
 	}
 	var memory deploy.Memory
@@ -62,7 +62,7 @@ func (c *cli) zoneListing(ctx context.Context, d *daemon, name string, lists fun
 	found := zonesWhere(folder, lists)
 	if len(found) == 0 {
 		for _, z := range folder.Zones() {
-			z.Pull(ctx, d.control) // The user may have no rights in some of the zones.
+			c.pull(ctx, d, z) // The user may have no rights in some of the zones.
 		}
 		found = zonesWhere(folder, lists)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 )
@@ -28,4 +29,18 @@ func TestSignedKeysStayRetiredInANewCharter(t *testing.T) {
 	k.newZoneKey("")
 	k.output("zone guard --replace pci")
 	k.refuses("zone update pci --key old.key", "already replaced")
+}
+
+func TestSignedZoneKeyOfAThiefIsNoticed(t *testing.T) {
+	k := newDesk(t)
+	k.check(os.CopyFS("thief", os.DirFS("charters")))
+	k.output("network create --zone pci back --guard-dir thief")
+	if out := k.output("zone pull pci"); strings.Contains(out, "warning") {
+		t.Errorf("the pull of a network prints %q, want no warning", out)
+	}
+	k.newZoneKey("--guard-dir thief")
+	k.try(false, 1, "service rm unknown", "change the zone key of zone pci")
+	k.refuses("zone guard --replace --key old.key pci", "the newest key in old.key")
+	k.output("zone guard --replace --key new.key pci")
+	k.passes("zone guard --replace pci", "check the key with --key")
 }

@@ -20,7 +20,7 @@ import (
 // founding holds the flags of "zone guard".
 type founding struct {
 	c                 *cli
-	keyOut            string
+	keyOut, keyFile   string
 	replace           bool
 	owners, deployers signersChange
 	pools             []string
@@ -47,10 +47,11 @@ and --owner and --deployer add others. Keep a spare owner's key offline. The pol
 explains. A guarded zone has no exec and no read-only API.
 
 --replace is for lost or stolen keys of owners. It starts a new charter with the zone key, the policy and the lines that the folder has, but with only
-the signers that you name. Each node then needs "wardenctl swarm guard PIN".`,
+the signers that you name. Each node then needs "wardenctl swarm guard PIN". The folder may have pulled a thief's entries, so read
+"wardenctl zone charter --log" first, and pass your own copy of the zone key with --key.`,
 		Example: `  wardenctl zone guard --guard-dir ./charters --sign-key ~/.ssh/warden --key-out pci.key pci
   wardenctl zone guard --key-out pci.key --owner spare.pub --deployer bob.pub --deployer-threshold 2 pci
-  wardenctl zone guard --replace --sign-key ~/.ssh/warden-new --deployer ci.pub pci`,
+  wardenctl zone guard --replace --key pci.key --sign-key ~/.ssh/warden-new --deployer ci.pub pci`,
 		Args:              takes(1, 1),
 		ValidArgsFunction: name(c, api.Kind_KIND_ZONE, noFiles),
 		PreRunE: func(cmd *cobra.Command, args []string) error {
@@ -59,6 +60,8 @@ the signers that you name. Each node then needs "wardenctl swarm guard PIN".`,
 				return usage(cmd, "zone %s cannot be guarded, because hosts join that zone by default", args[0])
 			case !f.replace && (f.keyOut == "" || f.keyOut == "-"):
 				return usage(cmd, "--key-out must name a new file for the zone key")
+			case !f.replace && f.keyFile != "":
+				return usage(cmd, "--key needs --replace")
 			case f.replace && (f.keyOut != "" || f.forbid || len(f.ports)+len(f.pools)+proto.Size(&f.policy) > 0):
 				return usage(cmd, "--replace keeps the zone key, the policy and the address pools; change them afterwards with `wardenctl zone update`")
 			}
@@ -68,6 +71,7 @@ the signers that you name. Each node then needs "wardenctl swarm guard PIN".`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.keyOut, "key-out", "", "write the zone key to the new `FILE`, outside the guard folder")
+	flags.StringVar(&f.keyFile, "key", "", "with --replace, fail unless the folder's zone key is the newest key in `FILE`")
 	flags.BoolVar(&f.replace, "replace", false, "start a new charter with the same zone key and lines, and with other signers")
 	flags.StringArrayVar(&f.owners.add, "owner", nil, "`FILE` with the public SSH key of another owner (repeatable)")
 	flags.StringArrayVar(&f.deployers.add, "deployer", nil, "`FILE` with the public SSH key of another deployer (repeatable)")
@@ -174,6 +178,9 @@ func (f *founding) restart(ctx context.Context, d *daemon, z *signer.Zone) error
 	if _, err := f.c.charterOf(z.Name()); err != nil {
 		return err
 	}
+	if err := f.checkKeptKey(z); err != nil {
+		return err
+	}
 	rules := api.Clone(z.Charter().Rules())
 	key, err := f.setSigners(ctx, rules)
 	if err != nil {
@@ -188,13 +195,29 @@ func (f *founding) restart(ctx context.Context, d *daemon, z *signer.Zone) error
 	}
 	zones, _ := listed(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, z.Name())
 	if len(zones) == 1 && zones[0].GetGuard().GetLength() > z.Charter().Length() {
-		f.c.warn("the managers have entries that the folder lacks, and the new charter undoes them; to keep them, first run `wardenctl zone pull %s`", z.Name())
+		f.c.warn("the managers have entries that the folder lacks, and the new charter undoes them; a thief may have signed them, so take them only from another signer's folder")
 	}
 	p, err := f.signFirst(ctx, z, draft, key)
 	if err != nil {
 		return err
 	}
 	return z.Restart(ctx, p)
+}
+
+// checkKeptKey compares the folder's zone key with --key. A thief of the owners' keys can sign a
+// zone key, and any command may have pulled that entry.
+func (f *founding) checkKeptKey(z *signer.Zone) error {
+	kept := z.Charter().Rules().Key
+	if f.keyFile == "" {
+		f.c.warn("the new charter keeps zone key %s; a thief who has signed that key can open all new secrets, so check the key with --key FILE", guard.KeyID(kept))
+		return nil
+	}
+	keys, err := readKeyFile(f.keyFile)
+	if err != nil || proto.Equal(keys.Public(), kept) {
+		return err
+	}
+	return warden.Hint(warden.Errorf(warden.CodeWrongKey, "", "the guard folder has zone key %s, but the newest key in %s is %s", guard.KeyID(kept), f.keyFile, guard.KeyID(keys.Public())),
+		"read `wardenctl zone charter --log "+z.Name()+"`; if a thief has signed entries, restore the folder as it was before those entries")
 }
 
 func (f *founding) signFirst(ctx context.Context, z *signer.Zone, draft *guard.Draft, key *signer.Key) (*api.Proposal, error) {

@@ -70,7 +70,7 @@ func (u *rulesChange) update(ctx context.Context, c *cli, d *daemon, name string
 	if offline != nil && c.signing.propose != "" {
 		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "a proposal cannot hold --offline-limit, which needs no signature"), "change the limit with a command of its own")
 	}
-	if err := z.Pull(ctx, d.control); err != nil {
+	if err := c.pull(ctx, d, z); err != nil {
 		return false, err
 	}
 	rules := api.Clone(z.Charter().Rules())

@@ -61,7 +61,7 @@ func (c *cli) reviewProposal(ctx context.Context, d *daemon, p *api.Proposal) (*
 	}
 	z, err := c.charterOf(entry.Zone)
 	if err == nil {
-		err = z.Pull(ctx, d.control)
+		err = c.pull(ctx, d, z)
 	}
 	switch {
 	case err != nil:

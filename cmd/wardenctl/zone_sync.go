@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -38,7 +39,7 @@ an automatic rollback. Existing services keep their number of replicas. The comm
 				return err
 			}
 			// An outdated folder must not undo the changes of other signers.
-			if err := z.Pull(ctx, d.control); err != nil {
+			if err := c.pull(ctx, d, z); err != nil {
 				return err
 			}
 			if cluster, err := d.clusterBasics(ctx); err == nil {
@@ -101,11 +102,12 @@ change. The discarded entry stays validly signed, so check the nodes with "warde
 		had := z.Charter().Length()
 		switch {
 		case cmd.Flags().Changed("pin"):
+			defer c.pulled(z, z.Charter())
 			err = z.PullPinned(ctx, d.control, pin)
 		case discard:
 			err = c.discardBranch(ctx, d, z)
 		default:
-			err = z.Pull(ctx, d.control)
+			err = c.pull(ctx, d, z)
 		}
 		if err != nil {
 			return err
@@ -131,6 +133,27 @@ change. The discarded entry stays validly signed, so check the nodes with "warde
 	return cmd
 }
 
+// pull adds the managers' newer entries to the folder.
+func (c *cli) pull(ctx context.Context, d *daemon, z *signer.Zone) error {
+	defer c.pulled(z, z.Charter()) // A pull that fails may still have stored entries.
+	return z.Pull(ctx, d.control)
+}
+
+// pulled warns if a pull has brought an entry that sets the rules. Most commands pull unasked, and
+// such an entry may be the only sign that the owners' keys are stolen.
+func (c *cli) pulled(z *signer.Zone, before *guard.Charter) {
+	// The pointers also differ if a second entry has set the rules back.
+	was, now := before.Rules(), z.Charter().Rules()
+	if was == nil || was == now {
+		return
+	}
+	what := "rules"
+	if !proto.Equal(was.Key, now.Key) {
+		what = "zone key"
+	}
+	c.warn("the pulled entries after entry %d change the %s of zone %s; `wardenctl zone charter --log %[3]s` shows who signed them", before.Length(), what, z.Name())
+}
+
 // discardBranch moves the folder to the managers' branch, if the user agrees, and then pulls.
 func (c *cli) discardBranch(ctx context.Context, d *daemon, z *signer.Zone) error {
 	fork, err := z.Fork(ctx, d.control)
@@ -139,7 +162,7 @@ func (c *cli) discardBranch(ctx context.Context, d *daemon, z *signer.Zone) erro
 	}
 	if fork == nil {
 		c.warn("nothing is discarded, because the managers have no conflicting entry; to undo a signed change, sign its reverse")
-		return z.Pull(ctx, d.control)
+		return c.pull(ctx, d, z)
 	}
 	fmt.Fprint(c.stderr, fork)
 	c.warn("a discarded entry stays validly signed, and a hostile manager can lead nodes onto its branch: repeat your change, then run `wardenctl zone verify %s`", z.Name())
@@ -151,5 +174,5 @@ func (c *cli) discardBranch(ctx context.Context, d *daemon, z *signer.Zone) erro
 	if err := fork.Take(ctx); err != nil {
 		return err
 	}
-	return z.Pull(ctx, d.control)
+	return c.pull(ctx, d, z)
 }

@@ -26,7 +26,7 @@ else is in use. --force ignores their report, and nodes then stop the tasks that
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
 			z, err := c.charterOf(args[0])
 			if err == nil {
-				err = z.Pull(ctx, d.control)
+				err = c.pull(ctx, d, z)
 			}
 			var used signer.Usage
 			if err == nil && !force {
