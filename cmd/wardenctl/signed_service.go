@@ -140,13 +140,32 @@ func (c *cli) deployOrder(ctx context.Context, d *daemon, e *edit, s *api.Servic
 	return reply, err
 }
 
+// agreedTarget returns the order to which a service goes back, if the managers name the same order
+// as the chain. After a rotation, that is the newest order. Otherwise it is the order before.
+func (e *edit) agreedTarget(name string, previous *api.ServiceSpec) (*guard.Order, error) {
+	target, err := e.RollbackTarget(name, previous)
+	if err != nil {
+		return nil, err
+	}
+	rotated := e.zone.Rotated(name)
+	if rotated == (target == e.Charter().Orders(name)[0]) {
+		return target, nil
+	}
+	why := "the last signed change is order %s, but the managers would go back to that same order, as after an interrupted rollback"
+	if rotated {
+		why = "the last signed change is a rotation, but the managers would go back to the older order %s"
+	}
+	return nil, warden.Hint(warden.Errorf(warden.CodeDenied, "rolling back service "+name, why, target.Hash.Short()),
+		"choose an order from `wardenctl zone charter "+e.Charter().Zone()+"`, and run `wardenctl service rollback --order HASH "+name+"`")
+}
+
 // rollBackOrder makes an earlier order the newest, so that the next update starts from that order,
 // and rolls the service back. The reply is nil after an error or a proposal.
 func (c *cli) rollBackOrder(ctx context.Context, d *daemon, e *edit, name, order string, s *api.Service) (_ *api.ChangeReply, err error) {
 	var target *guard.Order
 	previous := deploy.Previous(s)
 	if order == "" {
-		target, err = e.RollbackTarget(name, previous)
+		target, err = e.agreedTarget(name, previous)
 	} else {
 		target, err = e.Order(name, order)
 	}

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"warden/api"
 )
 
 // newZoneKey signs the zone key in new.key. The file old.key has the first key.
@@ -43,4 +45,29 @@ func TestSignedZoneKeyOfAThiefIsNoticed(t *testing.T) {
 	k.refuses("zone guard --replace --key old.key pci", "the newest key in old.key")
 	k.output("zone guard --replace --key new.key pci")
 	k.passes("zone guard --replace pci", "check the key with --key")
+}
+
+func TestSignedRollbackFollowsTheChain(t *testing.T) {
+	k := newDesk(t)
+	for _, name := range []string{"follows", "pinned", "stays"} {
+		k.signs("secret create --zone pci --generate "+name, "")
+	}
+	k.signs(createWeb+"--secret follows --secret pinned@1 --secret source=stays,on-change=none host one", "")
+	k.signs("service update web -- two", "")
+	claim := func(order int) {
+		spec := k.orders("web")[order].Spec
+		k.falsify(func(o *api.Object) {
+			if s := o.GetService(); s != nil {
+				s.Previous = &api.PreviousSpec{Spec: spec}
+			}
+		})
+	}
+	k.signs("secret rotate pinned --generate", "")
+	k.signs("secret rotate stays --generate", "")
+	claim(0)
+	k.refuses("service rollback web", "that same order")
+	claim(1)
+	k.passes("service rollback web --propose p", "zone sign p")
+	k.signs("secret rotate follows --generate", "")
+	k.refuses("service rollback web", "is a rotation")
 }

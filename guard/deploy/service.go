@@ -75,8 +75,8 @@ func (e *Edit) Order(service, prefix string) (*guard.Order, error) {
 
 // RollbackTarget returns the order to which a service goes back. previous is the spec that worked
 // before the last update, according to the managers. RollbackTarget accepts only the two newest
-// orders, so that a manager cannot have an older one signed again. The newest order is the target
-// after a rotation, and after an interrupted rollback.
+// orders, so that a manager cannot have an older one signed again. The managers still choose
+// between those two, so the caller must compare the result with the last change in the chain.
 func (e *Edit) RollbackTarget(service string, previous *api.ServiceSpec) (*guard.Order, error) {
 	op, command := "rolling back service "+service, "`wardenctl service rollback --order "
 	o, err := e.charter.MatchService(previous)

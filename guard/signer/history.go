@@ -95,6 +95,43 @@ func (z *Zone) Retired(key *api.ZonePublicKey) bool {
 	return !proto.Equal(key, z.charter.Rules().GetKey()) && slices.ContainsFunc(entries, func(e *api.SignedEntry) bool { return proto.Equal(decode(e).Rules.GetKey(), key) })
 }
 
+// Rotated reports whether the last change of a service is a rotation: after the service's newest
+// order, an entry has added a version of a secret or config that replaces the service's tasks.
+func (z *Zone) Rotated(service string) bool {
+	task := newest(z.charter, service).Spec.GetTask()
+	for _, signed := range slices.Backward(z.entries) {
+		e := decode(signed)
+		if slices.ContainsFunc(e.Add.GetOrders(), func(o *api.OrderLine) bool { return o.Service == service }) {
+			break
+		}
+		for _, v := range e.Add.GetValues() {
+			follows := func(r *api.SecretReference) bool { return r.SecretName == v.Name && r.Version == 0 && !r.InPlace() }
+			if sameVersion(e.Remove, v) == nil && slices.ContainsFunc(filesOf(task, v.Config), follows) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// sameVersion returns the line for the same version as v, or nil. An entry changes the labels of a
+// version by removing its line and adding another.
+func sameVersion(lines *api.CharterLines, v *api.ValueLine) *api.ValueLine {
+	for _, l := range lines.GetValues() {
+		if l.Config == v.Config && l.Name == v.Name && l.Version == v.Version {
+			return l
+		}
+	}
+	return nil
+}
+
+func filesOf(t *api.TaskSpec, config bool) []*api.SecretReference {
+	if config {
+		return t.GetConfigs()
+	}
+	return t.GetSecrets()
+}
+
 // Describe returns the pin, the rules and the lines of the charter.
 func (z *Zone) Describe() string {
 	c, p := z.charter, &page{}
