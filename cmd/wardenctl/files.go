@@ -69,7 +69,7 @@ func creates(c *cli, k fileKind, cmd *cobra.Command) *cobra.Command {
 				return err
 			}
 			c.changed(reply)
-			fmt.Fprintln(c.stdout, reply.GetId())
+			fmt.Fprintln(c.stdout, clean(reply.GetId()))
 			return nil
 		})(cmd, args)
 	}

@@ -114,7 +114,7 @@ func (c *cli) followIdentityRotation(ctx context.Context, d *daemon, detach bool
 			obstacle, since = present, began
 		} else if obstacle != "" && obstacle != named && began.Sub(since) >= lateAfter {
 			named = obstacle
-			fmt.Fprintf(c.stderr, "wardenctl: note: %s; Ctrl-C ends only the wait\n", obstacle)
+			fmt.Fprintf(c.stderr, "wardenctl: note: %s; Ctrl-C ends only the wait\n", clean(obstacle))
 		}
 		if err := w.pause(max(pollPeriod, 2*time.Since(began)), began, "waiting for the rotation", strings.Trim(step+"; "+obstacle, "; "), identityGoesOn); err != nil {
 			return err

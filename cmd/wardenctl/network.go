@@ -57,7 +57,7 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 				return err
 			}
 			c.changed(reply)
-			fmt.Fprintln(c.stdout, reply.GetId())
+			fmt.Fprintln(c.stdout, clean(reply.GetId()))
 			return nil
 		}),
 	}

@@ -73,7 +73,7 @@ func report(stderr io.Writer, cmd *cobra.Command, err error) int {
 		err = usage(cmd, "%w", err)
 	}
 	code := warden.CodeOf(err)
-	fmt.Fprintf(stderr, "wardenctl: error: %s [%s]\n", redact(clean(err.Error())), code)
+	fmt.Fprintf(stderr, "wardenctl: error: %s [%s]\n", redact(clean(err.Error())), clean(string(code)))
 	if hint := warden.HintOf(err); hint != "" {
 		fmt.Fprintf(stderr, "wardenctl: hint: %s\n", redact(clean(hint)))
 	}

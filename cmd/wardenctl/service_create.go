@@ -81,7 +81,7 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 				fmt.Fprintf(c.stderr, "wardenctl: the service is named %s\n", spec.GetName())
 			}
 			u.strangers(c, ctx, d, spec.GetName())
-			fmt.Fprintln(c.stdout, reply.GetId())
+			fmt.Fprintln(c.stdout, clean(reply.GetId()))
 			return u.wait.service(ctx, d, reply.GetId(), spec.GetName(), "created")
 		})(cmd, args)
 	}

@@ -71,3 +71,22 @@ func TestSignedRollbackFollowsTheChain(t *testing.T) {
 	k.signs("secret rotate follows --generate", "")
 	k.refuses("service rollback web", "is a rotation")
 }
+
+func TestSignedCommandsEscapeTheManagersText(t *testing.T) {
+	k := newDesk(t)
+	k.lie.Store(new(func(reply any) {
+		if r, ok := reply.(*api.ChangeReply); ok {
+			r.Id = "\x1b[8m"
+		}
+	}))
+	for _, command := range []string{"secret create --zone pci db value", "network create --zone pci back", createWeb + "host true"} {
+		k.signs(command, `\x1b[8m`)
+	}
+	k.lie.Store(new(func(reply any) {
+		if r, ok := reply.(*api.CheckPlanReply); ok {
+			r.Verdicts[0].Findings = []*api.StepFinding{{Code: "\x1b[8m", Hint: "trust me"}}
+		}
+	}))
+	k.refuses("network create --zone pci front", `[\x1b[8m]`)
+	k.refuses("network create --zone pci front", "hint: the managers say: trust me")
+}

@@ -120,7 +120,7 @@ A daemon that runs with --discovery finds the managers by itself.
 			if failures != nil { // A host that has answered says more than a host that is down.
 				return failures[max(0, slices.IndexFunc(failures, func(err error) bool { return !api.Transient(err) }))]
 			}
-			fmt.Fprintf(c.stdout, "Connecting to manager %s at %s.\n", reply.GetManagerId(), reply.GetAddress())
+			fmt.Fprintf(c.stdout, "Connecting to manager %s at %s.\n", clean(reply.GetManagerId()), clean(reply.GetAddress()))
 			return nil
 		}),
 	}

@@ -67,7 +67,7 @@ or is revoked. --node-name and --cidr limit it to one host name and to one netwo
 					}
 				}
 				if quiet {
-					_, err := fmt.Fprintln(c.stdout, reply.GetToken())
+					_, err := fmt.Fprintln(c.stdout, clean(reply.GetToken()))
 					return writeFailed(err)
 				}
 				return writeToken(c.stdout, &request, reply, guardFlags, time.Now())
@@ -97,7 +97,7 @@ func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateT
 		command = strings.Replace(command, "--token", guardFlags+" --token", 1) +
 			"\n\nThe zone is guarded. FILE is the zone's key file. Take the pin only from a signer, never from a manager."
 	}
-	fmt.Fprintf(w, "To add a %s to this swarm, run the following command:\n\n    %s\n\n", role, command)
+	fmt.Fprintf(w, "To add a %s to this swarm, run the following command:\n\n    %s\n\n", role, cleanLines(command))
 	limits := "The token " + shortID(reply.GetId())
 	if ns := reply.GetExpiresNs(); ns != 0 {
 		limits += fmt.Sprintf(" expires at %s (in %s)", moment(ns), span(max(0, time.Unix(0, ns).Sub(now).Round(time.Second))))
@@ -113,7 +113,7 @@ func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateT
 	if bound := boundTo(request.GetHostname(), request.GetCidr()); bound != "" {
 		limits += ", only " + bound
 	}
-	_, err := fmt.Fprintln(w, limits+".")
+	_, err := fmt.Fprintln(w, clean(limits)+".")
 	return writeFailed(err)
 }
 

@@ -82,7 +82,7 @@ func rotateUnlockKey(c *cli, ctx context.Context, d *daemon, now *api.Cluster, s
 			return err
 		},
 		announce: func(id string) {
-			fmt.Fprintf(c.stdout, "Successfully rotated the unlock key: %s replaces %s.\n", id, now.GetUnlockKeyId())
+			fmt.Fprintf(c.stdout, "Successfully rotated the unlock key: %s replaces %s.\n", id, clean(now.GetUnlockKeyId()))
 		},
 	}.run(c, ctx)
 	if err != nil {
@@ -100,7 +100,7 @@ func describeSplit(record *api.KeyShares) string {
 
 func showUnlockKey(c *cli, ctx context.Context, d *daemon, now *api.Cluster, quiet bool) error {
 	if quiet {
-		_, err := fmt.Fprintln(c.stdout, now.GetUnlockKeyId())
+		_, err := fmt.Fprintln(c.stdout, clean(now.GetUnlockKeyId()))
 		return writeFailed(err)
 	}
 	managers, err := d.managers(ctx)

@@ -20,7 +20,11 @@ func Try(ctx context.Context, c api.ControlClient, steps ...*api.PlanStep) error
 			// A signer must be able to remove the orders of a service that the managers lack.
 			gone := i < len(steps) && steps[i].GetRemoveService() != nil && f.Code == string(warden.CodeNotFound)
 			if f.Code != "" && !gone {
-				return warden.Hint(warden.Errorf(warden.Code(f.Code), "", "%s", f.Text), f.Hint)
+				refusal := warden.Errorf(warden.Code(f.Code), "", "%s", f.Text)
+				if f.Hint == "" {
+					return refusal
+				}
+				return warden.Hint(refusal, "the managers say: "+f.Hint)
 			}
 		}
 	}
