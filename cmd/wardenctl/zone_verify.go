@@ -24,7 +24,10 @@ func zoneVerifyCommand(c *cli) *cobra.Command {
 		Use:   "verify [flags] ZONE",
 		Short: "Check what the nodes of a guarded zone run",
 		Long: `Ask each node of a guarded zone for a fresh, signed statement, and compare it with the guard folder. The exit code is 0 only if all nodes have the
-folder's newest entry, and run only the newest orders and versions. Managers can hide a node, so name the hosts that you expect.
+folder's newest entry, and all tasks match the newest orders and versions. Managers can hide a node, so name the hosts that you expect.
+
+The command does not check settings that change without replacing a task, such as published ports. Managers can take those settings from an older
+order until "wardenctl zone tidy" removes that order.
 
 The states:
   current        the node has the folder's newest entry
@@ -61,6 +64,9 @@ The states:
 		if err := verdictListing(verdicts).write(c.stdout, format); err != nil {
 			return err
 		}
+		if older := len(z.Charter().AllOrders()) - len(z.Charter().Services()); older > 0 {
+			fmt.Fprintf(c.stderr, "wardenctl: note: the charter lists %s, whose ports managers can keep open; see `wardenctl zone tidy %s`\n", plural(older, "older order", "older orders"), z.Name())
+		}
 		if err := checkVerdicts(z.Name(), verdicts); err != nil {
 			return err
 		}
@@ -90,12 +96,17 @@ func verdictListing(verdicts []*signer.Verdict) listing {
 	return listing{fields: append(shown, "Pin", "Refusal", "Signed", "OK"), shown: shown, rows: rowsOf(rows)}
 }
 
+// otherChainHint doubts the folder first. The pin of an outdated folder would hand a node back to
+// the keys that the owners have replaced.
+const otherChainHint = "your folder may be outdated, so update it from version control or with `wardenctl zone pull ZONE`; " +
+	"if a node still differs, ask the owners for the newest pin before you run `wardenctl swarm guard PIN` there"
+
 // verifyHints says what to do about a host that is not well. ZONE stands for the zone's name.
 var verifyHints = map[signer.State]string{
 	signer.Current:     "read the column PROBLEMS; if outdated tasks remain after an update, run `wardenctl zone push ZONE`",
 	signer.Behind:      "run `wardenctl zone push ZONE`, and distrust the managers if a node stays behind",
-	signer.Ahead:       "update the folder from version control or with `wardenctl zone pull ZONE`; a node that stays ahead has another chain, and needs `wardenctl swarm guard PIN`",
-	signer.OtherBranch: "on a node with another branch, run `wardenctl swarm guard PIN` with the pin from `wardenctl zone charter -q ZONE`",
+	signer.Ahead:       otherChainHint,
+	signer.OtherBranch: otherChainHint,
 	signer.Unsigned:    "on a node that lacks the current zone key, run `wardenctl swarm guard --key FILE`",
 	signer.NoAnswer:    "check a silent host yourself, because it may still run outdated tasks",
 	signer.Missing:     "check a silent host yourself, because it may still run outdated tasks",
