@@ -123,9 +123,11 @@ func describeTask(c *guard.Charter, t *api.StatedTask) (text string, current boo
 	o := c.Order(h)
 	text = service + "@" + h.Short() + mark(o != nil, o == newest(c, service))
 	var values []string
+	seen := map[string]int{}
 	for _, v := range t.Values {
 		line, name := c.Value(v.Config, v.Name, v.Version), fmt.Sprintf("%s@%d", v.Name, v.Version)
-		if line != nil && pins(o, v) {
+		// Each reference that pins the version accounts for only one of the task's files.
+		if seen[ValueName(v)]++; line != nil && seen[ValueName(v)] <= pins(o, v) {
 			values = append(values, name+" (pinned)")
 		} else {
 			values = append(values, name+mark(line != nil, line == c.Value(v.Config, v.Name, 0)))
@@ -137,16 +139,17 @@ func describeTask(c *guard.Charter, t *api.StatedTask) (text string, current boo
 	return text, current
 }
 
-// pins reports whether the order, which may be nil, asks for exactly this version.
-func pins(o *guard.Order, v *api.ValueLine) bool {
+// pins counts the references of the order, which may be nil, that ask for exactly this version.
+func pins(o *guard.Order, v *api.ValueLine) (n int) {
 	if o == nil {
-		return false
+		return 0
 	}
-	files := o.Spec.GetTask().GetSecrets()
-	if v.Config {
-		files = o.Spec.GetTask().GetConfigs()
+	for _, r := range filesOf(o.Spec.GetTask(), v.Config) {
+		if r.SecretName == v.Name && r.Version == v.Version {
+			n++
+		}
 	}
-	return slices.ContainsFunc(files, func(r *api.SecretReference) bool { return r.SecretName == v.Name && r.Version == v.Version })
+	return n
 }
 
 // compareHosts marks duplicates, with which a manager could cover for a hidden node, and compares
