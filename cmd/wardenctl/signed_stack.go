@@ -13,9 +13,22 @@ import (
 	"warden/stack/compose"
 )
 
-// stackZone returns the guarded zone that lists objects of the stack, or "".
+// stackZone returns the guarded zone that lists objects of the stack, or "". Only a spec says to
+// which stack a service belongs, so stackZone fails if a service with the stack's prefix has none.
 func (c *cli) stackZone(ctx context.Context, d *daemon, name string) (string, error) {
-	return c.zoneListing(ctx, d, "stack "+name, func(ch *guard.Charter) bool { return stack.Listed(ch, name) })
+	zone, err := c.zoneListing(ctx, d, "stack "+name, func(ch *guard.Charter) bool { return stack.Listed(ch, name) })
+	if zone != "" || err != nil {
+		return zone, err
+	}
+	for _, z := range c.signing.folder.Zones() {
+		e := deploy.New(z, "")
+		for _, service := range z.Charter().Services() {
+			if _, err := e.Order(service, ""); err != nil && strings.HasPrefix(service, name+"_") {
+				return "", err
+			}
+		}
+	}
+	return "", nil
 }
 
 // editStack starts the change of a stack in a guarded zone. It returns nil for any other stack.

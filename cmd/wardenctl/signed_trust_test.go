@@ -104,3 +104,23 @@ func TestSignedVerifyNamesItsLimits(t *testing.T) {
 	k.signs("service update web -- two", "")
 	k.refuses("zone verify pci", "lists 1 older order")
 }
+
+func TestSignedSpecsThatAreWithheldMayNeedAnything(t *testing.T) {
+	k := newDesk(t)
+	k.signs("secret create --zone pci db value", "")
+	k.signs("service create --zone pci --name shop_web --label com.docker.stack.namespace=shop --secret db@1 host true", "")
+	k.check(os.RemoveAll("charters/pci/specs"))
+	k.lie.Store(new(func(reply any) {
+		if r, ok := reply.(*api.ReadCharterReply); ok {
+			r.Part = nil
+		}
+	}))
+	k.refuses("stack rm shop", "spec of the order is missing")
+	k.signs("secret rotate db --generate", "")
+	k.signs("secret rotate db --generate", "")
+	if k.zone().Charter().Value(false, "db", 1) == nil {
+		t.Error("a rotation has removed the pinned version")
+	}
+	k.refuses("secret rm db", "spec of the order is missing")
+	k.signs("service rm shop_web", "")
+}

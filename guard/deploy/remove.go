@@ -37,7 +37,7 @@ func (e *Edit) unlisted(what string) error {
 
 // Remove removes all lines of an object, or one version of a secret or config if version is not 0.
 // It refuses what the newest order of a service needs, so remove the services first. An object that
-// is not listed is no error. Errors: CodeInUse.
+// is not listed is no error. Errors: CodeInUse, and those of Order.
 func (e *Edit) Remove(kind api.Kind, name string, version uint64) error {
 	r, config := removal{object{kind, name}, version}, kind == api.Kind_KIND_CONFIG
 	if version != 0 && version == e.charter.Value(config, name, 0).GetVersion() {
@@ -45,7 +45,14 @@ func (e *Edit) Remove(kind api.Kind, name string, version uint64) error {
 			fmt.Sprintf("rotate the %[1]s first, or remove the whole %[1]s: `wardenctl %[1]s rm %[2]s`", noun(kind), name))
 	}
 	for _, service := range e.charter.Services() {
-		if r.neededBy(e.charter.Orders(service)[0].Spec.GetTask()) && !e.removes(service) {
+		if kind == api.Kind_KIND_SERVICE || e.removes(service) {
+			continue
+		}
+		newest, err := e.Order(service, "")
+		if err != nil {
+			return warden.Wrap("removing "+r.String(), err)
+		}
+		if r.neededBy(newest.Spec.Task) {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "removing "+r.String(), "service %s uses it", service),
 				fmt.Sprintf("remove the service, or run `wardenctl service update --%s-rm %s %s`", noun(kind), name, service))
 		}

@@ -88,6 +88,9 @@ func (e *Edit) outdated() (orders []*guard.Order, versions []*api.ValueLine) {
 			}
 		}
 	}
+	if slices.ContainsFunc(e.charter.Services(), func(name string) bool { return e.charter.Orders(name)[0].Spec == nil }) {
+		return orders, nil // The missing spec may pin any version.
+	}
 	return orders, slices.DeleteFunc(e.charter.Values(), func(v *api.ValueLine) bool {
 		return e.values[versionOf(v).object] == nil || v == e.charter.Value(v.Config, v.Name, 0) || slices.ContainsFunc(specs, versionOf(v).neededBy)
 	})

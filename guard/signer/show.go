@@ -67,7 +67,11 @@ func (p *page) removals(r *guard.Review) {
 		case len(left) == 0:
 			p.item(nil, "remove service %s: order %s", o.Service, o.Hash.Short())
 		case o == r.Before.Orders(o.Service)[0]:
-			p.item(changes(o.Spec, left[0].Spec), "remove the newest order %s of service %s: order %s takes its place", o.Hash.Short(), o.Service, left[0].Hash.Short())
+			details := changes(o.Spec, left[0].Spec)
+			if left[0].Spec == nil {
+				details = []string{"THE SPEC THAT TAKES OVER CANNOT BE SHOWN: " + quote(left[0].Err.Error())}
+			}
+			p.item(details, "remove the newest order %s of service %s: order %s takes its place", o.Hash.Short(), o.Service, left[0].Hash.Short())
 		default:
 			p.item(nil, "remove the older order %s of service %s", o.Hash.Short(), o.Service)
 		}

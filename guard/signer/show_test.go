@@ -1,6 +1,7 @@
 package signer
 
 import (
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -107,4 +108,12 @@ func TestShow(t *testing.T) {
 	rules.Key = must(g.Keys.Rotated()).Public()
 	wantText(t, z.Show(review(g.Charter, func(d *guard.Draft) { change(d); d.SetRules(rules) })), "+ key: "+guard.KeyID(rules.Key), "NOT THE CURRENT KEY")
 	wantText(t, z.Show(review(g.Charter, func(d *guard.Draft) { d.RemoveOrder(newest) })), `+ task.command[1]: "--oldest"`)
+}
+
+func TestShowNamesAMissingSpec(t *testing.T) {
+	g, older, newest := shop(t)
+	dir, z := folderOf(t, g)
+	wantCode(t, "Remove", os.Remove(z.path(specsDir, older.Hash.String())), "")
+	z = must(OpenZone(dir, "pci"))
+	wantText(t, z.Show(review(z.Charter(), func(d *guard.Draft) { d.RemoveOrder(newest) })), "CANNOT BE SHOWN")
 }
