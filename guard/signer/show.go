@@ -1,6 +1,7 @@
 package signer
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -77,6 +78,14 @@ func (p *page) removals(r *guard.Review) {
 		}
 	}
 	for _, v := range r.Entry.Remove.GetValues() {
+		if again := sameVersion(r.Entry.Add, v); again != nil {
+			value := "A DIFFERENT VALUE"
+			if bytes.Equal(again.Hash, v.Hash) {
+				value = "the same value"
+			}
+			p.item(nil, "remove %s: the entry adds it again with %s", ValueName(v), value)
+			continue
+		}
 		rest := "no version remains"
 		if newest := r.After.Value(v.Config, v.Name, 0); newest != nil {
 			rest = fmt.Sprintf("the newest version is then %d", newest.Version)

@@ -117,3 +117,15 @@ func TestShowNamesAMissingSpec(t *testing.T) {
 	z = must(OpenZone(dir, "pci"))
 	wantText(t, z.Show(review(z.Charter(), func(d *guard.Draft) { d.RemoveOrder(newest) })), "CANNOT BE SHOWN")
 }
+
+func TestShowTellsNewLabelsFromANewValue(t *testing.T) {
+	g := guardtest.New(t, "pci")
+	other, same := branch(g).Value(&api.ValueLine{Name: "db"}, "b"), g.Value(&api.ValueLine{Name: "db"}, "a")
+	_, z := folderOf(t, g)
+	for want, stored := range map[string][]byte{"the same value": same, "A DIFFERENT VALUE": other} {
+		wantText(t, z.Show(review(g.Charter, func(d *guard.Draft) {
+			d.RemoveValue(g.Charter.Value(false, "db", 1))
+			d.AddStored(&api.ValueLine{Name: "db", Version: 1, Hash: guard.Sum(stored).Bytes(), Labels: map[string]string{"a": "b"}}, stored)
+		})), want)
+	}
+}
