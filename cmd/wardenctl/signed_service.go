@@ -105,6 +105,9 @@ func (c *cli) deployOrder(ctx context.Context, d *daemon, e *edit, s *api.Servic
 	if err := e.SetService(spec); err != nil {
 		return nil, err
 	}
+	if scales && spec.Replicas != s.GetSpec().GetReplicas() {
+		c.warnUnscaled(e, spec.Name)
+	}
 	request := func() *api.UpdateServiceRequest {
 		r := &api.UpdateServiceRequest{Reference: spec.Name, Version: s.GetMeta().GetVersion(), Spec: api.Clone(spec)}
 		if !scales {
@@ -138,6 +141,14 @@ func (c *cli) deployOrder(ctx context.Context, d *daemon, e *edit, s *api.Servic
 		return err
 	})
 	return reply, err
+}
+
+// warnUnscaled warns if a proposal leaves out the scaling that the command asks for. "zone sign"
+// scales a service only if the entry changes the number in the service's order.
+func (c *cli) warnUnscaled(e *edit, service string) {
+	if c.proposes() && !e.Draft().Empty() && !e.Scales(service) {
+		c.warn("the proposal does not scale service %s; use `wardenctl service scale`, which needs no signature", service)
+	}
 }
 
 // agreedTarget returns the order to which a service goes back, if the managers name the same order

@@ -357,3 +357,15 @@ func TestSignedVersionsStayDuringARefresh(t *testing.T) {
 	}
 	k.refuses("secret rm db@1", "still use it")
 }
+
+func TestSignedProposalsSayWhatTheyDoNotScale(t *testing.T) {
+	k := newShopDesk(t)
+	k.signs(deployShop+" --zone pci", "")
+	k.passes("service scale shop_web=10", "")
+	k.passes("service update --replicas 2 --force --propose a shop_web", "does not scale service shop_web")
+	k.write("site", "two")
+	k.passes(deployShop+" --propose b", "does not scale service shop_web")
+	if out := k.output("service update --replicas 3 --force --propose c shop_web"); strings.Contains(out, "does not scale") {
+		t.Errorf("a proposal that scales prints %q, want no warning", out)
+	}
+}

@@ -124,6 +124,11 @@ func (u *stackDeploy) deploy(ctx context.Context, d *daemon, s *compose.Stack, p
 		return err
 	}
 	if u.edit != nil && !u.dry {
+		for _, ch := range plan.Changes() {
+			if ch.Action == stack.Update && slices.ContainsFunc(ch.Fields, func(f stack.Field) bool { return f.Name == "replicas" }) {
+				c.warnUnscaled(u.edit, ch.Name)
+			}
+		}
 		if signed, err := c.signEdit(ctx, d, u.edit); !signed {
 			return err
 		}

@@ -56,6 +56,12 @@ func (e *Edit) SetService(spec *api.ServiceSpec) error {
 	return err
 }
 
+// Scales reports whether the entry changes the number of replicas in a service's newest order.
+func (e *Edit) Scales(service string) bool {
+	added, listed := e.orders[service], e.charter.Orders(service)
+	return added != nil && (len(listed) == 0 || added.Spec.Replicas != listed[0].Spec.GetReplicas())
+}
+
 // Order returns the listed order of a service whose hash begins with the prefix, or the newest
 // order if the prefix is empty. The order has a spec.
 func (e *Edit) Order(service, prefix string) (*guard.Order, error) {
