@@ -20,21 +20,18 @@ import (
 // empty draft needs no signature, but an earlier entry may still need the push.
 func (c *cli) sign(ctx context.Context, d *daemon, z *signer.Zone, draft *guard.Draft) (signed bool, err error) {
 	if draft.Empty() {
-		if c.signing.propose != "" {
-			c.warn("%s was not written, because the charter needs no change", c.signing.propose)
+		if c.proposes() {
+			fmt.Fprintln(c.stderr, "wardenctl: nothing needs a signature, so no proposal was written; without --propose, the command makes any remaining changes")
+			return false, nil
 		}
 		err := z.Push(ctx, d.control, false)
 		return err == nil, err
 	}
-	p, err := draft.Propose(time.Now())
+	p, r, err := reviewDraft(z.Charter(), draft)
 	if err != nil {
 		return false, err
 	}
-	r, err := z.Charter().Review(p)
-	if err != nil {
-		return false, err
-	}
-	if c.signing.propose != "" {
+	if c.proposes() {
 		return false, c.writeProposal(ctx, z, r, p)
 	}
 	key, err := c.keyFor(ctx, r)
@@ -53,6 +50,16 @@ func (c *cli) sign(ctx context.Context, d *daemon, z *signer.Zone, draft *guard.
 	}
 	err = pushStored(ctx, d, z, false)
 	return err == nil, err
+}
+
+// reviewDraft returns the unsigned entry of a draft, and what the entry does to the charter.
+func reviewDraft(base *guard.Charter, draft *guard.Draft) (*api.Proposal, *guard.Review, error) {
+	p, err := draft.Propose(time.Now())
+	if err != nil {
+		return nil, nil, err
+	}
+	r, err := base.Review(p)
+	return p, r, err
 }
 
 // showAndSign is the only place where wardenctl signs an entry. r is the review of p.

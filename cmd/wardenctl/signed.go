@@ -97,10 +97,6 @@ func (c *cli) commit(ctx context.Context, d *daemon, e *edit, steps ...*api.Plan
 
 // signEdit signs a finished change, or writes its proposal and returns false.
 func (c *cli) signEdit(ctx context.Context, d *daemon, e *edit) (signed bool, err error) {
-	if e.Draft().Empty() && c.proposes() {
-		fmt.Fprintln(c.stderr, "wardenctl: nothing needs a signature, so no proposal was written; without --propose, the command makes any remaining changes")
-		return false, nil
-	}
 	if err := e.Remember(); err != nil {
 		c.warn("a later command cannot tell whether the secrets have changed: %v", err)
 	}

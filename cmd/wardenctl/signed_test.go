@@ -369,3 +369,12 @@ func TestSignedProposalsSayWhatTheyDoNotScale(t *testing.T) {
 		t.Errorf("a proposal that scales prints %q, want no warning", out)
 	}
 }
+
+func TestSignedEmptyProposalsPushNothing(t *testing.T) {
+	k := newDesk(t)
+	k.fails.Store("PushCharter")
+	k.try(false, 1, "network create --zone pci back", "")
+	for _, command := range []string{"network create --zone pci back", "zone tidy pci", "zone update --deployer-threshold 1 pci"} {
+		k.passes(command+" --propose p", "no proposal was written")
+	}
+}

@@ -221,11 +221,7 @@ func (f *founding) checkKeptKey(z *signer.Zone) error {
 }
 
 func (f *founding) signFirst(ctx context.Context, z *signer.Zone, draft *guard.Draft, key *signer.Key) (*api.Proposal, error) {
-	p, err := draft.Propose(time.Now())
-	if err != nil {
-		return nil, err
-	}
-	r, err := guard.New(z.Name()).Review(p)
+	p, r, err := reviewDraft(guard.New(z.Name()), draft)
 	if err != nil {
 		return nil, err
 	}

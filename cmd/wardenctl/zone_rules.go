@@ -67,7 +67,7 @@ func (u *rulesChange) update(ctx context.Context, c *cli, d *daemon, name string
 		return false, warden.Wrap(cmp.Or(u.given(), "--propose")+" is for guarded zones", err)
 	}
 	offline := r.OfflineLimitNs
-	if offline != nil && c.signing.propose != "" {
+	if offline != nil && c.proposes() {
 		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "a proposal cannot hold --offline-limit, which needs no signature"), "change the limit with a command of its own")
 	}
 	if err := c.pull(ctx, d, z); err != nil {

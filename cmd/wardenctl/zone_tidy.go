@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -41,13 +40,10 @@ else is in use. --force ignores their report, and nodes then stop the tasks that
 			}
 			if draft.Empty() {
 				fmt.Fprintln(c.stderr, "There is nothing to remove.")
-				return z.Push(ctx, d.control, false)
-			}
-			p, err := draft.Propose(time.Now())
-			if err != nil {
+				_, err := c.sign(ctx, d, z, draft)
 				return err
 			}
-			removals, err := z.Charter().Review(p)
+			_, removals, err := reviewDraft(z.Charter(), draft)
 			if err != nil {
 				return err
 			}
