@@ -124,3 +124,7 @@ func TestSignedSpecsThatAreWithheldMayNeedAnything(t *testing.T) {
 	k.refuses("secret rm db", "spec of the order is missing")
 	k.signs("service rm shop_web", "")
 }
+
+func TestSignedZonesGoByTheirNames(t *testing.T) {
+	newDesk(t).refuses("zone update --host-port-add 53/udp pic", "nothing is signed")
+}

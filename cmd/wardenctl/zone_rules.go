@@ -59,8 +59,14 @@ func (u *rulesChange) given() (flag string) {
 // left of the request.
 func (u *rulesChange) update(ctx context.Context, c *cli, d *daemon, name string, r *api.UpdateZoneRequest) (done bool, err error) {
 	folder, err := c.guarded()
-	if err != nil || folder.Zone(name) == nil && u.given() == "" && c.signing.propose == "" {
+	if err != nil {
 		return false, err
+	}
+	if folder.Zone(name) == nil && u.given() == "" && !c.proposes() {
+		if folder != nil {
+			fmt.Fprintf(c.stderr, "wardenctl: note: the guard folder has no zone %q, so nothing is signed; guarded zones go by their exact names\n", name)
+		}
+		return false, nil
 	}
 	z, err := c.charterOf(name)
 	if err != nil {
