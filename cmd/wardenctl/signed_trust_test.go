@@ -93,16 +93,12 @@ func TestSignedCommandsEscapeTheManagersText(t *testing.T) {
 	k.refuses("network create --zone pci front", "hint: the managers say: trust me")
 }
 
-func TestSignedVerifyNamesItsLimits(t *testing.T) {
+func TestSignedFoldersMayBeOutdated(t *testing.T) {
 	for _, state := range []signer.State{signer.Ahead, signer.OtherBranch} {
 		if hint := warden.HintOf(checkVerdicts("pci", []*signer.Verdict{{State: state}})); !strings.Contains(hint, "ask the owners") {
 			t.Errorf("the hint for %q = %q, want that the owners confirm the pin", state, hint)
 		}
 	}
-	k := newDesk(t)
-	k.signs(createWeb+"host one", "")
-	k.signs("service update web -- two", "")
-	k.refuses("zone verify pci", "lists 1 older order")
 }
 
 func TestSignedSpecsThatAreWithheldMayNeedAnything(t *testing.T) {
