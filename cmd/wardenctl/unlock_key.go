@@ -110,7 +110,7 @@ func showUnlockKey(c *cli, ctx context.Context, d *daemon, now *api.Cluster, qui
 	fmt.Fprintf(c.stdout, `The unlock key is %s. The key itself cannot be shown again: the cluster has no copy. If it is lost, run "wardenctl swarm unlock-key --rotate"
 while the managers are running.
 
-`, now.GetUnlockKeyId())
+`, clean(now.GetUnlockKeyId()))
 	if record := now.GetUnlockShares(); record != nil {
 		fmt.Fprintf(c.stdout, "%s\n\n", describeSplit(record))
 	}

@@ -275,7 +275,8 @@ func (f *founding) setSigners(ctx context.Context, rules *api.CharterRules) (*si
 }
 
 // addressPools takes only private ranges from a manager. Nodes route the pools to tasks, so a
-// public range would let a manager divert the calls to outside hosts.
+// manager can divert the calls to any outside host in a pool. Only the signer knows which private
+// ranges have such hosts, and sees the pools before signing.
 func (f *founding) addressPools(ctx context.Context, d *daemon) ([]string, error) {
 	cluster, err := d.clusterBasics(ctx)
 	if err != nil {
