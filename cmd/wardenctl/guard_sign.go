@@ -74,8 +74,10 @@ func (c *cli) showAndSign(ctx context.Context, z *signer.Zone, r *guard.Review, 
 	return key.Sign(ctx, p.Entry, c.passphrase)
 }
 
-// pushStored pushes the charter after the folder has got a new entry.
+// pushStored pushes the charter after the folder has got a new entry. It first deletes the
+// digests of the secrets that the entry has removed.
 func pushStored(ctx context.Context, d *daemon, z *signer.Zone, replace bool) error {
+	userMemory().Prune(z)
 	err := d.explain(ctx, z.Push(ctx, d.control, replace))
 	hint := "the entry is signed, and stays in the guard folder; finish the change with `wardenctl zone push " + z.Name()
 	switch {

@@ -34,11 +34,15 @@ func (c *cli) editIn(ctx context.Context, d *daemon, zones ...string) (*edit, er
 	if err := c.pull(ctx, d, zone); err != nil {
 		return nil, err
 	}
-	var memory deploy.Memory
+	return &edit{deploy.New(zone, userMemory()), zone}, nil
+}
+
+// userMemory returns the folder with the digests of the secrets that this user has sealed.
+func userMemory() deploy.Memory {
 	if dir := remote.UserFolder(); dir != "" {
-		memory = deploy.Memory(filepath.Join(string(dir), "sealed"))
+		return deploy.Memory(filepath.Join(string(dir), "sealed"))
 	}
-	return &edit{deploy.New(zone, memory), zone}, nil
+	return ""
 }
 
 // editOf starts a change in the guarded zone that lists an object with this exact name. It returns
@@ -100,12 +104,13 @@ func (c *cli) signEdit(ctx context.Context, d *daemon, e *edit) (signed bool, er
 	if err := e.Remember(); err != nil {
 		c.warn("a later command cannot tell whether the secrets have changed: %v", err)
 	}
-	if signed, err = c.sign(ctx, d, e.zone, e.Draft()); err != nil || !signed {
-		return false, err
+	if signed, err = c.sign(ctx, d, e.zone, e.Draft()); err != nil {
+		e.Forget()
 	}
-	e.Forget()
-	e.Sweep(ctx, d.control)
-	return true, nil
+	if signed {
+		e.Sweep(ctx, d.control)
+	}
+	return signed, err
 }
 
 func (c *cli) proposes() bool { return c.signing.propose != "" }

@@ -396,3 +396,26 @@ func TestSignedValuesFromAPipeAreConfirmed(t *testing.T) {
 		}
 	}
 }
+
+func TestSignedDigestsGoWithTheirVersions(t *testing.T) {
+	k := newDesk(t)
+	want := func(n int, after string) {
+		t.Helper()
+		if left, _ := os.ReadDir("config/sealed"); len(left) != n {
+			t.Errorf("%d digests remain after %s, want %d", len(left), after, n)
+		}
+	}
+	k.refuses("secret create --zone pci --sign-key missing db value", "missing")
+	want(0, "a failure to sign")
+	k.passes("secret create --zone pci --propose p db value", "")
+	k.signs("zone sign --yes p", "")
+	want(1, "a signed proposal")
+	k.signs("secret rotate db --generate", "")
+	k.signs("zone tidy pci", "")
+	want(1, "zone tidy")
+	t.Setenv("WARDEN_CONFIG", t.TempDir())
+	k.signs("secret rm db", "")
+	t.Setenv("WARDEN_CONFIG", absolutePath("config"))
+	k.passes("zone pull pci", "")
+	want(0, "another signer's removal")
+}

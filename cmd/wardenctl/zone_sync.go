@@ -139,9 +139,10 @@ func (c *cli) pull(ctx context.Context, d *daemon, z *signer.Zone) error {
 	return z.Pull(ctx, d.control)
 }
 
-// pulled warns if a pull has brought an entry that sets the rules. Most commands pull unasked, and
+// pulled deletes the digests of removed secrets. It warns if a pull has brought an entry that sets the rules. Most commands pull unasked, and
 // such an entry may be the only sign that the owners' keys are stolen.
 func (c *cli) pulled(z *signer.Zone, before *guard.Charter) {
+	userMemory().Prune(z)
 	// The pointers also differ if a second entry has set the rules back.
 	was, now := before.Rules(), z.Charter().Rules()
 	if was == nil || was == now {

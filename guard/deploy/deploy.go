@@ -34,7 +34,6 @@ type Edit struct {
 	orders  map[string]*guard.Order // the new newest orders, by service
 	values  map[object]*Value       // the new newest versions
 	removed []removal
-	dropped []*api.ValueLine // the versions that the entry removes
 }
 
 // object names a service, a secret, a config or a network.

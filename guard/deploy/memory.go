@@ -69,11 +69,38 @@ func (e *Edit) Remember() error {
 	return nil
 }
 
-// Forget deletes the digests of the versions that the signed entry has removed.
+// Forget is like Prune, and also deletes the digests of the Edit's own versions if the charter does
+// not list them. Call it after a failure to sign, but not while a proposal awaits its signatures.
 func (e *Edit) Forget() {
-	for _, line := range e.dropped {
-		if e.memory != "" {
-			os.Remove(e.memory.path(line)) // Another user may have sealed the version.
+	listed := listedHashes(e.zone.Charter())
+	for _, v := range e.values {
+		if e.memory != "" && !listed[guard.HashOf(v.Line.Hash)] {
+			os.Remove(e.memory.path(v.Line)) // A config has no digest.
 		}
 	}
+	e.memory.Prune(e.zone)
+}
+
+// Prune deletes the digests of the versions that any signer has removed from the zone. It knows
+// those versions by their ciphertexts, which stay in the guard folder.
+func (m Memory) Prune(zone Zone) {
+	listed := listedHashes(zone.Charter())
+	files, _ := os.ReadDir(string(m)) // The user may never have sealed a secret.
+	for _, file := range files {
+		h, err := guard.ParsePin(file.Name())
+		if err != nil || listed[h] {
+			continue
+		}
+		if _, err := zone.Value(h); err == nil {
+			os.Remove(filepath.Join(string(m), file.Name()))
+		}
+	}
+}
+
+func listedHashes(c *guard.Charter) map[guard.Hash]bool {
+	listed := map[guard.Hash]bool{}
+	for _, v := range c.Values() {
+		listed[guard.HashOf(v.Hash)] = true
+	}
+	return listed
 }

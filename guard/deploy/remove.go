@@ -70,16 +70,11 @@ func (e *Edit) Remove(kind api.Kind, name string, version uint64) error {
 	default:
 		for _, line := range e.charter.Versions(config, name) {
 			if version == 0 || version == line.Version {
-				e.drop(line)
+				e.draft.RemoveValue(line)
 			}
 		}
 	}
 	return nil
-}
-
-func (e *Edit) drop(line *api.ValueLine) {
-	e.draft.RemoveValue(line)
-	e.dropped = append(e.dropped, line)
 }
 
 // removes reports whether the entry removes the service.

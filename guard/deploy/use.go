@@ -68,7 +68,7 @@ func (e *Edit) Finish(ctx context.Context, c api.ControlClient) error {
 		e.draft.RemoveOrder(o)
 	}
 	for _, v := range versions {
-		e.drop(v)
+		e.draft.RemoveValue(v)
 	}
 	return nil
 }
