@@ -2,12 +2,12 @@ package deploy
 
 import (
 	"context"
-	"io"
 	"slices"
 
 	"warden"
 	"warden/api"
 	"warden/guard"
+	"warden/internal/records"
 )
 
 // use is what the managers say about one service.
@@ -26,15 +26,7 @@ func (u *use) runs(r removal) bool {
 
 // Previous returns the spec to which the managers would roll a service back, with the versions that
 // its tasks had. It returns nil if there is no such spec.
-func Previous(s *api.Service) *api.ServiceSpec {
-	spec := api.Clone(s.GetPrevious().GetSpec())
-	for i, r := range spec.GetTask().Files() {
-		if was := s.Previous.SecretVersions; i < len(was) && !r.InPlace() {
-			r.Version = was[i]
-		}
-	}
-	return spec
-}
+func Previous(s *api.Service) *api.ServiceSpec { return records.Previous(s) }
 
 // Finish asks the managers what runs. It refuses a removal that would stop the tasks of another
 // service. It also removes the outdated lines of each changed object, so that the object never
@@ -123,7 +115,7 @@ func (e *Edit) readUses(ctx context.Context, c api.ControlClient, concerned []re
 		return nil, nil
 	}
 	byID, tasks := map[string]*use{}, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Whole: true}
-	err = browse(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Whole: true, Filters: []*api.Filter{{Key: "name", Values: names}}}, func(o *api.Object) {
+	err = records.Browse(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Whole: true, Filters: []*api.Filter{{Key: "name", Values: names}}}, func(o *api.Object) {
 		s := o.GetService()
 		if !slices.Contains(names, s.GetSpec().GetName()) { // The filter also matches prefixes.
 			return
@@ -134,7 +126,7 @@ func (e *Edit) readUses(ctx context.Context, c api.ControlClient, concerned []re
 	if err != nil || len(uses) == 0 {
 		return nil, err
 	}
-	return uses, browse(ctx, c, tasks, func(o *api.Object) {
+	return uses, records.Browse(ctx, c, tasks, func(o *api.Object) {
 		t := o.GetTask()
 		if u := byID[t.GetServiceId()]; u != nil && !t.GetStatus().GetState().Ended() {
 			u.tasks = append(u.tasks, t.GetSpec())
@@ -143,19 +135,4 @@ func (e *Edit) readUses(ctx context.Context, c api.ControlClient, concerned []re
 			}
 		}
 	})
-}
-
-func browse(ctx context.Context, c api.ControlClient, r *api.BrowseRequest, each func(*api.Object)) error {
-	stream, err := c.Browse(ctx, r)
-	for err == nil {
-		var reply *api.BrowseReply
-		reply, err = stream.Recv()
-		for _, line := range reply.GetLines() {
-			each(line.GetObject())
-		}
-	}
-	if err == io.EOF {
-		return nil
-	}
-	return err
 }

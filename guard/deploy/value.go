@@ -1,18 +1,16 @@
 package deploy
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 
 	"warden"
 	"warden/api"
 	"warden/guard"
+	"warden/internal/records"
 	"warden/secrets/recipe"
 	"warden/taskspec"
 )
-
-const templateDriver = "golang"
 
 // Value is the newest version of a secret or config. A Value has no plaintext of a secret.
 type Value struct {
@@ -26,22 +24,18 @@ type Value struct {
 
 // Create returns the ordinary call that creates the secret or config with this version.
 func (v *Value) Create() *api.CreateSecretRequest {
-	return &api.CreateSecretRequest{Name: v.Line.Name, Labels: v.Line.Labels, Zones: []string{v.zone}, Data: v.stored,
-		TemplateDriver: Record(v.zone, v.Line).TemplateDriver, GuardedVersion: v.Line.Version}
+	return records.Create(v.zone, v.Line, v.stored)
 }
 
 // Rotate returns the ordinary call that makes this version the current one.
 func (v *Value) Rotate() *api.RotateSecretRequest {
-	return &api.RotateSecretRequest{Reference: v.Line.Name, Data: v.stored, GuardedVersion: v.Line.Version}
+	return records.Rotate(v.Line, v.stored)
 }
 
 // Record returns the record that honest managers have for a newest version, without its ID.
 func Record(zone string, line *api.ValueLine) *api.Secret {
-	s := &api.Secret{Name: line.Name, Labels: line.Labels, Zones: []string{zone}, CurrentVersion: line.Version, Config: line.Config, Recipe: line.Recipe, Guarded: true}
-	if line.Templated {
-		s.TemplateDriver = templateDriver
-	}
-	return s
+	return &api.Secret{Name: line.Name, Labels: line.Labels, Zones: []string{zone}, CurrentVersion: line.Version, Config: line.Config, Recipe: line.Recipe, Guarded: true,
+		TemplateDriver: records.TemplateDriver(line)}
 }
 
 // CreateValue is like SetValue, but refuses a secret or config that is listed with another value.
@@ -67,8 +61,7 @@ func (e *Edit) SetValue(config bool, r *api.CreateSecretRequest) (*Value, error)
 	if listed != nil && r.Generate != nil {
 		return e.keep(listed, r.Labels)
 	}
-	v, err := e.put(&api.ValueLine{Config: config, Name: r.Name, Labels: r.Labels, Templated: r.TemplateDriver != ""}, r.Data, r.Generate, "")
-	return v, warden.Wrap(o.String(), err)
+	return e.put(&api.ValueLine{Config: config, Name: r.Name, Labels: r.Labels, Templated: r.TemplateDriver != ""}, r.Data, r.Generate, "")
 }
 
 // RotateValue adds a version to a listed secret or config, unless the newest version is known to
@@ -78,22 +71,23 @@ func (e *Edit) RotateValue(config bool, r *api.RotateSecretRequest, requestID st
 	if listed == nil {
 		return nil, e.unlisted(o.String())
 	}
-	v, err := e.put(&api.ValueLine{Config: config, Name: listed.Name, Labels: listed.Labels, Templated: listed.Templated}, r.Data, r.Generate, requestID)
-	return v, warden.Wrap("rotating "+o.String(), err)
+	return e.put(&api.ValueLine{Config: config, Name: listed.Name, Labels: listed.Labels, Templated: listed.Templated}, r.Data, r.Generate, requestID)
 }
 
 // put completes and lists the line, with data or with a value that put generates as asked.
 func (e *Edit) put(line *api.ValueLine, data []byte, asked *api.SecretRecipe, requestID string) (v *Value, err error) {
+	o := valueObject(line.Config, line.Name)
 	listed, remembered := e.charter.Value(line.Config, line.Name, 0), data
 	if asked != nil {
 		if line.Recipe, err = recipe.Complete(asked, listed.GetRecipe()); err != nil {
-			return nil, err
+			return nil, warden.Wrap(o.String(), err)
+		}
+		if line.Templated {
+			return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, o.String(), "a template cannot be generated"),
+				`generate a separate secret, and insert that secret into the template with {{secret "NAME"}}`)
 		}
 		data, remembered = recipe.Generate(line.Recipe), fmt.Appendf(nil, "\x00generated for request %q", requestID)
 		defer clear(data)
-	}
-	if err := checkValue(line, data); err != nil {
-		return nil, err
 	}
 	same, known := e.compare(listed, remembered)
 	if same && listed.Templated == line.Templated {
@@ -106,22 +100,8 @@ func (e *Edit) put(line *api.ValueLine, data []byte, asked *api.SecretRecipe, re
 	if !line.Config {
 		v.digest = newDigest(remembered)
 	}
-	e.values[valueObject(line.Config, line.Name)] = v
+	e.values[o] = v
 	return v, nil
-}
-
-// checkValue makes the checks that managers cannot make on a ciphertext.
-func checkValue(line *api.ValueLine, data []byte) error {
-	switch {
-	case len(data) == 0:
-		return warden.Errorf(warden.CodeInvalid, "", "the value is empty")
-	case !line.Templated:
-		return nil
-	case line.Recipe != nil:
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "a template cannot be generated"),
-			`generate a separate secret, and insert that secret into the template with {{secret "NAME"}}`)
-	}
-	return cmp.Or(taskspec.Template{Text: data, Secret: !line.Config}.Check(), taskspec.CheckNoIDs(data, true))
 }
 
 // compare reports whether the listed version has the value, and whether that can be known. A secret
@@ -143,7 +123,7 @@ func (e *Edit) compare(listed *api.ValueLine, value []byte) (same, known bool) {
 func (e *Edit) keep(listed *api.ValueLine, labels map[string]string) (*Value, error) {
 	stored, err := e.zone.Value(guard.HashOf(listed.Hash))
 	if err != nil {
-		return nil, err
+		return nil, warden.Wrap(valueObject(listed.Config, listed.Name).String(), err)
 	}
 	v := &Value{Line: listed, zone: e.charter.Zone(), stored: stored}
 	if !maps.Equal(labels, listed.Labels) {

@@ -3,12 +3,12 @@ package signer
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 
 	"warden"
 	"warden/api"
 	"warden/guard"
+	"warden/internal/records"
 )
 
 // Apply makes the ordinary calls after which the cluster has what the charter lists. The charter
@@ -162,24 +162,9 @@ func (a *applier) service(ctx context.Context, o *guard.Order, stored *api.Servi
 // servicesOf returns the managers' services of a zone, by name.
 func servicesOf(ctx context.Context, control api.ControlClient, zone string) (map[string]*api.Service, error) {
 	services := map[string]*api.Service{}
-	return services, browse(ctx, control, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Whole: true}, func(o *api.Object) {
+	return services, records.Browse(ctx, control, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Whole: true}, func(o *api.Object) {
 		if s := o.GetService(); s.GetSpec().GetTask().GetZone() == zone {
 			services[s.Spec.Name] = s
 		}
 	})
-}
-
-func browse(ctx context.Context, control api.ControlClient, r *api.BrowseRequest, each func(*api.Object)) error {
-	stream, err := control.Browse(ctx, r)
-	for err == nil {
-		var reply *api.BrowseReply
-		reply, err = stream.Recv()
-		for _, line := range reply.GetLines() {
-			each(line.GetObject())
-		}
-	}
-	if err == io.EOF {
-		return nil
-	}
-	return err
 }

@@ -12,6 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/guard"
+	"warden/internal/records"
 )
 
 // valueCalls holds the calls in which secrets and configs differ.
@@ -39,7 +40,7 @@ func (a *applier) valuesOf(ctx context.Context, calls valueCalls) error {
 		})
 	}
 	stored := map[string]*api.Secret{}
-	err := browse(ctx, a.control, &api.BrowseRequest{Kind: calls.kind, Whole: true}, func(o *api.Object) {
+	err := records.Browse(ctx, a.control, &api.BrowseRequest{Kind: calls.kind, Whole: true}, func(o *api.Object) {
 		if s := cmp.Or(o.GetSecret(), o.GetConfig()); s.GetGuarded() && slices.Contains(s.Zones, a.zone.Name()) && concerns(s.Name) {
 			stored[s.Name] = s
 		}
@@ -109,13 +110,11 @@ func (a *applier) upload(ctx context.Context, calls valueCalls, last *api.ValueL
 			a.failed = append(a.failed, warden.Wrap(ValueName(v), err))
 			continue
 		case current == 0:
-			r := &api.CreateSecretRequest{Name: v.Name, Labels: last.Labels, Zones: []string{a.zone.Name()}, Data: data, GuardedVersion: v.Version}
-			if v.Templated {
-				r.TemplateDriver = "golang"
-			}
+			r := records.Create(a.zone.Name(), v, data)
+			r.Labels = last.Labels
 			_, err = calls.create(ctx, r)
 		default:
-			_, err = calls.rotate(ctx, &api.RotateSecretRequest{Reference: v.Name, Data: data, GuardedVersion: v.Version})
+			_, err = calls.rotate(ctx, records.Rotate(v, data))
 		}
 		if err != nil {
 			return err

@@ -6,6 +6,7 @@ import (
 
 	"warden/api"
 	"warden/guard"
+	"warden/internal/records"
 )
 
 // Usage is what the managers say about the services of a zone, and about their tasks that have not
@@ -25,7 +26,7 @@ func (z *Zone) ReadUsage(ctx context.Context, control api.ControlClient) (u Usag
 	for _, s := range services {
 		u.Services, tasks.Services = append(u.Services, s), append(tasks.Services, s.Id)
 	}
-	err = browse(ctx, control, tasks, func(o *api.Object) {
+	err = records.Browse(ctx, control, tasks, func(o *api.Object) {
 		if t := o.GetTask(); !t.GetStatus().GetState().Ended() {
 			u.Tasks = append(u.Tasks, t)
 		}
@@ -68,7 +69,7 @@ func Tidy(c *guard.Charter, u Usage) (d *guard.Draft, stays []Stay) {
 	for _, s := range u.Services {
 		k.keepService(s.Spec, "used by service ")
 		if s.UpdateStatus.GetState() == api.UpdateState_UPDATE_UPDATING || s.UpdateStatus.GetState().Paused() {
-			k.keepService(rollbackOf(s), "needed to roll back the unfinished update of service ")
+			k.keepService(records.Previous(s), "needed to roll back the unfinished update of service ")
 		}
 	}
 	d = c.Draft()
@@ -87,17 +88,6 @@ func Tidy(c *guard.Charter, u Usage) (d *guard.Draft, stays []Stay) {
 		}
 	}
 	return d, stays
-}
-
-// rollbackOf returns the spec of a service after a rollback, with its versions pinned, or nil.
-func rollbackOf(s *api.Service) *api.ServiceSpec {
-	spec := api.Clone(s.Previous.GetSpec())
-	for i, r := range spec.GetTask().Files() {
-		if was := s.Previous.SecretVersions; i < len(was) && !r.InPlace() {
-			r.Version = was[i]
-		}
-	}
-	return spec
 }
 
 // keeper has the first reason for each line that stays.
