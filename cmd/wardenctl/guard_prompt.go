@@ -12,8 +12,9 @@ import (
 	"warden/internal/prompt"
 )
 
-// keyboard returns the terminal at which the user answers, or nil. If standard input carries a value
-// or a stack file, that is the terminal of the process. The caller calls release in either case.
+// keyboard returns the terminal at which the user answers, or nil. If standard input carries a
+// value or a stack file, that is the terminal of the process. The caller calls release in either
+// case.
 func (c *cli) keyboard() (in *os.File, release func()) {
 	if in = terminalOf(c.stdin); in != nil || terminalOf(c.stderr) == nil {
 		return in, func() {}

@@ -105,7 +105,7 @@ func updateService(c *cli, ctx context.Context, d *daemon, ref string, u *servic
 		if e != nil {
 			return updateOrder(c, ctx, d, e, ref, s, u)
 		}
-	} else if err := c.unsigned(); err != nil {
+	} else if err := c.refusePropose(); err != nil {
 		return err
 	}
 	return updateRecord(c, ctx, d, ref, u)

@@ -115,8 +115,9 @@ func (c *cli) signEdit(ctx context.Context, d *daemon, e *edit) (signed bool, er
 
 func (c *cli) proposes() bool { return c.signing.propose != "" }
 
-// unsigned refuses --propose for a change that needs no signature, which would take effect at once.
-func (c *cli) unsigned() error {
+// refusePropose refuses --propose for a change that needs no signature, which would take effect at
+// once.
+func (c *cli) refusePropose() error {
 	if !c.proposes() {
 		return nil
 	}
@@ -124,17 +125,18 @@ func (c *cli) unsigned() error {
 		"check the names and --guard-dir; to make an unsigned change at once, leave out --propose")
 }
 
-// unlisted is like unsigned for an existing object. It also tells a signer that nothing is signed,
-// because a manager may report success for a mistyped name or an ID while the object stays listed.
-// It pushes the charters, because an interrupted command may have signed the object's removal.
-func (c *cli) unlisted(ctx context.Context, d *daemon, ref string) error {
+// prepareUnsigned precedes the change of an object that no charter lists. It refuses --propose. It
+// tells a signer that nothing is signed, because a manager may report success for a mistyped name
+// or an ID while the object stays listed. It pushes the charters, because an interrupted command
+// may have signed the object's removal.
+func (c *cli) prepareUnsigned(ctx context.Context, d *daemon, ref string) error {
 	if folder, _ := c.guarded(); folder != nil && !c.proposes() {
 		fmt.Fprintf(c.stderr, "wardenctl: note: no guarded zone lists the name %q, so nothing is signed; guarded objects go by their exact names\n", ref)
 		for _, z := range folder.Zones() {
 			z.Push(ctx, d.control, false) // After a failure, the managers refuse the ordinary call.
 		}
 	}
-	return c.unsigned()
+	return c.refusePropose()
 }
 
 // signNetwork signs a new network if its zone is guarded, and reports whether to create it now.
@@ -148,7 +150,7 @@ func (c *cli) signNetwork(ctx context.Context, d *daemon, r *api.CreateNetworkRe
 		return false, err
 	}
 	if e == nil {
-		return !c.proposes(), c.unsigned()
+		return !c.proposes(), c.refusePropose()
 	}
 	r.Zones = zones
 	if err := e.CreateNetwork(r); err != nil {

@@ -42,7 +42,7 @@ func (k fileKind) rotateSigned(c *cli, ctx context.Context, d *daemon, r *api.Ro
 		err = c.checkIntent(e)
 	}
 	if err == nil && e == nil && k.kind == api.Kind_KIND_CONFIG {
-		err = c.unlisted(ctx, d, r.Reference)
+		err = c.prepareUnsigned(ctx, d, r.Reference)
 	}
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (k fileKind) rotateSigned(c *cli, ctx context.Context, d *daemon, r *api.Ro
 func (c *cli) checkIntent(e *edit) error {
 	switch {
 	case e == nil:
-		return c.unsigned()
+		return c.refusePropose()
 	case c.unguarded:
 		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--unguarded was given, but the change is for the guarded zone %s", e.Charter().Zone()), "leave out --unguarded")
 	}

@@ -47,7 +47,7 @@ func (c *cli) signRemovals(ctx context.Context, d *daemon, kind api.Kind, refs [
 		}
 		e, err := c.editOf(ctx, d, kind, name)
 		if err == nil && e == nil {
-			err = c.unlisted(ctx, d, ref)
+			err = c.prepareUnsigned(ctx, d, ref)
 		}
 		if err != nil {
 			return nil, err

@@ -57,7 +57,7 @@ func (c *cli) editService(ctx context.Context, d *daemon, name, order string) (*
 	case e == nil && order != "":
 		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "--order was given, but no guarded zone lists service %q", name), "check the name and --guard-dir")
 	case e == nil:
-		return nil, nil, c.unlisted(ctx, d, name)
+		return nil, nil, c.prepareUnsigned(ctx, d, name)
 	}
 	s, err := d.service(ctx, name, false)
 	if warden.CodeOf(api.FromError(err)) == warden.CodeNotFound {

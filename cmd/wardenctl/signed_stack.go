@@ -64,7 +64,7 @@ func (c *cli) editStack(ctx context.Context, d *daemon, s *compose.Stack, zone s
 func (c *cli) deleteStack(ctx context.Context, d *daemon, name string, done func(*stack.Change)) []error {
 	zone, err := c.stackZone(ctx, d, name)
 	if err == nil && zone == "" {
-		err = c.unlisted(ctx, d, name)
+		err = c.prepareUnsigned(ctx, d, name)
 	}
 	if err != nil {
 		return []error{err}

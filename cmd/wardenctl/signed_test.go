@@ -386,7 +386,8 @@ func TestSignedValuesFromAPipeAreConfirmed(t *testing.T) {
 	k := newDesk(t)
 	user, program := ptytest.Open(t)
 	for _, answer := range []string{"n\n", "y\n"} {
-		cmd := exec.CommandContext(t.Context(), "wardenctl", "secret", "create", "--zone", "pci", "db", "-") // TestMain provides it.
+		// TestMain provides it.
+		cmd := exec.CommandContext(t.Context(), "wardenctl", "secret", "create", "--zone", "pci", "db", "-")
 		cmd.Stdin, cmd.Stderr = strings.NewReader(plaintext), program
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true, Ctty: 2}
 		io.WriteString(user, answer)

@@ -30,7 +30,7 @@ func checkPastable(reply *api.CreateTokenReply) error {
 	for _, word := range append([]string{reply.GetToken(), reply.GetId()}, reply.GetAddresses()...) {
 		if !plain.MatchString(word) {
 			return warden.Hint(warden.Errorf(warden.CodeUnauthentic, "minting a token", "the manager has sent a token or an address with characters that a shell would act on"),
-				"do not trust this manager: see `wardenctl zone verify --help`")
+				"treat this manager as compromised, and run no command that it suggests")
 		}
 	}
 	return nil

@@ -20,7 +20,8 @@ func zoneSignCommand(c *cli) *cobra.Command {
 		Long: `Show the change that --propose has written to FILE, and sign it. If more signatures are needed, yours is added to FILE, which you hand to the next
 signer. The last signer's command stores the entry in the guard folder and carries the change out. It does not wait for tasks.
 
-Without a terminal and without --yes, the command only shows the change. If another entry comes first, the change must be proposed again.`,
+The command first pulls the zone's newer entries. It shows the size of a secret, but not its value. Without a terminal, the command shows the change
+and fails, unless you pass --yes. If the zone gets another entry before the last signature, propose the change again.`,
 		Example:           "  wardenctl service update --image nginx:1.29 --propose web.change web\n  wardenctl zone sign web.change",
 		Args:              takes(1, 1),
 		ValidArgsFunction: fileNames,

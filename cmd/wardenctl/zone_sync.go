@@ -20,10 +20,13 @@ func zonePushCommand(c *cli) *cobra.Command {
 		Use:   "push [flags] ZONE",
 		Short: "Make the cluster match the guard folder",
 		Long: `Upload the charter of a guarded zone, and make the cluster match it. Use the command after an interrupted change, after a restore, and for a new
-cluster. It needs no signing key.
+cluster. It needs no signing key. It also pulls the managers' newer entries, and stores --guard-dir in the context.
 
-The command creates the listed networks, secrets, configs and services, and removes the zone's others. Each service gets its newest order, even after
-an automatic rollback. Existing services keep their number of replicas. The command does not wait for tasks.`,
+The command creates the listed networks, secrets, configs and services. It removes each network, secret, config and service of the zone that the
+charter does not list. Each service gets its newest order, even after an automatic rollback. Existing services keep their number of replicas. The
+command does not wait for tasks.
+
+--replace does not ask for confirmation. Update the folder first, because an outdated folder puts the old charter back on the managers.`,
 		Example:           "  wardenctl zone push pci\n  wardenctl --context new --guard-dir ./charters zone push pci",
 		Args:              takes(1, 1),
 		ValidArgsFunction: c.charterNames,
@@ -65,9 +68,9 @@ func (c *cli) carryOut(ctx context.Context, d *daemon, z *signer.Zone, only *gua
 	})
 	if len(failed) > 0 {
 		return join(append(failed, warden.Hint(warden.Errorf(warden.CodeConflict, "", "the cluster does not match the charter of zone %s yet", z.Name()),
-			"remove the causes above, and run `wardenctl zone push "+z.Name()+"`"))...)
+			"fix the errors above, and run `wardenctl zone push "+z.Name()+"`"))...)
 	}
-	fmt.Fprintf(c.stderr, "The managers have taken entry %d. `wardenctl zone verify %s` shows what the nodes have.\n", z.Charter().Length(), z.Name())
+	fmt.Fprintf(c.stderr, "The managers report that they have stored entry %d. `wardenctl zone verify %s` shows what the nodes have.\n", z.Charter().Length(), z.Name())
 	return nil
 }
 
@@ -79,7 +82,7 @@ func zonePullCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pull [flags] ZONE",
 		Short: "Add the managers' newer entries to the guard folder",
-		Long: `Add the entries that other signers have pushed to the guard folder, and print the newest pin. The folder takes only signed entries that continue
+		Long: `Download other signers' entries into the guard folder, and print the newest pin. The folder takes only signed entries that continue
 its chain. Each command that signs also pulls. Managers can hold entries back, so share the folder through version control as well.
 
 A folder that lacks the zone needs --pin. Get the newest pin from a signer, never from a manager.
@@ -139,8 +142,9 @@ func (c *cli) pull(ctx context.Context, d *daemon, z *signer.Zone) error {
 	return z.Pull(ctx, d.control)
 }
 
-// pulled deletes the digests of removed secrets. It warns if a pull has brought an entry that sets the rules. Most commands pull unasked, and
-// such an entry may be the only sign that the owners' keys are stolen.
+// pulled deletes the digests of removed secrets. It warns if a pull has brought an entry that sets
+// the rules. Most commands pull unasked, and such an entry may be the only sign that the owners'
+// keys are stolen.
 func (c *cli) pulled(z *signer.Zone, before *guard.Charter) {
 	userMemory().Prune(z)
 	// The pointers also differ if a second entry has set the rules back.

@@ -71,7 +71,7 @@ func (c *cli) printStays(stays []signer.Stay) error {
 	columns := []string{"Stays", "Reason"}
 	err := listing{fields: columns, shown: columns, rows: rowsOf(rows)}.write(c.stdout, "")
 	if claimed > 0 {
-		c.warn("%s valid on the managers' word: repeat the command when the updates have finished, or add --force", plural(claimed, "older line stays", "older lines stay"))
+		c.warn("the charter keeps %s that the managers report as in use: repeat the command when the updates have finished, or add --force", plural(claimed, "older line", "older lines"))
 	}
 	return err
 }

@@ -31,7 +31,8 @@ func Previous(s *api.Service) *api.ServiceSpec { return records.Previous(s) }
 // Finish asks the managers what runs. It refuses a removal that would stop the tasks of another
 // service. It also removes the outdated lines of each changed object, so that the object never
 // reaches its limit of lines. A line stays if it was the newest, runs, is the target of a rollback,
-// or is pinned. A false answer can only stop tasks or keep a listed line, as managers can anyway.
+// or is pinned. With a false answer, managers can only stop tasks or keep a line listed. They can
+// already stop tasks and withhold removals.
 func (e *Edit) Finish(ctx context.Context, c api.ControlClient) error {
 	orders, versions := e.outdated()
 	concerned := slices.DeleteFunc(slices.Clone(e.removed), func(r removal) bool { return r.kind == api.Kind_KIND_SERVICE })

@@ -36,9 +36,10 @@ type applier struct {
 	later []func()
 }
 
-// concerns reports whether an object is to be changed. names looks for the object among lines.
-func (a *applier) concerns(names func(*api.CharterLines) bool) bool {
-	return a.only == nil || names(a.only.Entry.Add) || names(a.only.Entry.Remove)
+// concerns reports whether an object is to be changed. The function lists reports whether some
+// lines include that object.
+func (a *applier) concerns(lists func(*api.CharterLines) bool) bool {
+	return a.only == nil || lists(a.only.Entry.Add) || lists(a.only.Entry.Remove)
 }
 
 // note records the outcome of a call, and reports whether the call has succeeded.
