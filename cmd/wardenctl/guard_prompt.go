@@ -12,36 +12,16 @@ import (
 	"warden/internal/prompt"
 )
 
-// keyboard returns the terminal at which the user answers, or nil. If standard input carries a
-// value or a stack file, that is the terminal of the process. The caller calls release in either
-// case.
-func (c *cli) keyboard() (in *os.File, release func()) {
-	if in = terminalOf(c.stdin); in != nil || terminalOf(c.stderr) == nil {
-		return in, func() {}
-	}
-	device := "/dev/tty"
-	if runtime.GOOS == "windows" {
-		device = "CONIN$"
-	}
-	in, err := os.OpenFile(device, os.O_RDWR, 0)
-	if err != nil {
-		return nil, func() {}
-	}
-	return in, func() { in.Close() }
-}
-
-// confirm asks a question if there is a terminal, unless --yes was given. The caller pauses the
-// deadline. Errors: CodeDenied unless the answer is yes.
+// confirm asks a question if standard input is a terminal, unless --yes was given. The caller
+// pauses the deadline. Errors: CodeDenied unless the answer is yes.
 func (c *cli) confirm(ctx context.Context, question string) error {
-	in, release := c.keyboard()
-	defer release()
-	if c.signing.yes || in == nil {
+	if c.signing.yes || terminalOf(c.stdin) == nil {
 		return nil
 	}
 	fmt.Fprintf(c.stderr, "%s [y/N] ", question)
 	answers := make(chan string, 1)
 	go func() { // ends with the line, or with the process after an interrupt
-		line, _ := bufio.NewReader(in).ReadString('\n')
+		line, _ := bufio.NewReader(c.stdin).ReadString('\n')
 		answers <- strings.ToLower(strings.TrimSpace(line))
 	}()
 	select {
@@ -55,13 +35,19 @@ func (c *cli) confirm(ctx context.Context, question string) error {
 	return warden.Errorf(warden.CodeDenied, "", "you did not answer yes, so nothing has changed")
 }
 
-// passphrase implements signer.Passphrase.
+// passphrase implements signer.Passphrase. Standard input may carry the value of a secret, and the
+// question then goes to the terminal of the process.
 func (c *cli) passphrase(ctx context.Context) ([]byte, error) {
-	in, release := c.keyboard()
-	defer release()
 	t := c.terminal()
-	if t == nil && in != nil {
-		t = prompt.On(in, c.stderr)
+	if t == nil && terminalOf(c.stderr) != nil {
+		device := "/dev/tty"
+		if runtime.GOOS == "windows" {
+			device = "CONIN$"
+		}
+		if file, err := os.OpenFile(device, os.O_RDWR, 0); err == nil {
+			defer file.Close()
+			t = prompt.On(file, c.stderr)
+		}
 	}
 	if t == nil {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the signing key needs a passphrase, but there is no terminal"), "load the key with `ssh-add` first")

@@ -6,17 +6,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"warden/api"
 	"warden/dockerspec"
 	"warden/guard"
-	"warden/test/ptytest"
 )
 
 const (
@@ -379,22 +376,6 @@ func TestSignedEmptyProposalsPushNothing(t *testing.T) {
 	k.try(false, 1, "network create --zone pci back", "")
 	for _, command := range []string{"network create --zone pci back", "zone tidy pci", "zone update --deployer-threshold 1 pci"} {
 		k.passes(command+" --propose p", "no proposal was written")
-	}
-}
-
-func TestSignedValuesFromAPipeAreConfirmed(t *testing.T) {
-	k := newDesk(t)
-	user, program := ptytest.Open(t)
-	for _, answer := range []string{"n\n", "y\n"} {
-		// TestMain provides it.
-		cmd := exec.CommandContext(t.Context(), "wardenctl", "secret", "create", "--zone", "pci", "db", "-")
-		cmd.Stdin, cmd.Stderr = strings.NewReader(plaintext), program
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true, Ctty: 2}
-		io.WriteString(user, answer)
-		err := cmd.Run()
-		if signed := k.zone().Charter().Length() > 1; signed != (answer == "y\n") {
-			t.Errorf("secret create with the answer %q = %v, signed: %t", answer, err, signed)
-		}
 	}
 }
 
