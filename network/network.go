@@ -230,10 +230,14 @@ func (s *State) scope(id string) *Scope {
 // check rejects a set that has an invalid scope ID, or that would make s exceed its size limits.
 func (s *State) check(set *api.NetworkSet) error {
 	size, scopes := s.size+proto.Size(set), len(s.Scopes)
+	freed := map[string]bool{} // A set may list a scope twice, but frees its room only once.
 	for _, in := range set.GetScopes() {
 		old := s.Scopes[in.GetId()]
+		if freed[in.GetId()] {
+			old = nil
+		}
 		if old != nil && (in.GetWhole() || in.GetDropped()) {
-			size -= old.size
+			size, freed[in.GetId()] = size-old.size, true
 		}
 		if old == nil && !in.GetDropped() {
 			scopes++

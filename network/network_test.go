@@ -112,3 +112,17 @@ func TestABatchIsBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestAScopeThatIsDroppedTwiceFreesItsRoomOnce(t *testing.T) {
+	var s network.State
+	first, set := warden.NewID(), &api.NetworkSet{}
+	if _, err := s.Take(&api.NetworkSet{Scopes: []*api.NetworkScope{{Id: first, Whole: true}}}); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 * warden.NetworksMax {
+		set.Scopes = append(set.Scopes, &api.NetworkScope{Id: first, Dropped: true}, &api.NetworkScope{Id: warden.NewID(), Whole: true})
+	}
+	if _, err := s.Take(set); warden.CodeOf(err) != warden.CodeTooLarge {
+		t.Errorf("Take(too many scopes) = %v, want code %s", err, warden.CodeTooLarge)
+	}
+}

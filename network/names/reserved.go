@@ -1,7 +1,6 @@
 package names
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/miekg/dns"
@@ -31,8 +30,8 @@ func (s *Server) searchesOf(task *api.Task) []string {
 		searches = node.Search
 	}
 	// Without a search list, resolvers use the domain of the host name; see resolv.conf(5).
-	if _, domain, _ := strings.Cut(task.Hostname(), "."); domain != "" {
-		searches = append(slices.Clip(searches), domain)
+	if _, domain, _ := strings.Cut(task.Hostname(), "."); domain != "" && len(searches) == 0 {
+		return []string{domain}
 	}
 	return searches
 }

@@ -19,7 +19,7 @@ func TestReservedNamesAreNotForwarded(t *testing.T) {
 	s := New(Config{Resolvers: file})
 	s.Reserve(func(name string, _, searches []string) bool { return name == "db."+strings.Join(searches, "") })
 	for reserved, searches := range map[string][]string{"DB.node.example.": nil, "db.own.example.": {"own.example"}} {
-		task := newClient(s, &api.Task{Spec: &api.TaskSpec{Container: &api.Container{DnsSearches: searches}}})
+		task := newClient(s, &api.Task{Spec: &api.TaskSpec{Container: &api.Container{DnsSearches: searches, Hostname: "web.other.example"}}})
 		for name, want := range map[string]bool{reserved: false, "db.other.example.": true} {
 			query, err := new(dns.Msg).SetQuestion(name, dns.TypeA).Pack()
 			if got := task.judge(query, dns.MinMsgSize).outside != nil; err != nil || got != want {

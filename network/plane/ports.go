@@ -45,7 +45,10 @@ func (p port) String() string {
 // conflicts, and are not reserved.
 const socketsMax = 1024
 
-// rangeSocketsMax returns the same limit for the services with more than warden.FewPortsMax ports.
+// addressesMax limits the addresses at which one port is reserved. Honest managers list fewer.
+const addressesMax = 2 * warden.AddedIPsMax
+
+// rangeSocketsMax is like socketsMax, for the services with more than warden.FewPortsMax ports.
 // They have a limit of their own, so that one range does not leave all other ports unreserved.
 func rangeSocketsMax() int {
 	var files unix.Rlimit
@@ -89,6 +92,7 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 	// An address can be listed twice, and the node's second socket would find the port taken.
 	slices.SortFunc(addresses, netip.Addr.Compare)
 	addresses = slices.Compact(addresses)
+	addresses = addresses[:min(len(addresses), addressesMax)]
 	for at, id := range want {
 		if _, ok := p.held[at]; ok {
 			continue

@@ -14,16 +14,23 @@ import (
 
 func (c *Charter) settings(sent *api.NetworkSettings) *api.NetworkSettings {
 	s := &api.NetworkSettings{Zone: c.zone, Pools: c.routed, HostPorts: c.hostPorts, Blocks: only(sent.GetBlocks(), c.hasBlock),
-		Number: sent.GetNumber(), Epoch: sent.GetEpoch(), DataPathPort: sent.GetDataPathPort()}
+		Number: sent.GetNumber(), Epoch: sent.GetEpoch()}
+	if api.DataPathOf(sent.GetDataPathPort()).Check() == nil {
+		s.DataPathPort = sent.GetDataPathPort()
+	}
 	if c.hasAddress(sent.GetAddress()) {
 		s.Address = sent.GetAddress()
 	}
 	return s
 }
 
+// peerItemsMax bounds the addresses and keys of a peer, whose cost is quadratic. Honest managers
+// send less than half as many.
+const peerItemsMax = 128
+
 // peer confines a peer to the signed pools. A peer without the preshared key gets no tunnel.
 func (c *Charter) peer(scope string, sent *api.NetworkPeer) *api.NetworkPeer {
-	if scope != network.PeersScope(c.zone) || !c.hasAddress(sent.GetAddress()) {
+	if scope != network.PeersScope(c.zone) || !c.hasAddress(sent.GetAddress()) || len(sent.GetIps())+len(sent.GetSaidIps())+len(sent.GetKeys()) > peerItemsMax {
 		return nil
 	}
 	return &api.NetworkPeer{NodeId: sent.GetNodeId(), Number: sent.GetNumber(), Address: sent.GetAddress(), Blocks: only(sent.GetBlocks(), c.hasBlock),

@@ -81,6 +81,8 @@ var cases = []struct {
 		x.peer.Blocks = append(x.peer.Blocks, "10.192.0.0/10", "172.20.0.0/26", "10.192.2.0/26 0.0.0.0/0")
 	}, same},
 	{"peer's address", func(x *tables) { x.peer.Address = "192.0.2.9" }, func(x *tables) { x.peer = nil }},
+	{"peer's many addresses", func(x *tables) { x.peer.Ips = slices.Repeat(x.peer.Ips, peerItemsMax) }, func(x *tables) { x.peer = nil }},
+	{"data path", func(x *tables) { x.settings.DataPathPort = 53 }, func(x *tables) { x.settings.DataPathPort = 0 }},
 	{"internal", func(x *tables) { x.network.Internal = false }, same},
 	{"unlisted network", func(x *tables) { x.network.Name = "other" }, func(x *tables) { x.service, x.task = nil, nil }},
 	{"service of another network", func(x *tables) { x.service.Name = "web" }, func(x *tables) { x.service = nil }},
