@@ -64,7 +64,8 @@ func (s *session) Attest(ctx context.Context, req *api.AttestRequest) (*api.Sign
 		return nil, errNotGuarded
 	}
 	statement := &api.NodeStatement{Nonce: req.GetNonce(), Zone: l.Keys().Zone(), Hostname: a.cfg.Describe().GetHostname(), NodeId: a.cfg.NodeID, Report: l.Report()}
-	statement.NetworkLag = a.networkLag(ctx) // after Report, so that the answer covers its entry
+	// Ask after Report, so that the network is compared with the reported entry or a newer one.
+	statement.NetworkLag = a.networkLag(ctx)
 	charter := l.Charter()
 	a.mu.Lock()
 	for _, t := range a.tasks {
@@ -84,15 +85,14 @@ func (s *session) Attest(ctx context.Context, req *api.AttestRequest) (*api.Sign
 	return l.Keys().Attest(statement)
 }
 
-// networkLag returns api.NodeStatement.NetworkLag.
+// networkLag says why the network may still allow something that the charter forbids, or returns
+// "".
 func (a *Agent) networkLag(ctx context.Context) string {
-	switch n := a.cfg.Network.(type) {
-	case nil:
-		return ""
-	case interface{ CharterLag(context.Context) string }:
+	if n, ok := a.cfg.Network.(interface{ CharterLag(context.Context) string }); ok {
 		return OneLine(n.CharterLag(ctx))
 	}
-	return "the node's network does not know charters"
+	// The process of an earlier daemon may still run, with an earlier charter.
+	return "the daemon could not start its network; read its log, and restart the daemon"
 }
 
 // guardReport returns the guard's part of the node's description. The part lacks the newest entry,

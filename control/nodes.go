@@ -444,7 +444,7 @@ func (s *call) afterManager(ctx context.Context, reply *api.RemoveNodeReply, rev
 	for _, z := range s.view().Zones() {
 		if z.Guard != nil {
 			reply.SecretsTodo = "rotate every secret outside guarded zones with `wardenctl secret rotate`: the removed manager could read all of them"
-			reply.Todo = append(reply.Todo, "let a signer run `wardenctl zone verify "+z.Name+"`: the removed manager could open no secret of this guarded zone, but may have held changes back")
+			reply.Todo = append(reply.Todo, "ask a signer to run `wardenctl zone verify "+z.Name+"`: the removed manager could not open this guarded zone's secrets, but may have withheld changes")
 		}
 	}
 	reply.Todo = append(reply.Todo, reply.SecretsTodo)

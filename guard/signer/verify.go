@@ -89,6 +89,9 @@ func judge(c *guard.Charter, nonce []byte, reply *api.VerifyZoneReply) *Verdict 
 	if trouble := s.Report.GetTrouble(); trouble != "" {
 		v.Problems = append(v.Problems, "starts no task: "+trouble)
 	}
+	if s.NetworkLag != "" {
+		v.Problems = append(v.Problems, "network may be outdated: "+s.NetworkLag)
+	}
 	counts, outdated := map[string]int{}, false
 	for _, t := range s.Tasks {
 		text, current := describeTask(c, t)

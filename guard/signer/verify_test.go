@@ -50,6 +50,7 @@ func TestVerdicts(t *testing.T) {
 		"unsigned":                 func(s *api.NodeStatement) { s.Nonce = make([]byte, guard.NonceBytes) },
 		"starts no task":           func(s *api.NodeStatement) { s.Report.Trouble = "no key" },
 		"(not the newest)":         func(s *api.NodeStatement) { s.Tasks[0] = &api.StatedTask{Order: older.Line()} },
+		"network may be outdated":  func(s *api.NodeStatement) { s.NetworkLag = "no state" },
 		"(not listed)":             func(s *api.NodeStatement) { s.Tasks[0].Order = nil },
 		"token@1 (not the newest)": func(s *api.NodeStatement) { s.Tasks[0].Values = slices.Repeat(s.Tasks[0].Values, 2) },
 		"token@2 (not the newest)": func(s *api.NodeStatement) { s.Tasks[0].Values[0].Version = 2 },

@@ -91,6 +91,9 @@ func (c *Client) CharterLag(ctx context.Context) string {
 	}); err != nil {
 		return "the network process does not answer: " + err.Error()
 	}
+	if status.GetVersion() != c.cfg.Version { // An older process reports no lag.
+		return "the network process has another version than the daemon; restart the daemon"
+	}
 	return status.GetLag()
 }
 

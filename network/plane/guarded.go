@@ -35,11 +35,12 @@ func (g *guarded) trouble() error {
 	if g == nil || !g.isTold || len(g.preshared) > 0 {
 		return nil
 	}
-	return warden.Errorf(warden.CodeWrongKey, "", "this guarded node has no tunnel, because it lacks the zone's charter or the zone key that the charter names; `wardenctl swarm guard` on the node shows which")
+	return warden.Errorf(warden.CodeWrongKey, "", "this guarded node has no tunnel, because it lacks the zone's charter or the zone key that the charter names; run `wardenctl swarm guard` on the node to see which one is missing")
 }
 
-// lag returns api.PlaneStatus.Lag. Managers can make the setup of the host fail or wait, and the
-// rules of an earlier charter then stay in the kernel.
+// lag says why the host may still allow something that the charter forbids, or returns "". Managers
+// can make the setup of the host fail or wait, and the rules of an earlier charter then stay in the
+// kernel.
 func (k *keeper) lag() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -55,7 +56,7 @@ func (k *keeper) lag() string {
 	case k.made.tunnel.IsBehind():
 		return "a tunnel has an earlier zone key"
 	case k.made.rules.IsBehind():
-		return "the packet filter is outdated"
+		return "the node has not loaded the current packet filter"
 	}
 	return ""
 }

@@ -20,6 +20,7 @@ import (
 	"warden/api"
 	"warden/guard"
 	"warden/internal/netns"
+	"warden/network"
 	"warden/test/guardtest"
 	"warden/test/wire"
 )
@@ -274,9 +275,13 @@ func TestAnOutdatedFilterShowsAsLag(t *testing.T) {
 	c.a.tasks = nil
 	c.a.mu.Unlock()
 	c.a.kill("internal-network")
-	lags("the packet filter is outdated")
+	lags("the node has not loaded the current packet filter")
 	c.send(nil)
 	lags("")
+	newer := &Client{cfg: Config{Version: "newer"}, remote: c.a.client.remote}
+	if got := newer.CharterLag(t.Context()); !strings.Contains(got, "another version") {
+		t.Errorf("CharterLag(an older process) = %q, want a lag", got)
+	}
 }
 
 // The first setup fails while another device has the VXLAN device's ID and port.
@@ -290,7 +295,7 @@ func TestChangesDuringAFailedSetupAreNotLost(t *testing.T) {
 		return errors.Join(stopped.Signal(syscall.SIGSTOP), netlink.LinkDel(&netlink.Vxlan{LinkAttrs: netlink.LinkAttrs{Name: "wdx0"}}), netlink.LinkAdd(rival))
 	})
 	c.b.kill("internal-network")
-	wire.Until(t, "the setup fails", func() bool { return strings.Contains(c.b.client.CharterLag(t.Context()), "outdated") })
+	wire.Until(t, "the setup fails", func() bool { return strings.Contains(c.b.client.CharterLag(t.Context()), "not loaded") })
 	c.send(nil)
 	c.b.Do(t, func() error { return netlink.LinkDel(rival) })
 	wire.Until(t, "the port leads to the task", func() bool { return connects(c.outside.Netns, c.b.IP()+":80", briefly) })
@@ -324,5 +329,20 @@ func TestGuardedNodeReplacesAnUnguardedProcess(t *testing.T) {
 	}
 	if _, err := os.Stat(filepath.Join(n.dir, folder, guardedFile)); err == nil {
 		t.Error("the folder is still guarded after Disconnect")
+	}
+}
+
+func TestManagersCannotUseUpTheSockets(t *testing.T) {
+	self := &api.NetworkPeer{}
+	for i := range 200 {
+		self.Ips = append(self.Ips, "127.0.1."+strconv.Itoa(i))
+	}
+	at, p := port{api.Protocol_PROTOCOL_TCP, 80}, ports{held: map[port][]int{}}
+	defer p.close()
+	s := &network.State{Scopes: map[string]*network.Scope{network.PeersScope(""): {Peers: map[string]*api.NetworkPeer{"n": self}},
+		network.PortsScope(""): {Services: map[string]*api.ServiceEndpoint{web: {Ports: []*api.PortConfig{{Protocol: at.protocol, Published: at.number}}}}}}}
+	wire.Hosts(t, 1)[0].Do(t, func() error { p.hold(s, nil); return nil })
+	if got := len(p.held[at]); got != addressesMax {
+		t.Errorf("hold(200 addresses) opens %d sockets, want %d", got, addressesMax)
 	}
 }

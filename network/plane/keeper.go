@@ -66,7 +66,7 @@ type keeper struct {
 	attached  map[string]*attached
 	made      *made // nil while the process cannot work on this host
 	isStuck   bool  // claim could not take over the setup of an earlier process
-	hasRules  bool  // made.rules has the state, and so needs each later change
+	hasRules  bool  // made.rules has received the state, and must receive every later change
 	isOpen    bool  // the host's network is at least partly set up
 	works     bool  // the host's network is completely set up
 	isRemoved bool  // remove has succeeded, so a late set or charter must set up nothing
@@ -195,7 +195,7 @@ func (k *keeper) look() {
 	defer k.mu.Unlock()
 	err := k.claim()
 	if err == nil && k.isOpen {
-		err = k.mend()
+		err = errors.Join(k.mend(), k.made.rules.ShutIfUnfiltered())
 	}
 	k.report(err)
 }

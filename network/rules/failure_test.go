@@ -70,6 +70,25 @@ func TestAGuardedNodeClosesAfterARefusedChange(t *testing.T) {
 	l.try("client", "tcp", "10.99.0.2:80", "b1 sees 10.99.0.100")
 }
 
+func TestAGuardedNodeWithoutStateReplacesADeletedFilter(t *testing.T) {
+	l := newLab(t, Config{Signed: true, unwatched: true})
+	old := l.hosts["b"]
+	if err := old.filter.remove(); err != nil {
+		t.Fatal(err)
+	}
+	within(t, l.at["client"], func() error { return routeTo("10.192.2.2/32", "10.99.0.2") })
+	l.try("client", "tcp", "10.192.2.2:8080", "b1 sees 10.99.0.100")
+	h, err := New(old.cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer h.Close()
+	if behind, err := h.IsBehind(), h.ShutIfUnfiltered(); !behind || err != nil {
+		t.Errorf("IsBehind() = %t and ShutIfUnfiltered() = %v, want true and nil", behind, err)
+	}
+	l.try("client", "tcp", "10.192.2.2:8080", silence)
+}
+
 func TestEveryNumberOfBackendsHasAChain(t *testing.T) {
 	if got := sizeOf(1 << 24); got != spreads-1 {
 		t.Errorf("sizeOf(1<<24) = %d, want the last class, %d", got, spreads-1)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"warden/api"
@@ -15,8 +16,9 @@ import (
 // task's own node decides which ports clients from outside may reach, from Local.Ports alone.
 //
 // The node must therefore recognize such clients. Other nodes pass them on through the VXLAN
-// device, even if a client's address is in setSources. A client that had the address of the passing
-// node would count as a task, as soon as the state listed that address as a member of a network.
+// device, even if a client's address is in setSources. The passing node must not use its own
+// address as the source. Managers could list that address in a network, and the client would then
+// count as a task.
 
 // hidden is the source address with which a guarded node passes on a client from setSources.
 var hidden = netip.AddrFrom4([4]byte{169, 254, 3, 1})
@@ -94,14 +96,34 @@ func (h *Host) SetPorts(ports map[string][]*api.PortConfig) error {
 // keep an outdated filter. The next commit or Mend tries the desired filter again.
 func (h *Host) shut() error {
 	bare := newElements()
-	bare.has[setClosed] = h.elements.has[setClosed]
+	bare.has[setClosed], bare.has[setPools] = h.elements.has[setClosed], h.elements.has[setPools]
 	h.isLoaded, h.elements.isNew = false, true
 	return h.filter.load(h.own.bytes(), bare)
 }
 
-// IsBehind reports whether the kernel has a packet filter that may differ from the desired one.
+// ShutIfUnfiltered cuts off the tasks of a guarded node if another program has deleted the filter,
+// and the node has not loaded the desired one. Managers can keep a new process from loading a
+// filter.
+func (h *Host) ShutIfUnfiltered() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.cfg.Signed || h.isLoaded || !h.hasDevices() || !h.lacksTable() {
+		return nil
+	}
+	return h.shut()
+}
+
+// IsBehind reports whether the kernel's packet filter may be outdated or missing. A host without
+// Warden's devices needs no filter.
 func (h *Host) IsBehind() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.elements.isPending() && !errors.Is(h.filter.find(table), unix.ENOENT)
+	return h.elements.isPending() && (h.hasDevices() || !h.lacksTable())
+}
+
+func (h *Host) lacksTable() bool { return errors.Is(h.filter.find(table), unix.ENOENT) }
+
+func (h *Host) hasDevices() bool {
+	_, err := h.rt.LinkByName(passing)
+	return len(h.cluster.locals) > 0 || !errors.As(err, new(netlink.LinkNotFoundError))
 }

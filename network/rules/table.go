@@ -171,7 +171,8 @@ func (t *batch) all(s *set, has map[key]value) {
 			part = part[:0]
 		}
 	}
-	// The kernel requires the end of each range to follow its start, so ranges stay in one part.
+	// The kernel requires the end of each range to follow its start, so all ranges are sorted
+	// before they are split into messages.
 	if s.isRanges {
 		slices.SortFunc(part, func(a, b element) int { return slices.Compare(a.key[:], b.key[:]) })
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/vishvananda/netlink"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
@@ -33,7 +34,13 @@ func (t *Tunnels) Require(preshared []byte) error {
 func (t *Tunnels) IsBehind() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.ContainsFunc(t.devices, func(d *device) bool { return d.engine != nil && d.preshared != t.preshared })
+	return slices.ContainsFunc(t.devices, func(d *device) bool {
+		if d.engine != nil {
+			return d.preshared != t.preshared
+		}
+		_, err := netlink.LinkByName(d.name()) // The device may exist, but be unreadable.
+		return !errors.As(err, new(netlink.LinkNotFoundError))
+	})
 }
 
 // require sets the preshared key for the peers that the device gets from now on. If a present peer

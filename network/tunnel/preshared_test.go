@@ -30,6 +30,14 @@ func TestPresharedKey(t *testing.T) {
 	if !speaks(b, a, firstTime) {
 		t.Error("the next process has ended a session with the right key")
 	}
+	for what, d := range map[string]*device{"": a.devices[0], "an earlier key": {engine: a.devices[0].engine}, "no engine": {slot: a.devices[0].slot}} {
+		a.in(func() error {
+			if got := (&Tunnels{devices: []*device{d}, preshared: a.preshared}).IsBehind(); got != (what != "") {
+				t.Errorf("IsBehind(a device with the fault %q) = %t", what, got)
+			}
+			return nil
+		})
+	}
 	tell(hosts, 0)
 	require(a, nil)
 	require(b, nil)
