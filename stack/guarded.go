@@ -16,9 +16,9 @@ import (
 )
 
 // A stack in a guarded zone is planned in two passes. The first pass compares the files with the
-// charter, and drafts the entry. It makes no call, so no manager has a say in what the entry adds.
-// The second pass compares the result with the managers' records, and yields the ordinary calls.
-// Those records also decide which outdated lines the entry removes.
+// charter, and drafts the entry. That pass calls only image registries, so no manager has a say in
+// what the entry adds. The second pass compares the result with the managers' records, and yields
+// the ordinary calls. Those records also decide which outdated lines the entry removes.
 
 var allKinds = []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG, api.Kind_KIND_NETWORK}
 

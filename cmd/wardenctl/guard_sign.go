@@ -21,7 +21,7 @@ import (
 func (c *cli) sign(ctx context.Context, d *daemon, z *signer.Zone, draft *guard.Draft) (signed bool, err error) {
 	if draft.Empty() {
 		if c.proposes() {
-			fmt.Fprintln(c.stderr, "wardenctl: nothing needs a signature, so no proposal was written; without --propose, the command makes any remaining changes")
+			fmt.Fprintln(c.stderr, "wardenctl: nothing needs a signature, so no proposal was written; to make changes that need no signature, repeat the command without --propose")
 			return false, nil
 		}
 		err := z.Push(ctx, d.control, false)

@@ -22,8 +22,9 @@ func (c *cli) withTimeout(cmd *cobra.Command) (context.Context, context.CancelFu
 
 // pausable is a context whose deadline moves by the time that a signer takes to read and to sign.
 type pausable struct {
-	// The embedded context is the parent, and not ends. Package context would find ends through
-	// Value, and a derived context would then report Canceled in place of DeadlineExceeded.
+	// Context is the parent. If pausable embedded the field ends instead, package context would
+	// find that context through Value. Derived contexts would then report Canceled in place of
+	// DeadlineExceeded.
 	context.Context
 	ends  context.Context
 	timer *time.Timer

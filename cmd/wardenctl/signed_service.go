@@ -162,7 +162,7 @@ func (e *edit) agreedTarget(name string, previous *api.ServiceSpec) (*guard.Orde
 	if rotated == (target == e.Charter().Orders(name)[0]) {
 		return target, nil
 	}
-	why := "the last signed change is order %s, but the managers would go back to that same order, as after an interrupted rollback"
+	why := "the managers would roll back to order %s, which is already the newest order; an earlier rollback may have been interrupted"
 	if rotated {
 		why = "the last signed change is a rotation, but the managers would go back to the older order %s"
 	}

@@ -13,8 +13,9 @@ import (
 	"warden/stack/compose"
 )
 
-// stackZone returns the guarded zone that lists objects of the stack, or "". Only a spec says to
-// which stack a service belongs, so stackZone fails if a service with the stack's prefix has none.
+// stackZone returns the guarded zone that lists objects of the stack, or "". Only a service's spec
+// names its stack. If no zone lists the stack, and a service named STACK_* lacks its spec,
+// stackZone fails.
 func (c *cli) stackZone(ctx context.Context, d *daemon, name string) (string, error) {
 	zone, err := c.zoneListing(ctx, d, "stack "+name, func(ch *guard.Charter) bool { return stack.Listed(ch, name) })
 	if zone != "" || err != nil {

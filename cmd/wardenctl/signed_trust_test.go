@@ -67,7 +67,7 @@ func TestSignedRollbackFollowsTheChain(t *testing.T) {
 	k.signs("secret rotate pinned --generate", "")
 	k.signs("secret rotate stays --generate", "")
 	claim(0)
-	k.refuses("service rollback web", "that same order")
+	k.refuses("service rollback web", "already the newest order")
 	claim(1)
 	k.passes("service rollback web --propose p", "zone sign p")
 	k.signs("secret rotate follows --generate", "")

@@ -195,7 +195,7 @@ func (f *founding) restart(ctx context.Context, d *daemon, z *signer.Zone) error
 	}
 	zones, _ := listed(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, z.Name())
 	if len(zones) == 1 && zones[0].GetGuard().GetLength() > z.Charter().Length() {
-		f.c.warn("the managers have entries that the folder lacks, and the new charter undoes them; a thief may have signed them, so take them only from another signer's folder")
+		f.c.warn("the new charter undoes entries that the managers have and your folder lacks; do not pull those entries, because a thief may have signed them; to keep genuine ones, first copy them from another signer's folder")
 	}
 	p, err := f.signFirst(ctx, z, draft, key)
 	if err != nil {
@@ -209,7 +209,7 @@ func (f *founding) restart(ctx context.Context, d *daemon, z *signer.Zone) error
 func (f *founding) checkKeptKey(z *signer.Zone) error {
 	kept := z.Charter().Rules().Key
 	if f.keyFile == "" {
-		f.c.warn("the new charter keeps zone key %s; a thief who has signed that key can open all new secrets, so check the key with --key FILE", guard.KeyID(kept))
+		f.c.warn("the new charter keeps zone key %s; if a thief put that key in the charter, the thief can open all new secrets, so check the key with --key FILE", guard.KeyID(kept))
 		return nil
 	}
 	keys, err := readKeyFile(f.keyFile)

@@ -24,8 +24,8 @@ func zoneVerifyCommand(c *cli) *cobra.Command {
 		Use:   "verify [flags] ZONE",
 		Short: "Check what the nodes of a guarded zone run",
 		Long: `Ask each node of a guarded zone for a fresh, signed statement, and compare it with the guard folder. The exit code is 0 only if all nodes have the
-folder's newest entry, their networks follow that entry, and all tasks match the newest orders and versions. Managers can hide a node, so name
-the hosts that you expect.
+folder's newest entry, their networks follow that entry, and all tasks match the newest orders. Each secret and config must have its newest version,
+unless the order names another. Managers can hide a node, so name the hosts that you expect.
 
 The command does not check settings that change without replacing a task, such as published ports. Managers can take those settings from an older
 order until "wardenctl zone tidy" removes that order.
@@ -66,7 +66,7 @@ The states:
 			return err
 		}
 		if older := len(z.Charter().AllOrders()) - len(z.Charter().Services()); older > 0 {
-			fmt.Fprintf(c.stderr, "wardenctl: note: the charter lists %s, whose ports managers can keep open; see `wardenctl zone tidy %s`\n", plural(older, "older order", "older orders"), z.Name())
+			fmt.Fprintf(c.stderr, "wardenctl: note: the charter lists %s; managers can keep an older order's ports open until `wardenctl zone tidy %s` removes the order\n", plural(older, "older order", "older orders"), z.Name())
 		}
 		if err := checkVerdicts(z.Name(), verdicts); err != nil {
 			return err

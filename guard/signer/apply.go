@@ -36,8 +36,8 @@ type applier struct {
 	later []func()
 }
 
-// concerns reports whether an object is to be changed. The function lists reports whether some
-// lines include that object.
+// concerns reports whether an object is to be changed. The callback reports whether the given lines
+// include that object.
 func (a *applier) concerns(lists func(*api.CharterLines) bool) bool {
 	return a.only == nil || lists(a.only.Entry.Add) || lists(a.only.Entry.Remove)
 }

@@ -110,9 +110,9 @@ func (z *Zone) undisturbed(chain []*api.SignedEntry, kept uint64) bool {
 	return true
 }
 
-// replaceChain stores a whole chain, and sets aside the present entries after number kept. A crash
-// leaves the old chain or the new one, but never only the first entries of either. Those entries
-// would be valid, and could name a stolen key.
+// replaceChain stores a whole chain. The parameter kept is the number of old entries that stay. The
+// later entries move to discardedDir. A crash leaves the old chain or the new one, but never only
+// the first entries of either. Those entries would be valid, and could name a stolen key.
 func (z *Zone) replaceChain(chain []*api.SignedEntry, kept uint64) error {
 	for number := kept + 1; number <= z.charter.Length(); number++ {
 		name := entryName(number) + "-" + z.charter.PinAt(number).Short()

@@ -43,7 +43,7 @@ type Verdict struct {
 	Problems []string
 }
 
-// Well reports whether the host has the newest entry, and runs only the newest orders and versions.
+// Well reports whether the host has the newest entry and no problems, such as outdated tasks.
 func (v *Verdict) Well() bool { return v.State == Current && len(v.Problems) == 0 }
 
 // Verify asks the zone's nodes for fresh statements, and returns verdicts, sorted by host. Managers

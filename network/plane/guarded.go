@@ -39,8 +39,8 @@ func (g *guarded) trouble() error {
 }
 
 // lag says why the host may still allow something that the charter forbids, or returns "". Managers
-// can make the setup of the host fail or wait, and the rules of an earlier charter then stay in the
-// kernel.
+// can delay or break the setup of the host's network. The kernel then keeps the packet filter of an
+// earlier charter.
 func (k *keeper) lag() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -73,8 +73,8 @@ func ruleCharterItem(x *tx, old, next *api.CharterItem) error {
 	return nil
 }
 
-// ruleGuard checks the head of a zone's chain. A head that does not advance starts a new chain, and
-// the items of the old chain are removed.
+// ruleGuard checks the head of a zone's chain. If the head changes and its length does not grow, a
+// new chain starts, and ruleGuard removes the old chain's items.
 func ruleGuard(x *tx, old, next *api.Zone) error {
 	was, head := old.GetGuard(), next.GetGuard()
 	switch {
@@ -107,7 +107,7 @@ func removeCharter(x *tx, zone string) {
 	}
 }
 
-// continuesChain reports whether a guarded zone changes in nothing but the length of its chain.
+// continuesChain reports whether a guarded zone is unchanged, except that its chain may have grown.
 func continuesChain(old, next *api.Zone) bool {
 	return old.GetGuard() != nil && next != nil && (same(old.Guard, next.Guard) || next.Guard.GetLength() > old.Guard.GetLength()) &&
 		frozen(old, next, func(c *api.Zone) { c.Guard = old.Guard }) == nil
