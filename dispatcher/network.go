@@ -168,22 +168,11 @@ const checkTime = 15 * time.Second
 // session with this manager, CodeUnsupported if the node's version has no networks, or an error of
 // the node.
 func (d *Dispatcher) CheckNetwork(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
-	op := "checking the network of node " + nodeID
-	d.mu.Lock()
-	s := d.sessions[nodeID]
-	d.mu.Unlock()
-	if s == nil || s.peer.RenewOnly {
-		return nil, warden.Errorf(warden.CodeUnavailable, op, "it has no session with this manager")
-	}
-	ctx, cancel := context.WithTimeout(s.link.with(ctx), checkTime)
-	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
-	reply, err := s.client.CheckNetwork(ctx, req, recvMax(checkMessageMax))
+	reply, err := askNode(ctx, d, nodeID, func(ctx context.Context, s *session) (*api.CheckNetworkReply, error) {
+		return s.client.CheckNetwork(ctx, req, recvMax(checkMessageMax))
+	})
 	if err != nil {
-		if s.ctx.Err() != nil {
-			return nil, warden.Errorf(warden.CodeUnavailable, op, "the session has ended")
-		}
-		return nil, warden.Wrap(op, api.FromError(err))
+		return nil, warden.Wrap("checking the network of node "+nodeID, err)
 	}
 	return checkFindings(reply), nil
 }

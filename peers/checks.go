@@ -21,17 +21,30 @@ type Checks struct {
 // manager has the node's session, CodeUnsupported if the node or its manager is too old for
 // networks, or an error of the node.
 func (c *Checks) CheckNetwork(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (reply *api.CheckNetworkReply, err error) {
-	err = askHolders(ctx, c.Peers, c.Claim(nodeID), func(holder string) error {
-		reply, err = c.from(ctx, holder, nodeID, req)
+	err = askHolders(ctx, c.Peers, c.Claim(nodeID), func() (err error) {
+		reply, err = c.Own(ctx, nodeID, req)
+		return err
+	}, func(client api.PeerClient) (err error) {
+		reply, err = client.RelayCheck(ctx, &api.RelayCheckRequest{NodeId: nodeID, Request: req})
 		return err
 	})
 	return reply, err
 }
 
-// askHolders calls ask for one manager after the other, until it finds the manager that has the
-// node's session. It returns the result of that call, or CodeUnavailable if no manager has the
-// session.
-func askHolders(ctx context.Context, p *Peers, claimed string, ask func(holder string) error) (err error) {
+// askHolders asks one manager after the other, until it finds the manager that has the node's
+// session. It calls own for this manager, and relay for any other. It returns the result of that
+// call, or CodeUnavailable if no manager has the session.
+func askHolders(ctx context.Context, p *Peers, claimed string, own func() error, relay func(api.PeerClient) error) (err error) {
+	ask := func(holder string) error {
+		if holder == p.self.NodeID {
+			return own()
+		}
+		client, err := p.Client(holder)
+		if err != nil {
+			return err
+		}
+		return api.FromError(relay(client))
+	}
 	// CodeUnsupported may come from the node, or from an old manager that does not even have the
 	// session. So remember the error and try the other managers.
 	var unsupported error
@@ -48,18 +61,6 @@ func askHolders(ctx context.Context, p *Peers, claimed string, ask func(holder s
 		err = unsupported
 	}
 	return err
-}
-
-func (c *Checks) from(ctx context.Context, holder, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error) {
-	if holder == c.Peers.self.NodeID {
-		return c.Own(ctx, nodeID, req)
-	}
-	client, err := c.Peers.Client(holder)
-	if err != nil {
-		return nil, err
-	}
-	reply, err := client.RelayCheck(ctx, &api.RelayCheckRequest{NodeId: nodeID, Request: req})
-	return reply, api.FromError(err)
 }
 
 // holders returns the IDs of the managers that may have a node's session, starting with claimed if

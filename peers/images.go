@@ -20,17 +20,12 @@ type Images struct {
 // reachable manager has the node's session, CodeUnsupported if the node or its manager does not
 // support the call, or an error of the node.
 func (i *Images) NodeImages(ctx context.Context, nodeID string, req *api.ImagesRequest) (reply *api.ImagesReply, err error) {
-	err = askHolders(ctx, i.Peers, i.Claim(nodeID), func(holder string) (err error) {
-		if holder == i.Peers.self.NodeID {
-			reply, err = i.Own(ctx, nodeID, req)
-			return err
-		}
-		client, err := i.Peers.Client(holder)
-		if err != nil {
-			return err
-		}
+	err = askHolders(ctx, i.Peers, i.Claim(nodeID), func() (err error) {
+		reply, err = i.Own(ctx, nodeID, req)
+		return err
+	}, func(client api.PeerClient) (err error) {
 		reply, err = client.RelayImages(ctx, &api.RelayImagesRequest{NodeId: nodeID, Request: req})
-		return api.FromError(err)
+		return err
 	})
 	return reply, err
 }

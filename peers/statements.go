@@ -15,17 +15,12 @@ type Statements struct {
 
 // Attest returns the node's statement. Errors: as for Images.NodeImages.
 func (s *Statements) Attest(ctx context.Context, nodeID string, req *api.AttestRequest) (reply *api.SignedStatement, err error) {
-	err = askHolders(ctx, s.Peers, s.Claim(nodeID), func(holder string) (err error) {
-		if holder == s.Peers.self.NodeID {
-			reply, err = s.Own(ctx, nodeID, req)
-			return err
-		}
-		client, err := s.Peers.Client(holder)
-		if err != nil {
-			return err
-		}
+	err = askHolders(ctx, s.Peers, s.Claim(nodeID), func() (err error) {
+		reply, err = s.Own(ctx, nodeID, req)
+		return err
+	}, func(client api.PeerClient) (err error) {
 		reply, err = client.RelayAttest(ctx, &api.RelayAttestRequest{NodeId: nodeID, Request: req})
-		return api.FromError(err)
+		return err
 	})
 	return reply, err
 }

@@ -20,15 +20,10 @@ type Volumes struct {
 // removed. It returns CodeUnavailable if no reachable manager has the node's session,
 // CodeUnsupported if the node's version has no volumes, or an error of the node.
 func (v *Volumes) DeleteVolume(ctx context.Context, nodeID, name string) error {
-	return askHolders(ctx, v.Peers, v.Claim(nodeID), func(holder string) error {
-		if holder == v.Peers.self.NodeID {
-			return v.Own(ctx, nodeID, name)
-		}
-		client, err := v.Peers.Client(holder)
-		if err != nil {
-			return err
-		}
+	return askHolders(ctx, v.Peers, v.Claim(nodeID), func() error {
+		return v.Own(ctx, nodeID, name)
+	}, func(client api.PeerClient) (err error) {
 		_, err = client.RelayDelete(ctx, &api.RelayDeleteRequest{NodeId: nodeID, Name: name, Index: v.Peers.store.View().Index()})
-		return api.FromError(err)
+		return err
 	})
 }
