@@ -25,7 +25,7 @@ type cachedCharter struct {
 	index uint64 // of the zone's record, which each change of the charter writes
 }
 
-// of returns the charter that the state holds for a zone, which the caller must not change. The
+// of returns a zone's stored charter. The caller must not change the result. The
 // charter of a zone that is not guarded is empty.
 func (cs *charters) of(v *store.View, zone string) (*guard.Charter, error) {
 	v = v.Whole()

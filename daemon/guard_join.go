@@ -18,7 +18,8 @@ type joinGuard struct {
 	keys *guard.Keys
 }
 
-// parseJoinGuard returns nil if s is nil. Errors: CodeInvalid, CodeTooLarge.
+// parseJoinGuard parses the pin and the zone keys of a join. It returns nil if s is nil. Errors:
+// CodeInvalid, CodeTooLarge.
 func parseJoinGuard(s *api.GuardSettings) (*joinGuard, error) {
 	if s == nil {
 		return nil, nil

@@ -120,8 +120,8 @@ func (f *joinGuardFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.keyFile, "guard-key", "", "`FILE` with the zone key for --guard, \"-\" for standard input")
 }
 
-// read returns nil if neither flag is given. An empty value is an error, because a script whose
-// variables are unset would otherwise join unguarded.
+// read returns the pin and the zone keys, or nil if neither flag is given. An empty value is an
+// error, because a script whose variables are unset would otherwise join unguarded.
 func (f joinGuardFlags) read(c *cli, cmd *cobra.Command, tokenFile string) (*api.GuardSettings, error) {
 	switch {
 	case !cmd.Flags().Changed("guard") && !cmd.Flags().Changed("guard-key"):

@@ -274,9 +274,9 @@ func (f *founding) setSigners(ctx context.Context, rules *api.CharterRules) (*si
 	return key, nil
 }
 
-// addressPools takes only private ranges from a manager. Nodes route the pools to tasks, so a
-// manager can divert the calls to any outside host in a pool. Only the signer knows which private
-// ranges have such hosts, and sees the pools before signing.
+// addressPools returns the pools to sign. It takes only private ranges from a manager. Nodes route
+// the pools to tasks, so a manager can divert the calls to any outside host in a pool. Only the
+// signer knows which private ranges have such hosts, and sees the pools before signing.
 func (f *founding) addressPools(ctx context.Context, d *daemon) ([]string, error) {
 	cluster, err := d.clusterBasics(ctx)
 	if err != nil {

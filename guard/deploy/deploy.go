@@ -68,7 +68,7 @@ func New(zone Zone, memory Memory) *Edit {
 	return &Edit{zone: zone, charter: c, draft: c.Draft(), memory: memory, orders: map[string]*guard.Order{}, values: map[object]*Value{}}
 }
 
-// Charter returns the charter without the changes.
+// Charter returns the charter as it was before the Edit.
 func (e *Edit) Charter() *guard.Charter { return e.charter }
 
 // Draft returns the entry to sign.

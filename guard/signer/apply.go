@@ -140,7 +140,8 @@ func newest(c *guard.Charter, service string) *guard.Order {
 	return append(c.Orders(service), &guard.Order{})[0]
 }
 
-// service keeps the replicas of a stored service, unless the entry changes their number.
+// service creates or updates the service of an order, and reports whether that has succeeded. A
+// stored service keeps its replicas, unless the entry changes their number.
 func (a *applier) service(ctx context.Context, o *guard.Order, stored *api.Service) bool {
 	if o.Err != nil {
 		return a.note("", nil, warden.Wrap(orderName(o.Line()), o.Err))

@@ -94,7 +94,7 @@ func ParseProposal(data []byte) (*api.Proposal, error) {
 	return &api.Proposal{Entry: &api.SignedEntry{Body: blocks[entryBlock][0], Signatures: blocks[signatureBlock]}, Specs: blocks[specBlock], Values: blocks[valueBlock]}, nil
 }
 
-// readFile also reads a pipe, through which CI systems pass keys.
+// readFile returns the content of a file or a pipe. CI systems pass keys through pipes.
 func readFile(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {

@@ -59,7 +59,8 @@ func changes(old, next proto.Message) []string {
 	return slices.DeleteFunc(diff(fields(old), fields(next)), func(line string) bool { return line[0] == ' ' })
 }
 
-// removals also shows the older order or version that a removal makes the newest one.
+// removals shows the lines that an entry removes. It also shows the older order or version that a
+// removal makes the newest one.
 func (p *page) removals(r *guard.Review) {
 	for _, line := range r.Entry.Remove.GetOrders() {
 		o, left := r.Before.Order(guard.HashOf(line.Hash)), r.After.Orders(line.Service)

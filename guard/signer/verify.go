@@ -110,7 +110,8 @@ func judge(c *guard.Charter, nonce []byte, reply *api.VerifyZoneReply) *Verdict 
 	return v
 }
 
-// describeTask also reports whether the task has the newest order, and the versions that it names.
+// describeTask names a task's order and versions. current is true if the task has the newest order,
+// and the versions that this order asks for.
 func describeTask(c *guard.Charter, t *api.StatedTask) (text string, current bool) {
 	current = true
 	mark := func(listed, newest bool) string {

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tryLock reports false without an error if another holder has the lock.
+// tryLock locks the file without waiting. It reports false without an error if another holder has
+// the lock.
 func tryLock(file *os.File, exclusive bool) (bool, error) {
 	how := unix.LOCK_SH
 	if exclusive {
@@ -22,5 +23,5 @@ func tryLock(file *os.File, exclusive bool) (bool, error) {
 	return err == nil, err
 }
 
-// release gives the lock up. If that fails, closing the file releases the lock.
+// release unlocks the file. It ignores errors, because closing the file also ends the lock.
 func release(file *os.File) { _ = unix.Flock(int(file.Fd()), unix.LOCK_UN) }

@@ -21,7 +21,7 @@ func tryLock(file *os.File, exclusive bool) (bool, error) {
 	return err == nil, err
 }
 
-// release gives the lock up. If that fails, closing the file releases the lock.
+// release unlocks the file. It ignores errors, because closing the file also ends the lock.
 func release(file *os.File) {
 	_ = windows.UnlockFileEx(windows.Handle(file.Fd()), 0, 1, 0, new(windows.Overlapped))
 }

@@ -22,7 +22,8 @@ type guarded struct {
 	preshared []byte // empty if the node may have no tunnel
 }
 
-// findGuarded returns nil unless the process's folder belongs to a guarded node.
+// findGuarded returns an empty state if the process's folder belongs to a guarded node, and nil
+// otherwise.
 func findGuarded() *guarded {
 	if _, err := os.Lstat(guardedFile); errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -58,7 +58,8 @@ func (c *Charter) service(scope string, sent *api.ServiceEndpoint) *api.ServiceE
 	return e
 }
 
-// task checks the ID and the slot because both are parts of DNS names.
+// task confines a task to the signed pools and host names. It checks the ID and the slot because
+// both are parts of DNS names.
 func (c *Charter) task(scope string, sent *api.TaskEndpoint) *api.TaskEndpoint {
 	if scope == network.PeersScope(c.zone) || !warden.ValidID(sent.GetTaskId()) || !c.hasAddress(sent.GetAddress()) {
 		return nil
