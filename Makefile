@@ -284,9 +284,19 @@ bench: ## every benchmark
 PEERS ?=
 # `make peers` runs the same workloads on Warden and SwarmKit in turn. It prints a table, saves it
 # as bin/peers.md, and draws the chart bin/peers.svg. `make peers PEERS=-quick` is shorter.
-peers:
-	@mkdir -p bin && cd test/bench/peers && $(GO) build -o ../../../bin/peers . && ../../../bin/peers -svg ../../../bin/peers.svg -md ../../../bin/peers.md $(PEERS)
+peers: bin/peers
+	@cd test/bench/peers && ../../../bin/peers -svg ../../../bin/peers.svg -md ../../../bin/peers.md $(PEERS)
 .PHONY: peers
+
+# `make scale` takes a cluster of NODES nodes through the steps of docs/scale.md, and saves the
+# table as bin/scale.md.
+NODES ?= 9000
+scale: bin/peers
+	@cd test/bench/peers && ../../../bin/peers -scale $(NODES) -runs 1 -md ../../../bin/scale.md $(PEERS)
+.PHONY: scale
+
+bin/peers: FORCE
+	@cd test/bench/peers && $(GO) build -o ../../../bin/peers .
 
 peers-check: ## vet and the short tests of test/bench/peers, which is a module of its own
 	cd test/bench/peers && $(GO) vet ./... && $(GO) test -vet=off -short ./...

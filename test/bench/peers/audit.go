@@ -89,16 +89,16 @@ func (s sizes) auditLog(ctx context.Context, by, dir string, add func(int, float
 // benchmark runs the benchmarks that match the pattern n times, with their files below dir, and
 // returns the value of each unit.
 func benchmark(ctx context.Context, dir, pkg, pattern string, n int, env []string, units ...string) (values []float64, err error) {
-	source, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "warden").Output()
+	source, err := sourceDir(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("looking for Warden's source (run this in test/bench/peers): %w", err)
+		return nil, err
 	}
 	if dir, err = os.MkdirTemp(dir, "peers"); err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
 	cmd := exec.CommandContext(ctx, "go", "test", pkg, "-run", "^$", "-bench", pattern, "-benchtime", fmt.Sprint(n, "x"), "-timeout", "0")
-	cmd.Dir, cmd.Env = strings.TrimSpace(string(source)), slices.Concat(os.Environ(), env, []string{"TMPDIR=" + dir, "GOTMPDIR=" + dir})
+	cmd.Dir, cmd.Env = source, slices.Concat(os.Environ(), env, []string{"TMPDIR=" + dir, "GOTMPDIR=" + dir})
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	out, err := cmd.CombinedOutput()

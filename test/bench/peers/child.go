@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,6 +19,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
+
+	"warden"
 )
 
 // childEnv names, in a child process, what it is: "manager", "nodes" or "lab".
@@ -49,6 +52,7 @@ func serveManager() {
 			io.Copy(io.Discard, in)
 			os.Exit(1)
 		}()
+		keepProfiles(cfg.Hostname)
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 		defer stop()
 		err = products[cfg.Product].manage(ctx, cfg, func() { fmt.Println("ready") })
@@ -68,12 +72,13 @@ type managerProcess struct {
 	op  operator
 }
 
-func startChild(kind string, attr *syscall.SysProcAttr) (*exec.Cmd, io.WriteCloser, io.Reader, error) {
+// startChild starts a child of the given kind. An empty program stands for this program.
+func startChild(program, kind string, attr *syscall.SysProcAttr) (*exec.Cmd, io.WriteCloser, io.Reader, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	cmd := exec.Command(self)
+	cmd := exec.Command(cmp.Or(program, self))
 	cmd.Env = append(os.Environ(), childEnv+"="+kind)
 	cmd.Stderr, cmd.SysProcAttr = os.Stderr, attr
 	in, err := cmd.StdinPipe()
@@ -113,7 +118,7 @@ func startManager(ctx context.Context, cfg managerConfig) (*managerProcess, erro
 
 // spawnManager starts the process. said is the one line that it says.
 func spawnManager(cfg managerConfig) (m *managerProcess, said <-chan string, err error) {
-	cmd, in, out, err := startChild("manager", nil)
+	cmd, in, out, err := startChild(products[cfg.Product].program, "manager", nil)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -123,6 +128,7 @@ func spawnManager(cfg managerConfig) (m *managerProcess, said <-chan string, err
 		line <- strings.TrimSpace(text)
 	}()
 	m = &managerProcess{cfg: cfg, cmd: cmd, in: in}
+	cfg.Product = inChild(cfg.Product)
 	if err := json.NewEncoder(in).Encode(cfg); err != nil {
 		m.kill()
 		return nil, nil, err
@@ -202,4 +208,10 @@ func await(ctx context.Context, what string, every time.Duration, ok func(contex
 		case <-tick.C:
 		}
 	}
+}
+
+// pause waits for d, or returns the error of ctx.
+func pause(ctx context.Context, d time.Duration) error {
+	warden.Sleep(ctx, d)
+	return ctx.Err()
 }

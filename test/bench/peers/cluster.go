@@ -65,12 +65,13 @@ func newCluster(ctx context.Context, product, dir string, managers int) (c *clus
 	if c.token, err = c.op().token(ctx, false); err != nil {
 		return c, err
 	}
-	c.nodes, err = startNodes(filepath.Base(c.dir))
+	c.nodes, err = startNodes(products[product].program, filepath.Base(c.dir))
 	return c, err
 }
 
 // close ends all processes and removes what they wrote.
 func (c *cluster) close() {
+	c.saveProfiles("end")
 	if c.nodes != nil {
 		c.nodes.stop()
 	}
@@ -86,12 +87,18 @@ func (c *cluster) close() {
 func (c *cluster) op() operator { return c.managers[0].op }
 
 // join has so many more nodes join, and returns how long it took.
-func (c *cluster) join(ctx context.Context, nodes, clients int) (took time.Duration, err error) {
-	args := JoinArgs{Product: c.product, Address: c.managers[0].cfg.Listen, Token: c.token, Dir: c.nodes.dir, Nodes: nodes, Clients: clients}
+func (c *cluster) join(ctx context.Context, nodes, clients int) (time.Duration, error) {
+	// The simulated nodes of a release all report one name, so -against needs the same here.
+	return c.joinWith(ctx, JoinArgs{Address: c.managers[0].cfg.Listen, Nodes: nodes, Clients: clients, Namesakes: true})
+}
+
+// joinWith is like join. It fills in the product, the token and the folder of args.
+func (c *cluster) joinWith(ctx context.Context, args JoinArgs) (took time.Duration, err error) {
+	args.Product, args.Token, args.Dir = inChild(c.product), c.token, c.nodes.dir
 	call := c.nodes.client.Go("Nodes.Join", args, &took, nil)
 	select {
 	case <-call.Done:
-		c.joined += nodes
+		c.joined += args.Nodes
 		return took, call.Error
 	case <-ctx.Done():
 		return 0, errors.Join(errors.New("nodes joining"), ctx.Err())
@@ -119,20 +126,26 @@ func (c *cluster) awaitTasks(ctx context.Context, want int) error {
 }
 
 // service makes a service and returns how long it took until a manager said that all its tasks were
-// running. It is asked only once they are: to count ten thousand takes it long.
+// running.
 func (c *cluster) service(ctx context.Context, name string, replicas int, secret string) (id string, took time.Duration, err error) {
 	start := time.Now()
 	if id, err = c.op().create(ctx, name, replicas, secret); err != nil {
 		return "", 0, err
 	}
-	if err := c.awaitTasks(ctx, replicas); err != nil {
-		return "", 0, err
-	}
-	err = await(ctx, fmt.Sprintf("a manager says that %d tasks are running", replicas), pollPeriod, func(ctx context.Context) (bool, error) {
-		n, err := c.op().running(ctx, id)
-		return n == replicas, err
-	})
+	err = c.awaitRunning(ctx, id, replicas, pollPeriod)
 	return id, time.Since(start), err
+}
+
+// awaitRunning waits until a manager says that so many tasks of the service run. Counting is work
+// for the manager, so it is asked only once the tasks run on the nodes.
+func (c *cluster) awaitRunning(ctx context.Context, id string, tasks int, every time.Duration) error {
+	if err := c.awaitTasks(ctx, tasks); err != nil {
+		return err
+	}
+	return await(ctx, fmt.Sprintf("a manager says that %d tasks are running", tasks), every, func(ctx context.Context) (bool, error) {
+		n, err := c.op().running(ctx, id)
+		return n == tasks, err
+	})
 }
 
 // pollPeriod is how often something is looked at that is waited for, and so how exact the answer

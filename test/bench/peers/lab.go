@@ -38,8 +38,9 @@ type labConfig struct {
 
 // kit is what labs need.
 type kit struct {
-	dir, dockerd, warden string
-	probe                []byte
+	dir, dockerd string
+	earlier      string // the source of the contestant earlier, or empty
+	probe        []byte
 }
 
 //go:embed probe/main.go
@@ -56,17 +57,19 @@ func (k *kit) build(ctx context.Context, dir string) (err error) {
 	if k.dir, err = os.MkdirTemp(dir, "kit"); err != nil {
 		return err
 	}
-	source, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "warden").Output()
+	source, err := sourceDir(ctx)
 	if err != nil {
-		return fmt.Errorf("looking for Warden's source (run this in test/bench/peers): %w", err)
+		return err
 	}
 	if err := os.WriteFile(filepath.Join(k.dir, "probe.go"), probeSource, 0o600); err != nil {
 		return err
 	}
-	k.warden = filepath.Join(k.dir, "warden")
 	for _, b := range []struct {
 		dir, out, what string
-	}{{strings.TrimSpace(string(source)), k.warden, "./cmd/warden"}, {k.dir, "probe", "probe.go"}} {
+	}{{source, filepath.Join(k.dir, first), "./cmd/warden"}, {k.earlier, filepath.Join(k.dir, earlier), "./cmd/warden"}, {k.dir, "probe", "probe.go"}} {
+		if b.dir == "" {
+			continue
+		}
 		cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags", "-s -w", "-o", b.out, b.what)
 		cmd.Dir, cmd.Env = b.dir, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -87,12 +90,12 @@ func (k *kit) remove() {
 // until all ran. Engine, runner and containers are in a process namespace of their own: whatever
 // happens, they end with its process 1.
 func runLab(ctx context.Context, k *kit, runner, dir string, containers int) (took time.Duration, err error) {
-	cfg := labConfig{Runner: runner, Dockerd: k.dockerd, Warden: k.warden, Probe: k.probe, Containers: containers, Warm: 1}
+	cfg := labConfig{Runner: inChild(runner), Dockerd: k.dockerd, Warden: filepath.Join(k.dir, runner), Probe: k.probe, Containers: containers, Warm: 1}
 	if cfg.Dir, err = os.MkdirTemp(dir, "peers"); err != nil {
 		return 0, err
 	}
 	cfg.Cgroup = filepath.Base(cfg.Dir)
-	cmd, in, out, err := startChild("lab", &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWNET | unix.CLONE_NEWPID})
+	cmd, in, out, err := startChild("", "lab", &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWNET | unix.CLONE_NEWPID})
 	if err != nil {
 		os.RemoveAll(cfg.Dir)
 		return 0, err

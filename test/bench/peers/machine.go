@@ -72,18 +72,32 @@ func busyCPU() (sum time.Duration) {
 	}
 	all, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, path := range all {
-		b, _ := os.ReadFile(path) // one that has ended has none
-		words := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-		if len(words) < 13 || words[1] != "2" { // not a child of kthreadd
-			continue
-		}
-		for _, word := range words[11:13] { // utime, stime
-			if n, err := strconv.Atoi(word); err == nil {
-				sum -= time.Duration(n) * userHZ
-			}
+		if parent, used := readStat(path); parent == "2" { // a child of kthreadd
+			sum -= used
 		}
 	}
 	return sum
+}
+
+// processCPU returns the CPU time that a running process has used.
+func processCPU(pid int) time.Duration {
+	_, used := readStat(fmt.Sprintf("/proc/%d/stat", pid))
+	return used
+}
+
+// readStat returns the parent and the CPU time of a process, or nothing if the process has ended.
+func readStat(path string) (parent string, used time.Duration) {
+	b, _ := os.ReadFile(path)
+	words := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
+	if len(words) < 13 {
+		return "", 0
+	}
+	for _, word := range words[11:13] { // utime, stime
+		if n, err := strconv.Atoi(word); err == nil {
+			used += time.Duration(n) * userHZ
+		}
+	}
+	return words[1], used
 }
 
 const userHZ = time.Second / 100
@@ -98,17 +112,17 @@ func ownCPU() (sum time.Duration) {
 	return sum
 }
 
-// anonymous returns the resident memory of a process that is not of files, in bytes.
-func anonymous(pid int) (float64, error) {
+// statusBytes returns a size from the status of a process, such as "VmRSS:".
+func statusBytes(pid int, name string) (float64, error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, err
 	}
 	for line := range strings.Lines(string(b)) {
-		if words := strings.Fields(line); len(words) > 1 && words[0] == "RssAnon:" {
+		if words := strings.Fields(line); len(words) > 1 && words[0] == name {
 			n, err := strconv.ParseFloat(words[1], 64)
 			return n * 1024, err
 		}
 	}
-	return 0, errors.New("this kernel does not say RssAnon")
+	return 0, errors.New("this kernel does not say " + name)
 }

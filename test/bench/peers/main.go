@@ -75,6 +75,10 @@ func run(ctx context.Context) error {
 	flag.IntVar(&o.again, "again", 0, "how often a measurement is taken again while others take more than 5% of the machine")
 	flag.DurationVar(&o.within, "within", 0, "begin no run that would not end within this time from the start (default: no bound)")
 	flag.DurationVar(&o.timeout, "timeout", 10*time.Minute, "for one measurement")
+	scale := flag.Int("scale", 0, "measure clusters of this many nodes, and of a tenth, instead of the usual rows")
+	alone := flag.Bool("alone", false, "measure only Warden")
+	commit := flag.String("against", "", "compare with Warden at this commit instead of SwarmKit and Docker")
+	flag.Func("profile", "existing `folder` for profiles of managers and nodes; Warden's managers then also print warnings", func(dir string) error { return os.Setenv(profileEnv, dir) })
 	flag.Parse()
 	if o.runs == 0 {
 		o.runs = 5
@@ -94,9 +98,29 @@ func run(ctx context.Context) error {
 		s = quick
 	}
 	var k kit
-	chosen, err := choose(works(s, &k), o.only)
+	all := works(s, &k)
+	switch {
+	case *scale > 0:
+		all = scaleWorks(s, *scale)
+	case *commit == "":
+		all = append(all, auditWorks(s)...)
+	}
+	chosen, err := choose(all, o.only)
 	if err != nil {
 		return err
+	}
+	switch {
+	case *alone:
+		chosen = against(chosen, "")
+	case *commit != "":
+		if k.earlier, err = os.MkdirTemp(o.dir, "peers"); err != nil {
+			return err
+		}
+		defer os.RemoveAll(k.earlier)
+		if err := buildEarlier(ctx, *commit, k.earlier); err != nil {
+			return err
+		}
+		chosen = against(chosen, earlier)
 	}
 	if slices.ContainsFunc(chosen, func(w work) bool { return w.name == dockerWork }) {
 		defer k.remove()
@@ -163,8 +187,10 @@ func (o options) measure(ctx context.Context, chosen []work, r *report) (failed 
 				failed = errors.Join(failed, err)
 				others = max(others, load)
 				whole = append(whole, func() {
-					for row, v := range values {
-						results[row].values[by] = append(results[row].values[by], v)
+					for row := range results {
+						if v, measured := values[row]; measured {
+							results[row].values[by] = append(results[row].values[by], v)
+						}
 					}
 				})
 			}

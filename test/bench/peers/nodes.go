@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/rpc"
@@ -17,7 +18,20 @@ import (
 type member interface {
 	// open starts the agent. It runs until the process ends.
 	open() error
+	// connected reports whether the started agent has a session.
+	connected() bool
+	state() *nodeState
 }
+
+// nodeState is what the nodes of all products have in common.
+type nodeState struct {
+	id    string
+	tasks atomic.Int64 // the tasks that run
+}
+
+func (n *nodeState) state() *nodeState { return n }
+func (n *nodeState) taskStarted()      { n.tasks.Add(1); live.Add(1); starts.Add(1) }
+func (n *nodeState) taskEnded()        { n.tasks.Add(-1); live.Add(-1) }
 
 // Nodes is the service of the process that runs all nodes of a cluster.
 type Nodes struct {
@@ -30,10 +44,29 @@ type JoinArgs struct {
 	Product, Address, Token string
 	Dir                     string // for what the nodes keep on their disks
 	Nodes, Clients          int
+	Addresses               []string // if set, the nodes use these in turn instead of Address
+	Open                    bool     // each node starts its agent as soon as it has joined
+	Namesakes               bool     // all nodes report the same host name
+	Networks                bool     // the nodes can connect tasks to networks
+}
+
+func (a JoinArgs) address(number int) string {
+	if len(a.Addresses) == 0 {
+		return a.Address
+	}
+	return a.Addresses[number%len(a.Addresses)]
+}
+
+func (a JoinArgs) hostname(number int) string {
+	if a.Namesakes {
+		return "w"
+	}
+	return fmt.Sprint("w", number)
 }
 
 // serveNodes is the child's main. It ends with its standard input.
 func serveNodes() {
+	keepProfiles("nodes")
 	s := rpc.NewServer()
 	s.RegisterName("Nodes", &Nodes{})
 	s.ServeConn(struct {
@@ -61,7 +94,10 @@ func (n *Nodes) Join(args JoinArgs, took *time.Duration) error {
 	for client := range args.Clients {
 		wg.Go(func() {
 			for i := range todo {
-				m, err := p.join(args.Address, args.Token, filepath.Join(args.Dir, fmt.Sprint(i)), i, client)
+				m, err := p.join(args, i, client)
+				if err == nil && args.Open {
+					err = m.open()
+				}
 				mu.Lock()
 				if err != nil {
 					failed = err
@@ -94,8 +130,42 @@ func (n *Nodes) Open(int, *int) error {
 	return nil
 }
 
-// live counts the tasks that run on all nodes of this process.
-var live atomic.Int64
+// live counts the tasks that run on all nodes of this process, and starts those that ever ran.
+var live, starts atomic.Int64
+
+// Counts describes all nodes together.
+type Counts struct{ Sessions, Starts int }
+
+// Counts counts the sessions and the starts of tasks. All agents must have been started.
+func (n *Nodes) Counts(_ int, c *Counts) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, m := range n.all {
+		if m.connected() {
+			c.Sessions++
+		}
+	}
+	c.Starts = int(starts.Load())
+	return nil
+}
+
+// Victim is a node that is to be removed.
+type Victim struct {
+	ID    string
+	Tasks int
+}
+
+// Victim picks a node that runs tasks.
+func (n *Nodes) Victim(_ int, v *Victim) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, m := range n.all {
+		if *v = (Victim{m.state().id, int(m.state().tasks.Load())}); v.Tasks > 0 {
+			return nil
+		}
+	}
+	return errors.New("no node runs a task")
+}
 
 // secretSize is that of each secret.
 const secretSize = 100
@@ -111,7 +181,7 @@ func wantSecret(value []byte) error {
 // Memory returns the resident memory of this process that is not of files, after a collection.
 func (n *Nodes) Memory(_ int, bytes *float64) (err error) {
 	debug.FreeOSMemory()
-	*bytes, err = anonymous(os.Getpid())
+	*bytes, err = statusBytes(os.Getpid(), "RssAnon:")
 	return err
 }
 
@@ -129,12 +199,12 @@ type nodesProcess struct {
 }
 
 // startNodes starts the process. name is that of a new folder in memory for what they keep.
-func startNodes(name string) (*nodesProcess, error) {
+func startNodes(program, name string) (*nodesProcess, error) {
 	dir := filepath.Join("/dev/shm", name)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	cmd, in, out, err := startChild("nodes", nil)
+	cmd, in, out, err := startChild(program, "nodes", nil)
 	if err != nil {
 		os.RemoveAll(dir)
 		return nil, err
@@ -150,4 +220,9 @@ func (n *nodesProcess) stop() {
 	n.client.Close()
 	n.cmd.Wait()
 	os.RemoveAll(n.dir)
+}
+
+func (n *nodesProcess) counts() (c Counts, err error) {
+	err = n.client.Call("Nodes.Counts", 0, &c)
+	return c, err
 }

@@ -24,7 +24,9 @@ type product struct {
 	// operator speaks to a manager by its local socket.
 	operator func(cc *grpc.ClientConn) operator
 	// join has one node join.
-	join func(address, token, dir string, number, client int) (member, error)
+	join func(args JoinArgs, number, client int) (member, error)
+	// program runs the managers and nodes. It is empty for this program itself.
+	program string
 }
 
 // products are by their names.
@@ -60,6 +62,8 @@ type operator interface {
 	write(ctx context.Context, name string) (id string, err error)
 	// secrets returns how many secrets there are.
 	secrets(ctx context.Context) (int, error)
+	// evict removes a node that is still running.
+	evict(ctx context.Context, id string) error
 	// autolock turns it on and returns the unlock key.
 	autolock(ctx context.Context) (key []byte, err error)
 }
@@ -67,4 +71,12 @@ type operator interface {
 type clusterState struct {
 	workers, managers int
 	leader            string
+}
+
+// inChild returns the name that a product has in its child processes.
+func inChild(product string) string {
+	if product == earlier {
+		return first
+	}
+	return product
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"html"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -71,6 +72,11 @@ func (r result) verdict() string {
 	a, _, _ := stats(r.values[first])
 	b, _, _ := stats(r.values[r.against])
 	switch ratio := r.better(a, b); {
+	case a == b:
+	case ratio == 0:
+		return "worse"
+	case math.IsInf(ratio, 1):
+		return "better"
 	case ratio >= 1.05:
 		return fmt.Sprintf("%.1f times better", ratio)
 	case ratio <= 1/1.05:
@@ -95,7 +101,7 @@ func (r report) cells(values []float64) (median, spread string) {
 // number writes a value with at least two digits that count.
 func number(v float64) string {
 	switch {
-	case v >= 100:
+	case v >= 100 || v == 0:
 		return commas(int(v + 0.5))
 	case v >= 10:
 		return fmt.Sprintf("%.1f", v)
@@ -120,6 +126,9 @@ func (r report) lines() [][]string {
 	for _, res := range r.results {
 		median, spread := r.cells(res.values[first])
 		other, otherSpread := r.cells(res.values[res.against])
+		if res.against == "" {
+			other = ""
+		}
 		all = append(all, []string{res.what, res.unit, median, spread, titles[res.against], other, otherSpread, res.verdict()})
 	}
 	return all

@@ -151,6 +151,11 @@ func newWardenRunner(ctx context.Context, l *lab) (runner, error) {
 	if _, err := op.local.Init(ctx, &api.InitRequest{Availability: api.Availability_AVAILABILITY_ACTIVE}); err != nil {
 		return nil, l.lastWords("warden", err)
 	}
+	c, err := op.cluster(ctx)
+	if err != nil {
+		return nil, l.lastWords("warden", err)
+	}
+	op.version = c.ApplyVersion
 	// A task with a network of its own reaches only those ports of its node that its zone opens.
 	open := []*api.HostPort{{Protocol: api.Protocol_PROTOCOL_TCP, Port: probePort}}
 	if _, err := op.ctl.UpdateZone(ctx, &api.UpdateZoneRequest{Reference: warden.DefaultZone, HostPortsAdd: open}); err != nil {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	swarmagent "github.com/moby/swarmkit/v2/agent"
 	"github.com/moby/swarmkit/v2/agent/exec"
@@ -29,7 +30,7 @@ func swarmManage(electionTicks uint32) func(context.Context, managerConfig, func
 func swarmRun(ctx context.Context, cfg managerConfig, electionTicks uint32, ready func()) error {
 	n, err := swarmnode.New(&swarmnode.Config{
 		Hostname: cfg.Hostname, StateDir: filepath.Join(cfg.Dir, "state"), ListenControlAPI: cfg.Socket, ListenRemoteAPI: cfg.Listen, AdvertiseRemoteAPI: cfg.Listen,
-		JoinAddr: cfg.Join, JoinToken: cfg.Token, Executor: newSwarmNoop(cfg.Hostname), Availability: swarmapi.NodeAvailabilityDrain, UnlockKey: cfg.UnlockKey,
+		JoinAddr: cfg.Join, JoinToken: cfg.Token, Executor: newSwarmNoop(cfg.Hostname, new(nodeState)), Availability: swarmapi.NodeAvailabilityDrain, UnlockKey: cfg.UnlockKey,
 		ElectionTick: electionTicks,
 	})
 	if err != nil {
@@ -191,8 +192,15 @@ func (o swarmOp) autolock(ctx context.Context) ([]byte, error) {
 	return reply.UnlockKey, nil
 }
 
+func (o swarmOp) evict(ctx context.Context, id string) error {
+	_, err := o.ctl.RemoveNode(ctx, &swarmapi.RemoveNodeRequest{NodeID: id, Force: true})
+	return err
+}
+
 // swarmNode is one simulated node.
 type swarmNode struct {
+	nodeState
+	session       atomic.Bool
 	dir, hostname string
 	broker        *connectionbroker.Broker
 	security      *swarmca.SecurityConfig
@@ -200,20 +208,31 @@ type swarmNode struct {
 
 // swarmJoin does what node.Node does: it fetches the root by the token's digest, and then a
 // certificate.
-func swarmJoin(address, token, dir string, number, _ int) (member, error) {
+func swarmJoin(args JoinArgs, number, _ int) (member, error) {
+	address, token, dir := args.address(number), args.Token, filepath.Join(args.Dir, fmt.Sprint(number))
 	ctx := context.Background()
 	paths := swarmca.NewConfigPaths(dir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	n := &swarmNode{dir: dir, hostname: fmt.Sprint("w", number), broker: connectionbroker.New(remotes.NewRemotes(swarmapi.Peer{Addr: address}))}
+	n := &swarmNode{dir: dir, hostname: args.hostname(number), broker: connectionbroker.New(remotes.NewRemotes(swarmapi.Peer{Addr: address}))}
 	root, err := swarmca.DownloadRootCA(ctx, paths.RootCA, token, n.broker)
 	if err != nil {
 		return nil, err
 	}
 	n.security, _, err = root.CreateSecurityConfig(ctx, swarmca.NewKeyReadWriter(paths.Node, nil, nil), swarmca.CertificateRequestConfig{Token: token, ConnBroker: n.broker})
+	if err == nil {
+		n.id = n.security.ClientTLSCreds.NodeID()
+	}
 	return n, err
 }
+
+func (n *swarmNode) connected() bool { return n.session.Load() }
+
+// These methods implement swarmagent.SessionTracker.
+func (n *swarmNode) SessionEstablished()  { n.session.Store(true) }
+func (n *swarmNode) SessionError(error)   { n.session.Store(false) }
+func (n *swarmNode) SessionClosed() error { n.session.Store(false); return nil }
 
 func (n *swarmNode) open() error {
 	db, err := bbolt.Open(filepath.Join(n.dir, "tasks.db"), 0o600, nil)
@@ -228,7 +247,7 @@ func (n *swarmNode) open() error {
 		}
 	}()
 	a, err := swarmagent.New(&swarmagent.Config{
-		Hostname: n.hostname, ConnBroker: n.broker, Executor: newSwarmNoop(n.hostname), DB: db, Credentials: n.security.ClientTLSCreds, NotifyNodeChange: changes,
+		Hostname: n.hostname, ConnBroker: n.broker, Executor: newSwarmNoop(n.hostname, &n.nodeState), SessionTracker: n, DB: db, Credentials: n.security.ClientTLSCreds, NotifyNodeChange: changes,
 		NodeTLSInfo: &swarmapi.NodeTLSInfo{TrustRoot: n.security.RootCA().Certs, CertIssuerPublicKey: issuer.PublicKey, CertIssuerSubject: issuer.Subject},
 	})
 	if err != nil {
@@ -241,10 +260,11 @@ func (n *swarmNode) open() error {
 type swarmNoop struct {
 	exec.DependencyManager
 	hostname string
+	node     *nodeState
 }
 
-func newSwarmNoop(hostname string) *swarmNoop {
-	return &swarmNoop{DependencyManager: swarmagent.NewDependencyManager(nil), hostname: hostname}
+func newSwarmNoop(hostname string, node *nodeState) *swarmNoop {
+	return &swarmNoop{DependencyManager: swarmagent.NewDependencyManager(nil), hostname: hostname, node: node}
 }
 
 func (e *swarmNoop) Describe(context.Context) (*swarmapi.NodeDescription, error) {
@@ -254,10 +274,11 @@ func (e *swarmNoop) Describe(context.Context) (*swarmapi.NodeDescription, error)
 func (e *swarmNoop) Configure(context.Context, *swarmapi.Node) error         { return nil }
 func (e *swarmNoop) SetNetworkBootstrapKeys([]*swarmapi.EncryptionKey) error { return nil }
 func (e *swarmNoop) Controller(t *swarmapi.Task) (exec.Controller, error) {
-	return &swarmTask{secrets: swarmagent.Restrict(e, t).Secrets(), refs: t.Spec.GetContainer().Secrets, ended: make(chan struct{})}, nil
+	return &swarmTask{node: e.node, secrets: swarmagent.Restrict(e, t).Secrets(), refs: t.Spec.GetContainer().Secrets, ended: make(chan struct{})}, nil
 }
 
 type swarmTask struct {
+	node    *nodeState
 	secrets exec.SecretGetter
 	refs    []*swarmapi.SecretReference
 	once    sync.Once
@@ -270,7 +291,7 @@ func (t *swarmTask) end() error {
 		neverStarted := false
 		t.started.Do(func() { neverStarted = true })
 		if !neverStarted {
-			live.Add(-1)
+			t.node.taskEnded()
 		}
 		close(t.ended)
 	})
@@ -289,7 +310,7 @@ func (t *swarmTask) Start(context.Context) error {
 			return err
 		}
 	}
-	t.started.Do(func() { live.Add(1) })
+	t.started.Do(t.node.taskStarted)
 	return nil
 }
 func (t *swarmTask) Wait(ctx context.Context) error {

@@ -2,38 +2,21 @@ package main
 
 import (
 	"context"
-	"crypto"
 	"crypto/rand"
-	"crypto/tls"
-	"crypto/x509"
-	"errors"
 	"fmt"
-	"log/slog"
-	mathrand "math/rand/v2"
-	"net"
 	"path/filepath"
 	"slices"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"warden"
-	"warden/agent"
 	"warden/api"
 	"warden/autolock"
-	"warden/ca"
 	"warden/daemon"
-	"warden/door"
-	"warden/executor"
 	"warden/internal/collector"
 	"warden/internal/courier"
-	"warden/join"
-	"warden/peers"
 	"warden/servicespec"
-	"warden/tokens"
 )
 
 // wardenManage runs the daemon, as `warden run` does, and has it init or join, as wardenctl does.
@@ -43,7 +26,7 @@ func wardenManage(ctx context.Context, cfg managerConfig, ready func()) error {
 	go func() {
 		ended <- daemon.Run(ctx, daemon.Config{
 			StateDir: filepath.Join(cfg.Dir, "state"), Listen: cfg.Listen, Socket: cfg.Socket, Hostname: cfg.Hostname, Version: "peers",
-			Executor: &wardenNoop{}, Logger: slog.New(slog.DiscardHandler),
+			Executor: &wardenNoop{new(nodeState)}, Logger: childLogger(cfg.Hostname),
 		})
 	}()
 	begun := make(chan error, 1)
@@ -96,12 +79,13 @@ func wardenUnlock(ctx context.Context, cc *grpc.ClientConn, key []byte) error {
 }
 
 type wardenOp struct {
-	local api.LocalClient
-	ctl   api.ControlClient
+	local   api.LocalClient
+	ctl     api.ControlClient
+	version uint32 // the apply version whose defaults services get
 }
 
 func wardenOperator(cc *grpc.ClientConn) operator {
-	return wardenOp{local: api.NewLocalClient(cc), ctl: api.NewControlClient(cc)}
+	return wardenOp{local: api.NewLocalClient(cc), ctl: api.NewControlClient(cc), version: warden.ApplyVersion}
 }
 
 func (o wardenOp) token(ctx context.Context, manager bool) (string, error) {
@@ -125,16 +109,39 @@ func (o wardenOp) create(ctx context.Context, name string, replicas int, secret 
 	if secret != "" {
 		refs = append(refs, &api.SecretReference{SecretId: secret, Target: "secret"})
 	}
+	task := sleeper()
+	task.Secrets = refs
 	// The simulated nodes have no network process, and SwarmKit's services have no networks either.
-	return o.createService(ctx, name, replicas, &api.TaskSpec{Image: "busybox", Command: []string{"/bin/sleep", "1000"}, Env: []string{"A=b"}, Secrets: refs,
-		Network: &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_NONE}})
+	if o.version >= warden.NetworksVersion {
+		task.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_NONE}
+	}
+	return o.createService(ctx, name, replicas, task)
+}
+
+func sleeper() *api.TaskSpec {
+	return &api.TaskSpec{Image: "busybox", Command: []string{"/bin/sleep", "1000"}, Env: []string{"A=b"}}
+}
+
+// createConnected creates a network with one service, which may publish a port on every node.
+func (o wardenOp) createConnected(ctx context.Context, number, replicas int, publish bool) error {
+	name, task := fmt.Sprint("connected-", number), sleeper()
+	if _, err := o.ctl.CreateNetwork(ctx, &api.CreateNetworkRequest{Name: name}); err != nil {
+		return err
+	}
+	task.Network = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_OWN, Networks: []*api.NetworkAttachment{{NetworkName: name}}}
+	var ports []*api.PortConfig
+	if publish {
+		ports = append(ports, &api.PortConfig{Target: 80, Published: uint32(8000 + number)})
+	}
+	_, err := o.createService(ctx, name, replicas, task, ports...)
+	return err
 }
 
 // createService creates a service with the defaults of `wardenctl service create`. It asks no
 // registry for a digest, because the other contestants do not either.
-func (o wardenOp) createService(ctx context.Context, name string, replicas int, task *api.TaskSpec) (string, error) {
-	spec, _, err := servicespec.Complete(ctx, &api.ServiceSpec{Name: name, Replicas: uint64(replicas), Update: &api.UpdatePolicy{}, Task: task},
-		servicespec.Options{ApplyVersion: warden.ApplyVersion})
+func (o wardenOp) createService(ctx context.Context, name string, replicas int, task *api.TaskSpec, ports ...*api.PortConfig) (string, error) {
+	spec, _, err := servicespec.Complete(ctx, &api.ServiceSpec{Name: name, Replicas: uint64(replicas), Update: &api.UpdatePolicy{}, Task: task, Ports: ports},
+		servicespec.Options{ApplyVersion: o.version})
 	if err != nil {
 		return "", err
 	}
@@ -191,117 +198,26 @@ func (o wardenOp) autolock(ctx context.Context) (text []byte, err error) {
 	return text, err
 }
 
-// wardenNode is one simulated node.
-type wardenNode struct {
-	id, zone string
-	cert     *tls.Certificate
-	root     *x509.Certificate
-	managers atomic.Pointer[api.ManagerList]
+func (o wardenOp) evict(ctx context.Context, id string) error {
+	_, err := o.ctl.RemoveNode(ctx, &api.RemoveNodeRequest{Reference: id, Force: true})
+	return err
 }
 
-// wardenJoin joins from a loopback address of the client's own, since a manager bounds what it does
-// for one address.
-func wardenJoin(address, text, _ string, number, client int) (member, error) {
-	token, err := tokens.Parse(text)
+func (o wardenOp) cluster(ctx context.Context) (*api.Cluster, error) {
+	reply, err := o.ctl.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_CLUSTER})
 	if err != nil {
 		return nil, err
 	}
-	key, err := ca.NewKey()
-	if err != nil {
-		return nil, err
-	}
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 80, byte(client/250), byte(client%250+1))}}
-	grant, err := join.Join(context.Background(), address, token, join.Request{Key: key, Hostname: fmt.Sprint("w", number)},
-		func(ctx context.Context, addr string) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", addr) })
-	if err != nil {
-		return nil, err
-	}
-	root, err := x509.ParseCertificate(grant.Chain[len(grant.Chain)-1])
-	if err != nil {
-		return nil, err
-	}
-	n := &wardenNode{id: grant.NodeId, zone: grant.Zone, root: root, cert: &tls.Certificate{Certificate: grant.Chain, PrivateKey: crypto.Signer(key)}}
-	n.managers.Store(grant.Managers)
-	return n, nil
+	return reply.Objects[0].GetCluster(), nil
 }
 
-var errNoRenewal = errors.New("a benchmark renews nothing")
-
-func (n *wardenNode) open() error {
-	a := agent.New(agent.Config{
-		NodeID: n.id, Zone: func() string { return n.zone }, Executor: &wardenNoop{}, Dial: n.dial,
-		Describe: func() *api.NodeDescription {
-			return &api.NodeDescription{Hostname: "w", Os: "linux", Arch: "amd64", NanoCpus: 1000e9, MemoryBytes: 1 << 40, Version: "peers", Executor: "noop", SecretMounts: "detached",
-				ApplyVersion: warden.ApplyVersion}
-		},
-		Renew: func() ([]byte, error) { return nil, errNoRenewal }, Install: func(*api.InstallRequest) error { return errNoRenewal },
-		SetManagers: func(l *api.ManagerList) { n.managers.Store(l) }, Evicted: func(*api.EvictRequest) {}, Logger: slog.New(slog.DiscardHandler),
+// rotateRoot replaces the root, and waits until the old root has left.
+func (o wardenOp) rotateRoot(ctx context.Context) error {
+	if _, err := o.ctl.RotateCA(ctx, &api.RotateCARequest{}); err != nil {
+		return err
+	}
+	return await(ctx, "the old root has left", fleetPeriod, func(ctx context.Context) (bool, error) {
+		c, err := o.cluster(ctx)
+		return !c.GetRootRotation().UnderWay(), err
 	})
-	go a.Run(context.Background())
-	return nil
 }
-
-// dials bounds the handshakes at once: all nodes dial from one address here, and a manager takes
-// 128 of one.
-var dials = make(chan struct{}, 64)
-
-func (n *wardenNode) dial(ctx context.Context, _ string) (net.Conn, string, error) {
-	dials <- struct{}{}
-	defer func() { <-dials }()
-	l := n.managers.Load()
-	info := l.Managers[mathrand.IntN(len(l.Managers))]
-	conn, err := door.Dial(ctx, info.Address, warden.DoorNode, n.cert, peers.Expect(peers.Trust("", n.root, l), info, false))
-	return conn, info.NodeId, err
-}
-
-// wardenNoop is an executor whose tasks "run" from their start until they are stopped.
-type wardenNoop struct{}
-
-func (*wardenNoop) Name() string                                   { return "noop" }
-func (*wardenNoop) SecretMounts() string                           { return "detached" }
-func (*wardenNoop) Ability(string) (a executor.Ability, able bool) { return a, false }
-func (*wardenNoop) Adopt(context.Context) ([]executor.Task, error) { return nil, nil }
-func (*wardenNoop) Start(_ context.Context, s executor.Spec) (executor.Task, error) {
-	for _, f := range s.Secrets {
-		if err := f.Data.Use(func(b []byte) error { return wantSecret(b) }); err != nil {
-			return nil, err
-		}
-	}
-	live.Add(1)
-	return &wardenTask{id: s.TaskID, ended: make(chan struct{})}, nil
-}
-
-type wardenTask struct {
-	id    string
-	once  sync.Once
-	ended chan struct{}
-}
-
-func (t *wardenTask) ID() string { return t.id }
-
-func (t *wardenTask) Netns() string { return "" }
-
-func (t *wardenTask) Health(context.Context, func(executor.Health)) error { return nil }
-func (t *wardenTask) Refresh(context.Context, []executor.SecretFile, []executor.SecretFile) error {
-	return nil
-}
-
-func (t *wardenTask) Wait(ctx context.Context) (executor.Exit, error) {
-	select {
-	case <-t.ended:
-		return executor.Exit{Code: 143, Signal: "SIGTERM"}, nil
-	case <-ctx.Done():
-		return executor.Exit{}, ctx.Err()
-	}
-}
-
-func (t *wardenTask) Stop(context.Context, time.Duration) error {
-	t.once.Do(func() { live.Add(-1); close(t.ended) })
-	return nil
-}
-
-func (t *wardenTask) Logs(context.Context, executor.LogOptions, func(executor.Line) error) error {
-	return nil
-}
-
-func (t *wardenTask) Remove(ctx context.Context) error { return t.Stop(ctx, 0) }

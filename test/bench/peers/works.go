@@ -19,7 +19,7 @@ type work struct {
 type row struct {
 	what, unit string
 	more       bool   // the more the better
-	against    string // the other contestant
+	against    string // the other contestant; empty if Warden is measured alone
 }
 
 // titles are the contestants' names: products, and ways to have containers run on a Docker Engine.
@@ -48,7 +48,7 @@ var (
 	writeClients = [2]int{1, 64}
 )
 
-// works returns all measurements. k is looked at when one begins.
+// works returns the measurements beside SwarmKit and Docker. k is looked at when one begins.
 func works(s sizes, k *kit) (all []work) {
 	var joins []row
 	for i, n := range joinClients {
@@ -93,7 +93,7 @@ func works(s sizes, k *kit) (all []work) {
 		containers.by = append(containers.by, other)
 		containers.rows = append(containers.rows, row{what: fmt.Sprintf("%d containers run on a Docker Engine", s.containers), unit: "s", against: other})
 	}
-	return append(append(all, containers), auditWorks(s)...)
+	return append(all, containers)
 }
 
 // dockerWork is the one that needs a kit.
@@ -107,7 +107,7 @@ func (s sizes) docker(k *kit) func(context.Context, string, string, func(int, fl
 			return err
 		}
 		for i, other := range []string{"swarm", "run1", "run20"} {
-			if by == first || by == other {
+			if inChild(by) == first || by == other {
 				add(i, took.Seconds())
 			}
 		}
@@ -298,10 +298,8 @@ func (s sizes) memory(ctx context.Context, product, dir string, add func(int, fl
 	if err := c.open(ctx); err != nil {
 		return err
 	}
-	select {
-	case <-time.After(s.settle): // what joining and opening needed for a moment goes
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := pause(ctx, s.settle); err != nil { // what joining and opening needed for a moment goes
+		return err
 	}
 	after, err := memory()
 	if err != nil {
@@ -322,7 +320,7 @@ func failover(ctx context.Context, product, dir string, add func(int, float64)) 
 		return err
 	}
 	for i, other := range []string{"swarmkit", "swarmkit2"} {
-		if product == first || product == other {
+		if inChild(product) == first || product == other {
 			add(i, took.Seconds())
 		}
 	}

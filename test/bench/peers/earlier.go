@@ -1,0 +1,67 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc"
+)
+
+// earlier is the contestant of -against: Warden at another commit.
+const earlier = "earlier"
+
+// sourceDir returns the root of Warden's source.
+func sourceDir(ctx context.Context) (string, error) {
+	out, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "warden").Output()
+	if err != nil {
+		return "", fmt.Errorf("looking for Warden's source (run this in test/bench/peers): %w", err)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+// buildEarlier unpacks a commit into dir, and registers that commit's build of this program as the
+// managers and nodes of the contestant earlier.
+func buildEarlier(ctx context.Context, commit, dir string) error {
+	source, err := sourceDir(ctx)
+	if err != nil {
+		return err
+	}
+	archive, p := filepath.Join(dir, "source.tar"), products[first]
+	p.program = filepath.Join(dir, "peers.earlier")
+	for _, argv := range [][]string{
+		{"git", "-C", source, "archive", "-o", archive, "--end-of-options", commit},
+		{"tar", "-C", dir, "-xf", archive},
+		{"go", "-C", filepath.Join(dir, "test/bench/peers"), "build", "-trimpath", "-o", p.program},
+	} {
+		if out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).CombinedOutput(); err != nil {
+			return fmt.Errorf("building commit %s: %w\n%s", commit, err, out)
+		}
+	}
+	p.operator = func(cc *grpc.ClientConn) operator {
+		op := wardenOperator(cc).(wardenOp)
+		op.version = 0 // The simulated nodes of a release report no apply version.
+		return op
+	}
+	products[earlier], titles[earlier] = p, commit
+	return nil
+}
+
+// against returns the works with other as the only contestant beside Warden. If other is "", Warden
+// is measured alone.
+func against(all []work, other string) []work {
+	for i := range all {
+		w := &all[i]
+		if w.by = []string{first}; other != "" {
+			w.by = append(w.by, other)
+		}
+		for j := range w.rows {
+			w.rows[j].against = other
+		}
+		w.rows = slices.Compact(w.rows)
+	}
+	return all
+}
