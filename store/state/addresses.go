@@ -3,9 +3,8 @@ package state
 import (
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"net/netip"
-
-	"github.com/hashicorp/go-memdb"
 
 	"warden"
 	"warden/api"
@@ -260,7 +259,7 @@ func addBlock(x *tx, h *holder, p netip.Prefix) *block {
 
 // gap returns the first address of a free block of size addresses. The search starts at the cursor
 // nextBlock and wraps around.
-func (c cursors) gap(txn *memdb.Txn, within []span, size uint32) (uint32, bool) {
+func (c cursors) gap(txn *db, within []span, size uint32) (uint32, bool) {
 	start := 0
 	for i, s := range within {
 		if s.contains(c.nextBlock) {
@@ -280,7 +279,7 @@ func (c cursors) gap(txn *memdb.Txn, within []span, size uint32) (uint32, bool) 
 	return 0, false
 }
 
-func gapIn(txn *memdb.Txn, s span, size uint32) (uint32, bool) {
+func gapIn(txn *db, s span, size uint32) (uint32, bool) {
 	const end = 1 << 32
 	up := func(n uint64) uint64 { return (n + uint64(size) - 1) &^ (uint64(size) - 1) }
 	at := up(uint64(s.first))
@@ -290,20 +289,19 @@ func gapIn(txn *memdb.Txn, s span, size uint32) (uint32, bool) {
 	if before := blockWith(txn, uint32(at)); before != nil {
 		at = up(uint64(blockSpan(before).last) + 1)
 	}
-	it, err := txn.LowerBound(table(api.Kind_KIND_ADDRESS_BLOCK), byID, blockID(uint32(min(at, end-1))))
-	must(err)
-	for at+uint64(size)-1 <= uint64(s.last) {
-		raw := it.Next()
-		if raw == nil {
-			return uint32(at), true
-		}
-		b := blockSpan(raw.(*api.AddressBlock))
-		if uint64(b.first) > at+uint64(size)-1 {
-			return uint32(at), true
+	for block := range blocksFrom(txn, uint32(min(at, end-1))) {
+		b := blockSpan(block)
+		if last := at + uint64(size) - 1; last > uint64(s.last) || last < uint64(b.first) {
+			break
 		}
 		at = max(at, up(uint64(b.last)+1))
 	}
-	return 0, false
+	return uint32(at), at+uint64(size)-1 <= uint64(s.last)
+}
+
+// blocksFrom yields the blocks that start at the address or later, in order.
+func blocksFrom(txn *db, first uint32) iter.Seq[*api.AddressBlock] {
+	return selected[*api.AddressBlock](txn, onwards(api.Kind_KIND_ADDRESS_BLOCK, byID, blockID(first)))
 }
 
 func blockSpan(b *api.AddressBlock) span {
@@ -320,11 +318,8 @@ func overlappingBlocks(x *tx, s span, most int) (out []*api.AddressBlock) {
 	if b := blockWith(x.txn, s.first); b != nil {
 		out = append(out, b)
 	}
-	it, err := x.txn.LowerBound(table(api.Kind_KIND_ADDRESS_BLOCK), byID, blockID(s.first))
-	must(err)
-	for raw := it.Next(); raw != nil && len(out) < most; raw = it.Next() {
-		b := raw.(*api.AddressBlock)
-		if blockSpan(b).first > s.last {
+	for b := range blocksFrom(x.txn, s.first) {
+		if len(out) >= most || blockSpan(b).first > s.last {
 			break
 		}
 		if len(out) == 0 || out[0].GetId() != b.GetId() {
@@ -363,7 +358,7 @@ func (v *View) PoolsUsedUp() bool {
 		return false
 	}
 	within, bits := pools(v.Cluster())
-	_, ok := v.gap(v.db.Txn(false), within, 1<<(32-bits))
+	_, ok := v.gap(v.db, within, 1<<(32-bits))
 	return !ok
 }
 
@@ -377,11 +372,9 @@ func (v *View) AddressesOf(nodeID string) (n int) {
 }
 
 // blockWith returns the block that contains the address, or nil.
-func blockWith(txn *memdb.Txn, n uint32) *api.AddressBlock {
-	it, err := txn.ReverseLowerBound(table(api.Kind_KIND_ADDRESS_BLOCK), byID, blockID(n))
-	must(err)
-	if raw := it.Next(); raw != nil && blockSpan(raw.(*api.AddressBlock)).contains(n) {
-		return raw.(*api.AddressBlock)
+func blockWith(txn *db, n uint32) *api.AddressBlock {
+	if b, ok := txn.atOrBefore(api.Kind_KIND_ADDRESS_BLOCK, blockID(n)).(*api.AddressBlock); ok && blockSpan(b).contains(n) {
+		return b
 	}
 	return nil
 }

@@ -1,8 +1,6 @@
 package state
 
 import (
-	"github.com/hashicorp/go-memdb"
-
 	"warden"
 	"warden/api"
 )
@@ -10,11 +8,9 @@ import (
 // tx is the transaction that applies one command. Its methods read and write records and cache sums
 // over them. The rules are functions that take a tx.
 type tx struct {
-	s *State
-	// base is the state before the command. Reading it is cheaper than reading txn, because a read
-	// makes txn copy the index nodes that it has modified.
-	base     *memdb.Txn
-	txn      *memdb.Txn
+	s        *State
+	base     *db // the state before the command
+	txn      *db // the state with the changes so far
 	index    uint64
 	now      int64 // time of the command, never before the time of the state
 	cmd      *api.Command
@@ -99,7 +95,7 @@ func (x *tx) copies(serviceID string) map[string]int {
 		return on
 	}
 	on = make(map[string]int)
-	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byService+"_prefix", serviceID) {
+	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byService, serviceID) {
 		if t.Holds() {
 			on[t.GetNodeId()]++
 		}
@@ -108,8 +104,8 @@ func (x *tx) copies(serviceID string) map[string]int {
 	return on
 }
 
-func newTx(s *State, txn *memdb.Txn, index uint64, now int64, cmd *api.Command) *tx {
-	x := &tx{s: s, base: s.db.Txn(false), txn: txn, index: index, now: now, cmd: cmd, written: map[Key]Record{}, added: map[api.Kind]int{},
+func newTx(s *State, txn *db, index uint64, now int64, cmd *api.Command) *tx {
+	x := &tx{s: s, base: s.db, txn: txn, index: index, now: now, cmd: cmd, written: map[Key]Record{}, added: map[api.Kind]int{},
 		uses: map[string]int{}, loads: map[string]load{}, shifts: map[string]load{}, spread: map[string]map[string]int{}, quiet: map[Key]bool{}, holders: map[Key]*holder{}, moments: moments{}, cursors: s.cursors}
 	x.age = s.log.age
 	x.genesis, x.rules = x.cluster() == nil, x.cluster().GetApplyVersion()
@@ -276,18 +272,7 @@ func (x *tx) unknown(kind api.Kind) bool {
 
 // find returns the record, or nil.
 func (x *tx) find(kind api.Kind, id string) Record {
-	if kind <= api.Kind_KIND_UNSPECIFIED || kind > kinds[len(kinds)-1] || id == "" {
-		return nil
-	}
-	if r, ok := x.written[Key{kind, id}]; ok {
-		return r
-	}
-	raw, err := x.base.First(table(kind), byID, id)
-	must(err)
-	if raw == nil {
-		return nil
-	}
-	return raw.(Record)
+	return first[Record](x.txn, kind, byID, id)
 }
 
 // store replaces old with next, sets the metadata of next, and returns its new version. old is nil
@@ -307,7 +292,7 @@ func (x *tx) store(kind api.Kind, old, next Record) uint64 {
 		x.s.specs.share(as[*api.Task](old), next.(*api.Task))
 		x.shift(as[*api.Task](old), next.(*api.Task))
 	}
-	must(x.txn.Insert(table(kind), next))
+	x.txn.put(kind, next)
 	x.written[Key{kind, next.GetId()}] = next
 	return m.Version
 }
@@ -316,7 +301,7 @@ func (x *tx) store(kind api.Kind, old, next Record) uint64 {
 // cluster. The version stays the same so that an operator's concurrent change does not fail with a
 // conflict.
 func (x *tx) amend(kind api.Kind, next Record) {
-	must(x.txn.Insert(table(kind), next))
+	x.txn.put(kind, next)
 	x.written[Key{kind, next.GetId()}] = next
 }
 
@@ -331,7 +316,7 @@ func (x *tx) mark(kind api.Kind, next Record) {
 
 func (x *tx) remove(kind api.Kind, old Record) {
 	delete(x.quiet, Key{kind, old.GetId()})
-	must(x.txn.Delete(table(kind), old))
+	x.txn.delete(kind, old.GetId())
 	if kind == api.Kind_KIND_TASK {
 		x.shift(as[*api.Task](old), nil)
 		if id := old.(*api.Task).GetServiceId(); x.find(api.Kind_KIND_SERVICE, id) == nil {
@@ -343,7 +328,7 @@ func (x *tx) remove(kind api.Kind, old Record) {
 }
 
 func (x *tx) cluster() *api.Cluster {
-	return first[*api.Cluster](x.txn, api.Kind_KIND_CLUSTER, byID+"_prefix", "")
+	return x.txn.cluster()
 }
 
 // version returns the apply version in force. See warden.ApplyVersion.

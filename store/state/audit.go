@@ -287,7 +287,7 @@ func metaOf(r Record) *api.Meta {
 
 // oldCluster returns the cluster record as it was before the command.
 func (x *tx) oldCluster() *api.Cluster {
-	return first[*api.Cluster](x.base, api.Kind_KIND_CLUSTER, byID+"_prefix", "")
+	return x.base.cluster()
 }
 
 // clusterObject returns the cluster as the object of a record, with one field.

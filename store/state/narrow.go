@@ -2,9 +2,8 @@ package state
 
 import (
 	"cmp"
+	"iter"
 	"slices"
-
-	"github.com/hashicorp/go-memdb"
 
 	"warden"
 	"warden/api"
@@ -150,59 +149,39 @@ func (s *sight) pass(db source, record any) any {
 	return nil
 }
 
-// source is what records are read from: a transaction of memdb, or a lens on one.
+// source is what records are read from: a version of the tables, or a lens on one.
 type source interface {
-	First(table, index string, args ...any) (any, error)
-	Get(table, index string, args ...any) (memdb.ResultIterator, error)
-	LowerBound(table, index string, args ...any) (memdb.ResultIterator, error)
+	lookup(i *index, key string) any
+	scan(q query) iter.Seq[any]
 }
 
 // txn returns the records of the view. Code that reads v.db instead sees every zone.
 func (v *View) txn() source {
 	if v.sight == nil {
-		return v.db.Txn(false)
+		return v.db
 	}
-	return lens{v.db.Txn(false), v.sight}
+	return lens{v.db, v.sight}
 }
 
 // lens is a source that skips the records that an operator does not see.
 type lens struct {
-	db    source
+	db    *db
 	sight *sight
 }
 
-func (l lens) First(table, index string, args ...any) (any, error) {
-	it, err := l.Get(table, index, args...)
-	if err != nil {
-		return nil, err
+func (l lens) lookup(i *index, key string) any {
+	if record := l.db.lookup(i, key); record != nil {
+		return l.sight.pass(l.db, record)
 	}
-	return it.Next(), nil
+	return nil
 }
 
-func (l lens) Get(table, index string, args ...any) (memdb.ResultIterator, error) {
-	it, err := l.db.Get(table, index, args...)
-	return seen{it, l}, err
-}
-
-func (l lens) LowerBound(table, index string, args ...any) (memdb.ResultIterator, error) {
-	it, err := l.db.LowerBound(table, index, args...)
-	return seen{it, l}, err
-}
-
-// seen iterates over the records that pass a lens.
-type seen struct {
-	memdb.ResultIterator
-	lens lens
-}
-
-func (it seen) Next() any {
-	for {
-		record := it.ResultIterator.Next()
-		if record == nil {
-			return nil
-		}
-		if record = it.lens.sight.pass(it.lens.db, record); record != nil {
-			return record
+func (l lens) scan(q query) iter.Seq[any] {
+	return func(yield func(any) bool) {
+		for record := range l.db.scan(q) {
+			if record = l.sight.pass(l.db, record); record != nil && !yield(record) {
+				return
+			}
 		}
 	}
 }

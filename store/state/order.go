@@ -5,8 +5,6 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/hashicorp/go-memdb"
-
 	"warden/api"
 )
 
@@ -17,69 +15,35 @@ import (
 // nodes (by host name), zones, services, secrets, configs, networks and volumes. It starts behind
 // the record after, or at the first record if after is nil.
 func (v *View) ByName(kind api.Kind, after Record) iter.Seq[Record] {
-	return func(yield func(Record) bool) {
-		var from position
-		if after != nil {
-			from = behind(v.db.DBSchema().Tables[table(kind)], byName, after)
-		}
-		it, err := v.txn().LowerBound(table(kind), byName, from)
-		if err != nil { // the kind has no names
-			return
-		}
-		for raw := it.Next(); raw != nil; raw = it.Next() {
-			if !yield(raw.(Record)) {
-				return
-			}
-		}
+	q := onwards(kind, byName, "")
+	switch {
+	case after == nil || q.index == nil:
+	case q.index.unique:
+		q.from = entryAt(q.index.key(after)+"\x00", nil)
+	default:
+		q.from = entryAt(q.index.key(after), &row{id: after.GetId() + "\x00"})
 	}
-}
-
-// position is a raw key of an index. The indexers pass an argument of this type through unchanged.
-type position []byte
-
-// behind returns the position that immediately follows the record in the index.
-func behind(t *memdb.TableSchema, index string, r Record) position {
-	s := t.Indexes[index]
-	// the indexers of this package never fail
-	_, at, _ := s.Indexer.(memdb.SingleIndexer).FromObject(r)
-	if !s.Unique {
-		at = append(at, key(r.GetId())...)
-	}
-	return append(at, 0)
+	return selected[Record](v.txn(), q)
 }
 
 // BySlot yields the tasks of a service ordered by slot and then by ID, starting at the given slot.
 // It also works after the service was removed.
 func (v *View) BySlot(serviceID string, slot uint64) iter.Seq[*api.Task] {
-	// A prefix scan ends with the service's last task, so it need not compare the service ID of
-	// each task. With 100,000 tasks that comparison takes most of the time.
-	if slot == 0 {
-		return each[*api.Task](v.txn(), api.Kind_KIND_TASK, byService, serviceID)
-	}
-	return func(yield func(*api.Task) bool) {
-		// A lens would search the tasks of all following services for one that is visible.
-		db := v.db.Txn(false)
-		it, err := db.LowerBound(table(api.Kind_KIND_TASK), byService, position(slotKey(serviceID, slot)))
-		if err != nil {
-			return
-		}
-		for raw := it.Next(); raw != nil && raw.(*api.Task).GetServiceId() == serviceID; raw = it.Next() {
-			if t, ok := v.sight.pass(db, raw).(*api.Task); ok && !yield(t) {
-				return
-			}
-		}
-	}
+	q := matching(api.Kind_KIND_TASK, byService, serviceID)
+	q.from = entryAt(slotKey(serviceID, slot), nil)
+	return selected[*api.Task](v.txn(), q)
 }
 
-// slotKey returns the index key for a slot of a service. The key starts with key(serviceID), so a
-// lookup by the service ID alone finds all tasks of the service.
+// slotKey returns the index key for a slot of a service. The keys of a service sort by slot.
 func slotKey(serviceID string, slot uint64) string {
-	return string(binary.BigEndian.AppendUint64(key(serviceID), slot))
+	var number [8]byte
+	binary.BigEndian.PutUint64(number[:], slot)
+	return serviceID + "\x00" + string(number[:])
 }
 
 // EachTask yields the tasks whose IDs start with prefix, ordered by ID.
 func (v *View) EachTask(prefix string) iter.Seq[*api.Task] {
-	return each[*api.Task](v.txn(), api.Kind_KIND_TASK, byID+"_prefix", prefix)
+	return withPrefix[*api.Task](v.txn(), api.Kind_KIND_TASK, prefix)
 }
 
 // ServicesBySecret yields the services that use any version of the secret, ordered by ID.
@@ -95,16 +59,21 @@ func (v *View) TasksBySecret(id string) iter.Seq[*api.Task] {
 
 // each yields the records that match arg in the index, in index order.
 func each[T Record](txn source, kind api.Kind, index, arg string) iter.Seq[T] {
+	return selected[T](txn, matching(kind, index, arg))
+}
+
+// every yields all records of a kind, ordered by ID.
+func every[T Record](txn source, kind api.Kind) iter.Seq[T] { return withPrefix[T](txn, kind, "") }
+
+// withPrefix yields the records whose IDs start with prefix, ordered by ID.
+func withPrefix[T Record](txn source, kind api.Kind, prefix string) iter.Seq[T] {
+	return selected[T](txn, prefixed(kind, byID, prefix))
+}
+
+// selected yields the records of a query, in index order.
+func selected[T any](txn source, q query) iter.Seq[T] {
 	return func(yield func(T) bool) {
-		it, err := txn.Get(table(kind), index, arg)
-		if err != nil { // only for an index that is not in the schema
-			return
-		}
-		for raw := it.Next(); raw != nil; raw = it.Next() {
-			if !yield(raw.(T)) {
-				return
-			}
-		}
+		txn.scan(q)(func(record any) bool { return yield(record.(T)) })
 	}
 }
 

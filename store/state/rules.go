@@ -267,7 +267,7 @@ func zoneUsers(x *tx, name string, operators bool) (users []string) {
 		}
 	}
 	if x.version() >= warden.NetworksVersion {
-		for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byID+"_prefix", "") {
+		for s := range every[*api.Service](x.txn, api.Kind_KIND_SERVICE) {
 			if slices.ContainsFunc(s.GetPorts(), func(p *api.PortConfig) bool { return slices.Contains(p.GetZones(), name) }) {
 				users = append(users, "the ports of service "+s.GetSpec().GetName())
 			}
@@ -305,7 +305,7 @@ func ruleToken(x *tx, old, next *api.Token) error {
 		}
 	}
 	outstanding := 0
-	for _, t := range list[*api.Token](x.txn, api.Kind_KIND_TOKEN, byID+"_prefix", "") {
+	for t := range every[*api.Token](x.txn, api.Kind_KIND_TOKEN) {
 		if isOutstanding(t, x.now) {
 			outstanding++
 		}

@@ -3,8 +3,6 @@ package state
 import (
 	"strings"
 
-	"github.com/hashicorp/go-memdb"
-
 	"warden"
 	"warden/api"
 	"warden/policy"
@@ -19,7 +17,7 @@ import (
 // must not have expired at the time of the state. A subject must still be bound. Errors:
 // CodeDenied.
 func (v *View) Acting(a *api.Actor) (*api.Operator, error) {
-	o := first[*api.Operator](v.db.Txn(false), api.Kind_KIND_OPERATOR, byID, a.GetId())
+	o := first[*api.Operator](v.db, api.Kind_KIND_OPERATOR, byID, a.GetId())
 	return o, checkActing(a, o, v.time)
 }
 
@@ -78,11 +76,11 @@ func (v *View) AuthorisePull(a *api.Actor, image, zone string) error {
 type guard struct {
 	operator *api.Operator // as it was before the command
 	gone     error         // why the operator cannot act at all
-	txn      *memdb.Txn
+	txn      *db
 	find     func(kind api.Kind, id string) Record
 }
 
-func newGuard(a *api.Actor, now int64, txn *memdb.Txn, find func(api.Kind, string) Record) *guard {
+func newGuard(a *api.Actor, now int64, txn *db, find func(api.Kind, string) Record) *guard {
 	o := as[*api.Operator](find(api.Kind_KIND_OPERATOR, a.GetId()))
 	return &guard{operator: o, gone: checkActing(a, o, now), txn: txn, find: find}
 }
@@ -98,11 +96,8 @@ func (v *View) guard(a *api.Actor) *guard {
 	if a.GetKind() != policy.KindOperator {
 		return nil
 	}
-	txn := v.db.Txn(false)
+	txn := v.db
 	return newGuard(a, v.time, txn, func(kind api.Kind, id string) Record {
-		if kind <= api.Kind_KIND_UNSPECIFIED || kind > kinds[len(kinds)-1] || id == "" {
-			return nil
-		}
 		return first[Record](txn, kind, byID, id)
 	})
 }

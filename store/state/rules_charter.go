@@ -3,6 +3,7 @@ package state
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -29,7 +30,7 @@ func (v *View) CharterSpec(zone string, hash []byte) []byte {
 
 // CharterSpecs returns the records of a zone's specs.
 func (v *View) CharterSpecs(zone string) []*api.CharterItem {
-	return list[*api.CharterItem](v.txn(), api.Kind_KIND_CHARTER_ITEM, byID+"_prefix", CharterSpecID(zone, nil))
+	return slices.Collect(withPrefix[*api.CharterItem](v.txn(), api.Kind_KIND_CHARTER_ITEM, CharterSpecID(zone, nil)))
 }
 
 // CharterEntry returns an entry of a zone's chain, or nil.
@@ -102,7 +103,7 @@ func ruleGuard(x *tx, old, next *api.Zone) error {
 }
 
 func removeCharter(x *tx, zone string) {
-	for _, item := range list[*api.CharterItem](x.txn, api.Kind_KIND_CHARTER_ITEM, byID+"_prefix", zone+"/") {
+	for item := range withPrefix[*api.CharterItem](x.txn, api.Kind_KIND_CHARTER_ITEM, zone+"/") {
 		x.remove(api.Kind_KIND_CHARTER_ITEM, item)
 	}
 }

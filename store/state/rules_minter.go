@@ -47,7 +47,7 @@ func checkApprover(x *tx, old, next *api.Node) error {
 func revokeMinted(x *tx, operatorID string) {
 	o := as[*api.Operator](x.find(api.Kind_KIND_OPERATOR, operatorID))
 	minter := &guard{operator: o}
-	for _, old := range list[*api.Token](x.txn, api.Kind_KIND_TOKEN, byID+"_prefix", "") {
+	for old := range every[*api.Token](x.txn, api.Kind_KIND_TOKEN) {
 		if old.GetMinterId() != operatorID || !mayAdmit(old, x.now) {
 			continue
 		}

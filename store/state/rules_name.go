@@ -62,8 +62,8 @@ func nameOf(record any) string {
 	return record.(interface{ GetName() string }).GetName()
 }
 
-// lowerName is the indexer of byLowerName.
-var lowerName = one(func(record any) string { return strings.ToLower(nameOf(record)) })
+// lowerName returns the key of a record in the index byLowerName.
+func lowerName(record any) string { return strings.ToLower(nameOf(record)) }
 
 // sameName reports whether DNS takes a and b for one name.
 func (x *tx) sameName(a, b string) bool {

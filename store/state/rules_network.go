@@ -120,7 +120,7 @@ func ruleDeleteNetwork(x *tx, old *api.Network) error {
 	var tasks []*api.Task
 	var last *api.TaskSpec // consecutive tasks usually share one spec
 	in := false
-	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byID+"_prefix", "") {
+	for t := range every[*api.Task](x.txn, api.Kind_KIND_TASK) {
 		if t.GetSpec() != last {
 			last, in = t.GetSpec(), slices.Contains(t.GetSpec().NetworkIDs(), old.GetId())
 		}

@@ -211,8 +211,7 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 	}
 	next.KeyHashes = nil
 	for _, text := range hashes {
-		h, err := hex.DecodeString(text)
-		must(err)
+		h, _ := hex.DecodeString(text) // hashStrings has written the text.
 		next.KeyHashes = append(next.KeyHashes, h)
 	}
 	if next.Issued = nil; x.version() >= warden.ServingVersion {
@@ -274,7 +273,7 @@ func describeNode(x *tx, d *api.DescribeNode) {
 		if x.version() >= warden.NetworksVersion {
 			cutReport(next.Description.GetNetwork())
 		}
-		if name := d.GetDescription().GetHostname(); name != "" && name != old.GetHostname() && x.version() >= warden.HostnamesVersion && !hostnameTaken(x, d.GetNodeId(), name) {
+		if name := d.GetDescription().GetHostname(); name != "" && name != old.GetHostname() && x.version() >= warden.HostnamesVersion && !hostnameTaken(x.txn, d.GetNodeId(), name) {
 			next.Hostname = name
 		}
 	}
@@ -298,12 +297,19 @@ func cutGeneric(x *tx, next *api.Node) {
 
 // hostnameTaken reports whether a node other than id has the host name, ignoring case. A node must
 // not take over the name of another node, because it would then get the tasks that are constrained
-// to that name. hostnameTaken scans all nodes.
-func hostnameTaken(x *tx, id, name string) bool {
-	for n := range each[*api.Node](x.txn, api.Kind_KIND_NODE, byID+"_prefix", "") {
-		if n.GetId() != id && strings.EqualFold(n.GetHostname(), name) {
+// to that name.
+func hostnameTaken(txn source, id, name string) bool {
+	for n := range each[*api.Node](txn, api.Kind_KIND_NODE, byFolded, folded(name)) {
+		if n.GetId() != id {
 			return true
 		}
 	}
 	return false
+}
+
+// Described reports whether storing the description d and the IP address would leave the node's
+// record as it is. Unlike api.Node.Shows, it knows that a node cannot take the name of another.
+func (v *View) Described(n *api.Node, d *api.NodeDescription, ip string) bool {
+	return n.Shows(d, ip) || n.GetIp() == ip && proto.Equal(n.GetDescription(), d) &&
+		(v.ApplyVersion() < warden.HostnamesVersion || hostnameTaken(v.db, n.GetId(), d.GetHostname()))
 }

@@ -83,7 +83,7 @@ func checkGrants(x *tx, grants []*api.Grant) error {
 // operator with the same ID.
 func ruleDeleteOperator(x *tx, old *api.Operator) error {
 	revokeAfterwards(x, old.GetId())
-	for _, t := range list[*api.Token](x.txn, api.Kind_KIND_TOKEN, byID+"_prefix", "") {
+	for t := range every[*api.Token](x.txn, api.Kind_KIND_TOKEN) {
 		if t.GetOperatorId() == old.GetId() {
 			x.remove(api.Kind_KIND_TOKEN, t)
 		}

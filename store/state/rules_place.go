@@ -15,7 +15,7 @@ import (
 // pools were used up.
 func connectWaiting(x *tx) error {
 	x.usedUp = false
-	for _, n := range list[*api.Node](x.txn, api.Kind_KIND_NODE, byID+"_prefix", "") {
+	for n := range every[*api.Node](x.txn, api.Kind_KIND_NODE) {
 		if n.GetNetwork() == nil && len(n.GetDescription().GetNetwork().GetKeys()) > 0 {
 			next := api.Shallow(n)
 			if connectNode(x, next); next.GetNetwork() != nil {
@@ -107,7 +107,7 @@ func nodeNumber(x *tx) uint32 {
 		return x.nextNode
 	}
 	used := map[uint32]bool{}
-	for n := range each[*api.Node](x.txn, api.Kind_KIND_NODE, byID+"_prefix", "") {
+	for n := range every[*api.Node](x.txn, api.Kind_KIND_NODE) {
 		used[n.GetNetwork().GetNumber()] = true
 	}
 	n := uint32(1)

@@ -114,7 +114,7 @@ func nodeAddresses(x *tx) func(yield func(*api.Node, netip.Addr) bool) {
 			}
 			return true
 		}
-		for n := range each[*api.Node](x.txn, api.Kind_KIND_NODE, byID+"_prefix", "") {
+		for n := range every[*api.Node](x.txn, api.Kind_KIND_NODE) {
 			if !known(n) {
 				return
 			}
@@ -133,7 +133,7 @@ func nodeAddresses(x *tx) func(yield func(*api.Node, netip.Addr) bool) {
 // fields of all records, because older managers stored these fields unchecked and they never had an
 // effect.
 func beginNetworks(x *tx) error {
-	for _, s := range list[*api.Service](x.txn, api.Kind_KIND_SERVICE, byID+"_prefix", "") {
+	for s := range every[*api.Service](x.txn, api.Kind_KIND_SERVICE) {
 		if spec := s.GetSpec(); spec.GetTask().GetNetwork() != nil || len(spec.GetPorts()) > 0 || spec.GetEndpointMode() != 0 || len(s.GetPorts()) > 0 || len(s.GetVirtualIps()) > 0 {
 			next := api.Clone(s)
 			next.Ports, next.VirtualIps, next.Spec.Ports, next.Spec.EndpointMode = nil, nil, nil, 0
@@ -143,7 +143,7 @@ func beginNetworks(x *tx) error {
 			x.store(api.Kind_KIND_SERVICE, s, next)
 		}
 	}
-	for _, t := range list[*api.Task](x.txn, api.Kind_KIND_TASK, byID+"_prefix", "") {
+	for t := range every[*api.Task](x.txn, api.Kind_KIND_TASK) {
 		if t.GetSpec().GetNetwork() != nil || t.GetAddress() != "" {
 			next := api.Clone(t)
 			next.Address = ""
@@ -153,14 +153,14 @@ func beginNetworks(x *tx) error {
 			x.store(api.Kind_KIND_TASK, t, next)
 		}
 	}
-	for _, z := range list[*api.Zone](x.txn, api.Kind_KIND_ZONE, byID+"_prefix", "") {
+	for z := range every[*api.Zone](x.txn, api.Kind_KIND_ZONE) {
 		if z.GetHostNetworkForbidden() || len(z.GetHostPorts()) > 0 {
 			next := api.Clone(z)
 			next.HostNetworkForbidden, next.HostPorts = false, nil
 			x.store(api.Kind_KIND_ZONE, z, next)
 		}
 	}
-	for _, n := range list[*api.Node](x.txn, api.Kind_KIND_NODE, byID+"_prefix", "") {
+	for n := range every[*api.Node](x.txn, api.Kind_KIND_NODE) {
 		if n.GetNetwork() != nil {
 			next := api.Shallow(n)
 			next.Network = nil

@@ -54,13 +54,13 @@ func (s *State) Reopen(auditFirst uint64) {
 	if auditFirst > s.log.age.GetPruned()+1 {
 		s.log.age = prunedTo(s.log.age, auditFirst)
 	}
-	txn := s.db.Txn(true)
+	txn := s.db.edit()
 	for _, t := range s.View().PresentTasks() {
 		if t.Holds() && slices.ContainsFunc(t.GetSpec().Files(), (*api.SecretReference).InPlace) {
 			t = api.Shallow(t)
 			t.Refreshes = max(t.Refreshes+1, uint32(s.time/1e9))
-			must(txn.Insert(table(api.Kind_KIND_TASK), t))
+			txn.put(api.Kind_KIND_TASK, t)
 		}
 	}
-	txn.Commit()
+	s.db = txn.commit()
 }

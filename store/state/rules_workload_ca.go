@@ -47,12 +47,12 @@ func ruleTrustDomain(x *tx, old, next *api.Cluster) error {
 		return nil
 	}
 	var users []string
-	for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byID+"_prefix", "") {
+	for s := range every[*api.Service](x.txn, api.Kind_KIND_SERVICE) {
 		if s.GetSpec().GetTask().GetIdentity() != nil {
 			users = append(users, s.GetSpec().GetName())
 		}
 	}
-	for t := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byID+"_prefix", "") {
+	for t := range every[*api.Task](x.txn, api.Kind_KIND_TASK) {
 		if t.GetSpec().GetIdentity() != nil && !t.GetStatus().GetState().Ended() {
 			users = append(users, t.GetServiceName())
 		}

@@ -73,7 +73,7 @@ func (g *guard) write(old, next Record) error {
 
 // version returns the cluster's apply version.
 func (g *guard) version() uint32 {
-	return first[*api.Cluster](g.txn, api.Kind_KIND_CLUSTER, byID+"_prefix", "").GetApplyVersion()
+	return g.txn.cluster().GetApplyVersion()
 }
 
 // both checks old and next, unless they are nil, and then the change between them if change is not
@@ -196,7 +196,7 @@ func (g *guard) subnet(old, next *api.Network) error {
 		return nil
 	}
 	s := spanOf(p)
-	within, _ := pools(first[*api.Cluster](g.txn, api.Kind_KIND_CLUSTER, byID+"_prefix", ""))
+	within, _ := pools(g.txn.cluster())
 	if slices.ContainsFunc(within, func(pool span) bool { return pool.first <= s.first && s.last <= pool.last }) {
 		return nil
 	}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"iter"
 
-	"github.com/hashicorp/go-memdb"
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
 
@@ -39,7 +38,7 @@ func WriteSnapshot(w io.Writer, objects ...*api.Object) error {
 		_, r := Unwrap(o)
 		s.time = max(s.time, r.GetMeta().GetUpdatedNs())
 	}
-	to.txn.Commit()
+	s.db = to.txn.commit()
 	return s.View().Write(w)
 }
 
@@ -86,7 +85,7 @@ func (v *View) Write(w io.Writer) error {
 // everyRecord yields the records, ordered by kind and ID.
 func (v *View) everyRecord(yield func(Record) bool) {
 	for _, k := range kinds {
-		for r := range each[Record](v.txn(), k, byID+"_prefix", "") {
+		for r := range every[Record](v.txn(), k) {
 			if !yield(r) {
 				return
 			}
@@ -96,13 +95,7 @@ func (v *View) everyRecord(yield func(Record) bool) {
 
 // everyResult yields the stored results from oldest to newest.
 func (v *View) everyResult(yield func(*api.StoredResult) bool) {
-	it, err := v.txn().Get(requests, bySeq+"_prefix", "")
-	must(err)
-	for raw := it.Next(); raw != nil; raw = it.Next() {
-		if !yield(raw.(*api.StoredResult)) {
-			return
-		}
-	}
+	selected[*api.StoredResult](v.txn(), onwards(requests, bySeq, ""))(yield)
 }
 
 // Read reads a snapshot that View.Write wrote, and consumes r to its end. It returns CodeCorrupt
@@ -136,7 +129,6 @@ func Read(r io.Reader) (*State, error) {
 		return nil, warden.Wrap(op, err)
 	}
 	to := newRestorer(s)
-	defer to.txn.Abort() // a no-op after Commit
 	requestIDs, indexes := map[string]bool{}, map[uint64]bool{}
 	for batch := range decoded(next, h.GetObjects()) {
 		for _, o := range batch.objects {
@@ -145,7 +137,7 @@ func Read(r io.Reader) (*State, error) {
 			}
 		}
 		if batch.err != nil {
-			return corrupt("reading object %d of %d: %w", len(to.seen)+1, h.GetObjects(), batch.err)
+			return corrupt("reading object %d of %d: %w", to.records+1, h.GetObjects(), batch.err)
 		}
 	}
 	for i := range h.GetResults() {
@@ -163,12 +155,12 @@ func Read(r io.Reader) (*State, error) {
 			return corrupt("there are two results for index %d", sr.GetResult().GetIndex())
 		}
 		requestIDs[sr.GetRequestId()], indexes[sr.GetResult().GetIndex()] = true, true
-		must(to.txn.Insert(requests, sr))
+		to.txn.put(requests, sr)
 	}
 	if _, err := buf.ReadByte(); !errors.Is(err, io.EOF) {
 		return corrupt("there is data after the last result")
 	}
-	to.txn.Commit()
+	s.db = to.txn.commit()
 	return s, nil
 }
 
@@ -217,17 +209,16 @@ func decoded(next func(proto.Message) error, n uint64) iter.Seq[objects] {
 	}
 }
 
-// restorer inserts records into an empty state without applying any rules. It tracks the IDs in a
-// map, because a lookup in the database between two writes costs more than a write.
+// restorer inserts records into an empty state without applying any rules.
 type restorer struct {
 	s       *State
-	txn     *memdb.Txn
-	seen    map[Key]struct{}
+	txn     *db
+	records int
 	moments moments
 }
 
 func newRestorer(s *State) *restorer {
-	return &restorer{s: s, txn: s.db.Txn(true), seen: map[Key]struct{}{}, moments: moments{}}
+	return &restorer{s: s, txn: s.db.edit(), moments: moments{}}
 }
 
 // object inserts one record. It returns CodeCorrupt if the record has no ID or was already
@@ -238,11 +229,10 @@ func (r *restorer) object(o *api.Object) error {
 	if rec == nil || rec.GetId() == "" {
 		return warden.Errorf(warden.CodeCorrupt, op, "a %s has no ID", Noun(kind))
 	}
-	key := Key{kind, rec.GetId()}
-	if _, twice := r.seen[key]; twice {
+	if first[Record](r.txn, kind, byID, rec.GetId()) != nil {
 		return warden.Errorf(warden.CodeCorrupt, op, "there are two records for %s %s", Noun(kind), warden.Clip(rec.GetId()))
 	}
-	r.seen[key] = struct{}{}
+	r.records++
 	if rec.GetMeta() == nil {
 		setMeta(rec, &api.Meta{Version: 1, Index: 1})
 	}
@@ -251,6 +241,6 @@ func (r *restorer) object(o *api.Object) error {
 		r.moments.share(t)
 	}
 	r.s.counts[kind]++
-	must(r.txn.Insert(table(kind), rec))
+	r.txn.put(kind, rec)
 	return nil
 }

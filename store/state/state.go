@@ -3,7 +3,6 @@ package state
 import (
 	"maps"
 
-	"github.com/hashicorp/go-memdb"
 	"google.golang.org/protobuf/proto"
 
 	"warden"
@@ -13,7 +12,7 @@ import (
 // State is the replicated state of a cluster. It takes encoded commands and returns their results,
 // and it does no I/O. It is not safe for concurrent use.
 type State struct {
-	db     *memdb.MemDB
+	db     *db
 	index  uint64 // raft index of the last command applied
 	time   int64  // time of the last command in Unix nanoseconds; only resetTime lowers it
 	stored int    // number of rows in the table requests
@@ -42,15 +41,14 @@ type cursors struct {
 // up most of the state.
 const versionsKept = 16
 
-// New returns an empty state. Its database is a snapshot of an empty memdb, because snapshots skip
-// the bookkeeping for memdb's watches, which this package does not use.
+// New returns an empty state.
 func New() *State {
-	return &State{db: newDB().Snapshot(), counts: map[api.Kind]int{}}
+	return &State{db: newDB(), counts: map[api.Kind]int{}}
 }
 
 // View returns an immutable copy of the current state.
 func (s *State) View() *View {
-	return &View{db: s.db.Snapshot(), index: s.index, time: s.time, cursors: s.cursors, log: new(s.log)}
+	return &View{db: s.db, index: s.index, time: s.time, cursors: s.cursors, log: new(s.log)}
 }
 
 // Apply applies one committed command, either completely or not at all. It always returns a result,
@@ -83,16 +81,14 @@ func (s *State) ApplyWithCause(index uint64, data []byte) (_ *api.Result, _ []Ke
 	}
 	s.time = max(s.time, cmd.GetTimeNs())
 
-	txn := s.db.Txn(true)
-	if raw, _ := txn.First(requests, byID, cmd.GetRequestId()); raw != nil {
-		txn.Abort()
-		return raw.(*api.StoredResult).GetResult(), nil, nil
+	if stored := first[*api.StoredResult](s.db, requests, byRequest, cmd.GetRequestId()); stored != nil {
+		return stored.GetResult(), nil, nil
 	}
+	txn := s.db.edit()
 	x := newTx(s, txn, index, s.time, cmd)
 	result, keys := &api.Result{Index: index}, []Key(nil)
 	if cause = x.run(); cause != nil {
-		txn.Abort()
-		txn = s.db.Txn(true)
+		txn = s.db.edit()
 		result = failed(index, cause)
 		s.record(x.refusalRecords(cause))
 	} else {
@@ -109,31 +105,19 @@ func (s *State) ApplyWithCause(index uint64, data []byte) (_ *api.Result, _ []Ke
 		kept = &api.Result{Index: result.GetIndex()}
 	}
 	s.keep(txn, &api.StoredResult{RequestId: cmd.GetRequestId(), Result: kept})
-	txn.Commit()
+	s.db = txn.commit()
 	return result, keys, cause
 }
 
 // keep stores a result. If more than warden.RequestsKept results are then stored, it removes the
 // oldest.
-func (s *State) keep(txn *memdb.Txn, r *api.StoredResult) {
+func (s *State) keep(txn *db, r *api.StoredResult) {
 	s.stored++
-	// The oldest result is read before the insert, because reading a modified table is slower (see
-	// tx.base).
 	if s.stored > warden.RequestsKept {
-		oldest, err := txn.First(requests, bySeq+"_prefix", "")
-		must(err)
-		must(txn.Delete(requests, oldest))
+		txn.delete(requests, txn.least(indexOf(requests, bySeq)).(*api.StoredResult).GetRequestId())
 		s.stored--
 	}
-	must(txn.Insert(requests, r))
-}
-
-// must panics if memdb refuses an operation that the schema allows. Such an error is a bug in this
-// package, and stopping is safer than letting the replicas diverge.
-func must(err error) {
-	if err != nil {
-		panic("the state's tables are broken: " + err.Error())
-	}
+	txn.put(requests, r)
 }
 
 func failed(index uint64, err error) *api.Result {

@@ -2,10 +2,13 @@ package state
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"slices"
+	"strings"
+	"unicode"
 
-	"github.com/hashicorp/go-memdb"
 	"google.golang.org/protobuf/proto"
 
 	"warden/api"
@@ -19,7 +22,7 @@ type Record interface {
 	GetMeta() *api.Meta
 }
 
-// Names of the indexes. memdb does not enforce that keys are unique; the rules do.
+// Names of the indexes.
 const (
 	byID      = "id"
 	byName    = "name"
@@ -38,13 +41,16 @@ const (
 	byBars    = "bars"   // services with anti-affinities, all under the key yes
 	byVolume  = "volume" // tasks by the IDs of the volumes that they hold
 
-	byLowerName = "lower" // like byName, but in lower case
+	byLowerName = "lower"   // like byName, but in lower case
+	byFolded    = "folded"  // nodes by host name; see folded
+	byRequest   = "request" // results by request ID
 )
 
 const yes = "yes"
 
-// requests is the name of the table that holds the results of the latest commands, by request ID.
-const requests = "requests"
+// requests is the table that holds the results of the latest commands. It has no index byID, so no
+// search for a record finds a result.
+const requests = api.Kind_KIND_UNSPECIFIED
 
 // kinds lists all kinds in the order in which snapshots hold them.
 var kinds = []api.Kind{
@@ -54,173 +60,150 @@ var kinds = []api.Kind{
 	api.Kind_KIND_VOLUME, api.Kind_KIND_OPERATOR, api.Kind_KIND_CHARTER_ITEM,
 }
 
-// table returns the name of a kind's table.
-// The map lookup is used because k.String() is as slow as a lookup in the database.
-func table(k api.Kind) string { return api.Kind_name[int32(k)] }
-
-// one is an indexer that gives each record one key. A record whose key is empty is left out of the
-// index.
-type one func(any) string
-
-// FromObject implements memdb.SingleIndexer.
-func (f one) FromObject(o any) (bool, []byte, error) {
-	s := f(o)
-	return s != "", key(s), nil
+// index describes one order of a table.
+type index struct {
+	name string
+	// Either key or keys gives the keys of a record. Empty keys are left out unless always is set.
+	key     func(any) string
+	keys    func(any) []string
+	always  bool
+	unique  bool // a record replaces another one with the same key, so the rules must prevent that
+	slotted bool // the keys come from slotKey, and a service's ID matches all its slots
+	tree    int  // the position in db.trees
 }
 
-// FromArgs implements memdb.Indexer.
-func (f one) FromArgs(args ...any) ([]byte, error) { return fromArgs(args) }
-
-// PrefixFromArgs implements memdb.PrefixIndexer.
-func (f one) PrefixFromArgs(args ...any) ([]byte, error) {
-	b, err := fromArgs(args)
-	if err != nil {
-		return nil, err
+// appendKeys appends the keys of a row, which may be nil.
+func (i *index) appendKeys(to []string, r *row) []string {
+	switch {
+	case r == nil:
+	case i.key != nil:
+		if key := i.key(r.record); key != "" || i.always {
+			to = append(to, key)
+		}
+	default:
+		to = slices.DeleteFunc(append(to, i.keys(r.record)...), func(key string) bool { return key == "" })
 	}
-	return b[:len(b)-1], nil
+	return to
 }
 
-// always is like the indexer one, but also indexes records with an empty key. They sort first.
-type always struct{ one }
-
-// FromObject implements memdb.SingleIndexer.
-func (f always) FromObject(o any) (bool, []byte, error) {
-	_, at, err := f.one.FromObject(o)
-	return true, at, err
-}
-
-// many is an indexer that gives each record any number of keys.
-type many func(any) []string
-
-// FromObject implements memdb.MultiIndexer.
-func (f many) FromObject(o any) (bool, [][]byte, error) {
-	var keys [][]byte
-	for _, s := range f(o) {
-		if s != "" {
-			keys = append(keys, key(s))
+// indexOf returns an index of the kind's table, or nil if the table has none of this name.
+func indexOf(kind api.Kind, name string) *index {
+	if kind < 0 || int(kind) >= len(schema) {
+		return nil
+	}
+	for _, i := range schema[kind] {
+		if i.name == name {
+			return i
 		}
 	}
-	return len(keys) > 0, keys, nil
+	return nil
 }
 
-// FromArgs implements memdb.Indexer.
-func (f many) FromArgs(args ...any) ([]byte, error) { return fromArgs(args) }
+// schema holds the indexes of each table, by kind. The first index of a table is that of the IDs.
+var schema = newSchema()
 
-// key appends a zero byte to s, so that no key is a prefix of another key.
-func key(s string) []byte { return append([]byte(s), 0) }
-
-func fromArgs(args []any) ([]byte, error) {
-	if len(args) == 1 {
-		switch at := args[0].(type) {
-		case string:
-			return key(at), nil
-		case position:
-			return at, nil
-		}
-	}
-	return nil, fmt.Errorf("want one string, got %v", args)
-}
-
-// newDB returns an empty database. It panics if the schema is invalid.
-func newDB() *memdb.MemDB {
-	db, err := memdb.NewMemDB(schema())
-	if err != nil {
-		panic("the schema of the state is invalid: " + err.Error())
-	}
-	return db
-}
-
-func schema() *memdb.DBSchema {
-	s := &memdb.DBSchema{Tables: map[string]*memdb.TableSchema{}}
-	add := func(name string, indexes ...*memdb.IndexSchema) {
-		t := &memdb.TableSchema{Name: name, Indexes: map[string]*memdb.IndexSchema{}}
+func newSchema() [][]*index {
+	s, trees := make([][]*index, slices.Max(kinds)+1), 0
+	add := func(kind api.Kind, indexes ...*index) {
 		for _, i := range indexes {
-			t.Indexes[i.Name] = i
+			i.tree = trees
+			trees++
 		}
-		s.Tables[name] = t
+		s[kind] = indexes
 	}
-	id := func() *memdb.IndexSchema {
-		return &memdb.IndexSchema{Name: byID, Unique: true, Indexer: one(func(o any) string { return o.(Record).GetId() })}
-	}
-	index := func(name string, unique bool, i memdb.Indexer) *memdb.IndexSchema {
-		return &memdb.IndexSchema{Name: name, Unique: unique, AllowMissing: true, Indexer: i}
-	}
-	add(table(api.Kind_KIND_CLUSTER), id())
-	add(table(api.Kind_KIND_NODE), id(),
-		index(byName, false, always{func(o any) string { return o.(*api.Node).GetHostname() }}),
-		index(byZone, false, many(func(o any) []string { return zonesOf(o.(*api.Node)) })),
-		index(byKey, false, many(func(o any) []string { return nodeKeys(o.(*api.Node)) })),
-		index(byTunnel, false, many(func(o any) []string { return tunnelKeys(o.(*api.Node).GetNetwork().GetKeys()) })),
-		index(byManager, false, one(func(o any) string {
+	unique := func(name string, key func(any) string) *index { return &index{name: name, key: key, unique: true} }
+	one := func(name string, key func(any) string) *index { return &index{name: name, key: key} }
+	many := func(name string, keys func(any) []string) *index { return &index{name: name, keys: keys} }
+	slotted := func(name string, key func(any) string) *index { return &index{name: name, key: key, slotted: true} }
+	id := func() *index { return unique(byID, func(o any) string { return o.(Record).GetId() }) }
+	add(api.Kind_KIND_CLUSTER, id())
+	add(api.Kind_KIND_NODE, id(),
+		&index{name: byName, always: true, key: func(o any) string { return o.(*api.Node).GetHostname() }},
+		one(byFolded, func(o any) string { return folded(o.(*api.Node).GetHostname()) }),
+		many(byZone, func(o any) []string { return zonesOf(o.(*api.Node)) }),
+		many(byKey, func(o any) []string { return nodeKeys(o.(*api.Node)) }),
+		many(byTunnel, func(o any) []string { return tunnelKeys(o.(*api.Node).GetNetwork().GetKeys()) }),
+		one(byManager, func(o any) string {
 			if isManager(o.(*api.Node)) {
 				return yes
 			}
 			return ""
-		})))
-	add(table(api.Kind_KIND_TOMBSTONE), id(),
-		index(byKey, false, many(func(o any) []string { return hashStrings(o.(*api.Tombstone).GetKeyHashes()...) })))
-	add(table(api.Kind_KIND_ZONE), id(),
-		index(byName, true, one(func(o any) string { return o.(*api.Zone).GetName() })))
-	add(table(api.Kind_KIND_TOKEN), id())
-	add(table(api.Kind_KIND_SERVICE), id(),
-		index(byName, true, one(func(o any) string { return o.(*api.Service).GetSpec().GetName() })),
-		index(byLowerName, true, lowerName),
-		index(byZone, false, one(func(o any) string { return o.(*api.Service).GetSpec().GetTask().GetZone() })),
-		index(bySecret, false, many(func(o any) []string { return secretIDs(o.(*api.Service).GetSpec().GetTask()) })),
-		index(byNetwork, false, many(func(o any) []string { return o.(*api.Service).GetSpec().GetTask().NetworkIDs() })),
-		index(byPort, false, many(func(o any) []string { return portKeys(o.(*api.Service)) })),
-		index(byBars, false, one(func(o any) string {
+		}))
+	add(api.Kind_KIND_TOMBSTONE, id(),
+		many(byKey, func(o any) []string { return hashStrings(o.(*api.Tombstone).GetKeyHashes()...) }))
+	add(api.Kind_KIND_ZONE, id(),
+		unique(byName, func(o any) string { return o.(*api.Zone).GetName() }))
+	add(api.Kind_KIND_TOKEN, id())
+	add(api.Kind_KIND_SERVICE, id(),
+		unique(byName, func(o any) string { return o.(*api.Service).GetSpec().GetName() }),
+		unique(byLowerName, lowerName),
+		one(byZone, func(o any) string { return o.(*api.Service).GetSpec().GetTask().GetZone() }),
+		many(bySecret, func(o any) []string { return secretIDs(o.(*api.Service).GetSpec().GetTask()) }),
+		many(byNetwork, func(o any) []string { return o.(*api.Service).GetSpec().GetTask().NetworkIDs() }),
+		many(byPort, func(o any) []string { return portKeys(o.(*api.Service)) }),
+		one(byBars, func(o any) string {
 			if len(o.(*api.Service).GetSpec().GetPlacement().GetAntiAffinities()) > 0 {
 				return yes
 			}
 			return ""
-		})))
-	add(table(api.Kind_KIND_TASK), id(),
-		index(byNode, false, one(func(o any) string { return o.(*api.Task).GetNodeId() })),
-		index(byService, false, one(func(o any) string { return slotKey(o.(*api.Task).GetServiceId(), o.(*api.Task).GetSlot()) })),
-		index(byPresent, false, one(func(o any) string {
+		}))
+	add(api.Kind_KIND_TASK, id(),
+		one(byNode, func(o any) string { return o.(*api.Task).GetNodeId() }),
+		slotted(byService, func(o any) string { return slotKey(o.(*api.Task).GetServiceId(), o.(*api.Task).GetSlot()) }),
+		slotted(byPresent, func(o any) string {
 			if o.(*api.Task).Past() {
 				return ""
 			}
 			return slotKey(o.(*api.Task).GetServiceId(), o.(*api.Task).GetSlot())
-		})),
-		index(bySecret, false, many(func(o any) []string { return secretIDs(o.(*api.Task).GetSpec()) })),
-		index(byVolume, false, many(func(o any) []string { return volumeIDs(o.(*api.Task)) })))
+		}),
+		many(bySecret, func(o any) []string { return secretIDs(o.(*api.Task).GetSpec()) }),
+		many(byVolume, func(o any) []string { return volumeIDs(o.(*api.Task)) }))
 	for _, kind := range []api.Kind{api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
-		add(table(kind), id(),
-			index(byName, true, one(func(o any) string { return o.(*api.Secret).GetName() })),
-			index(byLowerName, true, lowerName),
-			index(byZone, false, many(func(o any) []string { return o.(*api.Secret).GetZones() })))
-		add(table(versionsOf(kind)), id(),
-			index(bySecret, false, one(func(o any) string { return o.(*api.SecretVersion).GetSecretId() })))
+		add(kind, id(),
+			unique(byName, func(o any) string { return o.(*api.Secret).GetName() }),
+			unique(byLowerName, lowerName),
+			many(byZone, func(o any) []string { return o.(*api.Secret).GetZones() }))
+		add(versionsOf(kind), id(),
+			one(bySecret, func(o any) string { return o.(*api.SecretVersion).GetSecretId() }))
 	}
-	add(table(api.Kind_KIND_EXPOSURE), id(),
-		index(byNode, false, one(func(o any) string { return o.(*api.Exposure).GetNodeId() })),
-		index(bySecret, false, one(func(o any) string { return o.(*api.Exposure).GetSecretId() })))
-	add(table(api.Kind_KIND_NETWORK), id(),
-		index(byName, true, one(func(o any) string { return o.(*api.Network).GetName() })),
-		index(byLowerName, true, lowerName),
-		index(byZone, false, many(func(o any) []string { return o.(*api.Network).GetZones() })))
-	add(table(api.Kind_KIND_ADDRESS_BLOCK), id(),
-		index(byNode, false, one(func(o any) string { return o.(*api.AddressBlock).GetNodeId() })),
-		index(byNetwork, false, one(func(o any) string { return o.(*api.AddressBlock).GetNetworkId() })))
-	add(table(api.Kind_KIND_VOLUME), id(),
-		index(byName, false, one(func(o any) string { return o.(*api.Volume).GetName() })),
-		index(byNode, false, one(func(o any) string { return o.(*api.Volume).GetNodeId() })))
-	add(table(api.Kind_KIND_OPERATOR), id(),
-		index(byName, true, one(func(o any) string { return o.(*api.Operator).GetName() })),
-		index(byZone, false, many(func(o any) []string { return o.(*api.Operator).Zones() })),
-		index(byKey, false, many(func(o any) []string { return operatorKeys(o.(*api.Operator)) })),
-		index(bySubject, false, many(func(o any) []string { return o.(*api.Operator).GetSubjects() })))
-	add(table(api.Kind_KIND_CHARTER_ITEM), id())
+	add(api.Kind_KIND_EXPOSURE, id(),
+		one(byNode, func(o any) string { return o.(*api.Exposure).GetNodeId() }),
+		one(bySecret, func(o any) string { return o.(*api.Exposure).GetSecretId() }))
+	add(api.Kind_KIND_NETWORK, id(),
+		unique(byName, func(o any) string { return o.(*api.Network).GetName() }),
+		unique(byLowerName, lowerName),
+		many(byZone, func(o any) []string { return o.(*api.Network).GetZones() }))
+	add(api.Kind_KIND_ADDRESS_BLOCK, id(),
+		one(byNode, func(o any) string { return o.(*api.AddressBlock).GetNodeId() }),
+		one(byNetwork, func(o any) string { return o.(*api.AddressBlock).GetNetworkId() }))
+	add(api.Kind_KIND_VOLUME, id(),
+		one(byName, func(o any) string { return o.(*api.Volume).GetName() }),
+		one(byNode, func(o any) string { return o.(*api.Volume).GetNodeId() }))
+	add(api.Kind_KIND_OPERATOR, id(),
+		unique(byName, func(o any) string { return o.(*api.Operator).GetName() }),
+		many(byZone, func(o any) []string { return o.(*api.Operator).Zones() }),
+		many(byKey, func(o any) []string { return operatorKeys(o.(*api.Operator)) }),
+		many(bySubject, func(o any) []string { return o.(*api.Operator).GetSubjects() }))
+	add(api.Kind_KIND_CHARTER_ITEM, id())
 	add(requests,
-		&memdb.IndexSchema{Name: byID, Unique: true, Indexer: one(func(o any) string { return o.(*api.StoredResult).GetRequestId() })},
-		&memdb.IndexSchema{Name: bySeq, Unique: true, Indexer: one(func(o any) string { return seq(o.(*api.StoredResult).GetResult().GetIndex()) })})
+		unique(byRequest, func(o any) string { return o.(*api.StoredResult).GetRequestId() }),
+		unique(bySeq, func(o any) string { return seq(o.(*api.StoredResult).GetResult().GetIndex()) }))
 	return s
 }
 
 // seq formats a raft index so that the strings sort in numeric order.
-func seq(index uint64) string { return fmt.Sprintf("%016x", index) }
+func seq(index uint64) string { return string(binary.BigEndian.AppendUint64(nil, index)) }
+
+// folded returns a key that two names share exactly if strings.EqualFold takes them for equal.
+func folded(name string) string {
+	return strings.Map(func(r rune) rune {
+		least := r
+		for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
+			least = min(least, other)
+		}
+		return least
+	}, name)
+}
 
 // nodeKeys returns the hashes of the node's current key, its next key and the key that it joined
 // with.
@@ -233,7 +216,7 @@ func hashStrings(hashes ...[]byte) []string {
 	var out []string
 	seen := map[string]bool{"": true}
 	for _, h := range hashes {
-		if s := fmt.Sprintf("%x", h); !seen[s] {
+		if s := hex.EncodeToString(h); !seen[s] {
 			seen[s] = true
 			out = append(out, s)
 		}

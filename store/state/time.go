@@ -38,7 +38,7 @@ func resetTime(x *tx) error {
 	var future []int64
 	var changing []Record
 	for _, kind := range kinds {
-		for _, r := range list[Record](x.txn, kind, byID+"_prefix", "") {
+		for r := range every[Record](x.txn, kind) {
 			before := len(future)
 			for _, at := range pastTimes(r) {
 				if *at > to {

@@ -22,7 +22,7 @@ type Trial struct {
 func (v *View) Trial() *Trial {
 	t := &Trial{view: v.Whole(), counts: map[api.Kind]int{}}
 	for _, kind := range []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_NETWORK, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
-		for range each[Record](t.view.txn(), kind, byID+"_prefix", "") {
+		for range every[Record](t.view.txn(), kind) {
 			t.counts[kind]++
 		}
 	}
@@ -41,14 +41,13 @@ func (t *Trial) Apply(cmd *api.Command) (*Trial, *api.Result, error) {
 		return nil, nil, err
 	}
 	v := t.view
-	s := &State{db: v.db.Snapshot(), index: v.index + 1, time: v.time, counts: maps.Clone(t.counts), cursors: v.cursors, log: *v.log}
+	s := &State{db: v.db, index: v.index + 1, time: v.time, counts: maps.Clone(t.counts), cursors: v.cursors, log: *v.log}
 	// The rules change the records.
-	x := newTx(s, s.db.Txn(true), s.index, s.time, proto.CloneOf(cmd))
+	x := newTx(s, s.db.edit(), s.index, s.time, proto.CloneOf(cmd))
 	if err := x.run(); err != nil {
-		x.txn.Abort()
 		return nil, nil, err
 	}
-	x.txn.Commit()
+	s.db = x.txn.commit()
 	s.cursors = x.cursors
 	for kind, n := range x.added {
 		s.counts[kind] += n

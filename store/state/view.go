@@ -3,10 +3,9 @@ package state
 import (
 	"encoding/hex"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
-
-	"github.com/hashicorp/go-memdb"
 
 	"warden"
 	"warden/api"
@@ -17,7 +16,7 @@ import (
 // unless their comment says otherwise. Callers must not modify the returned messages; use api.Clone
 // to make a changed version.
 type View struct {
-	db    *memdb.MemDB
+	db    *db
 	index uint64
 	time  int64
 	sight *sight // nil unless Narrow made the view
@@ -34,7 +33,11 @@ func (v *View) Time() int64 { return v.time }
 
 // Cluster returns the cluster record.
 func (v *View) Cluster() *api.Cluster {
-	return first[*api.Cluster](v.txn(), api.Kind_KIND_CLUSTER, byID+"_prefix", "")
+	c := v.db.cluster()
+	if c == nil || v.sight == nil {
+		return c
+	}
+	return get[*api.Cluster](v, api.Kind_KIND_CLUSTER, c.GetId())
 }
 
 // ApplyVersion returns the version of the rules in force, or 0 if there is no cluster yet. See
@@ -142,7 +145,7 @@ func (v *View) TasksByService(id string) []*api.Task {
 
 // PresentTasks returns all tasks except those that are Past, ordered by service and slot.
 func (v *View) PresentTasks() []*api.Task {
-	return list[*api.Task](v.txn(), api.Kind_KIND_TASK, byPresent+"_prefix", "")
+	return slices.Collect(selected[*api.Task](v.txn(), onwards(api.Kind_KIND_TASK, byPresent, "")))
 }
 
 // PresentByService is like TasksByService, but leaves out the tasks that are Past.
@@ -151,15 +154,8 @@ func (v *View) PresentByService(id string) []*api.Task {
 }
 
 // TasksBySlot returns the tasks in one slot of the service, including those that are Past.
-func (v *View) TasksBySlot(serviceID string, slot uint64) (out []*api.Task) {
-	it, err := v.txn().Get(table(api.Kind_KIND_TASK), byService, position(slotKey(serviceID, slot)))
-	if err != nil { // only for an index that is not in the schema
-		return nil
-	}
-	for raw := it.Next(); raw != nil; raw = it.Next() {
-		out = append(out, raw.(*api.Task))
-	}
-	return out
+func (v *View) TasksBySlot(serviceID string, slot uint64) []*api.Task {
+	return slices.Collect(selected[*api.Task](v.txn(), prefixed(api.Kind_KIND_TASK, byService, slotKey(serviceID, slot))))
 }
 
 // Secret returns the secret with the ID.
@@ -298,23 +294,15 @@ func (v *View) TasksByVolume(id string) []*api.Task {
 // Result returns the stored result of the command with the request ID, or nil if none is stored.
 // The result of a command with many operations lacks the record versions.
 func (v *View) Result(requestID string) *api.Result {
-	raw, err := v.txn().First(requests, byID, requestID)
-	if err != nil || raw == nil {
-		return nil
-	}
-	return raw.(*api.StoredResult).GetResult()
+	return first[*api.StoredResult](v.txn(), requests, byRequest, requestID).GetResult()
 }
 
 // Object returns the record of any kind with the ID, or nil.
 func (v *View) Object(kind api.Kind, id string) *api.Object {
-	if !slices.Contains(kinds, kind) {
-		return nil
+	if r := get[Record](v, kind, id); r != nil {
+		return Wrap(r)
 	}
-	raw, err := v.txn().First(table(kind), byID, id)
-	if err != nil || raw == nil {
-		return nil
-	}
-	return Wrap(raw.(Record))
+	return nil
 }
 
 // SecretVersionID returns the ID of a secret version.
@@ -348,7 +336,7 @@ func (v *View) Resolve(kind api.Kind, ref string) (string, error) {
 	if other := otherSpelling(txn, kind, ref); other != "" {
 		none = warden.Errorf(warden.CodeNotFound, op, "there is no %s %q, but there is %q", noun, ref, other)
 	}
-	ids := idsOf(txn, kind, byID+"_prefix", ref)
+	ids := collectIDs(withPrefix[Record](txn, kind, ref))
 	switch {
 	case len(ids) == 0:
 		return "", none
@@ -369,7 +357,7 @@ func (v *View) Candidates(kind api.Kind, ref string) []string {
 	}
 	ids := v.named(kind, ref)
 	if len(ids) == 0 {
-		ids = idsOf(v.txn(), kind, byID+"_prefix", ref)
+		ids = collectIDs(withPrefix[Record](v.txn(), kind, ref))
 	}
 	slices.Sort(ids)
 	return ids
@@ -382,11 +370,7 @@ func (v *View) named(kind api.Kind, name string) (ids []string) {
 		ids = idsOf(v.txn(), kind, byName, name)
 	}
 	if kind == api.Kind_KIND_NODE && len(ids) == 0 {
-		for _, n := range v.Nodes() {
-			if strings.EqualFold(n.GetHostname(), name) {
-				ids = append(ids, n.GetId())
-			}
-		}
+		ids = idsOf(v.txn(), kind, byFolded, folded(name))
 	}
 	return ids
 }
@@ -408,23 +392,27 @@ func Noun(kind api.Kind) string {
 func get[T Record](v *View, kind api.Kind, id string) T { return first[T](v.txn(), kind, byID, id) }
 
 func all[T Record](v *View, kind api.Kind) []T {
-	return list[T](v.txn(), kind, byID+"_prefix", "")
+	return slices.Collect(every[T](v.txn(), kind))
 }
 
 // first returns the first record that matches arg in the index, or nil.
-func first[T Record](txn source, kind api.Kind, index, arg string) T {
-	raw, err := txn.First(table(kind), index, arg)
-	if err != nil || raw == nil { // err is set only for an index that is not in the schema
-		var none T
-		return none
+func first[T any](txn source, kind api.Kind, index, arg string) T {
+	if i := indexOf(kind, index); i != nil && i.unique {
+		record, _ := txn.lookup(i, arg).(T)
+		return record
 	}
-	return raw.(T)
+	var record T
+	selected[T](txn, matching(kind, index, arg))(func(r T) bool { record = r; return false })
+	return record
 }
 
 // idsOf returns the IDs of the records that match arg in the index.
 func idsOf(txn source, kind api.Kind, index, arg string) []string {
-	var ids []string
-	for _, r := range list[Record](txn, kind, index, arg) {
+	return collectIDs(each[Record](txn, kind, index, arg))
+}
+
+func collectIDs(records iter.Seq[Record]) (ids []string) {
+	for r := range records {
 		ids = append(ids, r.GetId())
 	}
 	return ids
