@@ -2,10 +2,10 @@ package api
 
 import (
 	"bytes"
+	"reflect"
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"warden"
 	"warden/taskspec"
@@ -32,10 +32,14 @@ func Clone[M proto.Message](m M) M { return proto.Clone(m).(M) }
 // the caller may replace these fields but must not modify their contents.
 func Shallow[M proto.Message](m M) M {
 	out := m.ProtoReflect().New()
-	m.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		out.Set(f, v)
-		return true
-	})
+	// Go's reflection copies a field many times faster than that of protobuf.
+	if from, to := reflect.ValueOf(m).Elem(), reflect.ValueOf(out.Interface()).Elem(); from.IsValid() {
+		for i := range to.NumField() {
+			if field := to.Field(i); field.CanSet() {
+				field.Set(from.Field(i))
+			}
+		}
+	}
 	out.SetUnknown(m.ProtoReflect().GetUnknown()) // keep the fields that a newer version wrote
 	return out.Interface().(M)
 }

@@ -10,7 +10,7 @@ import (
 // warden.CommandBytes.
 const (
 	logCacheEntries = 4096
-	logCacheBytes   = 16 << 20 // the newest entry is kept even if it is larger
+	logCacheBytes   = 8 << 20 // the newest entry is kept even if it is larger
 )
 
 // logCache keeps the newest stored entries in memory, because raft reads them again a moment later

@@ -31,6 +31,7 @@ type tx struct {
 	usedUp  bool                      // the pools have no free address block
 	company company                   // cache for the checks of affinities
 	moments moments                   // state times that the command's tasks share
+	meta    *api.Meta                 // of the record that was stored last
 	cursors
 
 	age   *api.AuditAge      // replaces the value in the state if the command succeeds
@@ -105,7 +106,7 @@ func (x *tx) copies(serviceID string) map[string]int {
 }
 
 func newTx(s *State, txn *db, index uint64, now int64, cmd *api.Command) *tx {
-	x := &tx{s: s, base: s.db, txn: txn, index: index, now: now, cmd: cmd, written: map[Key]Record{}, added: map[api.Kind]int{},
+	x := &tx{s: s, base: s.db, txn: txn, index: index, now: now, cmd: cmd, written: make(map[Key]Record, len(cmd.GetOperations())), added: map[api.Kind]int{},
 		uses: map[string]int{}, loads: map[string]load{}, shifts: map[string]load{}, spread: map[string]map[string]int{}, quiet: map[Key]bool{}, holders: map[Key]*holder{}, moments: moments{}, cursors: s.cursors}
 	x.age = s.log.age
 	x.genesis, x.rules = x.cluster() == nil, x.cluster().GetApplyVersion()
@@ -278,13 +279,17 @@ func (x *tx) find(kind api.Kind, id string) Record {
 // store replaces old with next, sets the metadata of next, and returns its new version. old is nil
 // for a new record. next must not be shared yet.
 func (x *tx) store(kind api.Kind, old, next Record) uint64 {
-	m := &api.Meta{Version: 1, Index: x.index, CreatedNs: x.now, UpdatedNs: x.now}
+	version, created := uint64(1), x.now
 	if old == nil {
 		x.added[kind]++
 	} else {
-		m.Version, m.CreatedNs = old.GetMeta().GetVersion()+1, old.GetMeta().GetCreatedNs()
+		version, created = old.GetMeta().GetVersion()+1, old.GetMeta().GetCreatedNs()
 	}
-	setMeta(next, m)
+	// Records are immutable, so the many tasks of one command can share their metadata.
+	if m := x.meta; kind != api.Kind_KIND_TASK || m == nil || m.Version != version || m.CreatedNs != created || m.UpdatedNs != x.now {
+		x.meta = &api.Meta{Version: version, Index: x.index, CreatedNs: created, UpdatedNs: x.now}
+	}
+	setMeta(next, x.meta)
 	if c := as[*api.Cluster](next); c != nil {
 		x.rules = c.GetApplyVersion()
 	}
@@ -294,7 +299,7 @@ func (x *tx) store(kind api.Kind, old, next Record) uint64 {
 	}
 	x.txn.put(kind, next)
 	x.written[Key{kind, next.GetId()}] = next
-	return m.Version
+	return version
 }
 
 // amend replaces the stored record with next and keeps its metadata. It is for bookkeeping by the

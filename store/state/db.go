@@ -21,9 +21,10 @@ type db struct {
 
 const treesMax = 64
 
-// degree gives the nodes of a tree 7 to 15 entries. Each change copies a path of nodes, so larger
-// nodes make writes slower.
-const degree = 8
+// degree gives the nodes of a tree 9 to 19 entries. Each change copies a path of nodes, so larger
+// nodes make writes slower. With this degree, append grows a split node to exactly its full size.
+// With most others it allocates twice as much.
+const degree = 10
 
 // row is a record with its ID. The entries of all indexes share it.
 type row struct {
@@ -114,6 +115,7 @@ func (d *db) delete(kind api.Kind, id string) {
 
 // reindex replaces old with next in all indexes but that of the IDs. Either row may be nil.
 func (d *db) reindex(kind api.Kind, old, next *row) {
+	var last string // Equal keys of neighbouring indexes share their memory.
 	for _, i := range schema[kind][1:] {
 		var room [2][1]string
 		had, has := i.appendKeys(room[0][:0], old), i.appendKeys(room[1][:0], next)
@@ -123,7 +125,10 @@ func (d *db) reindex(kind api.Kind, old, next *row) {
 			}
 		}
 		for _, key := range has {
-			d.writable(i).ReplaceOrInsert(entryAt(key, next))
+			if key != last {
+				last = key
+			}
+			d.writable(i).ReplaceOrInsert(entryAt(last, next))
 		}
 	}
 }
