@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
@@ -67,9 +65,11 @@ func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest
 		l.cfg.Origins(req.Origins)
 	}
 	lost := l.Take(from, req, start)
-	for _, c := range l.clones(req.Outlived, start) {
-		if l.cfg.Cloned != nil {
-			l.cfg.Cloned(c.nodeID, c.ip, c.otherIP)
+	if len(req.Claims)+len(req.Outlived) > 0 { // Only news of sessions can prove a clone.
+		for _, c := range l.clones(req.Outlived, start) {
+			if l.cfg.Cloned != nil {
+				l.cfg.Cloned(c.nodeID, c.ip, c.otherIP)
+			}
 		}
 	}
 	ops := l.describe(req.Claims, lost)
@@ -131,12 +131,7 @@ func (l *Leader) describe(claims []*api.SessionClaim, lost []string) (ops []*api
 			continue
 		}
 		n := v.Node(c.NodeId)
-		if n == nil || n.Shows(c.Description, c.Ip) || slices.Contains(lost, c.SessionId) {
-			continue
-		}
-		// Only the record's host name differs, and the store updates it only from HostnamesVersion
-		// on.
-		if v.ApplyVersion() < warden.HostnamesVersion && n.Ip == c.Ip && proto.Equal(n.Description, c.Description) {
+		if n == nil || v.Described(n, c.Description, c.Ip) || slices.Contains(lost, c.SessionId) {
 			continue
 		}
 		if stores, news := l.described.Spend(c.NodeId, c.SessionId, now); !stores {
@@ -159,7 +154,11 @@ func (l *Leader) describe(claims []*api.SessionClaim, lost []string) (ops []*api
 func (l *Leader) Liveness(nodeID string) api.Liveness {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.of(nodeID, l.cfg.Store.View().Node(nodeID), time.Now())
+	now := time.Now()
+	if s := l.at(nodeID, now); s != api.Liveness_LIVENESS_DOWN {
+		return s // The record matters only for a node that seems to be down.
+	}
+	return l.of(nodeID, l.cfg.Store.View().Node(nodeID), now)
 }
 
 // reachable reports whether the manager id has reported to this leader within LeasePush.

@@ -35,6 +35,7 @@ type Table struct {
 	// lost holds when each replaced session lost its claim, by session ID. A node can add one entry
 	// with each report.
 	lost      map[string]time.Time
+	swept     time.Time            // when old entries were last removed from lost
 	takeovers map[string]*takeover // by the ID of the session that lost
 	managers  map[string]Report
 	waiting   map[string]waiting      // nodes that wait for an approval, by node ID
@@ -171,6 +172,8 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 				before = old.patience
 				t.lost[old.session] = now
 				t.takeovers[old.session] = &takeover{nodeID: c.NodeId, at: now, winner: c.SessionId, loserIP: old.ip, winnerIP: c.Ip}
+			} else {
+				t.awaitOthers(now)
 			}
 			old = Claim{Manager: from, session: c.SessionId, ip: c.Ip, patience: patience{due: t.unclaimed.due}}
 			// A manager that wakes from a hang reports sessions from before the hang. The node
@@ -186,7 +189,10 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		t.claims[c.NodeId] = old
 		t.notice(c.NodeId, now)
 	}
-	maps.DeleteFunc(t.lost, func(_ string, at time.Time) bool { return now.Sub(at) > lostKept })
+	if now.Sub(t.swept) >= warden.ReportPeriod {
+		t.swept = now
+		maps.DeleteFunc(t.lost, func(_ string, at time.Time) bool { return now.Sub(at) > lostKept })
+	}
 	return closes
 }
 

@@ -48,10 +48,32 @@ type ReporterConfig struct {
 // Reporter sends this manager's reports to the leader, and renews the lease with each answer. Safe
 // for concurrent use.
 type Reporter struct {
-	cfg      ReporterConfig
-	due      chan struct{} // signals Run to report at once
-	catching flight
-	told     atomic.Pointer[toldTime] // nil before the leader's first answer
+	cfg               ReporterConfig
+	due               chan struct{} // signals Run to report at once
+	catching, telling flight
+	told              atomic.Pointer[toldTime] // nil before the leader's first answer
+	listed            atomic.Pointer[listing]  // nil before the first report with sessions
+}
+
+// listing describes the last report with sessions that a leader has answered.
+type listing struct {
+	at       time.Time
+	term     uint64
+	sessions int
+}
+
+const (
+	// crowd is the number of sessions from which their cost matters.
+	crowd = 100
+	// listPause is the time, for each session in a report, for which further reports need not list
+	// the sessions. Each join and each closed session asks for a report, so the work would otherwise
+	// grow with the square of the number of nodes.
+	listPause = 500 * time.Microsecond
+)
+
+// recent reports whether a report at the time now can leave the sessions out.
+func (l *listing) recent(now time.Time, term uint64) bool {
+	return l != nil && l.term == term && l.sessions >= crowd && now.Sub(l.at) < min(time.Duration(l.sessions)*listPause, 2*warden.ReportPeriod)
 }
 
 // toldTime is the time in an answer of the leader, and when that answer arrived.
@@ -81,8 +103,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// reportGap is the minimum time between two reports of Run. Reports are costly, because each lists
-// every session.
+// reportGap is the minimum time between two reports of Run.
 const reportGap = 20 * time.Millisecond
 
 // Run reports every ReportPeriod and whenever asked. It returns when ctx ends.
@@ -90,14 +111,16 @@ func (r *Reporter) Run(ctx context.Context) {
 	tick := time.NewTicker(warden.ReportPeriod)
 	defer tick.Stop()
 	for {
+		periodic := false
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+			periodic = true
 		case <-r.due:
 		}
 		rctx, cancel := context.WithTimeout(ctx, warden.LeasePush)
-		err := r.sync(rctx)
+		err := r.sync(rctx, periodic)
 		cancel()
 		if err != nil {
 			r.cfg.Logger.Debug("failed to report to the leader", "error", err)
@@ -111,13 +134,17 @@ func (r *Reporter) Run(ctx context.Context) {
 }
 
 // sync reports to the leader and returns when this replica has applied what the leader had
-// committed then.
-func (r *Reporter) sync(ctx context.Context) error {
+// committed then. The report lists the sessions if list is set, or if no recent report has.
+func (r *Reporter) sync(ctx context.Context, list bool) error {
 	start, lock := time.Now(), r.cfg.Lock()
 	req := &api.ReportRequest{
-		AppliedIndex: r.cfg.Store.AppliedIndex(), Claims: r.cfg.Sessions.Claims(), TimeNs: start.UnixNano(), Alarms: r.cfg.Alarms.Recent(start),
+		AppliedIndex: r.cfg.Store.AppliedIndex(), TimeNs: start.UnixNano(), Alarms: r.cfg.Alarms.Recent(start),
 		LockState: lock.LockState, UnlockKeyId: lock.UnlockKeyId, DekGeneration: lock.DekGeneration,
-		ApplyVersion: warden.ApplyVersion, Origins: r.cfg.Origins(), Waiting: r.cfg.Sessions.Waiting(),
+		ApplyVersion: warden.ApplyVersion, Origins: r.cfg.Origins(),
+	}
+	term := r.cfg.Store.Term()
+	if list = list || !r.listed.Load().recent(start, term); list {
+		req.Claims, req.Waiting = r.cfg.Sessions.Claims(), r.cfg.Sessions.Waiting()
 	}
 	if r.cfg.Protection != nil {
 		req.Protection = r.cfg.Protection()
@@ -140,6 +167,9 @@ func (r *Reporter) sync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if list {
+		r.listed.Store(&listing{start, term, len(req.Claims)})
+	}
 	r.told.Store(&toldTime{time.Unix(0, reply.TimeNs), time.Now()})
 	for _, id := range reply.CloseSessions {
 		r.cfg.Sessions.Close(id, "the node has a newer session with another manager")
@@ -154,10 +184,18 @@ func (r *Reporter) sync(ctx context.Context) error {
 // CatchUp waits until this replica has applied everything that the leader had committed at some
 // moment after the call. Concurrent callers share one report.
 func (r *Reporter) CatchUp(ctx context.Context) error {
-	return r.catching.join(ctx, func() error {
+	return r.share(ctx, &r.catching, false)
+}
+
+// Sessions is like CatchUp, but the leader also learns the present state of all sessions.
+func (r *Reporter) Sessions(ctx context.Context) error { return r.share(ctx, &r.telling, true) }
+
+// share runs sync once for all callers that wait in fl.
+func (r *Reporter) share(ctx context.Context, fl *flight, list bool) error {
+	return fl.join(ctx, func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
-		return r.sync(ctx)
+		return r.sync(ctx, list)
 	})
 }
 

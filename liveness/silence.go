@@ -16,7 +16,19 @@ const (
 	// movePatience is the extra time that nodes get when their manager stops reporting. A node
 	// abandons a silent session after 15 s, and its next dial may time out too.
 	movePatience = 2 * warden.HandshakeTimeout
+	// queuePatience is the extra time that a new leader gives the missing nodes for each node that
+	// is back. It is several times the cost of opening a session.
+	queuePatience = 10 * time.Millisecond
 )
+
+// awaitOthers is called for the first session of a node in this term. It extends the deadline of
+// the nodes that have none yet, because thousands of nodes cannot all dial within NodeDownAfter.
+// Each node adds time only once, and a deadline that has passed stays. t.mu is held.
+func (t *Table) awaitOthers(now time.Time) {
+	if left := t.unclaimed.due.Sub(now); left > 0 && left < warden.NodeDownAfter+movePatience && len(t.claims) >= crowd {
+		t.unclaimed.due = t.unclaimed.due.Add(queuePatience)
+	}
+}
 
 // of returns the liveness of the node with the record n. It differs from t.at in one case: a node
 // that has just joined is unknown instead of down. t.mu is held.

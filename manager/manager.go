@@ -199,7 +199,7 @@ func Start(cfg Config) (*Manager, error) {
 	m.dispatcher = dispatcher.New(dispatcher.Config{
 		NodeID: cfg.NodeID, Store: m.store, Open: m.keys.OpenSecret, Issue: m.admission.Renew, Move: m.admission.Move, MayPush: m.lease.MayPush,
 		Report:   func(ctx context.Context, tasks []*api.NodeTaskReport) error { return m.reporter.Tasks(ctx, tasks) },
-		Parting:  func(ctx context.Context) error { return m.reporter.CatchUp(ctx) },
+		Parting:  func(ctx context.Context) error { return m.reporter.Sessions(ctx) },
 		Cloned:   m.alarms.Cloned,
 		States:   m.leaderStates,
 		CatchUp:  m.catchUp,
