@@ -177,7 +177,7 @@ func (c *Conn) cut(why error) {
 type Server struct {
 	cfg       Config
 	shaking   handshakes
-	slots     chan struct{} // semaphore that limits how many handshakes use the CPU; see turn
+	turns     turns
 	operators operatorConns
 
 	mu   sync.Mutex // guards live and n; never held during I/O or Judge
@@ -188,7 +188,7 @@ type Server struct {
 // New returns a server. Call Serve to start it.
 func New(cfg Config) *Server {
 	return &Server{
-		cfg: cfg, live: map[string]map[*Conn]struct{}{}, slots: make(chan struct{}, runtime.GOMAXPROCS(0)),
+		cfg: cfg, live: map[string]map[*Conn]struct{}{}, turns: turns{free: runtime.GOMAXPROCS(0)},
 		operators: operatorConns{live: map[string]map[*Conn]struct{}{}},
 	}
 }
@@ -237,11 +237,14 @@ func (s *Server) accept(ctx context.Context, l net.Listener, shaking *handshakes
 func (s *Server) handshake(c *Conn, cfg *tls.Config) (*bounded, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, warden.HandshakeTimeout)
 	defer cancel()
-	first := &bounded{Conn: c.raw, left: handshakeBytesMax, turn: turn{ctx: ctx, slots: s.slots}}
+	first := &bounded{Conn: c.raw, left: handshakeBytesMax, turn: turn{ctx: ctx, of: &s.turns}}
 	c.Conn = tls.Server(first, cfg)
 	c.raw.SetDeadline(time.Now().Add(warden.HandshakeTimeout))
 	c.turn = &first.turn
-	err := c.Conn.HandshakeContext(ctx)
+	// The key exchange needs a large stack, which this goroutine would keep during the session.
+	done := make(chan error, 1)
+	go func() { done <- c.Conn.HandshakeContext(ctx) }() // ends with ctx at the latest
+	err := <-done
 	first.turn.end()
 	c.turn, first.turn = nil, turn{}
 	return first, err
@@ -369,7 +372,10 @@ func (b *bounded) Read(p []byte) (int, error) {
 
 // Write releases the turn and writes p, because the handshake will next wait for the client.
 func (b *bounded) Write(p []byte) (int, error) {
-	b.turn.end()
+	if b.turn.of != nil {
+		b.turn.answered = true
+		b.turn.end()
+	}
 	return b.Conn.Write(p)
 }
 

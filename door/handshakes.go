@@ -2,7 +2,6 @@ package door
 
 import (
 	"container/list"
-	"context"
 	"net/netip"
 	"sync"
 )
@@ -108,36 +107,4 @@ func network(ip netip.Addr) netip.Prefix {
 	}
 	p, _ := ip.WithZone("").Prefix(bits) // the zero Prefix for the zero Addr
 	return p
-}
-
-// A turn is one handshake's permission to use the CPU. There are as many turns as processors. If
-// hundreds of handshakes are ready, the rest wait for a turn instead of competing with the
-// manager's other goroutines, which would delay heartbeats. Not safe for concurrent use.
-type turn struct {
-	ctx   context.Context // the handshake's context
-	slots chan struct{}
-	held  bool
-}
-
-// begin waits for a turn. It returns the context's error if the handshake's context ends first.
-// The zero turn never waits.
-func (t *turn) begin() error {
-	if t.held || t.slots == nil {
-		return nil
-	}
-	select {
-	case t.slots <- struct{}{}:
-		t.held = true
-		return nil
-	case <-t.ctx.Done():
-		return t.ctx.Err()
-	}
-}
-
-// end releases the turn, if it is held.
-func (t *turn) end() {
-	if t.held {
-		t.held = false
-		<-t.slots
-	}
 }
