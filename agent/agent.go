@@ -265,9 +265,12 @@ func (a *Agent) dial(parent context.Context) error {
 				if s.fellSilent {
 					silent = manager
 				}
+				if !s.endedHere() {
+					warden.Sleep(ctx, s.redial.Load().pause(time.Now()))
+				}
 			}
 			if s.endedWell() {
-				backoff = dialBackoffMin
+				backoff = s.redial.Load().backoff()
 				continue
 			}
 		} else if ctx.Err() == nil {

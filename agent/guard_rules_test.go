@@ -40,7 +40,7 @@ var fieldRules = map[protoreflect.Name]map[rule]string{
 	"OldRoot":        {obeyed: "cert issuing_cert handover left_ns"},
 
 	"DescribeRequest":     {obeyed: "time_ns needs_approval"},
-	"WatchRequest":        {obeyed: "time_ns"},
+	"WatchRequest":        {obeyed: "time_ns redial_spread_ns"},
 	"RenewRequest":        {obeyed: "reason"},
 	"EvictRequest":        {obeyed: "node_id index time_ns"},
 	"LogsRequest":         {obeyed: "task_id follow tail since_ns"},

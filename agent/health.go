@@ -19,9 +19,7 @@ func healthOf(e executor.Task) (known executor.Health) {
 
 // check runs the health checks of the running task until ctx ends or the task is told to stop.
 func (t *task) check(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
-	settled := onClose(ctx, t.stop, cancel)
-	defer settled()
+	ctx, cancel := t.untilStop(ctx)
 	defer cancel()
 	t.insist(ctx, "checking the health of a task", func() error { return t.exec.Health(ctx, t.feel) })
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"warden"
@@ -13,18 +14,36 @@ const refreshPatience = 5 * time.Second
 
 // poke wakes follow, so that it checks the task's record. The caller holds Agent.mu.
 func (t *task) poke() {
+	if start := t.startFollow; start != nil && t.record.GetRefreshes() != t.refreshes {
+		t.startFollow = nil
+		start()
+	}
 	select {
 	case t.news <- struct{}{}:
 	default:
 	}
 }
 
+// followLater runs follow in wg once the task's record asks for a refresh, unless never is called
+// first. Most tasks are never refreshed, and so need no goroutine for that.
+func (t *task) followLater(ctx context.Context, wg *sync.WaitGroup) (never func()) {
+	t.a.mu.Lock()
+	defer t.a.mu.Unlock()
+	t.startFollow = func() { wg.Go(func() { t.follow(ctx) }) } // ends with ctx
+	if len(t.news) > 0 {
+		t.poke()
+	}
+	return func() {
+		t.a.mu.Lock()
+		defer t.a.mu.Unlock()
+		t.startFollow = nil
+	}
+}
+
 // follow refreshes the secrets and configs of the running task whenever its record changes. It
 // returns when ctx ends or the task is told to stop.
 func (t *task) follow(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
-	settled := onClose(ctx, t.stop, cancel)
-	defer settled()
+	ctx, cancel := t.untilStop(ctx)
 	defer cancel()
 	for {
 		select {

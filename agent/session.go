@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -37,7 +38,8 @@ type session struct {
 	since   time.Time
 	charter *ledger.Receiver // used only on a guarded node
 
-	beats chan struct{} // signals a heartbeat; capacity 1
+	beats  chan struct{}          // signals a heartbeat; capacity 1
+	redial atomic.Pointer[redial] // from the last heartbeat; nil before the first
 	// over is closed by finish. The streams then return, the connection closes, and the node dials
 	// again.
 	over     chan struct{}
@@ -74,7 +76,10 @@ func (s *session) finish() { s.overOnce.Do(func() { close(s.over) }) }
 
 // endedWell reports whether the next session may be opened without backoff. That is the case if
 // this node ended or renewed the session, or if the session lasted longer than dialBackoffMax.
-func (s *session) endedWell() bool {
+func (s *session) endedWell() bool { return s.endedHere() || time.Since(s.since) > dialBackoffMax }
+
+// endedHere reports whether this node has ended or renewed the session.
+func (s *session) endedHere() bool {
 	for _, c := range []chan struct{}{s.renewed, s.over} {
 		select {
 		case <-c:
@@ -82,7 +87,7 @@ func (s *session) endedWell() bool {
 		default:
 		}
 	}
-	return time.Since(s.since) > dialBackoffMax
+	return false
 }
 
 // enter makes s the current session. If there already is one, s becomes its successor and takes
@@ -396,7 +401,8 @@ func (a *Agent) put(record *api.Task) {
 }
 
 func newTask(a *Agent, id string, record *api.Task) *task {
-	return &task{a: a, id: id, record: record, stop: make(chan struct{}), drop: make(chan struct{}), ill: make(chan struct{}), news: make(chan struct{}, 1), grace: graceOf(record),
+	wanted, unwant := context.WithCancel(context.Background())
+	return &task{a: a, id: id, record: record, wanted: wanted, unwant: unwant, stop: wanted.Done(), drop: make(chan struct{}), ill: make(chan struct{}), news: make(chan struct{}, 1), grace: graceOf(record),
 		begun: make(chan struct{}), exited: make(chan struct{}), callers: make(chan *client)}
 }
 
@@ -432,6 +438,7 @@ func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.Wa
 				return
 			}
 			if req.GetTimeNs() != 0 {
+				s.redial.Store(&redial{time.Now(), time.Duration(req.GetRedialSpreadNs())})
 				select {
 				case asked <- struct{}{}:
 				default:

@@ -26,12 +26,14 @@ const (
 
 // task is a task on this node. At most one goroutine at a time drives it, in live.
 type task struct {
-	a    *Agent
-	id   string
-	stop chan struct{} // closed when the task must stop
-	drop chan struct{} // closed when the task must stop and be wiped
-	ill  chan struct{} // closed when the task becomes unhealthy
-	news chan struct{} // signals a change of the record; capacity 1
+	a      *Agent
+	id     string
+	wanted context.Context // ends when the task must stop
+	unwant context.CancelFunc
+	stop   <-chan struct{} // the Done channel of wanted
+	drop   chan struct{}   // closed when the task must stop and be wiped
+	ill    chan struct{}   // closed when the task becomes unhealthy
+	news   chan struct{}   // signals a change of the record; capacity 1
 	// exec is nil until the task has started. live writes it under Agent.mu and may read it without
 	// the lock. All other readers hold Agent.mu.
 	exec executor.Task
@@ -63,11 +65,12 @@ type task struct {
 	plane     uint64         // value of Agent.planes when the task was attached
 	listening *api.TaskReady // the network's last report on the task's ports, or nil
 	// refreshes is the Refreshes counter of the record whose secrets and configs the task has.
-	refreshes uint32
-	stale     string // why the task lacks the versions that its record names
-	health    executor.Health
-	isIll     bool // whether ill is closed
-	cut       *Cut // the cut because of which the task was told to stop, or nil
+	refreshes   uint32
+	startFollow func() // set by followLater until follow has started
+	stale       string // why the task lacks the versions that its record names
+	health      executor.Health
+	isIll       bool // whether ill is closed
+	cut         *Cut // the cut because of which the task was told to stop, or nil
 
 	clients  int  // attached clients to which the executor may still write
 	released bool // the program has waited for a client, and is about to run
@@ -84,7 +87,7 @@ type task struct {
 func (t *task) order(drop bool) {
 	if !t.stopping {
 		t.stopping = true
-		close(t.stop)
+		t.unwant()
 		t.wantIdentity()
 	}
 	if drop && !t.dropping {
@@ -108,7 +111,10 @@ func (t *task) told() bool {
 // I7), and live may be called again.
 func (t *task) live(ctx context.Context) {
 	if !t.ended() && t.exec == nil {
-		t.begin(ctx)
+		// A start needs a large stack, which this goroutine would keep while the task runs.
+		var starting sync.WaitGroup
+		starting.Go(func() { t.begin(ctx) })
+		starting.Wait()
 	}
 	if t.ended() || t.exec != nil {
 		t.beginOnce.Do(func() { close(t.begun) })
@@ -244,11 +250,16 @@ func (t *task) start(life context.Context, yield func()) (executor.Task, error) 
 		}
 	}
 	t.set(api.TaskState_TASK_STARTING, "starting", "")
-	ctx, cancel := context.WithCancel(life)
-	settled := onClose(ctx, t.stop, cancel)
-	defer settled()
+	ctx, cancel := t.untilStop(life)
 	defer cancel()
 	return t.a.cfg.Executor.Start(ctx, spec)
+}
+
+// untilStop returns a context that also ends when the task is told to stop.
+func (t *task) untilStop(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	forget := context.AfterFunc(t.wanted, cancel)
+	return ctx, func() { forget(); cancel() }
 }
 
 // onClose calls f in a goroutine when c is closed, unless ctx ends first. The returned function
@@ -275,7 +286,7 @@ func (t *task) attend(ctx context.Context) {
 	defer cancel()
 	beside.Go(func() { t.followIdentity(waitCtx) }) // ends with waitCtx at the latest
 
-	beside.Go(func() { t.follow(waitCtx) }) // ends with waitCtx
+	defer t.followLater(waitCtx, &beside)()
 	beside.Go(func() { t.check(waitCtx) })  // ends with waitCtx, or when the task is unhealthy
 	beside.Go(func() { t.expose(waitCtx) }) // ends with waitCtx at the latest
 	over := make(chan struct{})             // closed after the variable end is set

@@ -602,9 +602,13 @@ func (x *AssignmentAck) GetSequence() uint64 {
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The time on the manager's clock.
-	TimeNs        int64 `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TimeNs int64 `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	// If this session breaks, the node waits for a random part of this time before it dials again.
+	// A manager with many sessions sets it, so that its nodes do not all arrive at the other managers
+	// at once. Nodes limit the time.
+	RedialSpreadNs int64 `protobuf:"varint,2,opt,name=redial_spread_ns,json=redialSpreadNs,proto3" json:"redial_spread_ns,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *WatchRequest) Reset() {
@@ -640,6 +644,13 @@ func (*WatchRequest) Descriptor() ([]byte, []int) {
 func (x *WatchRequest) GetTimeNs() int64 {
 	if x != nil {
 		return x.TimeNs
+	}
+	return 0
+}
+
+func (x *WatchRequest) GetRedialSpreadNs() int64 {
+	if x != nil {
+		return x.RedialSpreadNs
 	}
 	return 0
 }
@@ -2636,9 +2647,10 @@ const file_node_proto_rawDesc = "" +
 	"\x10offline_limit_ns\x18\v \x01(\x03R\x0eofflineLimitNs\x12!\n" +
 	"\fnode_address\x18\f \x01(\tR\vnodeAddress\"+\n" +
 	"\rAssignmentAck\x12\x1a\n" +
-	"\bsequence\x18\x01 \x01(\x04R\bsequence\"'\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\"Q\n" +
 	"\fWatchRequest\x12\x17\n" +
-	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\"\xc2\x01\n" +
+	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12(\n" +
+	"\x10redial_spread_ns\x18\x02 \x01(\x03R\x0eredialSpreadNs\"\xc2\x01\n" +
 	"\n" +
 	"WatchReply\x12\x17\n" +
 	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12<\n" +

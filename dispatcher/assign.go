@@ -41,7 +41,7 @@ func (v version) compare(w version) int {
 	return cmp.Or(cmp.Compare(v.secretID, w.secretID), cmp.Compare(v.number, w.number))
 }
 
-// assignment is the set of tasks and secrets that a node has or should have. It holds the tasks by
+// assignment is the set of tasks and secrets that a node should have. It holds the tasks by
 // ID, and the size in bytes of each secret version.
 type assignment struct {
 	zone    string
@@ -52,6 +52,22 @@ type assignment struct {
 func newAssignment(zone string) assignment {
 	return assignment{zone: zone, tasks: map[string]*api.Task{}, secrets: map[version]int{}}
 }
+
+// holding is what a node has been sent. It is like assignment, but keeps no records of tasks,
+// because the store replaces each record as soon as the node reports on the task.
+type holding struct {
+	tasks   map[string]*heldTask
+	secrets map[version]int
+}
+
+// heldTask holds the fields of a task that decide whether its node needs an update.
+type heldTask struct {
+	spec      *api.TaskSpec
+	desired   api.TaskState
+	refreshes uint32
+}
+
+func newHolding() holding { return holding{map[string]*heldTask{}, map[version]int{}} }
 
 // refusal records why a task that is placed on a node is not sent to that node.
 type refusal struct{ taskID, reason string }
@@ -207,7 +223,7 @@ func (c change) empty() bool {
 // diff returns the next change from have towards want. The change contains the removals, and as
 // many additions as fit into bytesMax, but at least one. A task is added together with its secrets,
 // or after them. Applying changes until more is false results in want. Pure.
-func diff(have, want assignment, bytesMax int) change {
+func diff(have holding, want assignment, bytesMax int) change {
 	c := change{zone: want.zone}
 	for _, id := range slices.Sorted(maps.Keys(have.tasks)) {
 		if want.tasks[id] == nil {
@@ -225,7 +241,7 @@ func diff(have, want assignment, bytesMax int) change {
 		}
 		for id, task := range have.tasks {
 			if want.tasks[id] != nil && !told[id] {
-				for _, ref := range task.GetSpec().Files() {
+				for _, ref := range task.spec.Files() {
 					keep[version{ref.GetSecretId(), ref.GetVersion()}] = true
 				}
 			}
@@ -242,11 +258,11 @@ func diff(have, want assignment, bytesMax int) change {
 
 // add fills the change with the tasks and secrets that the node lacks, until room bytes are used
 // up.
-func (c *change) add(have, want assignment, room int) {
+func (c *change) add(have holding, want assignment, room int) {
 	added := map[version]bool{}
 	for _, id := range slices.Sorted(maps.Keys(want.tasks)) {
 		task := want.tasks[id]
-		if old := have.tasks[id]; old != nil && old.GetDesiredState() == task.GetDesiredState() && old.GetRefreshes() == task.GetRefreshes() {
+		if old := have.tasks[id]; old != nil && old.desired == task.GetDesiredState() && old.refreshes == task.GetRefreshes() {
 			continue
 		}
 		if task.GetDesiredState() == api.TaskState_TASK_RUNNING {
@@ -276,10 +292,10 @@ func (c *change) add(have, want assignment, room int) {
 	}
 }
 
-// apply returns the assignment that results from applying the change to have. sizes holds the sizes
+// apply returns what the node holds after applying the change to have. sizes holds the sizes
 // of the added secrets.
-func (c change) apply(have assignment, sizes map[version]int) assignment {
-	next := assignment{zone: c.zone, tasks: maps.Clone(have.tasks), secrets: maps.Clone(have.secrets)}
+func (c change) apply(have holding, sizes map[version]int) holding {
+	next := holding{tasks: maps.Clone(have.tasks), secrets: maps.Clone(have.secrets)}
 	for _, id := range c.dropTasks {
 		delete(next.tasks, id)
 	}
@@ -290,7 +306,7 @@ func (c change) apply(have assignment, sizes map[version]int) assignment {
 		next.secrets[ver] = sizes[ver]
 	}
 	for _, task := range c.addTasks {
-		next.tasks[task.GetId()] = task
+		next.tasks[task.GetId()] = &heldTask{task.GetSpec(), task.GetDesiredState(), task.GetRefreshes()}
 	}
 	return next
 }

@@ -67,8 +67,13 @@ func drawView(t *rapid.T) *fakeView {
 	return v
 }
 
-func same(a, b assignment) bool {
-	return maps.EqualFunc(a.tasks, b.tasks, func(x, y *api.Task) bool { return x.GetDesiredState() == y.GetDesiredState() }) &&
+// held returns what a node holds after it was sent the assignment.
+func held(a assignment) holding {
+	return diff(newHolding(), a, setBytesMax).apply(newHolding(), a.secrets)
+}
+
+func same(a holding, b assignment) bool {
+	return maps.EqualFunc(a.tasks, b.tasks, func(x *heldTask, y *api.Task) bool { return x.desired == y.GetDesiredState() }) &&
 		slices.Equal(slices.SortedFunc(maps.Keys(a.secrets), version.compare), slices.SortedFunc(maps.Keys(b.secrets), version.compare))
 }
 
@@ -77,12 +82,13 @@ func same(a, b assignment) bool {
 // item, and nothing is sent twice.
 func TestDiff(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		have, _ := wantedIn(drawView(t), nil)
+		before, _ := wantedIn(drawView(t), nil)
+		have := held(before)
 		want, _ := wantedIn(drawView(t), nil)
 		// A task's specification changes only in the versions of its secrets, which its record
 		// says.
 		for id, task := range want.tasks {
-			if old := have.tasks[id]; old != nil && old.GetDesiredState() == api.TaskState_TASK_RUNNING && !proto.Equal(old.GetSpec(), task.GetSpec()) {
+			if old := before.tasks[id]; old != nil && old.GetDesiredState() == api.TaskState_TASK_RUNNING && !proto.Equal(old.GetSpec(), task.GetSpec()) {
 				task = api.Clone(task)
 				task.Refreshes = 1
 				want.tasks[id] = task
@@ -115,9 +121,9 @@ func TestDiff(t *testing.T) {
 			}
 			have = c.apply(have, want.secrets)
 			for id, task := range have.tasks { // which may not have been started yet
-				for _, ref := range task.GetSpec().GetSecrets() {
+				for _, ref := range task.spec.GetSecrets() {
 					_, ok := have.secrets[version{ref.GetSecretId(), ref.GetVersion()}]
-					if !ok && task.GetDesiredState() == api.TaskState_TASK_RUNNING && want.tasks[id].GetDesiredState() == api.TaskState_TASK_RUNNING {
+					if !ok && task.desired == api.TaskState_TASK_RUNNING && want.tasks[id].GetDesiredState() == api.TaskState_TASK_RUNNING {
 						t.Fatalf("task %s is left without secret %s", id, ref.GetSecretId())
 					}
 				}

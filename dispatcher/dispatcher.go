@@ -107,7 +107,8 @@ type Config struct {
 // Dispatcher holds the sessions of one manager. Safe for concurrent use.
 type Dispatcher struct {
 	cfg      Config
-	renewals chan struct{} // semaphore that limits concurrent renewals
+	renewals turns
+	pushes   turns
 	reports  *reports
 	counts   counts
 	vault    *vault
@@ -132,7 +133,7 @@ func New(cfg Config) *Dispatcher {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Dispatcher{cfg: cfg, renewals: make(chan struct{}, renewalsAtOnce), reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store),
+	return &Dispatcher{cfg: cfg, renewals: newTurns(renewalsAtOnce, renewalTurn), pushes: newTurns(pushesAtOnce, pushTurn), reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store),
 		svids: newSVIDs(), views: viewfeed.New(cfg.Store, cfg.States), sessions: map[string]*session{}}
 }
 
@@ -251,6 +252,13 @@ func (d *Dispatcher) of(nodes map[string]bool, all bool) (found []*session) {
 		}
 	}
 	return found
+}
+
+// perSession returns each times the number of sessions.
+func (d *Dispatcher) perSession(each time.Duration) time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Duration(len(d.sessions)) * each
 }
 
 // managerList returns the list of managers to send to nodes. It returns the same pointer until the

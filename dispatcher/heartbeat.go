@@ -70,17 +70,28 @@ func (s *session) answered(asked time.Time, nodeNs int64, description *api.NodeD
 	defer s.mu.Unlock()
 	s.seen, s.skew, s.asked = now, skew, time.Time{}
 	if description != nil {
-		s.description, s.stored = description, false
+		s.description = description
+	}
+	// If another node has this node's host name, the name may have become free.
+	if description != nil || s.nameTaken {
+		s.compareRecord()
 	}
 }
 
 // checkRecord checks whether the node's record shows the current description. If so, claims stop
 // carrying the description.
 func (s *session) checkRecord() {
-	node := s.d.cfg.Store.View().Node(s.peer.NodeID)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stored = node != nil && s.description != nil && node.Shows(s.description, s.peer.IP)
+	s.compareRecord()
+}
+
+// compareRecord is like checkRecord, but the caller holds mu.
+func (s *session) compareRecord() {
+	v := s.d.cfg.Store.View()
+	node := v.Node(s.peer.NodeID)
+	s.stored = node != nil && s.description != nil && v.Described(node, s.description, s.peer.IP)
+	s.nameTaken = s.stored && node.GetHostname() != s.description.GetHostname()
 }
 
 // claim returns the session's entry in the report to the leader. It returns nil before the node's
@@ -111,6 +122,12 @@ const beatGrid = 250 * time.Millisecond
 // nextBeat returns how long to wait for the next heartbeat, HeartbeatPeriod or a bit less.
 func nextBeat(now time.Time) time.Duration {
 	return now.Add(warden.HeartbeatPeriod).Truncate(beatGrid).Sub(now)
+}
+
+// redialSpread returns the time over which this manager's nodes should spread their next dials. It
+// allows each node about the time that a manager needs to open a session.
+func (d *Dispatcher) redialSpread() time.Duration {
+	return d.perSession(1500 * time.Microsecond).Truncate(100 * time.Millisecond)
 }
 
 // waits returns when the unanswered heartbeat was sent, or the zero time if there is none.
@@ -151,7 +168,7 @@ func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.Wat
 			late := time.AfterFunc(warden.HeartbeatMissed, func() {
 				s.end(warden.Errorf(warden.CodeTimeout, "watching tasks", "the node did not accept a heartbeat for %s", warden.HeartbeatMissed))
 			})
-			err := stream.Send(&api.WatchRequest{TimeNs: now.UnixNano()})
+			err := stream.Send(&api.WatchRequest{TimeNs: now.UnixNano(), RedialSpreadNs: int64(s.d.redialSpread())})
 			if late.Stop(); err != nil {
 				return // Recv reports the cause.
 			}

@@ -67,14 +67,14 @@ func TestLoginIsForThePull(t *testing.T) {
 		return want, has
 	}
 	have, has := look(api.TaskState_TASK_PREPARING)
-	if c := diff(newAssignment("a"), have, 1000); !has || len(c.addSecrets) != 1 {
+	if c := diff(newHolding(), have, 1000); !has || len(c.addSecrets) != 1 {
 		t.Errorf("a node that gets the image is sent %v", c.addSecrets)
 	}
 	want, has := look(api.TaskState_TASK_RUNNING)
-	if c := diff(have, want, 1000); has || len(c.dropSecrets) != 1 || len(c.addTasks)+len(c.addSecrets) != 0 {
+	if c := diff(held(have), want, 1000); has || len(c.dropSecrets) != 1 || len(c.addTasks)+len(c.addSecrets) != 0 {
 		t.Errorf("once the task runs, the node is sent %+v, want that it drops the login", c)
 	}
-	if c := diff(newAssignment("a"), want, 1000); len(c.addSecrets) != 0 || len(c.addTasks) != 1 {
+	if c := diff(newHolding(), want, 1000); len(c.addSecrets) != 0 || len(c.addTasks) != 1 {
 		t.Errorf("a new session with a node whose task runs sends %+v", c)
 	}
 	v.nodes["n"].Description.ApplyVersion = warden.ContainersVersion - 1

@@ -11,6 +11,12 @@ import (
 	"warden/api"
 )
 
+// At most pushesAtOnce sessions send an assignment at once. A slow node counts only for pushTurn.
+const (
+	pushesAtOnce = 64
+	pushTurn     = time.Second
+)
+
 // pusher is the sending half of a session. It remembers what the node has been sent so far. Only
 // one goroutine uses it at a time.
 type pusher struct {
@@ -19,7 +25,7 @@ type pusher struct {
 	stream   grpc.BidiStreamingClient[api.AssignmentSet, api.AssignmentAck]
 	sequence uint64
 	complete bool // the node has received a complete assignment in this session
-	have     assignment
+	have     holding
 	managers *api.ManagerList
 	offline  int64              // offline limit that was last sent, in ns
 	policy   *api.TaskPolicy    // task policy that was last sent
@@ -32,7 +38,7 @@ type pusher struct {
 	identifier *identifier // nil until the node has a task with an identity
 }
 
-func newPusher(s *session) *pusher { return &pusher{s: s, have: newAssignment("")} }
+func newPusher(s *session) *pusher { return &pusher{s: s, have: newHolding()} }
 
 // run sends sets until the node's assignment is up to date. Each set is computed from the latest
 // view. The stream is closed when run returns, so an idle session has no such stream.
@@ -41,6 +47,7 @@ func (p *pusher) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p.stream, p.broken = nil, nil
+	p.s.d.pushes.await(ctx) // The turn ends with ctx.
 	for {
 		p.s.hold(ctx)
 		if ctx.Err() != nil {

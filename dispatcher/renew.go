@@ -163,7 +163,7 @@ func (s *session) renew(ctx context.Context) error {
 			continue
 		}
 		if node.EffectiveRole() != api.Role_ROLE_MANAGER {
-			s.d.awaitTurn(ctx)
+			s.d.renewals.await(ctx) // The turn ends when the node's next session replaces this one.
 		}
 		s.hold(ctx)
 		if ctx.Err() != nil {
@@ -193,17 +193,6 @@ const (
 	renewalsAtOnce = 16
 	renewalTurn    = time.Second // longest time that a slow node can hold its turn
 )
-
-// awaitTurn waits until the session may renew its leaf, or has ended. The session holds its turn
-// until the node's next session replaces it, but at most for renewalTurn.
-func (d *Dispatcher) awaitTurn(session context.Context) {
-	select {
-	case d.renewals <- struct{}{}:
-		turn, end := context.WithTimeout(session, renewalTurn)
-		context.AfterFunc(turn, func() { end(); <-d.renewals })
-	case <-session.Done():
-	}
-}
 
 // awaitKick waits until the store changes, d has passed or ctx ends. It returns false if ctx has
 // ended.

@@ -27,6 +27,9 @@ const (
 	sizeMax          = 1 << 50 // nano CPUs or bytes of memory that a node may claim to have
 	reportBackoffMin = 100 * time.Millisecond
 	reportBackoffMax = 2 * time.Second
+	// gatherTime is the pause, for each session, after a batch that had room left. Every manager
+	// syncs its log for each batch, so a large cluster gains from fewer and fuller batches.
+	gatherTime = 40 * time.Microsecond
 )
 
 type reportKey struct{ nodeID, taskID string }
@@ -125,6 +128,9 @@ func (d *Dispatcher) deliver(ctx context.Context) {
 		err := d.cfg.Report(ctx, batch)
 		if err == nil {
 			backoff = reportBackoffMin
+			if len(batch) > 1 && len(batch) < reportBatchMax {
+				warden.Sleep(ctx, d.perSession(gatherTime).Truncate(5*time.Millisecond))
+			}
 			continue
 		}
 		d.reports.back(batch)

@@ -49,6 +49,7 @@ type session struct {
 	skew        time.Duration
 	description *api.NodeDescription       // last valid description from the node
 	stored      bool                       // the record shows description and peer.IP
+	nameTaken   bool                       // stored is set, but the record has kept its old host name
 	told        map[string]*api.TaskReport // newest accepted report, by task ID
 	flips       map[string]int             // readiness changes since repeat, by task ID
 	asked       time.Time                  // when the unanswered heartbeat was sent, or zero
