@@ -3,6 +3,7 @@ package orchestrator
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,7 @@ const inFlight = 4
 
 // commit proposes the steps. done reports whether all steps were applied. lost reports whether a
 // proposal failed, so that its outcome is unknown. A refused step does not hold up the others.
+// commit clears each step that it has proposed, to free its memory.
 func (o *Orchestrator) commit(ctx context.Context, steps []Step) (done, lost bool) {
 	var failed, missed atomic.Bool
 	var wg sync.WaitGroup
@@ -42,6 +44,7 @@ func (o *Orchestrator) commit(ctx context.Context, steps []Step) (done, lost boo
 		wg.Go(func() { // ends when the proposal returns
 			defer func() { <-room }()
 			applied, err := o.propose(ctx, batch)
+			clear(batch)
 			if err != nil && !failed.Swap(true) && ctx.Err() == nil {
 				o.cfg.Logger.Log(ctx, level(err), "could not commit task changes", "error", err)
 			}
@@ -163,7 +166,36 @@ func (o *Orchestrator) refused(ctx context.Context, step Step, err error) {
 	}
 }
 
-// batches splits steps into commands that have at most half of CommandOpsMax operations and at most
+// nodeByNode sorts each long run of steps that only place tasks of one service by node. The tasks
+// of a node are then in one command, and the node gets one assignment instead of one for each task.
+func nodeByNode(steps []Step) {
+	places := func(s Step) bool {
+		return len(s) == 1 && s.task().GetStatus().GetState() == api.TaskState_TASK_ASSIGNED && s.task().GetDesiredState() == api.TaskState_TASK_RUNNING
+	}
+	for len(steps) > batchOps {
+		service := steps[0].task().GetServiceId()
+		n := slices.IndexFunc(steps, func(s Step) bool { return !places(s) || s.task().GetServiceId() != service })
+		if n < 0 {
+			n = len(steps)
+		}
+		if n > batchOps {
+			byNode := map[string][]Step{}
+			for _, s := range steps[:n] {
+				byNode[s.task().GetNodeId()] = append(byNode[s.task().GetNodeId()], s)
+			}
+			at := 0
+			for _, id := range slices.Sorted(maps.Keys(byNode)) {
+				at += copy(steps[at:], byNode[id])
+			}
+		}
+		steps = steps[max(1, n):]
+	}
+}
+
+// batchOps is the most operations that the orchestrator puts into one command.
+const batchOps = warden.CommandOpsMax / 2
+
+// batches splits steps into commands that have at most batchOps operations and at most
 // CommandBytes bytes.
 func batches(steps []Step) [][]Step {
 	var out [][]Step
@@ -173,7 +205,7 @@ func batches(steps []Step) [][]Step {
 		for _, op := range s {
 			bytes += proto.Size(op) + 8 // 8 bytes for the protobuf tag and length
 		}
-		if i > start && (ops+len(s) > warden.CommandOpsMax/2 || size+bytes > warden.CommandBytes) {
+		if i > start && (ops+len(s) > batchOps || size+bytes > warden.CommandBytes) {
 			out = append(out, steps[start:i])
 			start, ops, size = i, 0, commandOverhead
 		}

@@ -118,7 +118,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 			}
 		}
 	}()
-	liveness := o.cfg.LivenessChanged()
+	livenessChanged := o.cfg.LivenessChanged()
+	liveness := livenessChanged // nil until rested fires
+	var rested <-chan time.Time
 	todo := work{all: true}
 	for {
 		var timer <-chan time.Time
@@ -135,6 +137,11 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 				o.note(c, &todo)
 			case <-liveness:
 				o.look(&todo)
+				if rest := time.Duration(len(o.nodes)) * lookRest; rest > waitMin {
+					liveness, rested = nil, time.After(rest)
+				}
+			case <-rested:
+				liveness = livenessChanged
 			case <-timer:
 				todo.now = true
 			case err := <-ended:
@@ -329,6 +336,9 @@ const (
 	retryMax = 10 * time.Second
 	// lookPeriod is the maximum age of the cached liveness that a pass uses.
 	lookPeriod = time.Second
+	// lookRest is the time, for each node, between two reactions to changes of liveness. Each
+	// reaction visits all nodes, and after a failover the liveness of all nodes changes.
+	lookRest = lookPeriod / warden.NodesMax
 )
 
 // pass decides and commits the work in todo. It returns the delay until the next pass is needed
@@ -342,10 +352,15 @@ func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool
 		o.look(&todo)
 	}
 	steps := o.decide(v, max(now.UnixNano(), v.Time()), todo)
+	// If a step is not committed, the next pass reads everything again and so undoes these notes.
+	o.remember(steps)
+	unplaced := unplacedUpdates(v, steps)
+	stateTime := v.Time() // The view must not keep old records in memory during a long commit.
 	done, lost := o.commit(ctx, steps)
 	if done {
-		o.remember(steps)
-		o.wakeUnplaced(v, steps, now.UnixNano())
+		for id := range unplaced {
+			o.wakes[id] = now.UnixNano()
+		}
 	}
 	if len(steps) > 0 { // the steps may have changed which slots are vacancies
 		for id := range o.short {
@@ -369,7 +384,7 @@ func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool
 	}
 	var wait time.Duration
 	if next != 0 {
-		wait = max(waitMin, time.Duration(next-max(o.cfg.Now().UnixNano(), v.Time())))
+		wait = max(waitMin, time.Duration(next-max(o.cfg.Now().UnixNano(), stateTime)))
 	}
 	if done {
 		o.refusals = 0
@@ -383,10 +398,11 @@ func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool
 	return wait, false
 }
 
-// wakeUnplaced wakes each service with an ongoing update if the steps say for the first time that
+// unplacedUpdates returns the ID of each service with an ongoing update if the steps say for the first time that
 // one of its tasks has found no node. The update may have waited only for that answer. v is the
 // view from before the steps.
-func (o *Orchestrator) wakeUnplaced(v *store.View, steps []Step, now int64) {
+func unplacedUpdates(v *store.View, steps []Step) map[string]bool {
+	ids := map[string]bool{}
 	for _, step := range steps {
 		for _, op := range step {
 			t := op.GetPut().GetObject().GetTask()
@@ -395,10 +411,11 @@ func (o *Orchestrator) wakeUnplaced(v *store.View, steps []Step, now int64) {
 			}
 			old := v.Task(t.GetId())
 			if old != nil && old.GetStatus().GetReasonClass() == "" && v.Service(t.GetServiceId()).GetUpdateStatus().GetState().Ongoing() {
-				o.wakes[t.GetServiceId()] = now
+				ids[t.GetServiceId()] = true
 			}
 		}
 	}
+	return ids
 }
 
 // reread discards the loop's cached state and rebuilds it from the view.
@@ -507,6 +524,7 @@ func (o *Orchestrator) decide(v *store.View, now int64, todo work) []Step {
 		}
 		steps = append(steps, Step{put(t)})
 	}
+	nodeByNode(steps)
 	c.companyFirst(steps, placed)
 	return steps
 }
@@ -552,7 +570,7 @@ func after(tasks []*api.Task, steps []Step) ([]*api.Task, map[string]*api.Operat
 	return out, made
 }
 
-// remember updates o.waiting from the steps that the loop has committed, so that the loop's own
+// remember updates o.waiting from the steps that the loop commits, so that the loop's own
 // changes cause no further pass when the watcher reports them.
 func (o *Orchestrator) remember(steps []Step) {
 	for _, step := range steps {

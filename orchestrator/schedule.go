@@ -5,6 +5,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -12,8 +13,8 @@ import (
 )
 
 // Schedule returns a step for each waiting task that finds a node, and a step for each task whose
-// reason for waiting has changed. next is the command time at which the next backoff ends, or 0 if
-// no task is in backoff.
+// reason for waiting has changed. next is the command time at which the next backoff ends or
+// further reasons are due, or 0 if nothing is due.
 //
 // A task that replaces a task with a different spec waits until the old task has stopped. The
 // returned placements are consistent with each other. The store checks each one again, because
@@ -111,11 +112,23 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 		t.Status = &api.TaskStatus{State: api.TaskState_TASK_ASSIGNED, TimeNs: now}
 		changed = append(changed, t)
 	}
+	reworded := 0
 	for _, u := range unplaced {
-		changed = c.appendWaits(changed, byID[u.TaskID], u.Reason)
+		t := byID[u.TaskID]
+		if s := t.GetStatus(); s.GetReasonClass() == u.Reason.Class && s.GetMessage() != u.Reason.Text {
+			if reworded++; reworded > rewordsMax {
+				next = min(cmp.Or(next, math.MaxInt64), now+int64(time.Second))
+				continue
+			}
+		}
+		changed = c.appendWaits(changed, t, u.Reason)
 	}
 	return changed, next
 }
+
+// rewordsMax limits the waiting tasks that get a new text for the same class of reason in one pass.
+// The text counts nodes, so each node that comes or goes would otherwise rewrite all waiting tasks.
+const rewordsMax = 1000
 
 // made returns when the task was created. For a task that is not committed yet it returns the
 // largest time, so that the task sorts last.
