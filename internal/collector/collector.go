@@ -1,7 +1,7 @@
 // Package collector tunes Go's garbage collector for a daemon that holds a replicated state. While
 // the heap is small, it collects rarely; otherwise a manager that admits many nodes would spend a
-// tenth of its CPU time on collecting. When the heap is large, it collects at about the usual rate,
-// so that the process does not use several times its live memory.
+// tenth of its CPU time on collecting. When the heap is large, it collects more often than
+// Go would, so that the process needs little more than its live memory.
 //
 // The setting affects the whole process, so only main programs should use this package. An
 // operator's GOGC takes precedence. The package deliberately sets no memory limit, because near
@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	growth     = 64 << 20 // bytes that a small heap may grow by between two collections
-	percentMin = 90       // the GOGC of a large heap
+	growth     = 80 << 20 // bytes that a small heap may grow by between two collections
+	percentMin = 30       // the GOGC of a large heap
 	percentMax = 400
 )
 

@@ -12,7 +12,7 @@ import (
 )
 
 func TestPercent(t *testing.T) {
-	for live, want := range map[uint64]int{0: 400, 1 << 20: 400, 16 << 20: 400, 32 << 20: 200, 64 << 20: 100, 80 << 20: 90, 1 << 40: 90} {
+	for live, want := range map[uint64]int{0: 400, 1 << 20: 400, 16 << 20: 400, 40 << 20: 200, 80 << 20: 100, 160 << 20: 50, 1 << 40: 30} {
 		if got := collector.Percent(live); got != want {
 			t.Errorf("Percent(%d) = %d, want %d", live, got, want)
 		}
@@ -40,7 +40,7 @@ func TestTune(t *testing.T) {
 	if got := current(); got != 400 {
 		t.Errorf("Tune of a small heap sets %d, want 400", got)
 	}
-	large := make([]byte, 100<<20)
+	large := make([]byte, 280<<20)
 	await := func(want int) {
 		t.Helper()
 		deadline := time.After(10 * time.Second)
@@ -53,7 +53,7 @@ func TestTune(t *testing.T) {
 			}
 		}
 	}
-	await(90)
+	await(30)
 	runtime.KeepAlive(large)
 	await(400)
 	stop()
