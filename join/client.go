@@ -8,6 +8,7 @@ import (
 	"errors"
 	"net"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
@@ -96,10 +97,13 @@ func join(ctx context.Context, addr string, t tokens.Token, req Request, dial fu
 func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error), applyVersion uint32) (*api.JoinGrant, *x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(ctx, warden.JoinTimeout)
 	defer cancel()
-	csr, err := ca.NewCSR(req.Key)
-	if err != nil {
+	// The CSR is signed during the handshake, which mostly waits for the manager.
+	sign := sync.OnceValues(func() ([]byte, error) { return ca.NewCSR(req.Key) })
+	if _, err := ca.KeyHash(req.Key.Public()); err != nil {
 		return nil, nil, err
 	}
+	go sign()
+	defer sign() // The key is not used after ask has returned.
 	if dial == nil {
 		dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
@@ -119,7 +123,11 @@ func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial fun
 	if err != nil {
 		return nil, nil, err
 	}
-	defer conn.Close()
+	// Closing raw is enough, because the manager reads nothing after the request.
+	csr, err := sign()
+	if err != nil {
+		return nil, nil, err
+	}
 	grant, err := exchange(conn, t, req, csr, applyVersion)
 	// If the manager has a newer root, the token is unknown because the cluster has dropped it
 	// along with the old root.

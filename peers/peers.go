@@ -13,6 +13,7 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync"
@@ -181,17 +182,20 @@ func (p *Peers) Close() {
 }
 
 // Propose commits a command, directly if this manager leads and otherwise through the leader. While
-// there is no leader, it retries until ctx ends. The request ID makes the retries idempotent.
+// there is no leader, or if the leader is deposed meanwhile, it retries until ctx ends. The request ID makes the retries idempotent.
 func (p *Peers) Propose(ctx context.Context, cmd *api.Command) (*api.Result, error) {
+	var unknown error // the error of an attempt that may have been committed
 	for {
 		res, err := p.proposeOnce(ctx, cmd)
 		switch warden.CodeOf(err) {
+		case warden.CodeTimeout:
+			unknown = cmp.Or(unknown, err)
 		case warden.CodeNotLeader, warden.CodeNoLeader, warden.CodeUnavailable:
 		default:
 			return res, err
 		}
 		if !warden.Sleep(ctx, 50*time.Millisecond) {
-			return nil, err
+			return nil, cmp.Or(unknown, err)
 		}
 	}
 }
