@@ -80,7 +80,8 @@ func startChild(program, kind string, attr *syscall.SysProcAttr) (*exec.Cmd, io.
 	}
 	cmd := exec.Command(cmp.Or(program, self))
 	cmd.Env = append(os.Environ(), childEnv+"="+kind)
-	cmd.Stderr, cmd.SysProcAttr = os.Stderr, attr
+	// With a session of its own, each child gets an equal share of busy processors.
+	cmd.Stderr, cmd.SysProcAttr = os.Stderr, cmp.Or(attr, &syscall.SysProcAttr{Setsid: true})
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, nil, nil, err

@@ -112,9 +112,9 @@ func ownCPU() (sum time.Duration) {
 	return sum
 }
 
-// statusBytes returns a size from the status of a process, such as "VmRSS:".
-func statusBytes(pid int, name string) (float64, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+// procBytes returns a size, such as "VmRSS:", from a file of a process in /proc.
+func procBytes(pid int, file, name string) (float64, error) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {
 		return 0, err
 	}

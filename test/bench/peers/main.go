@@ -218,7 +218,12 @@ func (o options) once(ctx context.Context, w work, by string, run int) (values m
 		err := func() error {
 			ctx, cancel := context.WithTimeout(ctx, o.timeout)
 			defer cancel()
-			return w.do(ctx, by, o.dir, func(row int, v float64) { values[row] = v })
+			return w.do(ctx, by, o.dir, func(row int, v float64) {
+				values[row] = v
+				if w.long {
+					fmt.Fprintf(o.log, "  %s: %s %s\n", w.rows[row].what, number(v), w.rows[row].unit)
+				}
+			})
 		}()
 		others = load()
 		fmt.Fprintf(o.log, "%s run %d: %s by %s: %.0f s, others %.0f%%\n", time.Now().UTC().Format(time.TimeOnly), run+1, w.name, titles[by], time.Since(start).Seconds(), others*100)

@@ -181,7 +181,7 @@ func wantSecret(value []byte) error {
 // Memory returns the resident memory of this process that is not of files, after a collection.
 func (n *Nodes) Memory(_ int, bytes *float64) (err error) {
 	debug.FreeOSMemory()
-	*bytes, err = statusBytes(os.Getpid(), "RssAnon:")
+	*bytes, err = procBytes(os.Getpid(), "status", "RssAnon:")
 	return err
 }
 

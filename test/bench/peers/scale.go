@@ -31,8 +31,8 @@ const (
 	rowMemory
 	rowIdle
 	rowStop
-	rowKill
 	rowRestart
+	rowKill
 	rowReplaced
 	rowEvict
 	rowPeak
@@ -68,7 +68,7 @@ func scaleWorks(s sizes, nodes int) []work {
 }
 
 func (f fleet) work(s sizes, name, kind string) work {
-	w := work{name: name, by: []string{first}, rows: slices.Clone(fleetRows)}
+	w := work{name: name, long: true, by: []string{first}, rows: slices.Clone(fleetRows)}
 	for i := range w.rows {
 		w.rows[i].what = fmt.Sprintf("%s nodes%s: %s", commas(f.nodes), kind, w.rows[i].what)
 	}
@@ -111,8 +111,9 @@ func (r *fleetRun) run(ctx context.Context) error {
 	}{
 		{"join", r.join}, {"run", r.start}, {"idle", r.idle},
 		{"stop", func(ctx context.Context) error { return r.lose(ctx, rowStop, (*managerProcess).stop) }},
+		{"restart", r.restartAll}, // This step gives the stopped manager its share of the nodes again.
 		{"kill", func(ctx context.Context) error { return r.lose(ctx, rowKill, (*managerProcess).kill) }},
-		{"restart", r.restartAll}, {"evict", r.evict}, {"rotate", r.rotate},
+		{"count", r.countReplaced}, {"evict", r.evict}, {"rotate", r.rotate},
 	} {
 		err := step.do(ctx)
 		r.c.saveProfiles(step.name)
@@ -120,7 +121,7 @@ func (r *fleetRun) run(ctx context.Context) error {
 			return fmt.Errorf("step %s: %w", step.name, err)
 		}
 		for _, m := range r.c.managers {
-			peak, err := statusBytes(m.cmd.Process.Pid, "VmHWM:")
+			peak, err := procBytes(m.cmd.Process.Pid, "status", "VmHWM:")
 			if err != nil {
 				return err
 			}
@@ -190,7 +191,7 @@ func (r *fleetRun) start(ctx context.Context) (err error) {
 	r.add(rowNodesCPU, (processCPU(nodesPID) - nodes).Seconds())
 	var memory float64
 	for _, m := range r.c.managers {
-		resident, err := statusBytes(m.cmd.Process.Pid, "VmRSS:")
+		resident, err := procBytes(m.cmd.Process.Pid, "smaps_rollup", "Pss:")
 		if err != nil {
 			return err
 		}
@@ -273,7 +274,12 @@ func (r *fleetRun) restartAll(ctx context.Context) error {
 	if err := r.timeReady(ctx, rowRestart, start); err != nil {
 		return err
 	}
-	// Every node has tasks, so a node that is taken for down shows as further starts.
+	return pause(ctx, r.settle/2)
+}
+
+// countReplaced counts the tasks that were started beyond those of the service. Every node has
+// tasks, so a node that was taken for down shows here.
+func (r *fleetRun) countReplaced(ctx context.Context) error {
 	if err := pause(ctx, r.settle/2); err != nil {
 		return err
 	}

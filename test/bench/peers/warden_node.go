@@ -87,8 +87,14 @@ func (n *wardenNode) connected() bool {
 	return manager != ""
 }
 
+// dials limits the handshakes at once. The nodes share their processors, so thousands of handshakes
+// would all time out on the nodes' side.
+var dials = make(chan struct{}, 128)
+
 // dial tries the managers in a random order, as the daemon does.
 func (n *wardenNode) dial(ctx context.Context, _ string) (conn net.Conn, manager string, err error) {
+	dials <- struct{}{}
+	defer func() { <-dials }()
 	n.mu.Lock()
 	cert, root, l := n.cert, n.root, n.managers.Load()
 	n.mu.Unlock()

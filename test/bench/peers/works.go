@@ -12,6 +12,7 @@ type work struct {
 	name string
 	by   []string // the contestants
 	rows []row
+	long bool // each value is logged as soon as it is measured
 	do   func(ctx context.Context, by, dir string, add func(row int, value float64)) error
 }
 
