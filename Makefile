@@ -298,6 +298,22 @@ scale: bin/peers
 bin/peers: FORCE
 	@cd test/bench/peers && $(GO) build -o ../../../bin/peers .
 
+# `make peers-network` measures the networks of Warden and Docker Swarm under Debian's stock kernel,
+# and saves the output as bin/peers-network.txt. The processor model CPU decides which code the
+# ciphers use. The guest has no udev, so the recipe loads the driver for AES-NI.
+TURNS ?= 5
+CPU   ?= Westmere
+peers-network: setup-vm bin/test/warden
+	@$(call INSTALL,dockerd,docker.io containerd)
+	CGO_ENABLED=0 $(GO) build -o bin/network/ ./test/bed/echo ./test/bench/network/load
+	CGO_ENABLED=0 $(GO) test -c -o bin/network/ ./test/bench/network
+	@WARDEN_VM_CPU=$(CPU) test/vm/vm.sh bin/kernels/linux-image-amd64 env WARDEN_TEST_BIN=$(CURDIR)/bin/test \
+		WARDEN_TEST_ECHO=$(CURDIR)/bin/network/echo WARDEN_TEST_LOAD=$(CURDIR)/bin/network/load \
+		sh -ec 'uname -r; dockerd --version; modprobe aesni_intel; echo 1 >/proc/sys/net/ipv4/ip_forward; \
+		bin/network/network.test -test.v -test.run "^$$" -test.bench BesideSwarm -test.benchtime $(TURNS)x' | tee bin/peers-network.txt
+	@grep -qx PASS bin/peers-network.txt && ! grep -qE -e '--- (SKIP|FAIL)' bin/peers-network.txt
+.PHONY: peers-network
+
 peers-check: ## vet and the short tests of test/bench/peers, which is a module of its own
 	cd test/bench/peers && $(GO) vet ./... && $(GO) test -vet=off -short ./...
 .PHONY: peers-check

@@ -60,14 +60,14 @@ func BenchmarkFirstAnswer(b *testing.B) {
 		bed.NeedEngine(b)
 		h := all.Host("e1", bed.WithEngine())
 		h.StartEngine()
-		h.Import(image, all.Dir+"/load")
+		h.Import(image, loadProgram(b))
 		h.Start()
 		h.Join(m[0].Token("worker"), m[0])
 		all.AwaitReady(m[0], 4)
 		warden(b, h, image, "/load")
 	})
 	b.Run("Swarm", func(b *testing.B) {
-		s := newSwarm(b, all, equip)
+		s := newSwarm(b, all, equip, swarmOptions{})
 		answers(b, s.worker, func(name string, published int) { s.create(b, name, "worker", uint32(published)) }, func(name string) { s.remove(b, name) })
 	})
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,6 +26,16 @@ const (
 // loadPath is where hosts and their tasks have the program load.
 var loadPath = filepath.Join(filepath.Dir(bed.EchoPath), "load")
 
+// loadProgram returns the path of the program load on this machine. It builds the program unless
+// WARDEN_TEST_LOAD names one, because an emulated guest is too slow for a compiler.
+func loadProgram(b *testing.B) string {
+	b.Helper()
+	if program := os.Getenv("WARDEN_TEST_LOAD"); program != "" {
+		return program
+	}
+	return testcluster.Program(b, "test/bench/network/load")
+}
+
 // quiet keeps what a bed logs for itself unless something fails: go test prints all that benchmarks
 // log.
 type quiet struct{ *testing.B }
@@ -41,13 +50,7 @@ func (q quiet) Logf(format string, args ...any) {
 func newBed(b *testing.B) (*bed.Bed, func(...*bed.Host)) {
 	b.Helper()
 	all := bed.New(quiet{b})
-	program := filepath.Join(all.Dir, "load")
-	cmd := exec.Command("go", "build", "-trimpath", "-o", program, "warden/test/bench/network/load")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		b.Fatalf("building load: %v\n%s", err, out)
-	}
-	content, err := os.ReadFile(program)
+	content, err := os.ReadFile(loadProgram(b))
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -142,16 +145,16 @@ func (p path) await(b *testing.B) {
 }
 
 // measure returns connections a second, throughput both ways, and the time there and back on an
-// open connection, by unit.
-func (p path) measure(b *testing.B) map[string]float64 {
+// open connection, by unit. Each measurement lasts for span.
+func (p path) measure(b *testing.B, span string) map[string]float64 {
 	b.Helper()
 	mbit := func(r result) float64 { return float64(r.Bytes) * 8 / 1e6 / r.Seconds }
-	connected := p.from.load(b, "connect", slice, fmt.Sprint(callers), p.to)
+	connected := p.from.load(b, "connect", span, fmt.Sprint(callers), p.to)
 	return map[string]float64{
 		"conn/s":       float64(connected.Requests) / connected.Seconds,
-		"Mbit/s-sent":  mbit(p.from.load(b, "send", slice, p.to)),
-		"Mbit/s-got":   mbit(p.from.load(b, "receive", slice, p.to)),
-		"µs/roundtrip": p.from.load(b, "ask", slice, p.to).Same[0],
+		"Mbit/s-sent":  mbit(p.from.load(b, "send", span, p.to)),
+		"Mbit/s-got":   mbit(p.from.load(b, "receive", span, p.to)),
+		"µs/roundtrip": p.from.load(b, "ask", span, p.to).Same[0],
 	}
 }
 
@@ -162,15 +165,20 @@ func beside(b *testing.B, own, other path, name string) {
 	all := map[string][]float64{}
 	for b.Loop() {
 		for range turns {
-			base, got := other.measure(b), own.measure(b)
+			base, got := other.measure(b, slice), own.measure(b, slice)
 			for unit, v := range got {
 				all[unit] = append(all[unit], v)
-				ratio := strings.NewReplacer("/s", "", "µs/", "").Replace(unit) + "/" + name
+				ratio := ratioUnit(unit, name)
 				all[ratio] = append(all[ratio], v/base[unit])
 			}
 		}
 	}
 	report(b, all)
+}
+
+// ratioUnit returns the unit of a figure that is divided by the same figure of the named path.
+func ratioUnit(unit, name string) string {
+	return strings.NewReplacer("/s", "", "µs/", "").Replace(unit) + "/" + name
 }
 
 // report reports the median of each unit.
@@ -180,6 +188,19 @@ func report(b *testing.B, all map[string][]float64) {
 		slices.Sort(all[unit])
 		b.ReportMetric(all[unit][len(all[unit])/2], unit)
 	}
+}
+
+// createService has Warden run one server on a node, in the network inner.
+func createService(manager *bed.Host, name string, on *bed.Host, flags ...string) {
+	args := append([]string{"service", "create", "--name", name, "--network", "inner", "--constraint", "node.hostname==" + on.Name}, flags...)
+	manager.Ctl(append(args, "host", loadPath, "serve", port, name)...)
+}
+
+// virtualIP returns the first virtual IP of a service of Warden.
+func virtualIP(manager *bed.Host, service string) string {
+	first := strings.Fields(manager.Ctl("service", "inspect", "--format", "{{range .Endpoint.VirtualIPs}}{{.Addr}} {{end}}", service))[0]
+	address, _, _ := strings.Cut(first, "/")
+	return address
 }
 
 // BenchmarkPaths compares the ways from a caller to a server. The callers are in the namespaces of
@@ -197,13 +218,9 @@ func BenchmarkPaths(b *testing.B) {
 	m, w := all.Cluster(1, 2)
 	equip(append(slices.Clone(w), client)...)
 	m[0].Ctl("network", "create", "inner")
-	create := func(name string, on *bed.Host, flags ...string) {
-		args := append([]string{"service", "create", "--name", name, "--network", "inner", "--constraint", "node.hostname==" + on.Name}, flags...)
-		m[0].Ctl(append(args, "host", loadPath, "serve", port, name)...)
-	}
-	create("caller", w[0])
-	create("near", w[0])
-	create("far", w[1], "--publish", "80:"+port)
+	createService(m[0], "caller", w[0])
+	createService(m[0], "near", w[0])
+	createService(m[0], "far", w[1], "--publish", "80:"+port)
 	caller, _ := server(b, w[0], "caller", "10.")
 	_, near := server(b, w[0], "near", "10.")
 	_, far := server(b, w[1], "far", "10.")
@@ -211,8 +228,7 @@ func BenchmarkPaths(b *testing.B) {
 	b.Run("VirtualIP", func(b *testing.B) {
 		for _, c := range []struct{ name, service, address string }{{"sameNode", "near", near}, {"otherNode", "far", far}} {
 			b.Run(c.name, func(b *testing.B) {
-				virtual := strings.Fields(m[0].Ctl("service", "inspect", "--format", "{{range .Endpoint.VirtualIPs}}{{.Addr}} {{end}}", c.service))[0]
-				virtual, _, _ = strings.Cut(virtual, "/")
+				virtual := virtualIP(m[0], c.service)
 				byVIP, byAddress := path{caller, virtual + ":" + port}, path{caller, c.address + ":" + port}
 				byVIP.await(b)
 				byAddress.await(b)
@@ -243,7 +259,7 @@ func BenchmarkPaths(b *testing.B) {
 			beside(b, vxlan, plain, "veth")
 		})
 		b.Run("Swarm", func(b *testing.B) {
-			s := newSwarm(b, all, equip)
+			s := newSwarm(b, all, equip, swarmOptions{})
 			s.create(b, "caller", "manager", 0)
 			s.create(b, "far", "worker", 0)
 			from, _ := server(b, s.manager, "caller", swarmPrefix)

@@ -2,8 +2,9 @@ package network
 
 import (
 	"context"
+	"errors"
 	"net/netip"
-	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/moby/moby/api/types/network"
@@ -11,6 +12,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"warden/test/bed"
+	"warden/test/testcluster"
 )
 
 const (
@@ -18,9 +20,15 @@ const (
 	swarmPrefix = "10.88." // of the overlay network's addresses
 )
 
-// dockerSwarm is Docker Swarm on two hosts. It is used without virtual IPs and without the routing
-// mesh, since these need a kernel with IPVS.
+// swarmOptions turns on the features of Docker Swarm that not every kernel supports.
+type swarmOptions struct {
+	mesh      bool // virtual IPs and the routing mesh, which need IPVS
+	encrypted bool // encryption of the overlay and ingress networks, which needs ESP
+}
+
+// dockerSwarm is Docker Swarm on two hosts.
 type dockerSwarm struct {
+	swarmOptions
 	manager, worker *bed.Host
 	api             *client.Client // of the manager
 	// the image's ID by role: by its name, engines would ask a registry first
@@ -28,15 +36,19 @@ type dockerSwarm struct {
 }
 
 // newSwarm skips the benchmark where no Docker Engine can be started.
-func newSwarm(b *testing.B, all *bed.Bed, equip func(...*bed.Host)) *dockerSwarm {
+func newSwarm(b *testing.B, all *bed.Bed, equip func(...*bed.Host), options swarmOptions) *dockerSwarm {
 	b.Helper()
 	bed.NeedEngine(b)
 	engine := bed.WithEngine("--live-restore=false") // which a swarm does not allow
-	s := &dockerSwarm{manager: all.Host("s1", engine), worker: all.Host("s2", engine), images: map[string]string{}}
+	prefix, driverOptions := "s", map[string]string{}
+	if options.encrypted {
+		prefix, driverOptions["encrypted"] = "esp", ""
+	}
+	s := &dockerSwarm{swarmOptions: options, manager: all.Host(prefix+"1", engine), worker: all.Host(prefix+"2", engine), images: map[string]string{}}
 	equip(s.manager, s.worker)
 	connect := func(h *bed.Host, role string) *client.Client {
 		h.StartEngine()
-		h.Import(image, filepath.Join(all.Dir, "load"))
+		h.Import(image, loadProgram(b))
 		c, err := client.New(client.WithHost(h.EngineHost()))
 		if err != nil {
 			b.Fatal(err)
@@ -57,13 +69,16 @@ func newSwarm(b *testing.B, all *bed.Bed, equip func(...*bed.Host)) *dockerSwarm
 	if err != nil {
 		b.Fatalf("making a swarm: %v", err)
 	}
+	if options.encrypted {
+		s.replaceIngress(ctx, b, driverOptions)
+	}
 	about, err := s.api.SwarmInspect(ctx, client.SwarmInspectOptions{})
 	if err == nil {
 		_, err = worker.SwarmJoin(ctx, client.SwarmJoinOptions{ListenAddr: s.worker.IP + ":2377", AdvertiseAddr: s.worker.IP,
 			RemoteAddrs: []string{s.manager.IP + ":2377"}, JoinToken: about.Swarm.JoinTokens.Worker})
 	}
 	if err == nil {
-		_, err = s.api.NetworkCreate(ctx, "inner", client.NetworkCreateOptions{Driver: "overlay",
+		_, err = s.api.NetworkCreate(ctx, "inner", client.NetworkCreateOptions{Driver: "overlay", Options: driverOptions,
 			IPAM: &network.IPAM{Config: []network.IPAMConfig{{Subnet: netip.MustParsePrefix(swarmPrefix + "0.0/24")}}}})
 	}
 	if err != nil {
@@ -72,22 +87,67 @@ func newSwarm(b *testing.B, all *bed.Bed, equip func(...*bed.Host)) *dockerSwarm
 	return s
 }
 
-// create makes a service of one task on the node with that role. published: the port of that node;
-// 0: none.
+// replaceIngress replaces the default ingress network by one with these options. The engine sets up
+// and removes its part of the network in the background, so each step waits for the one before.
+func (s *dockerSwarm) replaceIngress(ctx context.Context, b *testing.B, options map[string]string) {
+	b.Helper()
+	testcluster.Await(b, limit, func() error {
+		found, err := s.api.NetworkInspect(ctx, "ingress", client.NetworkInspectOptions{})
+		if err == nil && len(found.Network.Containers) == 0 {
+			return errors.New("the default ingress network has no endpoint")
+		}
+		return err
+	})
+	if _, err := s.api.NetworkRemove(ctx, "ingress", client.NetworkRemoveOptions{}); err != nil {
+		b.Fatalf("removing the default ingress network: %v", err)
+	}
+	testcluster.Await(b, limit, func() error {
+		if _, err := s.api.NetworkInspect(ctx, "ingress", client.NetworkInspectOptions{}); err == nil {
+			return errors.New("the default ingress network still exists")
+		}
+		_, err := s.api.NetworkCreate(ctx, "ingress", client.NetworkCreateOptions{Driver: "overlay", Ingress: true, Options: options})
+		return err
+	})
+}
+
+// create makes a service of one task on the node with that role. Unless published is 0, the service
+// gets that port: on all nodes with the routing mesh, and otherwise on the task's node.
 func (s *dockerSwarm) create(b *testing.B, name, role string, published uint32) {
 	b.Helper()
 	spec := swarm.ServiceSpec{Annotations: swarm.Annotations{Name: name}, EndpointSpec: &swarm.EndpointSpec{Mode: swarm.ResolutionModeDNSRR}}
 	spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: s.images[role], Command: []string{"/load", "serve", port, name}}
 	spec.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.role==" + role}}
 	spec.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: "inner"}}
+	mode := swarm.PortConfigPublishModeHost
+	if s.mesh {
+		spec.EndpointSpec.Mode, mode = swarm.ResolutionModeVIP, swarm.PortConfigPublishModeIngress
+	}
 	if published != 0 {
-		spec.EndpointSpec.Ports = []swarm.PortConfig{{Protocol: network.TCP, TargetPort: 80, PublishedPort: published, PublishMode: swarm.PortConfigPublishModeHost}}
+		spec.EndpointSpec.Ports = []swarm.PortConfig{{Protocol: network.TCP, TargetPort: 80, PublishedPort: published, PublishMode: mode}}
 	}
 	ctx, cancel := context.WithTimeout(b.Context(), limit)
 	defer cancel()
 	if _, err := s.api.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec}); err != nil {
 		b.Fatalf("creating service %s of Docker Swarm: %v", name, err)
 	}
+}
+
+// virtualIP returns the virtual IP of a service in the overlay network.
+func (s *dockerSwarm) virtualIP(b *testing.B, name string) string {
+	b.Helper()
+	ctx, cancel := context.WithTimeout(b.Context(), limit)
+	defer cancel()
+	found, err := s.api.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
+	if err != nil {
+		b.Fatalf("inspecting service %s of Docker Swarm: %v", name, err)
+	}
+	for _, virtual := range found.Service.Endpoint.VirtualIPs {
+		if address := virtual.Addr.Addr().String(); strings.HasPrefix(address, swarmPrefix) {
+			return address
+		}
+	}
+	b.Fatalf("virtual IPs of %s = %v, want one that begins with %s", name, found.Service.Endpoint.VirtualIPs, swarmPrefix)
+	return ""
 }
 
 // remove removes a service and waits until its task is gone.
