@@ -233,7 +233,7 @@ func TestLeavingNodeKeepsNothing(t *testing.T) {
 		v.nodes["n"].NextZone = "next"
 		leaves, _ := wantedIn(v, nil)
 		if slices.ContainsFunc(v.tasks, (*api.Task).Holds) {
-			if !same(stays, leaves) {
+			if !same(held(stays), leaves) {
 				t.Fatalf("with tasks that have not ended it has %v, want %v", leaves, stays)
 			}
 		} else if len(leaves.tasks)+len(leaves.secrets) > 0 {

@@ -29,7 +29,7 @@ func TestHeartbeatWithoutRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancelCause(t.Context())
 		defer end(nil)
-		s, start := &session{ctx: ctx, end: end}, time.Now()
+		s, start := &session{d: new(Dispatcher), ctx: ctx, end: end}, time.Now()
 		stop := s.beat(full{ctx: ctx})
 		select {
 		case <-ctx.Done():

@@ -11,16 +11,16 @@ import (
 // nodes that never finish.
 func TestRenewalsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, began := &Dispatcher{renewals: make(chan struct{}, renewalsAtOnce)}, time.Now()
+		d, began := &Dispatcher{renewals: newTurns(renewalsAtOnce, renewalTurn)}, time.Now()
 		quick, end := context.WithTimeout(t.Context(), time.Millisecond)
 		defer end()
-		d.awaitTurn(quick)
+		d.renewals.await(quick)
 		for range renewalsAtOnce - 1 {
-			d.awaitTurn(t.Context())
+			d.renewals.await(t.Context())
 		}
 		for _, want := range []time.Duration{time.Millisecond, renewalTurn} {
-			if d.awaitTurn(t.Context()); time.Since(began) != want {
-				t.Errorf("awaitTurn() returned after %v, want %v", time.Since(began), want)
+			if d.renewals.await(t.Context()); time.Since(began) != want {
+				t.Errorf("await() returned after %v, want %v", time.Since(began), want)
 			}
 		}
 	})

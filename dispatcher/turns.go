@@ -18,15 +18,13 @@ func newTurns(atOnce int, longest time.Duration) turns {
 	return turns{make(chan struct{}, atOnce), longest}
 }
 
-// await waits for a turn, or until ctx ends. The turn lasts until end is called or ctx ends, but at
+// await waits for a turn, or until ctx ends. The turn lasts until ctx ends, but at
 // most for t.longest.
-func (t turns) await(ctx context.Context) (end func()) {
+func (t turns) await(ctx context.Context) {
 	select {
 	case t.slots <- struct{}{}:
 		turn, end := context.WithTimeout(ctx, t.longest)
 		context.AfterFunc(turn, func() { end(); <-t.slots })
-		return end
 	case <-ctx.Done():
-		return func() {}
 	}
 }

@@ -115,6 +115,7 @@ type world struct {
 	operatorOf map[[32]byte]string
 	keysExpire time.Time                                          // of all operators
 	judge      func(door string, id ca.Identity, live bool) error // nil: by records
+	work       func()                                             // if set, it runs for each hello during the turn of the handshake
 }
 
 func (w *world) pinned(id ca.Identity) bool {
@@ -175,6 +176,13 @@ func newWorld(t testing.TB, l net.Listener, began time.Time, handlers map[string
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			return ca.Trust{Root: w.root, Distrusted: slices.Clone(w.distrusted)}
+		},
+		Allow: func(string, netip.Addr) error {
+			var work func()
+			if w.set(func() { work = w.work }); work != nil {
+				work()
+			}
+			return nil
 		},
 		Judge:     w.judged,
 		Pinned:    w.pinned,

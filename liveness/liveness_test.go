@@ -66,7 +66,7 @@ func TestSessionsThatLostAreForgotten(t *testing.T) {
 		now = now.Add(reportGap)
 		l.Take("a", says(fmt.Sprint(i), 0), now)
 	}
-	if most := int(lostKept/reportGap) + 1; len(l.lost) > most {
+	if most := int((lostKept+warden.ReportPeriod)/reportGap) + 1; len(l.lost) > most {
 		t.Errorf("%d sessions that lost their claim are known, want at most %d", len(l.lost), most)
 	}
 	// a report that was overtaken

@@ -239,10 +239,6 @@ func (c *cluster) propose(ops ...*api.Operation) *api.Result {
 	defer cancel()
 	cmd := &api.Command{Actor: &api.Actor{Kind: "uid", Name: "0"}, RequestId: warden.NewID(), Operations: ops}
 	res, err := c.first.m.peers.Propose(ctx, cmd)
-	// an election came between: nobody knows, and the request ID makes it safe
-	for warden.CodeOf(err) == warden.CodeTimeout && ctx.Err() == nil {
-		res, err = c.first.m.peers.Propose(ctx, cmd)
-	}
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -141,6 +141,7 @@ func TestDayOfUpdatesLeavesNothing(t *testing.T) {
 	const tasks = 100
 	d := newDay(t, 10, tasks)
 	d.pass(4) // fill the task history of each slot
+	d.look()  // The tree of results grows a little when its first entries are replaced.
 	before, records := d.look()
 	d.pass(24)
 	after, left := d.look()

@@ -315,14 +315,20 @@ func (o *Orchestrator) concern(v *store.View, nodeID string, todo *work) {
 	}
 }
 
-// look refreshes the liveness of all nodes, and adds work for each node whose liveness has changed.
+// look refreshes the liveness of all nodes, and adds the work that the changes cause.
 func (o *Orchestrator) look(todo *work) {
 	o.looked = o.cfg.Now()
 	v := o.cfg.Store.View()
+	// Without waiting tasks and updates, it matters only whether a node is down.
+	steady := sync.OnceValue(func() bool {
+		return len(o.waiting)+len(o.rolling) == 0 && !slices.ContainsFunc(v.Services(), func(s *api.Service) bool { return s.GetUpdateStatus().GetState().Ongoing() })
+	})
 	for id := range o.nodes {
-		if l := o.cfg.Liveness(id); l != o.live[id] {
-			o.live[id] = l
-			o.concern(v, id, todo)
+		if was, is := o.live[id], o.cfg.Liveness(id); is != was {
+			o.live[id] = is
+			if was == api.Liveness_LIVENESS_DOWN || is == api.Liveness_LIVENESS_DOWN || !steady() {
+				o.concern(v, id, todo)
+			}
 		}
 	}
 }

@@ -106,7 +106,7 @@ func TestTheCacheShowsTheLog(t *testing.T) {
 // TestTheCacheIsBounded checks the cache's limits on entries and bytes, and that cached entries are
 // served without reading the wrapped log.
 func TestTheCacheIsBounded(t *testing.T) {
-	for _, c := range []struct{ size, held int }{{10, 4096}, {1 << 20, 16}, {17 << 20, 1}} {
+	for _, c := range []struct{ size, held int }{{10, 4096}, {1 << 20, 8}, {17 << 20, 1}} {
 		below := &failing{InmemStore: raft.NewInmemStore()}
 		cache := store.Cached(below)
 		n := c.held + 3

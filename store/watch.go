@@ -77,9 +77,14 @@ func (w *Watcher) Take() (Changes, bool) {
 	}
 	c := Changes{Resync: w.resync, Index: w.index}
 	if !w.resync {
-		c.Keys = slices.SortedFunc(maps.Keys(w.pending), Key.Compare)
+		c.Keys = slices.AppendSeq(make([]Key, 0, len(w.pending)), maps.Keys(w.pending))
+		slices.SortFunc(c.Keys, Key.Compare)
 	}
-	w.resync, w.pending = false, map[Key]struct{}{}
+	// A burst of changes reuses its map. A map never shrinks, so a small change starts a new one.
+	if clear(w.pending); len(c.Keys) < 100 {
+		w.pending = map[Key]struct{}{}
+	}
+	w.resync = false
 	return c, true
 }
 

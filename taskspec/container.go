@@ -143,7 +143,7 @@ const allCapabilities = "ALL"
 func (c Container) Capabilities() []string {
 	var set []string
 	if !c.IsStrict() && !slices.Contains(c.CapabilityDrop, allCapabilities) {
-		set = slices.Clone(ordinaryCapabilities)
+		set = append(make([]string, 0, len(ordinaryCapabilities)+1), ordinaryCapabilities...)
 		if c.Edition >= warden.PrivilegesVersion {
 			set = append(set, sysChroot)
 		}

@@ -5,12 +5,14 @@ import (
 	"crypto/rand"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"warden/api"
 )
 
-// wardenNetwork is the network process of a simulated node. It decodes and acknowledges what
-// managers send, and configures nothing. Each task is ready at once.
+// wardenNetwork is the network process of a simulated node. It acknowledges what managers send,
+// but decodes and keeps none of it, because all nodes share the processors. Each task is ready at once.
 type wardenNetwork struct{ ready chan string }
 
 func newWardenNetwork() wardenNetwork { return wardenNetwork{make(chan string, tasksPerNode)} }
@@ -20,12 +22,27 @@ func (wardenNetwork) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.N
 		if err := manager.Send(ack); err != nil {
 			return err
 		}
-		set, err := manager.Recv()
-		if err != nil {
+		// A message without fields keeps the set's bytes as unknown fields.
+		var set emptypb.Empty
+		if err := manager.RecvMsg(&set); err != nil {
 			return err
 		}
-		ack = &api.NetworkAck{Index: set.Index}
+		ack = &api.NetworkAck{Index: setIndex(set.ProtoReflect().GetUnknown())}
 	}
+}
+
+var indexField = new(api.NetworkSet).ProtoReflect().Descriptor().Fields().ByName("index").Number()
+
+// setIndex returns the index in a well-formed api.NetworkSet.
+func setIndex(set []byte) (index uint64) {
+	for len(set) > 0 {
+		number, _, n := protowire.ConsumeField(set)
+		if number == indexField {
+			index, _ = protowire.ConsumeVarint(set[protowire.SizeTag(number):])
+		}
+		set = set[n:]
+	}
+	return index
 }
 
 func (n wardenNetwork) Attach(ctx context.Context, t *api.Task, _ string) error {
