@@ -2,6 +2,7 @@ package auditlog_test
 
 import (
 	"flag"
+	"os"
 	"runtime"
 	"strings"
 	"syscall"
@@ -29,7 +30,8 @@ func processorTime(b *testing.B) time.Duration {
 
 // BenchmarkLog reads a log on disk whose records have about 450 bytes and are a second apart.
 func BenchmarkLog(b *testing.B) {
-	cfg := auditlog.Config{ClusterID: "cluster", NodeID: "node", Files: auditlog.Dir(b.TempDir() + "/audit"), Sealer: storetest.NewKeyring(b)}
+	dir := b.TempDir() + "/audit"
+	cfg := auditlog.Config{ClusterID: "cluster", NodeID: "node", Files: auditlog.Dir(dir), Sealer: storetest.NewKeyring(b)}
 	var tree audit.Tree
 	l, now, action := auditlog.Open(cfg), epoch, strings.Repeat("x", 280)
 	l.Reset(tree, 1)
@@ -55,6 +57,16 @@ func BenchmarkLog(b *testing.B) {
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
 		b.ReportMetric(float64(m.HeapAlloc)/1e6, "heap-MB")
+		files, err := os.ReadDir(dir)
+		must(b, err)
+		var size int64
+		for _, f := range files {
+			info, err := f.Info()
+			must(b, err)
+			size += info.Size()
+		}
+		b.ReportMetric(float64(len(files)), "files")
+		b.ReportMetric(float64(size)/(1<<30), "disk-GiB")
 	})
 	defer func() { l.Close() }()
 	scan := func(b *testing.B, r auditlog.Range) (n int) {
