@@ -281,6 +281,14 @@ BENCHTIME ?= 1s
 bench: ## every benchmark
 	@$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -count $(COUNT) -timeout 2h $(PKGS) | grep -v -e 'no test files' -e '^PASS' -e '^ok '
 
+# `make figures` measures the figures of the manual, and saves the results in bin/figures.
+# `make figures ONLY='^(join|scale)$'` selects entries by name.
+figures: export FIGURES_ONLY = $(value ONLY)
+figures: setup setup-engine setup-vm bin/test/warden
+	@$(call INSTALL,debootstrap,debootstrap)
+	@GO=$(GO) WARDEN_TEST_BIN=$(CURDIR)/bin/test test/bench/figures.sh test/bench/figures.txt bin/figures "$$FIGURES_ONLY"
+.PHONY: figures
+
 PEERS ?=
 # `make peers` runs the same workloads on Warden and SwarmKit in turn. It prints a table, saves it
 # as bin/peers.md, and draws the chart bin/peers.svg. `make peers PEERS=-quick` is shorter.
