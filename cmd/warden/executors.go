@@ -16,6 +16,7 @@ import (
 	"warden/executor"
 	"warden/executor/docker"
 	"warden/executor/mounts"
+	"warden/executor/process"
 	"warden/taskspec"
 )
 
@@ -43,8 +44,12 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 			if o.executor != "docker" {
 				options = append(options, docker.LateGate)
 			}
-			// /proc/self/exe is the running binary, even if an upgrade has replaced its file.
-			e, err := docker.New(filepath.Join(dir, dockerDir), "/proc/self/exe", cmp.Or(os.Getenv("DOCKER_HOST"), docker.DefaultHost), logger, options...)
+			gate, _ := process.Self(logger)
+			// Without the helper, use the running binary, even if an upgrade has replaced its file.
+			if !strings.HasPrefix(gate, "/proc/self/") {
+				gate = "/proc/self/exe"
+			}
+			e, err := docker.New(filepath.Join(dir, dockerDir), gate, cmp.Or(os.Getenv("DOCKER_HOST"), docker.DefaultHost), logger, options...)
 			if err != nil {
 				return nil, err
 			}

@@ -17,6 +17,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/executor/internal/gate"
 	"warden/executor/internal/runner"
 	"warden/taskspec"
 )
@@ -37,19 +38,19 @@ const (
 // the input of a terminal never ends, so that a user can detach from a shell and come back.
 func endsInput(k taskspec.Container) bool { return k.Stdin == taskspec.StdinOnce && !k.TTY }
 
-// awaitClient calls spec.Attach while the gate waits. The time does not count towards gateTime.
+// awaitClient calls spec.Attach while the gate waits. The time does not count towards gate.Timeout.
 func (t *task) awaitClient(ctx context.Context, g *gateConn, spec executor.Spec) error {
 	const op = "waiting for a client"
 	if spec.Attach == nil {
 		return nil
 	}
-	if err := g.say(wordWait); err != nil {
+	if err := g.say(gate.WordWait); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	if err := spec.Attach(ctx, t); err != nil {
 		return warden.Wrap(op, err)
 	}
-	return warden.Recode(warden.CodeInternal, op, g.SetDeadline(time.Now().Add(gateTime)))
+	return warden.Recode(warden.CodeInternal, op, g.SetDeadline(time.Now().Add(gate.Timeout)))
 }
 
 // Attach implements executor.Attacher. It also works for tasks that an older version started.

@@ -18,6 +18,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/executor/internal/gate"
 	"warden/taskspec"
 	"warden/tmpfsmount"
 )
@@ -43,12 +44,6 @@ const (
 	// creates a mount point there. Without spare inodes, the engine would fail before Warden could
 	// explain the conflict.
 	placeholder = "size=4k,mode=0755,nr_inodes=1024"
-)
-
-// Paths of the gate binary and of its socket inside a container.
-const (
-	gatePath   = "/.warden/init"
-	gateSocket = "/.warden/gate"
 )
 
 var imageRef = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:/@-]*$`)
@@ -166,12 +161,12 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 			"give a command after the image")
 	}
 	for _, v := range img.volumes {
-		if v = filepath.Clean(v); v == warden.SecretsDir || v == filepath.Dir(gatePath) {
+		if v = filepath.Clean(v); v == warden.SecretsDir || v == filepath.Dir(gate.Path) {
 			return client.ContainerCreateOptions{}, warden.Errorf(warden.CodeInvalid, op, "image %s has a volume at %s, which Warden uses itself", spec.Image, v)
 		}
 	}
 	cfg := &container.Config{
-		Hostname: cmp.Or(k.Hostname, spec.TaskID[:12]), User: k.User, WorkingDir: k.Workdir, Tty: k.TTY, StopSignal: k.StopSignal, Image: spec.Image, Env: slices.Clone(spec.Env), Entrypoint: []string{gatePath, gateVerb}, Cmd: command,
+		Hostname: cmp.Or(k.Hostname, spec.TaskID[:12]), User: k.User, WorkingDir: k.Workdir, Tty: k.TTY, StopSignal: k.StopSignal, Image: spec.Image, Env: slices.Clone(spec.Env), Entrypoint: []string{gate.Path, gate.Verb}, Cmd: command,
 		Labels: maps.Clone(spec.Labels), Healthcheck: &container.HealthConfig{Test: []string{"NONE"}},
 		OpenStdin: k.Stdin != "", StdinOnce: endsInput(k),
 	}
@@ -196,8 +191,8 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 		CapDrop:       []string{"ALL"}, CapAdd: k.Capabilities(), SecurityOpt: securityOptions(spec.Program), ReadonlyRootfs: k.IsStrict() || k.ReadOnly, Init: &none,
 		Tmpfs: tmpfs(spec, img), GroupAdd: k.Groups, Sysctls: maps.Clone(k.Sysctls), DNSSearch: k.DNSSearches, DNSOptions: k.DNSOptions,
 		Mounts: append(e.configMounts(spec),
-			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.dir, gateFile), Target: gatePath, ReadOnly: true},
-			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), socketFile), Target: gateSocket, ReadOnly: true}),
+			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.dir, gateFile), Target: gate.Path, ReadOnly: true},
+			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), socketFile), Target: gate.Socket, ReadOnly: true}),
 		LogConfig: logConfig(spec.Logs),
 		Resources: container.Resources{
 			NanoCPUs: can.nanoCPUs(spec.LimitNanoCPUs), Memory: spec.LimitMemoryBytes, MemorySwap: can.swapLimit(spec.LimitMemoryBytes), PidsLimit: &pids,

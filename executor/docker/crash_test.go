@@ -264,7 +264,7 @@ func failsClosed(t *testing.T, l *lab) bool {
 	// made is the container's ID if the engine kept the container. The engine drops a container
 	// that it was still creating when the daemon died.
 	made := ""
-	// The wait must not exceed gateTime, after which a gate exits even if its daemon lives.
+	// The wait must not exceed gate.Timeout, after which a gate exits even if its daemon lives.
 	await(t, time.Minute, func() error {
 		made = ""
 		for _, c := range l.containers(t, id) {

@@ -1,7 +1,7 @@
 // Package docker runs tasks as containers of a Docker Engine on this machine.
 //
 // Each task gets a new container, which is started once and never restarted. Process 1 of the
-// container is the gate: a copy of this binary, mounted read-only from the state directory. The
+// container is the gate: a copy of the helper binary or of this one, mounted read-only from the state directory. The
 // gate connects to a socket that the daemon created for this start, and waits. The daemon asks the
 // kernel which process has connected and compares the answer with the engine's. It then moves a
 // tmpfs with the task's secrets into the container's mount namespace and lets the gate start the
@@ -56,6 +56,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/confine"
+	"warden/executor/internal/gate"
 	"warden/executor/mounts"
 	"warden/executor/refresh"
 	"warden/internal/netns"
@@ -86,7 +87,7 @@ type Executor struct {
 }
 
 // New returns an executor that uses the engine at host, for example "unix:///var/run/docker.sock".
-// It creates stateDir and keeps its records there. self is a path of the running binary, which New
+// It creates stateDir and keeps its records there. self is the path of a binary that calls Main, which New
 // copies to stateDir to serve as the gate. New does not wait for the engine, which may start and
 // stop at any time. Call Adopt before Start.
 //
@@ -126,6 +127,10 @@ func New(stateDir, self, host string, logger *slog.Logger, options ...Option) (*
 	}
 	return e, warden.Wrap(op, err)
 }
+
+// Main runs this process as a gate or a runner and exits if args (os.Args) ask for that. Otherwise
+// it returns false. Call it first in main, and in TestMain of tests that start tasks.
+func Main(args []string) (handled bool) { return gate.Main(args) }
 
 // Option configures the executor that New returns.
 type Option func(*Executor)
@@ -384,8 +389,8 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	err = t.run(ctx, g, spec.Program, c.Config.Cmd)
 	// The platform is checked only after a failure, because some images declare another platform
 	// and still run.
-	if warden.CodeOf(err) == warden.CodeInvalid && img.platform != nodePlatform {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the image is for %s; this node runs %s: %w", img.platform, nodePlatform, err), "build the image for "+nodePlatform)
+	if warden.CodeOf(err) == warden.CodeInvalid && img.platform != gate.Platform {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the image is for %s; this node runs %s: %w", img.platform, gate.Platform, err), "build the image for "+gate.Platform)
 	}
 	return err
 }
@@ -408,7 +413,7 @@ const (
 	workTime = time.Minute
 	pullTime = 10 * time.Minute // pulling an image
 	undoTime = 20 * time.Second // cleaning up after a failed start
-	gateTime = time.Minute      // from the start of the gate to its release
+
 )
 
 // claimUID picks a random uid that belongs to no other task of this executor and to no range in

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -18,6 +17,7 @@ import (
 
 	"warden"
 	"warden/executor/health"
+	"warden/executor/internal/gate"
 	"warden/taskspec"
 )
 
@@ -154,9 +154,6 @@ func codeOf(err error) warden.Code {
 	return warden.CodeInternal
 }
 
-// nodePlatform is the platform that programs must be built for to run on this node.
-const nodePlatform = "linux/" + runtime.GOARCH
-
 // image describes an image that the engine has stored.
 type image struct {
 	platform                          string // for example "linux/amd64"
@@ -275,7 +272,7 @@ func (e *engine) lastWords(ctx context.Context, id string) (text string) {
 			return err
 		}
 		defer stream.Close()
-		b, err := io.ReadAll(io.LimitReader(stream, packetMax))
+		b, err := io.ReadAll(io.LimitReader(stream, gate.PacketMax))
 		text = strings.TrimSpace(string(b[min(len(b), frameHead):]))
 		return err
 	})

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/executor/internal/gate"
 	"warden/taskspec"
 	"warden/tmpfsmount"
 )
@@ -138,13 +139,13 @@ func (l *gateListener) Close() error {
 // acceptPause is the interval at which accept calls alive while it waits for the gate.
 const acceptPause = 500 * time.Millisecond
 
-// accept waits for the gate to connect. It gives up after gateTime, or as soon as alive returns an
+// accept waits for the gate to connect. It gives up after gate.Timeout, or as soon as alive returns an
 // error.
 func (l *gateListener) accept(ctx context.Context, alive func() error) (*gateConn, error) {
 	const op = "waiting for the task's gate"
 	stop := context.AfterFunc(ctx, func() { _ = l.SetDeadline(time.Now()) })
 	defer stop()
-	for deadline := time.Now().Add(gateTime); ; {
+	for deadline := time.Now().Add(gate.Timeout); ; {
 		if err := l.SetDeadline(time.Now().Add(acceptPause)); err != nil {
 			return nil, warden.Recode(warden.CodeInternal, op, err)
 		}
@@ -164,7 +165,7 @@ func (l *gateListener) accept(ctx context.Context, alive func() error) (*gateCon
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return nil, warden.Recode(warden.CodeInternal, op, err)
 		case time.Now().After(deadline):
-			return nil, warden.Errorf(warden.CodeTimeout, op, "the gate did not connect within %s", gateTime)
+			return nil, warden.Errorf(warden.CodeTimeout, op, "the gate did not connect within %s", gate.Timeout)
 		}
 		if err := alive(); err != nil {
 			return nil, warden.Wrap(op, err)
@@ -203,7 +204,7 @@ func newGateConn(conn *net.UnixConn) (*gateConn, error) {
 		return nil, os.NewSyscallError("pidfd_open", err)
 	}
 	g := &gateConn{UnixConn: conn, pid: int(cred.Pid), uid: cred.Uid, gid: cred.Gid, pidfd: os.NewFile(uintptr(fd), "pidfd")}
-	if err := errors.Join(g.SetDeadline(time.Now().Add(callTime)), g.say(wordHello), await(g, wordHere), g.SetDeadline(time.Now().Add(gateTime))); err != nil {
+	if err := errors.Join(g.SetDeadline(time.Now().Add(callTime)), g.say(gate.WordHello), gate.Await(g, gate.WordHere), g.SetDeadline(time.Now().Add(gate.Timeout))); err != nil {
 		g.pidfd.Close()
 		return nil, err
 	}
@@ -274,11 +275,11 @@ func (t *task) run(ctx context.Context, g *gateConn, p taskspec.Program, command
 	if p.Container.IsFirst(command) {
 		return t.releaseFirst(ctx, g)
 	}
-	word := wordRunOpen
+	word := gate.WordRunOpen
 	if p.Container.IsStrict() {
-		word = wordRun
+		word = gate.WordRun
 	}
-	if err := g.ask(ctx, word, wordRunning); err != nil {
+	if err := g.ask(ctx, word, gate.WordRunning); err != nil {
 		return err
 	}
 	t.protect(t.record.PID)
@@ -298,9 +299,9 @@ func (g *gateConn) ask(ctx context.Context, word, want string) error {
 	if err := g.say(word); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
-	b := make([]byte, packetMax)
+	b := make([]byte, gate.PacketMax)
 	n, err := g.Read(b)
-	var r refusal
+	var r gate.Refusal
 	switch {
 	case ctx.Err() != nil:
 		return warden.Wrap(op, ctx.Err())
@@ -311,9 +312,9 @@ func (g *gateConn) ask(ctx context.Context, word, want string) error {
 	case json.Unmarshal(b[:n], &r) != nil || r.Code != warden.CodeInvalid && r.Code != warden.CodeInternal:
 		return warden.Errorf(warden.CodeInternal, op, "the gate sent an unknown answer")
 	}
-	return r.err()
+	return r.Err()
 }
 
 // keep tells the gate to continue without the daemon. A failed write is ignored, because the gate
 // is already gone if the program has exited.
-func (g *gateConn) keep() { _ = g.say(wordKeep) }
+func (g *gateConn) keep() { _ = g.say(gate.WordKeep) }

@@ -21,6 +21,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/health"
+	"warden/executor/internal/gate"
 	"warden/executor/internal/runner"
 	"warden/executor/refresh"
 	"warden/internal/durable"
@@ -403,7 +404,7 @@ func (t *task) kill() {
 // signal does nothing if the task has ended.
 func (t *task) signal(s unix.Signal) {
 	t.withInit(func(init refresh.Init) {
-		if s == unix.SIGKILL || forwards(s) && !t.record.Setuid {
+		if s == unix.SIGKILL || gate.Forwards(s) && !t.record.Setuid {
 			_ = unix.PidfdSendSignal(init.FD, s, nil, 0)
 		} else {
 			_ = init.Signal(s)

@@ -4,10 +4,10 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 	"os/exec"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -31,15 +31,12 @@ const checkVerb = "internal-check"
 // of this binary. That is slower, because the daemon's libraries take about 5 ms to initialize,
 // twice for each task. Errors: CodeInternal.
 func Self(logger *slog.Logger) (string, error) {
-	helper, err := payload.ReadFile("payload/helper")
-	if err == nil {
-		path, merr := inMemory("warden-task", helper)
-		if merr == nil {
-			return path, nil
-		}
-		logger.Warn("cannot run the helper from memory: tasks start more slowly", "error", merr)
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return "", warden.Recode(warden.CodeInternal, "reading the helper", err)
+	path, err := loadHelper()
+	if err != nil {
+		logger.Warn("cannot run the helper from memory: tasks start more slowly", "error", err)
+	}
+	if path != "" {
+		return path, nil
 	}
 	self, err := os.Executable()
 	if err != nil {
@@ -47,6 +44,15 @@ func Self(logger *slog.Logger) (string, error) {
 	}
 	return self, nil
 }
+
+// loadHelper returns the path of the helper in memory, or "" if the build has embedded none.
+var loadHelper = sync.OnceValues(func() (string, error) {
+	helper, err := payload.ReadFile("payload/helper")
+	if err != nil { // An embedded file can only be missing.
+		return "", nil
+	}
+	return inMemory("warden-task", helper)
+})
 
 // A child process runs the helper through an inherited file descriptor, which it must not overwrite
 // before the exec. The child overwrites the descriptors 0, 1, 2 and so on with the files that it is

@@ -23,6 +23,18 @@ func sourceDir(ctx context.Context) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
+// runAll runs the commands in order, with env added to the environment.
+func runAll(ctx context.Context, env []string, commands [][]string) error {
+	for _, argv := range commands {
+		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+		cmd.Env = append(cmd.Environ(), env...)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w\n%s", cmd, err, out)
+		}
+	}
+	return nil
+}
+
 // buildEarlier unpacks a commit into dir, and registers that commit's build of this program as the
 // managers and nodes of the contestant earlier.
 func buildEarlier(ctx context.Context, commit, dir string) error {
@@ -32,14 +44,12 @@ func buildEarlier(ctx context.Context, commit, dir string) error {
 	}
 	archive, p := filepath.Join(dir, "source.tar"), products[first]
 	p.program = filepath.Join(dir, "peers.earlier")
-	for _, argv := range [][]string{
+	if err := runAll(ctx, nil, [][]string{
 		{"git", "-C", source, "archive", "-o", archive, "--end-of-options", commit},
 		{"tar", "-C", dir, "-xf", archive},
 		{"go", "-C", filepath.Join(dir, "test/bench/peers"), "build", "-trimpath", "-o", p.program},
-	} {
-		if out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("building commit %s: %w\n%s", commit, err, out)
-		}
+	}); err != nil {
+		return err
 	}
 	p.operator = func(cc *grpc.ClientConn) operator {
 		op := wardenOperator(cc).(wardenOp)

@@ -38,6 +38,7 @@ type labConfig struct {
 
 // kit is what labs need.
 type kit struct {
+	daemons      map[string]string // by contestant
 	dir, dockerd string
 	earlier      string // the source of the contestant earlier, or empty
 	probe        []byte
@@ -64,17 +65,13 @@ func (k *kit) build(ctx context.Context, dir string) (err error) {
 	if err := os.WriteFile(filepath.Join(k.dir, "probe.go"), probeSource, 0o600); err != nil {
 		return err
 	}
-	for _, b := range []struct {
-		dir, out, what string
-	}{{source, filepath.Join(k.dir, first), "./cmd/warden"}, {k.earlier, filepath.Join(k.dir, earlier), "./cmd/warden"}, {k.dir, "probe", "probe.go"}} {
-		if b.dir == "" {
-			continue
-		}
-		cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags", "-s -w", "-o", b.out, b.what)
-		cmd.Dir, cmd.Env = b.dir, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("building %s: %w\n%s", b.what, err, out)
-		}
+	k.daemons = map[string]string{first: filepath.Join(source, "bin/warden")}
+	builds := [][]string{{"make", "-C", source, "build"}, {"go", "-C", k.dir, "build", "-trimpath", "-ldflags", "-s -w", "-o", "probe", "probe.go"}}
+	if k.earlier != "" {
+		k.daemons[earlier], builds = filepath.Join(k.earlier, "bin/warden"), append(builds, []string{"make", "-C", k.earlier, "build"})
+	}
+	if err := runAll(ctx, []string{"CGO_ENABLED=0"}, builds); err != nil {
+		return err
 	}
 	k.probe, err = os.ReadFile(filepath.Join(k.dir, "probe"))
 	return err
@@ -90,7 +87,7 @@ func (k *kit) remove() {
 // until all ran. Engine, runner and containers are in a process namespace of their own: whatever
 // happens, they end with its process 1.
 func runLab(ctx context.Context, k *kit, runner, dir string, containers int) (took time.Duration, err error) {
-	cfg := labConfig{Runner: inChild(runner), Dockerd: k.dockerd, Warden: filepath.Join(k.dir, runner), Probe: k.probe, Containers: containers, Warm: 1}
+	cfg := labConfig{Runner: inChild(runner), Dockerd: k.dockerd, Warden: k.daemons[runner], Probe: k.probe, Containers: containers, Warm: 1}
 	if cfg.Dir, err = os.MkdirTemp(dir, "peers"); err != nil {
 		return 0, err
 	}

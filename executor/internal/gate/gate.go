@@ -1,4 +1,9 @@
-package docker
+// Package gate is the first process of a task's container on a Docker Engine, and its protocol with
+// the daemon. Package docker explains the gate's job, and holds the daemon's side.
+//
+// The gate is part of the small helper binary, which starts several times as fast as the daemon's.
+// It must therefore not import the client of the engine.
+package gate
 
 import (
 	"encoding/json"
@@ -23,68 +28,20 @@ import (
 	"warden/executor/internal/runner"
 )
 
-// gateVerb is the first argument that makes this binary run as a gate.
-const gateVerb = "internal-gate"
+// Verb is the first argument that makes this binary run as a gate.
+const Verb = "internal-gate"
 
 // gateFailed is the exit code of a gate that fails or is never released. docker run uses the same
 // code for its own failures.
 const gateFailed = 125
 
-// The daemon and the gate exchange these words in this order, one per packet. Instead of
-// wordRunning, the gate may send a refusal as JSON.
-const (
-	// The daemon asks the gate to respond.
-	wordHello = "hello"
-	// The gate responds, which proves that it was alive when the daemon opened its pidfd.
-	wordHere = "here"
-	// The daemon sends the socket for runner.Server, which is attached. The task's limit on
-	// processes follows after a zero byte.
-	wordCommands = "commands"
-	// The daemon sends the health check, if the task has one. Each argument of the command follows
-	// after a zero byte, and the socket for health.Runner is attached.
-	wordChecks = "checks"
-	// The daemon waits for a client, if the task asks for one. The gate then drops its deadline.
-	wordWait = "wait"
-	// If the program is to be process 1, the daemon asks for a runner, and the gate answers with
-	// wordHere. After wordRun, the gate becomes the program, which closes the connection.
-	wordRunner = "runner"
-	// The daemon reports that the secrets are in place and the program may start.
-	wordRun = "run"
-	// The daemon sends this word instead of wordRun if the program may access the gate's entry in
-	// /proc. Some images write their logs to /proc/1/fd/1.
-	wordRunOpen = "open"
-	// The gate reports that the program is running.
-	wordRunning = "running"
-	// The daemon has recorded the task, so the gate may outlive the connection.
-	wordKeep  = "keep"
-	packetMax = 4 << 10
-)
-
-// refusal tells the daemon why the gate could not start the program.
-type refusal struct {
-	Code       warden.Code
-	Text, Hint string
-	Exit       int // the code of an executor.ProgramError, or 0
-}
-
-func (r refusal) err() error {
-	err := warden.Errorf(r.Code, "starting the command", "%s", r.Text)
-	if r.Hint != "" {
-		err = warden.Hint(err, r.Hint)
-	}
-	if r.Exit == executor.CodeNotFound || r.Exit == executor.CodeCannotRun {
-		err = &executor.ProgramError{Code: r.Exit, Err: err}
-	}
-	return err
-}
-
 // Main runs this process as a gate or a runner and exits if args (os.Args) ask for that. Otherwise
-// it returns false. Call it first in main, and in TestMain of tests that start tasks.
+// it returns false.
 func Main(args []string) (handled bool) {
 	var err error
 	code := gateFailed
 	switch {
-	case len(args) > 1 && args[1] == gateVerb:
+	case len(args) > 1 && args[1] == Verb:
 		code, err = gate(args[2:])
 	case len(args) > 1 && args[1] == runnerVerb:
 		err = runRunner()
@@ -110,28 +67,28 @@ func gate(command []string) (code int, err error) {
 		return gateFailed, err
 	}
 	dir, _ := os.Getwd()
-	conn, err := net.Dial("unixpacket", gateSocket)
+	conn, err := net.Dial("unixpacket", Socket)
 	if err != nil {
 		return gateFailed, errors.New("this container belongs to a task of Warden and cannot be started by hand")
 	}
-	if err := conn.SetDeadline(time.Now().Add(gateTime)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(Timeout)); err != nil {
 		return gateFailed, err
 	}
-	if err := await(conn, wordHello); err != nil {
+	if err := Await(conn, WordHello); err != nil {
 		return gateFailed, err
 	}
-	if _, err := conn.Write([]byte(wordHere)); err != nil {
+	if _, err := conn.Write([]byte(WordHere)); err != nil {
 		return gateFailed, err
 	}
 	duties, word, err := receiveDuties(conn)
 	if err != nil {
 		return gateFailed, err
 	}
-	if word != wordRun && word != wordRunOpen && word != wordRunner {
+	if word != WordRun && word != WordRunOpen && word != WordRunner {
 		return gateFailed, errAnswer
 	}
 	// refuse sends the reason to the daemon, which reports it.
-	refuse := func(r refusal) (int, error) {
+	refuse := func(r Refusal) (int, error) {
 		b, _ := json.Marshal(r)
 		_, _ = conn.Write(b)
 		return gateFailed, nil
@@ -140,16 +97,16 @@ func gate(command []string) (code int, err error) {
 	_ = os.Chdir(dir)
 	// From here on, the gate needs none of the system calls that the filter denies.
 	if err := confine.Apply(); err != nil {
-		return refuse(refusal{warden.CodeInternal, "installing the seccomp filter: " + err.Error(), "the kernel and the engine must allow seccomp(2)", 0})
+		return refuse(Refusal{warden.CodeInternal, "installing the seccomp filter: " + err.Error(), "the kernel and the engine must allow seccomp(2)", 0})
 	}
-	if word == wordRunner {
+	if word == WordRunner {
 		r, err := becomeProgram(conn, duties, command)
 		if err != nil {
 			return gateFailed, err
 		}
 		return refuse(r)
 	}
-	if word == wordRunOpen {
+	if word == WordRunOpen {
 		if err := unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0); err != nil {
 			return gateFailed, err
 		}
@@ -161,11 +118,11 @@ func gate(command []string) (code int, err error) {
 	if err != nil {
 		return refuse(refused(command[0], err))
 	}
-	if _, err := conn.Write([]byte(wordRunning)); err != nil {
+	if _, err := conn.Write([]byte(WordRunning)); err != nil {
 		return gateFailed, err
 	}
 	go func() { // ends with the process
-		if await(conn, wordKeep) != nil {
+		if Await(conn, WordKeep) != nil {
 			os.Exit(gateFailed)
 		}
 		_ = conn.Close()
@@ -173,7 +130,7 @@ func gate(command []string) (code int, err error) {
 	}()
 	go func() { // ends with the process
 		for s := range signals {
-			if n, ok := s.(syscall.Signal); ok && forwards(n) {
+			if n, ok := s.(syscall.Signal); ok && Forwards(n) {
 				_ = unix.Kill(pid, n)
 			}
 		}
@@ -181,41 +138,10 @@ func gate(command []string) (code int, err error) {
 	return reap(duties.serve(mark), pid), nil
 }
 
-// forwards reports whether the gate passes a signal on to the program. The exceptions are the
+// Forwards reports whether the gate passes a signal on to the program. The exceptions are the
 // signals that the gate causes itself: the Go runtime uses SIGURG, and SIGPIPE comes when a command
 // closes its input or the daemon hangs up.
-func forwards(s unix.Signal) bool { return s != unix.SIGCHLD && s != unix.SIGURG && s != unix.SIGPIPE }
-
-// errAnswer means that the gate received an unexpected packet.
-var errAnswer = errors.New("the daemon sent an unexpected answer")
-
-// await reads one packet and returns an error unless the packet is word.
-func await(conn net.Conn, word string) error {
-	got, err := receive(conn)
-	if err == nil && got != word {
-		err = errAnswer
-	}
-	return err
-}
-
-// receive reads one packet.
-func receive(conn net.Conn) (string, error) {
-	b := make([]byte, packetMax)
-	n, err := conn.Read(b)
-	return string(b[:n]), received(n, err)
-}
-
-// received turns the result of a read from the daemon into an error that explains the failure. It
-// returns nil if the read delivered a packet.
-func received(n int, err error) error {
-	switch {
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("the daemon did not release the task within %s", gateTime)
-	case err != nil || n == 0:
-		return errors.New("the daemon ended before it had recorded the task")
-	}
-	return nil
-}
+func Forwards(s unix.Signal) bool { return s != unix.SIGCHLD && s != unix.SIGURG && s != unix.SIGPIPE }
 
 // begin starts the program with this process's environment, directory and output.
 func begin(command []string) (pid int, err error) {
@@ -249,20 +175,20 @@ func find(name string) (string, error) {
 
 // refused converts an error of begin into a refusal. The code is CodeInvalid if the program can
 // never run.
-func refused(name string, err error) refusal {
+func refused(name string, err error) Refusal {
 	name = fmt.Sprintf("%.200q", name)
 	switch {
 	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
-		return refusal{warden.CodeInvalid, name + ": the image does not have this program or its interpreter", "check the command and the image's PATH", executor.CodeNotFound}
+		return Refusal{warden.CodeInvalid, name + ": the image does not have this program or its interpreter", "check the command and the image's PATH", executor.CodeNotFound}
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, unix.EISDIR):
-		return refusal{warden.CodeInvalid, name + ": the task's user may not run this program",
+		return Refusal{warden.CodeInvalid, name + ": the task's user may not run this program",
 			"the file and its directories need the x permission for the image's user, or for others if the image has no user", executor.CodeCannotRun}
 	case errors.Is(err, unix.ENOEXEC):
-		return refusal{warden.CodeInvalid, name + ": the program or its interpreter is not an executable for " + nodePlatform, "a script must begin with #! and the path of its interpreter", executor.CodeCannotRun}
+		return Refusal{warden.CodeInvalid, name + ": the program or its interpreter is not an executable for " + Platform, "a script must begin with #! and the path of its interpreter", executor.CodeCannotRun}
 	case errors.Is(err, unix.E2BIG):
-		return refusal{warden.CodeInvalid, "the arguments and the environment are too long", "", executor.CodeCannotRun}
+		return Refusal{warden.CodeInvalid, "the arguments and the environment are too long", "", executor.CodeCannotRun}
 	}
-	return refusal{warden.CodeInternal, name + ": " + err.Error(), "", 0}
+	return Refusal{warden.CodeInternal, name + ": " + err.Error(), "", 0}
 }
 
 // reap reaps children until the program exits, and returns the program's exit code. If a signal
@@ -277,3 +203,6 @@ func reap(reaper *confine.Reaper, program int) int {
 	}
 	return status.ExitStatus()
 }
+
+// Platform is the platform that programs must be built for to run on this node.
+const Platform = "linux/" + runtime.GOARCH
