@@ -47,23 +47,24 @@ type session struct {
 	mu          sync.Mutex // guards the fields below; never held across I/O
 	seen        time.Time  // time of the last answer; zero before the first
 	skew        time.Duration
-	description *api.NodeDescription       // last valid description from the node
-	stored      bool                       // the record shows description and peer.IP
-	nameTaken   bool                       // stored is set, but the record has kept its old host name
-	told        map[string]*api.TaskReport // newest accepted report, by task ID
-	flips       map[string]int             // readiness changes since repeat, by task ID
-	asked       time.Time                  // when the unanswered heartbeat was sent, or zero
-	leaving     bool                       // the node is about to leave the cluster
-	left        bool                       // the node has left and runs no tasks
-	over        bool                       // no more goroutines are started
-	loops       sync.WaitGroup             // goroutines started by spawn
-	feeding     bool                       // feed has started; never reset
-	pushing     bool                       // a goroutine is updating the assignment
-	again       bool                       // that goroutine must check the store again
-	renewing    bool                       // renew has started; never reset
-	renewError  string                     // why the last renewal failed
-	wiping      bool                       // a goroutine is wiping the node for a zone move
-	due         *time.Timer                // calls checkRenewal; nil until it is first set
+	description *api.NodeDescription // last valid description from the node
+	stored      bool                 // the record shows description and peer.IP
+	// stored is set, but the record has kept its old host name
+	nameTaken  bool
+	told       map[string]*api.TaskReport // newest accepted report, by task ID
+	flips      map[string]int             // readiness changes since repeat, by task ID
+	asked      time.Time                  // when the unanswered heartbeat was sent, or zero
+	leaving    bool                       // the node is about to leave the cluster
+	left       bool                       // the node has left and runs no tasks
+	over       bool                       // no more goroutines are started
+	loops      sync.WaitGroup             // goroutines started by spawn
+	feeding    bool                       // feed has started; never reset
+	pushing    bool                       // a goroutine is updating the assignment
+	again      bool                       // that goroutine must check the store again
+	renewing   bool                       // renew has started; never reset
+	renewError string                     // why the last renewal failed
+	wiping     bool                       // a goroutine is wiping the node for a zone move
+	due        *time.Timer                // calls checkRenewal; nil until it is first set
 }
 
 // Serve runs one session over conn, closes conn, and returns why the session ended. The error is:

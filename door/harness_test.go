@@ -115,7 +115,8 @@ type world struct {
 	operatorOf map[[32]byte]string
 	keysExpire time.Time                                          // of all operators
 	judge      func(door string, id ca.Identity, live bool) error // nil: by records
-	work       func()                                             // if set, it runs for each hello during the turn of the handshake
+	// if set, it runs for each hello during the turn of the handshake
+	work func()
 }
 
 func (w *world) pinned(id ca.Identity) bool {

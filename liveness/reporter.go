@@ -66,8 +66,8 @@ const (
 	// crowd is the number of sessions from which their cost matters.
 	crowd = 100
 	// listPause is the time, for each session in a report, for which further reports need not list
-	// the sessions. Each join and each closed session asks for a report, so the work would otherwise
-	// grow with the square of the number of nodes.
+	// the sessions. Each join and each closed session asks for a report, so the work would
+	// otherwise grow with the square of the number of nodes.
 	listPause = 500 * time.Microsecond
 )
 

@@ -404,9 +404,9 @@ func (o *Orchestrator) pass(ctx context.Context, todo work) (time.Duration, bool
 	return wait, false
 }
 
-// unplacedUpdates returns the ID of each service with an ongoing update if the steps say for the first time that
-// one of its tasks has found no node. The update may have waited only for that answer. v is the
-// view from before the steps.
+// unplacedUpdates returns the ID of each service with an ongoing update if the steps say for the
+// first time that one of its tasks has found no node. The update may have waited only for that
+// answer. v is the view from before the steps.
 func unplacedUpdates(v *store.View, steps []Step) map[string]bool {
 	ids := map[string]bool{}
 	for _, step := range steps {

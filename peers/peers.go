@@ -182,7 +182,8 @@ func (p *Peers) Close() {
 }
 
 // Propose commits a command, directly if this manager leads and otherwise through the leader. While
-// there is no leader, or if the leader is deposed meanwhile, it retries until ctx ends. The request ID makes the retries idempotent.
+// there is no leader, or if the leader is deposed meanwhile, it retries until ctx ends. The request
+// ID makes the retries idempotent.
 func (p *Peers) Propose(ctx context.Context, cmd *api.Command) (*api.Result, error) {
 	var unknown error // the error of an attempt that may have been committed
 	for {
@@ -191,7 +192,8 @@ func (p *Peers) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 		case warden.CodeTimeout:
 			unknown = cmp.Or(unknown, err)
 		case warden.CodeNotLeader, warden.CodeNoLeader, warden.CodeUnavailable:
-		case warden.CodeClock: // This attempt was not proposed, so it says nothing about the others.
+		case warden.CodeClock:
+			// This attempt was not proposed, so it says nothing about the others.
 			return res, cmp.Or(unknown, err)
 		default:
 			return res, err

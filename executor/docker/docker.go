@@ -1,11 +1,11 @@
 // Package docker runs tasks as containers of a Docker Engine on this machine.
 //
 // Each task gets a new container, which is started once and never restarted. Process 1 of the
-// container is the gate: a copy of the helper binary or of this one, mounted read-only from the state directory. The
-// gate connects to a socket that the daemon created for this start, and waits. The daemon asks the
-// kernel which process has connected and compares the answer with the engine's. It then moves a
-// tmpfs with the task's secrets into the container's mount namespace and lets the gate start the
-// program.
+// container is the gate: a copy of the helper binary or of this one, mounted read-only from the
+// state directory. The gate connects to a socket that the daemon created for this start, and waits.
+// The daemon asks the kernel which process has connected and compares the answer with the engine's.
+// It then moves a tmpfs with the task's secrets into the container's mount namespace and lets the
+// gate start the program.
 //
 // From then on the gate is the task's init: it forwards signals, reaps children, and exits with the
 // program's status. The gate stays because a program that is itself process 1 ignores the signals
@@ -87,9 +87,9 @@ type Executor struct {
 }
 
 // New returns an executor that uses the engine at host, for example "unix:///var/run/docker.sock".
-// It creates stateDir and keeps its records there. self is the path of a binary that calls Main, which New
-// copies to stateDir to serve as the gate. New does not wait for the engine, which may start and
-// stop at any time. Call Adopt before Start.
+// It creates stateDir and keeps its records there. self is the path of a binary that calls Main,
+// which New copies to stateDir to serve as the gate. New does not wait for the engine, which may
+// start and stop at any time. Call Adopt before Start.
 //
 // Errors: CodePermissions if the caller is not root; CodeInvalid if host is not a Unix socket;
 // CodeUnsupported if the state directory is mounted with noexec.

@@ -139,8 +139,8 @@ func (l *gateListener) Close() error {
 // acceptPause is the interval at which accept calls alive while it waits for the gate.
 const acceptPause = 500 * time.Millisecond
 
-// accept waits for the gate to connect. It gives up after gate.Timeout, or as soon as alive returns an
-// error.
+// accept waits for the gate to connect. It gives up after gate.Timeout, or as soon as alive returns
+// an error.
 func (l *gateListener) accept(ctx context.Context, alive func() error) (*gateConn, error) {
 	const op = "waiting for the task's gate"
 	stop := context.AfterFunc(ctx, func() { _ = l.SetDeadline(time.Now()) })

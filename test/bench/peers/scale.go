@@ -111,7 +111,8 @@ func (r *fleetRun) run(ctx context.Context) error {
 	}{
 		{"join", r.join}, {"run", r.start}, {"idle", r.idle},
 		{"stop", func(ctx context.Context) error { return r.lose(ctx, rowStop, (*managerProcess).stop) }},
-		{"restart", r.restartAll}, // This step gives the stopped manager its share of the nodes again.
+		// This step gives the stopped manager its share of the nodes again.
+		{"restart", r.restartAll},
 		{"kill", func(ctx context.Context) error { return r.lose(ctx, rowKill, (*managerProcess).kill) }},
 		{"count", r.countReplaced}, {"evict", r.evict}, {"rotate", r.rotate},
 	} {

@@ -12,7 +12,8 @@ import (
 )
 
 // wardenNetwork is the network process of a simulated node. It acknowledges what managers send,
-// but decodes and keeps none of it, because all nodes share the processors. Each task is ready at once.
+// but decodes and keeps none of it, because all nodes share the processors. Each task is ready at
+// once.
 type wardenNetwork struct{ ready chan string }
 
 func newWardenNetwork() wardenNetwork { return wardenNetwork{make(chan string, tasksPerNode)} }

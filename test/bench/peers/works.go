@@ -299,7 +299,8 @@ func (s sizes) memory(ctx context.Context, product, dir string, add func(int, fl
 	if err := c.open(ctx); err != nil {
 		return err
 	}
-	if err := pause(ctx, s.settle); err != nil { // what joining and opening needed for a moment goes
+	// what joining and opening needed for a moment goes
+	if err := pause(ctx, s.settle); err != nil {
 		return err
 	}
 	after, err := memory()
