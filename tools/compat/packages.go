@@ -49,7 +49,12 @@ type loader struct {
 func (l *loader) Import(name string) (*types.Package, error) {
 	dir, own := folderOf(name)
 	if !own {
-		return l.deps.Import(name)
+		p, err := l.deps.Import(name)
+		if err != nil {
+			// The type checker needs the name of a missing package: go-memdb is package memdb.
+			p = types.NewPackage(name, strings.TrimPrefix(path.Base(name), "go-"))
+		}
+		return p, err
 	}
 	if l.loaded[name] == nil {
 		config := types.Config{Importer: l, IgnoreFuncBodies: true, Error: func(err error) {
