@@ -80,7 +80,7 @@ func (w *Watcher) Take() (Changes, bool) {
 		c.Keys = slices.AppendSeq(make([]Key, 0, len(w.pending)), maps.Keys(w.pending))
 		slices.SortFunc(c.Keys, Key.Compare)
 	}
-	// A burst of changes reuses its map. A map never shrinks, so a small change starts a new one.
+	// Reuse the map during a burst. Afterwards replace it, because a map never shrinks.
 	if clear(w.pending); len(c.Keys) < 100 {
 		w.pending = map[Key]struct{}{}
 	}

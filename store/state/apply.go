@@ -31,7 +31,7 @@ type tx struct {
 	usedUp  bool                      // the pools have no free address block
 	company company                   // cache for the checks of affinities
 	moments moments                   // state times that the command's tasks share
-	meta    *api.Meta                 // of the record that was stored last
+	meta    *api.Meta                 // of the last stored record; a task may share it
 	cursors
 
 	age   *api.AuditAge      // replaces the value in the state if the command succeeds
@@ -273,7 +273,11 @@ func (x *tx) unknown(kind api.Kind) bool {
 
 // find returns the record, or nil.
 func (x *tx) find(kind api.Kind, id string) Record {
-	return first[Record](x.txn, kind, byID, id)
+	// x.txn would not do, because refusalRecords drops x.written to see the old records.
+	if r, ok := x.written[Key{kind, id}]; ok {
+		return r
+	}
+	return first[Record](x.base, kind, byID, id)
 }
 
 // store replaces old with next, sets the metadata of next, and returns its new version. old is nil

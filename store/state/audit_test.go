@@ -457,3 +457,14 @@ func TestRetention(t *testing.T) {
 		t.Errorf("after a snapshot, AuditFirst = %d and AuditDue = %d, want %d", v.AuditFirst(), v.AuditDue(), old.Size()+1)
 	}
 }
+
+// The record of a denied command knows nothing of the command's own undone operations. Replicas of
+// all versions must hash the same record.
+func TestDeniedCommandIsDescribedFromTheOldState(t *testing.T) {
+	w := newWorld(t)
+	secret := storetest.Secret("undone", "default")
+	w.apply(store.Put(secret, 0), store.Put(storetest.SecretVersion(secret, 1), 0), store.Delete(w.s.View().Zone("default")))
+	if o := audited(t, w.s)[0].Objects[1]; o.Kind != api.Kind_KIND_SECRET_VERSION || o.Name != "" || len(o.Zones) > 0 {
+		t.Errorf("the record has the object %v, want a version without name and zones", o)
+	}
+}
