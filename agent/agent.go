@@ -265,12 +265,12 @@ func (a *Agent) dial(parent context.Context) error {
 				if s.fellSilent {
 					silent = manager
 				}
-				if !s.endedHere() {
+				if s.endedWell() && !s.endedHere() {
 					warden.Sleep(ctx, s.redial.Load().pause(time.Now()))
 				}
 			}
 			if s.endedWell() {
-				backoff = s.redial.Load().backoff()
+				backoff = s.redial.Load().backoff(time.Now())
 				continue
 			}
 		} else if ctx.Err() == nil {

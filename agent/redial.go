@@ -10,8 +10,8 @@ import (
 const (
 	// spreadMax limits api.WatchRequest.RedialSpreadNs.
 	spreadMax = 6 * time.Second
-	// spreadEnd is the time after the last heartbeat from which a node dials without a pause. It
-	// leaves the node time for a new session before warden.NodeDownAfter.
+	// A pause ends at most spreadEnd after the last heartbeat, which leaves the node time for a new
+	// session before warden.NodeDownAfter.
 	spreadEnd = warden.HeartbeatPeriod + spreadMax
 )
 
@@ -21,18 +21,17 @@ type redial struct {
 	spread time.Duration
 }
 
-// pause returns a random time to wait before the next dial. r may be nil.
-func (r *redial) pause(now time.Time) time.Duration {
+// left returns how much of the spread the node can still afford. r may be nil.
+func (r *redial) left(now time.Time) time.Duration {
 	if r == nil {
 		return 0
 	}
-	return rand.N(max(1, min(r.spread, spreadMax, spreadEnd-now.Sub(r.heard))))
+	return min(r.spread, spreadMax, spreadEnd-now.Sub(r.heard))
 }
 
-// backoff returns the first backoff for dials that fail. r may be nil.
-func (r *redial) backoff() time.Duration {
-	if r == nil {
-		return dialBackoffMin
-	}
-	return min(max(dialBackoffMin, r.spread/4), dialBackoffMax)
-}
+// pause returns a random time to wait before the next dial.
+func (r *redial) pause(now time.Time) time.Duration { return rand.N(max(1, r.left(now))) }
+
+// backoff returns the first backoff for dials that fail. Two retries fit into the time that is
+// left.
+func (r *redial) backoff(now time.Time) time.Duration { return max(dialBackoffMin, r.left(now)/4) }

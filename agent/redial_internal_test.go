@@ -23,7 +23,7 @@ func TestRedialPause(t *testing.T) {
 		if longest > c.most || longest < c.most/2 {
 			t.Errorf("%+v: the longest pause is %s", c, longest)
 		}
-		if got := r.backoff(); got < dialBackoffMin || got > dialBackoffMax {
+		if got := r.backoff(now); got < dialBackoffMin || got > max(dialBackoffMin, c.most/3) {
 			t.Errorf("%+v: backoff() = %s", c, got)
 		}
 	}

@@ -24,9 +24,9 @@ func (t *task) poke() {
 	}
 }
 
-// followLater runs follow in wg once the task's record asks for a refresh, unless never is called
-// first. Most tasks are never refreshed, and so need no goroutine for that.
-func (t *task) followLater(ctx context.Context, wg *sync.WaitGroup) (never func()) {
+// followLater runs follow in wg once the task's record asks for a refresh. After cancel, follow is
+// not started. Most tasks are never refreshed, and so need no goroutine for refreshes.
+func (t *task) followLater(ctx context.Context, wg *sync.WaitGroup) (cancel func()) {
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()
 	t.startFollow = func() { wg.Go(func() { t.follow(ctx) }) } // ends with ctx

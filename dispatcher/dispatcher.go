@@ -108,7 +108,6 @@ type Config struct {
 type Dispatcher struct {
 	cfg      Config
 	renewals turns
-	pushes   turns
 	reports  *reports
 	counts   counts
 	vault    *vault
@@ -122,6 +121,7 @@ type Dispatcher struct {
 
 	mu       sync.Mutex          // guards the fields below; never held across I/O
 	sessions map[string]*session // by node ID
+	pushes   map[string]turns    // by zone
 	outlived []string            // see Outlived
 	turn     string              // last node whose description Claims included
 	links    *links              // nil while no session uses it
@@ -133,7 +133,7 @@ func New(cfg Config) *Dispatcher {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Dispatcher{cfg: cfg, renewals: newTurns(renewalsAtOnce, renewalTurn), pushes: newTurns(pushesAtOnce, pushTurn), reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store),
+	return &Dispatcher{cfg: cfg, renewals: newTurns(renewalsAtOnce, renewalTurn), pushes: map[string]turns{}, reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store),
 		svids: newSVIDs(), views: viewfeed.New(cfg.Store, cfg.States), sessions: map[string]*session{}}
 }
 
@@ -254,7 +254,7 @@ func (d *Dispatcher) of(nodes map[string]bool, all bool) (found []*session) {
 	return found
 }
 
-// perSession returns each times the number of sessions.
+// perSession multiplies a duration by the number of sessions.
 func (d *Dispatcher) perSession(each time.Duration) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -27,8 +27,8 @@ const (
 	sizeMax          = 1 << 50 // nano CPUs or bytes of memory that a node may claim to have
 	reportBackoffMin = 100 * time.Millisecond
 	reportBackoffMax = 2 * time.Second
-	// gatherTime is the pause, for each session, after a batch that had room left. Every manager
-	// syncs its log for each batch, so a large cluster gains from fewer and fuller batches.
+	// gatherTime times the number of sessions is the pause between two batches of a burst, unless a
+	// full batch waits. Every manager syncs its log for each batch, so fewer batches cost less.
 	gatherTime = 40 * time.Microsecond
 )
 
@@ -95,6 +95,13 @@ func (r *reports) addAll(nodeID string, all []*api.TaskReport) int {
 	return len(all)
 }
 
+// queued returns the number of reports that wait.
+func (r *reports) queued() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.order)
+}
+
 // take removes and returns up to reportBatchMax reports, the oldest first.
 func (r *reports) take() []*api.NodeTaskReport {
 	r.mu.Lock()
@@ -128,7 +135,7 @@ func (d *Dispatcher) deliver(ctx context.Context) {
 		err := d.cfg.Report(ctx, batch)
 		if err == nil {
 			backoff = reportBackoffMin
-			if len(batch) > 1 && len(batch) < reportBatchMax {
+			if len(batch) > 1 && max(len(batch), d.reports.queued()) < reportBatchMax {
 				warden.Sleep(ctx, d.perSession(gatherTime).Truncate(5*time.Millisecond))
 			}
 			continue

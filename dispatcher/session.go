@@ -49,7 +49,7 @@ type session struct {
 	skew        time.Duration
 	description *api.NodeDescription // last valid description from the node
 	stored      bool                 // the record shows description and peer.IP
-	// stored is set, but the record has kept its old host name
+	// the record is current, except for a taken host name
 	nameTaken  bool
 	told       map[string]*api.TaskReport // newest accepted report, by task ID
 	flips      map[string]int             // readiness changes since repeat, by task ID

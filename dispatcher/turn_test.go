@@ -25,3 +25,17 @@ func TestRenewalsTakeTurns(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowNodesDelayOnlyTheirZone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, began := &Dispatcher{pushes: map[string]turns{}}, time.Now()
+		for range pushesAtOnce {
+			d.pushesIn("slow").await(t.Context())
+		}
+		for i, zone := range []string{"other", "slow"} {
+			if d.pushesIn(zone).await(t.Context()); time.Since(began) != time.Duration(i)*pushTurn {
+				t.Errorf("zone %s got a turn after %v, want %d turns", zone, time.Since(began), i)
+			}
+		}
+	})
+}

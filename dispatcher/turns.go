@@ -7,7 +7,7 @@ import (
 
 // turns limits how many sessions do one kind of work at once. One change can give work to thousands
 // of sessions. If all of them ran, raft's heartbeats would wait behind them, and the managers would
-// hold an election. A turn ends by itself, so that slow nodes cannot hold up the others. Safe for
+// hold an election. A turn ends by itself, which limits how long slow nodes delay others. Safe for
 // concurrent use.
 type turns struct {
 	slots   chan struct{}

@@ -74,7 +74,7 @@ type turn struct {
 	of       *turns
 	held     bool
 	answered bool // the manager has written to the client
-	favours  int  // how often the handshake has come first because of that
+	favours  int  // turns requested since answered was set
 }
 
 // favoursMax keeps a client that sends its reply byte by byte from always coming first.

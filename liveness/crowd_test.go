@@ -28,6 +28,10 @@ func TestNewLeaderWaitsForACrowd(t *testing.T) {
 			t.Fatalf("a node is down after %d others have returned", i)
 		}
 	}
+	// This node last answered 12.5 s ago.
+	if got := table.at(fmt.Sprint(warden.NodesMax-2500), now); got != api.Liveness_LIVENESS_DOWN {
+		t.Errorf("a node that returned and then failed is %v after the usual time, want down", got)
+	}
 	for i, end := warden.NodesMax, now.Add(warden.NodeDownAfter+movePatience+time.Second); now.Before(end); i++ {
 		claim(0, i)
 	}
@@ -70,4 +74,17 @@ func TestFewReportsListTheSessions(t *testing.T) {
 			t.Errorf("Sessions() = %v after %d lists, want a fifth", err, lists.Load())
 		}
 	})
+}
+
+// A manager wakes from a hang, and its report in flight lists no sessions. A session from before
+// the hang must not cost its node the extra time.
+func TestSessionsAfterAReportWithoutThem(t *testing.T) {
+	start, table := time.Now(), newTable()
+	table.Begin(start, "m")
+	now := start.Add(20 * time.Second)
+	table.Take("m", &api.ReportRequest{}, now)
+	table.Take("m", &api.ReportRequest{TimeNs: now.UnixNano(), Claims: []*api.SessionClaim{{NodeId: "n", SessionId: "s", SeenNs: start.UnixNano()}}}, now)
+	if got := table.at("n", now); got != api.Liveness_LIVENESS_UNKNOWN {
+		t.Errorf("at(n) = %v, want unknown", got)
+	}
 }

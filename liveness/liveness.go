@@ -85,6 +85,7 @@ type Report struct {
 	protection *api.KeyProtection
 	alarms     []*api.Alarm
 	next       chan struct{}
+	woke       time.Time // when a silence ended, unless the manager has listed sessions since
 
 	writeFailure  string // why the manager cannot write its log; empty while it can
 	auditTrouble  string // what is wrong with the manager's copy of the audit log, or empty
@@ -133,8 +134,16 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		close(old.next)
 	}
 	_, wasSilent := t.missed(from, now)
+	// The first report after a silence may leave the sessions out. They follow within LeasePush.
+	woke := t.managers[from].woke
+	if wasSilent {
+		woke = now
+	}
+	if wasSilent = now.Sub(woke) < warden.LeasePush; len(req.Claims) > 0 {
+		woke = time.Time{}
+	}
 	next := make(chan struct{})
-	r := Report{At: now, Applied: req.AppliedIndex, ApplyVersion: max(1, req.ApplyVersion), Next: next, next: next, alarms: req.Alarms[:min(len(req.Alarms), alarmsMax)],
+	r := Report{At: now, Applied: req.AppliedIndex, ApplyVersion: max(1, req.ApplyVersion), Next: next, next: next, woke: woke, alarms: req.Alarms[:min(len(req.Alarms), alarmsMax)],
 		lock: &api.ManagerLock{NodeId: from, LockState: req.LockState, UnlockKeyId: req.UnlockKeyId, DekGeneration: req.DekGeneration}, protection: bounded(req.Protection)}
 	if len(req.Tasks) > 0 && req.LockState == "" { // a report of tasks only
 		// Keep the values of the previous report. They are nil if there was none.
@@ -176,6 +185,10 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 				t.awaitOthers(now)
 			}
 			old = Claim{Manager: from, session: c.SessionId, ip: c.Ip, patience: patience{due: t.unclaimed.due}}
+			// The time that awaitOthers adds is only for nodes that are still missing.
+			if most := now.Add(warden.NodeDownAfter); old.due.After(most) {
+				old.due = most
+			}
 			// A manager that wakes from a hang reports sessions from before the hang. The node
 			// could not answer on such a session, so the node keeps its deadlines.
 			if wasSilent {

@@ -63,11 +63,11 @@ type listing struct {
 }
 
 const (
-	// crowd is the number of sessions from which their cost matters.
+	// crowd is the number of sessions at which listPause and queuePatience start to apply.
 	crowd = 100
-	// listPause is the time, for each session in a report, for which further reports need not list
-	// the sessions. Each join and each closed session asks for a report, so the work would
-	// otherwise grow with the square of the number of nodes.
+	// After a report that lists n sessions, extra reports omit the list for n times listPause. Each
+	// join and each closed session asks for a report, so the work would otherwise grow with the
+	// square of the number of nodes.
 	listPause = 500 * time.Microsecond
 )
 

@@ -110,7 +110,7 @@ func (t *Table) afterStall(p patience, now time.Time) patience {
 	return p
 }
 
-// hear records that a manager has reported its sessions. If the manager was overdue, nodes keep the
+// hear records that a manager has reported about itself. If the manager was overdue, nodes keep the
 // extra time that they got because of that. t.mu is held.
 func (t *Table) hear(manager string, now time.Time) {
 	if _, silent := t.missed(manager, now); silent {

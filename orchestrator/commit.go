@@ -166,8 +166,8 @@ func (o *Orchestrator) refused(ctx context.Context, step Step, err error) {
 	}
 }
 
-// nodeByNode sorts each long run of steps that only place tasks of one service by node. The tasks
-// of a node are then in one command, and the node gets one assignment instead of one for each task.
+// nodeByNode groups many consecutive placements of one service by node. A node's tasks then usually
+// share a command, and the node gets one assignment instead of one for each task.
 func nodeByNode(steps []Step) {
 	places := func(s Step) bool {
 		return len(s) == 1 && s.task().GetStatus().GetState() == api.TaskState_TASK_ASSIGNED && s.task().GetDesiredState() == api.TaskState_TASK_RUNNING

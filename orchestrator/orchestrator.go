@@ -342,8 +342,9 @@ const (
 	retryMax = 10 * time.Second
 	// lookPeriod is the maximum age of the cached liveness that a pass uses.
 	lookPeriod = time.Second
-	// lookRest is the time, for each node, between two reactions to changes of liveness. Each
-	// reaction visits all nodes, and after a failover the liveness of all nodes changes.
+	// lookRest times the number of nodes is the least time between two reactions to changes of
+	// liveness. Each reaction visits all nodes, and after a failover the liveness of all nodes
+	// changes.
 	lookRest = lookPeriod / warden.NodesMax
 )
 

@@ -14,7 +14,7 @@ import (
 
 // Schedule returns a step for each waiting task that finds a node, and a step for each task whose
 // reason for waiting has changed. next is the command time at which the next backoff ends or
-// further reasons are due, or 0 if nothing is due.
+// postponed texts of reasons are due, or 0 if nothing is due.
 //
 // A task that replaces a task with a different spec waits until the old task has stopped. The
 // returned placements are consistent with each other. The store checks each one again, because

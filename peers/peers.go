@@ -192,8 +192,8 @@ func (p *Peers) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 		case warden.CodeTimeout:
 			unknown = cmp.Or(unknown, err)
 		case warden.CodeNotLeader, warden.CodeNoLeader, warden.CodeUnavailable:
-		case warden.CodeClock:
-			// This attempt was not proposed, so it says nothing about the others.
+		case warden.CodeClock, warden.CodeInternal:
+			// This attempt was not applied, so it says nothing about the others.
 			return res, cmp.Or(unknown, err)
 		default:
 			return res, err
