@@ -267,7 +267,7 @@ func TestScale(t *testing.T) {
 	if err := p.Run(); err != nil || strings.Contains(p.stdout.String(), "failed") {
 		t.Fatalf("%v\n%s%s", err, p.stdout.String(), p.stderr.String())
 	}
-	if n := strings.Count(p.stderr.String(), "three steps: 0 tasks"); n != 2 {
+	if n := strings.Count(p.stderr.String(), "so far: 0 tasks"); n != 2 {
 		t.Errorf("%d of 2 fleets kept their tasks:\n%s", n, p.stdout.String())
 	}
 	p.await("all are gone", p.noneLeft)

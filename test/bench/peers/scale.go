@@ -49,7 +49,7 @@ var fleetRows = []row{
 	rowStop:     {what: "leader stopped: all nodes are ready", unit: "s"},
 	rowKill:     {what: "leader killed: all nodes are ready", unit: "s"},
 	rowRestart:  {what: "all managers killed: all nodes are ready", unit: "s"},
-	rowReplaced: {what: "tasks replaced in these three steps", unit: "tasks"},
+	rowReplaced: {what: "tasks replaced so far", unit: "tasks"},
 	rowEvict:    {what: "node removed: its tasks run on others", unit: "s"},
 	rowPeak:     {what: "most memory of one manager so far", unit: "MiB"},
 	rowRotate:   {what: "the root is replaced", unit: "s"},
@@ -230,7 +230,7 @@ func (r *fleetRun) lose(ctx context.Context, row int, end func(*managerProcess))
 func (r *fleetRun) revive(ctx context.Context, which ...int) error {
 	for _, i := range which {
 		cfg := r.c.managers[i].cfg
-		cfg.Again = true
+		cfg.Again, cfg.Join, cfg.Token = true, "", "" // SwarmKit would wait to join again.
 		m, _, err := spawnManager(cfg)
 		if err != nil {
 			return err
