@@ -111,7 +111,7 @@ func (t *task) told() bool {
 // I7), and live may be called again.
 func (t *task) live(ctx context.Context) {
 	if !t.ended() && t.exec == nil {
-		// A start needs a large stack, which this goroutine would keep while the task runs.
+		// The start runs in its own goroutine, so that its large stack is freed when it ends.
 		var starting sync.WaitGroup
 		starting.Go(func() { t.begin(ctx) })
 		starting.Wait()

@@ -241,7 +241,7 @@ func (s *Server) handshake(c *Conn, cfg *tls.Config) (*bounded, error) {
 	c.Conn = tls.Server(first, cfg)
 	c.raw.SetDeadline(time.Now().Add(warden.HandshakeTimeout))
 	c.turn = &first.turn
-	// The key exchange needs a large stack, which this goroutine would keep during the session.
+	// The handshake runs in its own goroutine, so that its large stack is freed when it ends.
 	done := make(chan error, 1)
 	go func() { done <- c.Conn.HandshakeContext(ctx) }() // ends with ctx at the latest
 	err := <-done

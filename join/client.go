@@ -103,7 +103,7 @@ func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial fun
 		return nil, nil, err
 	}
 	go sign()
-	defer sign() // The key is not used after ask has returned.
+	defer sign() // Wait for the goroutine, so that it does not use the key after the return.
 	if dial == nil {
 		dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
@@ -113,7 +113,7 @@ func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial fun
 	if err != nil {
 		return nil, nil, warden.Hint(network("dialling", err), "check the address, and that a manager listens there")
 	}
-	defer raw.Close()
+	defer raw.Close() // No TLS alert is needed: the manager reads nothing after the request.
 	defer context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })()
 
 	conn, root, err := shake(ctx, raw, t.RootHash)
@@ -123,7 +123,6 @@ func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial fun
 	if err != nil {
 		return nil, nil, err
 	}
-	// Closing raw is enough, because the manager reads nothing after the request.
 	csr, err := sign()
 	if err != nil {
 		return nil, nil, err

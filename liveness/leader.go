@@ -65,7 +65,8 @@ func (l *Leader) Report(ctx context.Context, from string, req *api.ReportRequest
 		l.cfg.Origins(req.Origins)
 	}
 	lost := l.Take(from, req, start)
-	if len(req.Claims)+len(req.Outlived) > 0 { // Only news of sessions can prove a clone.
+	// A report that mentions no session cannot reveal a cloned node, so skip the search.
+	if len(req.Claims)+len(req.Outlived) > 0 {
 		for _, c := range l.clones(req.Outlived, start) {
 			if l.cfg.Cloned != nil {
 				l.cfg.Cloned(c.nodeID, c.ip, c.otherIP)

@@ -119,7 +119,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		}
 	}()
 	livenessChanged := o.cfg.LivenessChanged()
-	liveness := livenessChanged // nil until rested fires
+	liveness := livenessChanged // set to nil while the loop waits for rested
 	var rested <-chan time.Time
 	todo := work{all: true}
 	for {

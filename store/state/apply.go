@@ -273,7 +273,8 @@ func (x *tx) unknown(kind api.Kind) bool {
 
 // find returns the record, or nil.
 func (x *tx) find(kind api.Kind, id string) Record {
-	// x.txn would not do, because refusalRecords drops x.written to see the old records.
+	// Do not read x.txn. It keeps the changes of a denied command, which refusalRecords must not
+	// see.
 	if r, ok := x.written[Key{kind, id}]; ok {
 		return r
 	}

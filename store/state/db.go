@@ -19,6 +19,7 @@ type db struct {
 	own   uint64 // one bit for each tree that this version may change in place
 }
 
+// treesMax limits the indexes of all tables together. It is the number of bits in db.own.
 const treesMax = 64
 
 // degree gives the nodes of a tree 9 to 19 entries. Each change copies a path of nodes, so larger

@@ -57,7 +57,7 @@ func (c *cluster) saveProfiles(step string) {
 			m.cmd.Process.Signal(syscall.SIGUSR1)
 		}
 	}
-	time.Sleep(2 * time.Second) // The children do not answer, and need a few tenths of a second.
+	time.Sleep(2 * time.Second) // Give the processes time to write their profiles.
 }
 
 // childLogger returns a logger that discards everything. With -profile, it prints warnings.

@@ -55,7 +55,8 @@ var fleetRows = []row{
 	rowRotate:   {what: "the root is replaced", unit: "s"},
 }
 
-// scaleWorks returns the measurements of fleets with the given number of nodes, and with a tenth.
+// scaleWorks returns the measurements of `make scale`. The large fleets have the given number of
+// nodes, and the other fleets have a tenth as many.
 func scaleWorks(s sizes, nodes int) []work {
 	small := max(2, nodes/10)
 	return []work{
