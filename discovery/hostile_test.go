@@ -2,10 +2,12 @@ package discovery
 
 import (
 	"bufio"
+	"context"
 	"encoding/binary"
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -86,6 +88,19 @@ func TestHangingServersTimeOut(t *testing.T) {
 		if _, err := s.Find(t.Context()); warden.CodeOf(err) != warden.CodeTimeout {
 			t.Errorf("Find(%s) = %v, want [timeout]", s, err)
 		}
+	}
+}
+
+// overdue is a context whose deadline has passed, but whose timer has not fired yet.
+type overdue struct{ context.Context }
+
+func (overdue) Deadline() (time.Time, bool) { return time.Unix(1, 0), true }
+
+func TestADialThatNoticesTheDeadlineFirstTimesOut(t *testing.T) {
+	s := servers{addresses: []string{"a:1", "b:1", "c:1"}, timing: &timing{server: time.Minute}}
+	err := s.ask(overdue{t.Context()}, func(context.Context, string) error { return os.ErrDeadlineExceeded })
+	if warden.CodeOf(err) != warden.CodeTimeout || s.first.Load() != 1 {
+		t.Errorf("ask() = %v with server %d next, want [timeout] with server 1", err, s.first.Load())
 	}
 }
 

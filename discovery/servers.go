@@ -3,11 +3,11 @@ package discovery
 import (
 	"cmp"
 	"context"
-	"errors"
 	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"warden"
 )
@@ -44,12 +44,12 @@ func (s *servers) ask(ctx context.Context, f func(ctx context.Context, server st
 	for k := range s.addresses {
 		i := (first + k) % len(s.addresses)
 		s.first.Store(int32(i))
-		if k > 0 && ctx.Err() != nil {
+		if k > 0 && (ctx.Err() != nil || isOverdue(ctx)) {
 			break
 		}
 		one, cancel := context.WithTimeout(ctx, s.timing.server)
 		err := f(one, s.addresses[i])
-		if err != nil && errors.Is(one.Err(), context.DeadlineExceeded) {
+		if err != nil && isOverdue(one) {
 			err = warden.Errorf(warden.CodeTimeout, "", "no answer in time")
 		}
 		if cancel(); err == nil {
@@ -72,6 +72,13 @@ func (s *servers) ask(ctx context.Context, f func(ctx context.Context, server st
 		return r
 	}, warden.Cut(strings.Join(texts, "; "), errorMax))
 	return warden.Hint(warden.Errorf(code, "", "%s", text), cmp.Or(warden.HintOf(telling), "check the URL, and that its servers run and can be reached from this host"))
+}
+
+// isOverdue reports whether the deadline of ctx has passed. It asks the clock, because a dial can
+// notice the deadline before the context's timer fires.
+func isOverdue(ctx context.Context) bool {
+	deadline, set := ctx.Deadline()
+	return set && !time.Now().Before(deadline)
 }
 
 // errorMax limits the text of an error, in bytes.
