@@ -94,8 +94,8 @@ var may = map[string]string{
 	"executor/health":      ". executor executor/confine taskspec internal/drain",
 	"executor/mounts":      ". executor/confine taskspec internal/durable internal/thread",
 	"executor/refresh":     ". executor executor/mounts taskspec tmpfsmount internal/durable internal/sensitive internal/thread",
-	"executor/process":     ". executor executor/confine executor/health executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain internal/sensitive internal/durable internal/netns internal/systemd internal/thread",
-	"executor/docker":      ". executor executor/internal/gate executor/confine executor/health executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns internal/sensitive internal/thread internal/cpulevel",
+	"executor/process":     ". executor executor/internal/etcfile executor/confine executor/health executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain internal/sensitive internal/durable internal/netns internal/systemd internal/thread",
+	"executor/docker":      ". executor executor/internal/etcfile executor/internal/gate executor/confine executor/health executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns internal/sensitive internal/thread internal/cpulevel",
 	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel",
 	"image":                ". internal/cpulevel internal/durable internal/sensitive",
 	"agent":                ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger",
@@ -125,9 +125,10 @@ var may = map[string]string{
 	"cmd/warden":           ". restore audit autolock internal/textfile api daemon image taskspec guard/ledger network/plane network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker executor/process internal/collector internal/manpage internal/prompt internal/sensitive dockertls discovery tokens internal/keyio backup backup/backupkey ca/pemfile internal/pasted guard",
 	"cmd/wardenctl":        ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec internal/courier internal/durable internal/manpage internal/prompt internal/sensitive internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy",
 
-	"executor/internal/runner": ". executor executor/confine executor/health internal/drain",
-	"executor/process/helper":  "executor/process executor/internal/gate",
-	"executor/internal/gate":   ". executor executor/confine executor/health executor/internal/runner",
+	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain",
+	"executor/process/helper":   "executor/process executor/internal/gate",
+	"executor/internal/etcfile": "executor taskspec",
+	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner",
 }
 
 // TestImports holds the layers: what a package may know of.

@@ -168,7 +168,7 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 	cfg := &container.Config{
 		Hostname: cmp.Or(k.Hostname, spec.TaskID[:12]), User: k.User, WorkingDir: k.Workdir, Tty: k.TTY, StopSignal: k.StopSignal, Image: spec.Image, Env: slices.Clone(spec.Env), Entrypoint: []string{gate.Path, gate.Verb}, Cmd: command,
 		Labels: maps.Clone(spec.Labels), Healthcheck: &container.HealthConfig{Test: []string{"NONE"}},
-		OpenStdin: k.Stdin != "", StdinOnce: endsInput(k),
+		OpenStdin: k.Stdin != "", StdinOnce: endsInput(k), NetworkDisabled: skipsEngineNetwork(spec),
 	}
 	if cfg.Labels == nil {
 		cfg.Labels = map[string]string{}
@@ -207,6 +207,8 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 		// before it listens.
 		host.Sysctls[lowPorts] = "0"
 	}
+	// With NetworkDisabled, the engine ignores the hosts and DNS settings, and writeNames applies
+	// them.
 	node := executor.Loopback
 	if host.NetworkMode.IsDefault() {
 		// The engine replaces this name with the address of its bridge.

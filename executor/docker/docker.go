@@ -353,6 +353,9 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	if err := g.makeWritable(ctx, volumes, tmpfs(spec, img)); err != nil {
 		return err
 	}
+	if err := g.writeNames(spec, c.Config.Hostname); err != nil {
+		return err
+	}
 	if err := g.preparePrograms(spec.Program); err != nil {
 		return err
 	}

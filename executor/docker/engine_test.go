@@ -592,33 +592,45 @@ func TestEngineKeepsNetworks(t *testing.T) {
 		own := newEngine(t, true, options...)
 		own.run(t)
 		e := own.executor(t, tasksDir(t))
-		task := start(t, e, executor.Spec{Connect: conformance.NewNeighbour(t).Connect, Program: taskspec.Program{Network: taskspec.NetworkOwn,
-			Command: []string{"perl", "-e", `open(my $f, "<", "/etc/resolv.conf"); print map { s/\n/ /r } grep { !/^#/ } <$f>; print "\n";` + calling}}})
-		if got, want := firstLine(t, task), strings.Join(conformance.ResolvConf(), " ")+" "; got != want {
-			t.Errorf("%q: resolv.conf = %q, want %q", options, got, want)
+		// The engine sets up the network "none" only for the strict task. The ordinary task opens
+		// resolv.conf for writing, which its root user must be able to do.
+		var tasks []executor.Task
+		for mode, k := range map[string]taskspec.Container{"<": {}, "+<": {Confinement: taskspec.ConfinementOrdinary}} {
+			task := start(t, e, executor.Spec{Connect: conformance.NewNeighbour(t).Connect, Program: taskspec.Program{Network: taskspec.NetworkOwn, Container: k,
+				Command: []string{"perl", "-e", `open(my $f, "` + mode + `", "/etc/resolv.conf"); print map { s/\n/ /r } grep { !/^#/ } <$f>; print "\n";` + calling}}})
+			if got, want := firstLine(t, task), strings.Join(conformance.ResolvConf(), " ")+" "; got != want {
+				t.Errorf("%q, %q: resolv.conf = %q, want %q", options, k.Confinement, got, want)
+			}
+			tasks = append(tasks, task)
 		}
-		answers := func() {
+		answer := func() {
 			t.Helper()
-			before := strings.Count(logs(t, task), "you are ")
-			await(t, limit, func() error {
-				if all := logs(t, task); strings.Count(all, "you are ") < before+3 || strings.Contains(all, "no ") {
-					return fmt.Errorf("%q: the task has heard:\n%s", options, all[max(0, len(all)-300):])
-				}
-				return nil
-			})
+			for _, task := range tasks {
+				before := strings.Count(logs(t, task), "you are ")
+				await(t, limit, func() error {
+					if all := logs(t, task); strings.Count(all, "you are ") < before+3 || strings.Contains(all, "no ") {
+						return fmt.Errorf("%q: the task has heard:\n%s", options, all[max(0, len(all)-300):])
+					}
+					return nil
+				})
+			}
 		}
-		answers()
+		answer()
 		for _, s := range []syscall.Signal{unix.SIGTERM, unix.SIGKILL} {
-			path := task.Netns()
+			paths := []string{tasks[0].Netns(), tasks[1].Netns()}
 			own.halt(t, s)
-			if again := task.Netns(); again != path || path == "" {
-				t.Errorf("%q, %v: Netns() = %q, before %q", options, s, again, path)
+			for i, path := range paths {
+				if again := tasks[i].Netns(); again != path || path == "" {
+					t.Errorf("%q, %v: Netns() = %q, before %q", options, s, again, path)
+				}
 			}
 			own.run(t)
-			answers()
+			answer()
 		}
-		if err := task.Remove(t.Context()); err != nil {
-			t.Error(err)
+		for _, task := range tasks {
+			if err := task.Remove(t.Context()); err != nil {
+				t.Error(err)
+			}
 		}
 	}
 }

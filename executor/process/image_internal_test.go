@@ -56,25 +56,6 @@ func TestOverlaid(t *testing.T) {
 	}
 }
 
-func TestResolvConfOf(t *testing.T) {
-	const host = "# a comment\nnameserver 10.0.0.1\nsearch a.example b.example\noptions timeout:1\noptions rotate\n"
-	for _, c := range []struct {
-		own  bool
-		c    taskspec.Container
-		want string
-	}{
-		{true, taskspec.Container{}, "nameserver 127.0.0.11\nsearch a.example b.example\noptions ndots:0\n"},
-		{true, taskspec.Container{DNSSearches: []string{"."}}, "nameserver 127.0.0.11\noptions ndots:0\n"},
-		{true, taskspec.Container{DNSSearches: []string{"c.example"}, DNSOptions: []string{"ndots:2"}}, "nameserver 127.0.0.11\nsearch c.example\noptions ndots:0 ndots:2\n"},
-		{false, taskspec.Container{DNSServers: []string{"10.0.0.2"}}, "nameserver 10.0.0.2\nsearch a.example b.example\noptions timeout:1 rotate\n"},
-		{false, taskspec.Container{DNSSearches: []string{"c.example"}}, "nameserver 10.0.0.1\nsearch c.example\noptions timeout:1 rotate\n"},
-	} {
-		if got := string(resolvConfOf([]byte(host), c.own, c.c)); got != c.want {
-			t.Errorf("resolvConfOf(own: %t, %+v) = %q, want %q", c.own, c.c, got, c.want)
-		}
-	}
-}
-
 func TestSysctlPath(t *testing.T) {
 	for name, want := range map[string]string{"net.ipv4.conf.eth0/1.forwarding": "net/ipv4/conf/eth0.1/forwarding", "net/ipv4/conf/eth0.1/forwarding": "net/ipv4/conf/eth0.1/forwarding"} {
 		if got := sysctlPath(name); got != "/proc/sys/"+want {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/executor/internal/etcfile"
 	"warden/executor/mounts"
 )
 
@@ -35,7 +36,7 @@ func (j initJob) enterImage() error {
 	b.do("making mounts private", unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
 	names, hosts := j.resolvConf(), j.hosts()
 	if names == nil {
-		names = readNames("/etc/resolv.conf")
+		names = etcfile.Read("/etc/resolv.conf")
 	}
 	host, err := os.Open("/")
 	b.do("opening the host's root", err)

@@ -1,21 +1,14 @@
 package process
 
 import (
-	"bytes"
-	"fmt"
-	"io"
 	"net"
-	"os"
-	"slices"
-	"strings"
 
 	"warden/executor"
+	"warden/executor/internal/etcfile"
 	"warden/taskspec"
 )
 
-// This file generates a task's /etc/resolv.conf and /etc/hosts.
-
-const nameFileMax = 1 << 20 // limit for reading either file of the host, in bytes
+// This file decides on a task's /etc/resolv.conf and /etc/hosts.
 
 // resolvConf returns the task's /etc/resolv.conf, or nil if the task uses the node's file
 // unchanged.
@@ -24,52 +17,7 @@ func (j initJob) resolvConf() []byte {
 	if j.Network != taskspec.NetworkOwn && len(c.DNSServers)+len(c.DNSSearches)+len(c.DNSOptions) == 0 {
 		return nil
 	}
-	return resolvConfOf(readNames("/etc/resolv.conf"), j.Network == taskspec.NetworkOwn, c)
-}
-
-// resolvConfOf returns a resolv.conf(5) with the DNS settings of c. Settings that c leaves open
-// come from host, which is the node's file. If own is true, the only server is executor.Nameserver,
-// which forwards queries to the servers of c.
-func resolvConfOf(host []byte, own bool, c taskspec.Container) []byte {
-	servers, searches, options := c.DNSServers, either(c.DNSSearches, executor.SearchDomains(host)), c.DNSOptions
-	if own {
-		// The last value of an option wins, so the service can override ndots.
-		servers, options = []string{executor.Nameserver}, append([]string{"ndots:0"}, options...)
-	}
-	var theirs struct{ servers, options []string }
-	for line := range strings.Lines(string(host)) {
-		f := strings.Fields(line)
-		switch {
-		case len(f) < 2:
-		case f[0] == "nameserver":
-			theirs.servers = append(theirs.servers, f[1])
-		case f[0] == "options":
-			theirs.options = append(theirs.options, f[1:]...)
-		}
-	}
-	if !own {
-		servers, options = either(servers, theirs.servers), either(options, theirs.options)
-	}
-	if slices.Equal(searches, []string{"."}) { // the service asks for no search domain
-		searches = nil
-	}
-	var b bytes.Buffer
-	for _, s := range servers {
-		fmt.Fprintln(&b, "nameserver", s)
-	}
-	for _, line := range [][]string{append([]string{"search"}, searches...), append([]string{"options"}, options...)} {
-		if len(line) > 1 {
-			fmt.Fprintln(&b, strings.Join(line, " "))
-		}
-	}
-	return b.Bytes()
-}
-
-func either(a, b []string) []string {
-	if len(a) > 0 {
-		return a
-	}
-	return b
+	return etcfile.ResolvConf(etcfile.Read("/etc/resolv.conf"), j.Network == taskspec.NetworkOwn, c)
 }
 
 // hosts returns the task's /etc/hosts, or nil for a host program without its own hostname or host
@@ -81,26 +29,9 @@ func (j initJob) hosts() []byte {
 	}
 	var known []byte
 	if j.Network != taskspec.NetworkOwn && j.Network != taskspec.NetworkNone {
-		known = readNames("/etc/hosts")
+		known = etcfile.Read("/etc/hosts")
 	}
-	return hostsOf(known, j.Hostname, ownAddresses(j.Network), j.Container.HostsOn(executor.Loopback))
-}
-
-// hostsOf returns a hosts(5) file that begins with known and continues with the hostname and the
-// entries. If known is empty, the file begins with the usual lines for localhost.
-func hostsOf(known []byte, hostname string, addresses []string, entries []taskspec.HostEntry) []byte {
-	b := bytes.NewBuffer(bytes.TrimRight(known, "\n"))
-	if b.Len() == 0 {
-		b.WriteString("127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback")
-	}
-	b.WriteString("\n")
-	for _, a := range addresses {
-		fmt.Fprintln(b, a, hostname)
-	}
-	for _, e := range entries {
-		fmt.Fprintln(b, e.Address, e.Name)
-	}
-	return b.Bytes()
+	return etcfile.Hosts(known, j.Hostname, ownAddresses(j.Network), j.Container.HostsOn(executor.Loopback))
 }
 
 // ownAddresses returns the addresses that the task's hostname resolves to.
@@ -117,16 +48,4 @@ func ownAddresses(network string) (addresses []string) {
 		return []string{"127.0.0.1"}
 	}
 	return addresses
-}
-
-// readNames returns up to nameFileMax bytes of a file of the host, or nil if the file cannot be
-// opened.
-func readNames(path string) []byte {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	b, _ := io.ReadAll(io.LimitReader(f, nameFileMax))
-	return b
 }
