@@ -90,7 +90,7 @@ func (l *large) publish() {
 
 // drain reads all pending sets of f and returns their total size. If state is not nil, drain
 // applies the sets to it.
-func drain(b *testing.B, f *Follower, state *network.State) (bytes int) {
+func drain(b testing.TB, f *Follower, state *network.State) (bytes int) {
 	for set := f.Next(); set != nil; set = f.Next() {
 		bytes += set.Size()
 		if state == nil {

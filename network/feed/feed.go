@@ -267,6 +267,30 @@ func (s *Set) Size() (n int) {
 	return n
 }
 
+// manyEntries is the number of entries from which an update counts as large: about 16 KiB.
+const manyEntries = 200
+
+// FarBehind reports whether the next set is likely to be large, without building that set.
+func (fo *Follower) FarBehind() bool {
+	fo.f.mu.Lock()
+	defer fo.f.mu.Unlock()
+	w, lacks := fo.f.world, 0
+	for _, id := range w.follows(fo.nodeID) {
+		if s := w.scopes[id]; s != nil {
+			lacks += s.countSince(fo.placeIn(s))
+		}
+	}
+	return len(fo.queue) > 0 || lacks >= manyEntries
+}
+
+// placeIn returns the place of the node's copy of s. The caller holds Feed.mu.
+func (fo *Follower) placeIn(s *scope) place {
+	if at, told := fo.has[s.id]; told {
+		return at
+	}
+	return s.placeOf(fo.had[s.id])
+}
+
 // Next returns the next set for the node. The node must have acknowledged all earlier sets. If Next
 // returns nil, there is nothing to send until the feed calls wake.
 func (fo *Follower) Next() *Set {
@@ -323,12 +347,8 @@ func (fo *Follower) fill() bool {
 		fo.choose(w.follows(fo.nodeID))
 	}
 	for s := range fo.behind {
-		at, told := fo.has[s.id]
-		if !told {
-			at = s.placeOf(fo.had[s.id])
-			delete(fo.had, s.id)
-		}
-		fo.queue = append(fo.queue, s.since(at, w.index)...)
+		fo.queue = append(fo.queue, s.since(fo.placeIn(s), w.index)...)
+		delete(fo.had, s.id)
 		fo.has[s.id] = s.end()
 	}
 	clear(fo.behind)
@@ -382,7 +402,7 @@ func (fo *Follower) choose(ids []string) {
 	}
 	drop := func(id string) {
 		if next[id] == nil {
-			fo.queue = append(fo.queue, encode(&api.NetworkScope{Id: id, Dropped: true}))
+			fo.queue = append(fo.queue, field(setScopes, &api.NetworkScope{Id: id, Dropped: true}))
 			delete(fo.had, id)
 			delete(fo.has, id)
 		}

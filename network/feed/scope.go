@@ -2,14 +2,10 @@ package feed
 
 import (
 	"bytes"
-	"maps"
-	"slices"
 	"sort"
 
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"warden/api"
 	"warden/network"
 )
 
@@ -36,6 +32,7 @@ type scope struct {
 	id      string
 	entries map[name]proto.Message // the messages are immutable
 	log     []change               // oldest first
+	latest  map[name]place         // where log has the last change of each entry
 	first   place                  // the place of log[0]
 	floor   uint64                 // change.after of the last change dropped from log
 	sum     network.Sum            // checksum of entries
@@ -55,25 +52,16 @@ type change struct {
 	name   name
 	before network.Sum // the scope's checksum before the change
 	// A node lacks this change if its copy of the scope has a raft index of at most after.
-	after uint64
+	after      uint64
+	superseded bool   // the log has a later change of the same entry
+	field      []byte // caches the encoded entry, because nodes at many places need it
 }
 
-const (
-	// logMin is the length up to which the log may grow even in a small scope.
-	logMin = 1 << 10
-	// pieceBytes is the target size of a piece, far below warden.MessageMax. The last entry of a
-	// piece may exceed it.
-	pieceBytes = 1 << 20
-	// madeMax is the maximum number of cached encodings per scope.
-	madeMax = 64
-)
-
-// pieces are consecutive parts of an encoded NetworkSet. Each piece is one NetworkScope. The last
-// piece carries the raft index up to which the node's copy is then complete.
-type pieces [][]byte
+// logMin is the length up to which the log may grow even in a small scope.
+const logMin = 1 << 10
 
 func newScope(id string) *scope {
-	return &scope{id: id, entries: map[name]proto.Message{}, followers: map[*Follower]struct{}{}}
+	return &scope{id: id, entries: map[name]proto.Message{}, latest: map[name]place{}, followers: map[*Follower]struct{}{}}
 }
 
 // put sets entry n to m, or removes the entry if m is nil. It reports whether the scope changed.
@@ -92,11 +80,23 @@ func (s *scope) put(after uint64, n name, m proto.Message) bool {
 	if had {
 		s.sum.Toggle(old)
 	}
-	s.made = nil
-	if s.log = append(s.log, change{n, before, after}); len(s.log) > max(logMin, 2*len(s.entries)) {
+	if p, logged := s.latest[n]; logged {
+		c := &s.log[p-s.first]
+		c.superseded, c.field = true, nil
+	}
+	s.made, s.latest[n] = nil, s.end()
+	if s.log = append(s.log, change{name: n, before: before, after: after}); len(s.log) > max(logMin, 2*len(s.entries)) {
 		s.forget(len(s.log) / 2)
 	}
 	return true
+}
+
+// dropCaches discards the encodings of the scope.
+func (s *scope) dropCaches() {
+	s.made = nil
+	for i := range s.log {
+		s.log[i].field = nil
+	}
 }
 
 // forget drops the n oldest changes from the log.
@@ -104,12 +104,25 @@ func (s *scope) forget(n int) {
 	if n > 0 {
 		s.floor = s.log[n-1].after
 	}
+	for _, c := range s.log[:n] {
+		if !c.superseded {
+			delete(s.latest, c.name)
+		}
+	}
 	s.first += place(n)
 	s.log = append([]change(nil), s.log[n:]...)
 }
 
 // end returns the place after the newest change.
 func (s *scope) end() place { return s.first + place(len(s.log)) }
+
+// countSince returns how many entries a node at place p lacks at most.
+func (s *scope) countSince(p place) int {
+	if p < s.first {
+		return len(s.entries)
+	}
+	return int(s.end() - p)
+}
 
 // claim is the index and checksum that a node reports for its copy of a scope.
 type claim struct {
@@ -134,100 +147,4 @@ func (s *scope) placeOf(c claim) place {
 		}
 	}
 	return nowhere
-}
-
-// since returns the encoded changes from place p on, or nil if there are none. complete is the raft
-// index up to which the scope has all changes.
-func (s *scope) since(p place, complete uint64) pieces {
-	if p < s.first {
-		p = nowhere
-	}
-	if made, ok := s.made[p]; ok {
-		return made
-	}
-	made := s.make(p, complete)
-	if s.made == nil || len(s.made) >= madeMax {
-		s.made = map[place]pieces{}
-	}
-	s.made[p] = made
-	return made
-}
-
-func (s *scope) make(p place, complete uint64) (out pieces) {
-	var names []name
-	if p == nowhere {
-		names = slices.Collect(maps.Keys(s.entries))
-	} else {
-		seen := map[name]bool{}
-		for _, c := range s.log[p-s.first:] {
-			if !seen[c.name] {
-				seen[c.name] = true
-				names = append(names, c.name)
-			}
-		}
-		if len(names) == 0 {
-			return nil
-		}
-	}
-	piece, size := &api.NetworkScope{Id: s.id, Whole: p == nowhere}, 0
-	for _, n := range names {
-		if size > pieceBytes {
-			out = append(out, encode(piece))
-			piece, size = &api.NetworkScope{Id: s.id}, 0
-		}
-		m := s.entries[n]
-		if size += len(n.id) + 4; m != nil {
-			size += proto.Size(m)
-		}
-		add(piece, n, m)
-	}
-	piece.Index = complete
-	return append(out, encode(piece))
-}
-
-// add appends a changed entry to out. A nil m means that the entry was removed.
-func add(out *api.NetworkScope, n name, m proto.Message) {
-	switch m := m.(type) {
-	case *api.Network:
-		out.Network = m
-	case *api.NetworkPeer:
-		out.PutPeers = append(out.PutPeers, m)
-	case *api.ServiceEndpoint:
-		out.PutServices = append(out.PutServices, m)
-	case *api.TaskEndpoint:
-		out.PutTasks = append(out.PutTasks, m)
-	case nil:
-		switch n.kind {
-		case aPeer:
-			out.RemovePeers = append(out.RemovePeers, n.id)
-		case aService:
-			out.RemoveServices = append(out.RemoveServices, n.id)
-		case aTask:
-			out.RemoveTasks = append(out.RemoveTasks, n.id)
-		}
-	}
-}
-
-// These are the field numbers of api.NetworkSet. Protobuf allows fields in any order, so a set can
-// be assembled from separately encoded fields.
-const (
-	setIndex    = 1
-	setSettings = 2
-	setScopes   = 3
-)
-
-// encode returns the scope as a field of an encoded NetworkSet.
-func encode(s *api.NetworkScope) []byte { return field(setScopes, s) }
-
-func field(number protowire.Number, m proto.Message) []byte {
-	size := proto.Size(m)
-	b := make([]byte, 0, size+2+protowire.SizeVarint(uint64(size)))
-	b = protowire.AppendTag(b, number, protowire.BytesType)
-	b = protowire.AppendVarint(b, uint64(size))
-	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
-	if err != nil {
-		// Encoding fails only for invalid UTF-8, which the store rejects.
-		panic("encoding a part of a network set: " + err.Error())
-	}
-	return b
 }

@@ -439,7 +439,7 @@ func (w *world) use(old, next member) {
 func (w *world) tidy(now time.Time) {
 	w.changed, w.touched, w.zones, w.every = nil, map[string]bool{}, nil, false
 	for id, s := range w.scopes {
-		if s.made = nil; w.networks[id] == nil && !strings.Contains(id, "/") && len(s.followers) == 0 && !s.hasTasks() {
+		if s.dropCaches(); w.networks[id] == nil && !strings.Contains(id, "/") && len(s.followers) == 0 && !s.hasTasks() {
 			delete(w.scopes, id)
 		}
 	}
