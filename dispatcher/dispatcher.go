@@ -119,13 +119,13 @@ type Dispatcher struct {
 	managers atomic.Pointer[api.ManagerList]
 	placed   map[string]placed // by task ID; only follow uses it
 
-	mu       sync.Mutex          // guards the fields below; never held across I/O
-	sessions map[string]*session // by node ID
-	pushes   map[string]turns    // by zone
-	outlived []string            // see Outlived
-	turn     string              // last node whose description Claims included
-	links    *links              // nil while no session uses it
-	users    int                 // number of sessions that use links
+	mu       sync.Mutex           // guards the fields below; never held across I/O
+	sessions map[string]*session  // by node ID
+	pushes   map[string]zoneTurns // by zone
+	outlived []string             // see Outlived
+	turn     string               // last node whose description Claims included
+	links    *links               // nil while no session uses it
+	users    int                  // number of sessions that use links
 }
 
 // New returns a Dispatcher without sessions. Serve works only while Run is running.
@@ -133,7 +133,7 @@ func New(cfg Config) *Dispatcher {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Dispatcher{cfg: cfg, renewals: newTurns(renewalsAtOnce, renewalTurn), pushes: map[string]turns{}, reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store),
+	return &Dispatcher{cfg: cfg, renewals: newTurns(renewalsAtOnce, renewalTurn), pushes: map[string]zoneTurns{}, reports: newReports(), vault: newVault(cfg.Open), feed: feed.New(cfg.Store),
 		svids: newSVIDs(), views: viewfeed.New(cfg.Store, cfg.States), sessions: map[string]*session{}}
 }
 

@@ -21,19 +21,27 @@ const (
 	networkBackoffMax = 30 * time.Second
 )
 
+// follower is the part of *feed.Follower that a feeder uses.
+type follower interface {
+	FarBehind() bool
+	Next() *feed.Set
+	Close()
+}
+
 // feeder sends the network state to one node. One goroutine receives the acknowledgements, and
 // sends the next set after each. If there was nothing to send, the next change of the feed starts
 // another goroutine to send that change.
 type feeder struct {
 	s        *session
-	follower *feed.Follower
+	follower follower
 
-	mu     sync.Mutex // guards the fields below; never held across I/O
-	stream grpc.BidiStreamingClient[api.NetworkSet, api.NetworkAck]
-	busy   bool        // a set is on its way to the node
-	again  bool        // the feed has changed while busy was set
-	sent   *feed.Set   // the set that is not acknowledged yet
-	late   *time.Timer // ends the stream if the acknowledgement does not come
+	mu      sync.Mutex // guards the fields below; never held across I/O
+	stream  grpc.BidiStreamingClient[api.NetworkSet, api.NetworkAck]
+	busy    bool               // a set is on its way to the node, or waits for a turn
+	again   bool               // the feed has changed while busy was set
+	sent    *feed.Set          // the set that is not acknowledged yet
+	endTurn context.CancelFunc // ends the turn of sent
+	late    *time.Timer        // ends the stream if the acknowledgement does not come
 }
 
 // feed sends the network state to the node until the session ends. It retries after an error, which
@@ -74,7 +82,7 @@ func (s *session) feedOnce(ctx context.Context) error {
 	// f starts as busy, so that wake does not use f.follower before it is set.
 	f.follower = s.d.feed.Follow(s.peer.NodeID, s.peer.Zone, first, f.wake)
 	defer f.follower.Close()
-	f.next(ctx)
+	f.next()
 	for {
 		ack, err := stream.Recv()
 		if err != nil {
@@ -82,14 +90,15 @@ func (s *session) feedOnce(ctx context.Context) error {
 		}
 		f.late.Stop()
 		f.mu.Lock()
-		sent := f.sent
+		sent, endTurn := f.sent, f.endTurn
 		f.sent = nil
 		f.mu.Unlock()
 		if sent == nil || ack.GetIndex() != sent.Index {
 			return warden.Errorf(warden.CodeInvalid, "", "it acknowledged a set that it was not sent")
 		}
+		endTurn()
 		s.d.counts.fed(sent)
-		f.next(ctx)
+		f.next()
 	}
 }
 
@@ -113,28 +122,38 @@ func (f *feeder) wake() {
 	f.busy = true
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
-	f.s.spawn(func(ctx context.Context) error {
-		f.next(ctx)
+	f.s.spawn(func(context.Context) error {
+		f.next()
 		return nil
 	})
 }
 
 // next sends the next set, if there is one. A manager that is behind the leader first catches up.
-func (f *feeder) next(ctx context.Context) {
+//
+// A large set waits for a turn, which lasts until the acknowledgement. If a manager sent large sets
+// to all its nodes at once, heartbeats would wait behind them, and healthy nodes would be taken for
+// down. The set is built after the wait, so that it has the latest changes.
+func (f *feeder) next() {
 	for {
-		f.s.hold(ctx)
-		if ctx.Err() != nil {
+		turn, endTurn := context.WithCancel(f.stream.Context())
+		if f.follower.FarBehind() {
+			f.s.hold(turn) // Without the lease, a turn would pass unused.
+			f.s.d.turnsOf(f.s.peer.Zone).networkSets.await(turn)
+		}
+		if f.s.hold(turn); turn.Err() != nil {
+			endTurn()
 			return
 		}
 		set := f.follower.Next()
 		f.mu.Lock()
 		if set != nil {
-			f.sent, f.again = set, false
+			f.sent, f.endTurn, f.again = set, endTurn, false
 			f.mu.Unlock()
 			f.late.Reset(ackTimeout)
 			_ = f.stream.SendMsg(set) // If this fails, Recv reports the cause.
 			return
 		}
+		endTurn()
 		if !f.again {
 			f.busy = false
 			f.mu.Unlock()

@@ -11,24 +11,6 @@ import (
 	"warden/api"
 )
 
-// At most pushesAtOnce sessions of a zone send an assignment at once. A slow node loses its turn
-// after pushTurn.
-const (
-	pushesAtOnce = 64
-	pushTurn     = time.Second
-)
-
-// pushesIn returns the turns of a zone. Each zone has its own, so that slow or hostile nodes delay
-// no other zone.
-func (d *Dispatcher) pushesIn(zone string) turns {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if _, known := d.pushes[zone]; !known {
-		d.pushes[zone] = newTurns(pushesAtOnce, pushTurn)
-	}
-	return d.pushes[zone]
-}
-
 // pusher is the sending half of a session. It remembers what the node has been sent so far. Only
 // one goroutine uses it at a time.
 type pusher struct {
@@ -59,8 +41,9 @@ func (p *pusher) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p.stream, p.broken = nil, nil
-	p.s.hold(ctx)                            // Without the lease, a turn would pass unused.
-	p.s.d.pushesIn(p.s.peer.Zone).await(ctx) // The turn ends with ctx.
+	// Without the lease, a turn would pass unused.
+	p.s.hold(ctx)
+	p.s.d.turnsOf(p.s.peer.Zone).assignments.await(ctx) // The turn ends with ctx.
 	for {
 		p.s.hold(ctx)
 		if ctx.Err() != nil {

@@ -5,6 +5,11 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc"
+
+	"warden/api"
+	"warden/network/feed"
 )
 
 // TestRenewalsTakeTurns: a renewal waits until another is through, but no longer than a turn for
@@ -28,14 +33,54 @@ func TestRenewalsTakeTurns(t *testing.T) {
 
 func TestSlowNodesDelayOnlyTheirZone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, began := &Dispatcher{pushes: map[string]turns{}}, time.Now()
+		d, began := &Dispatcher{pushes: map[string]zoneTurns{}}, time.Now()
 		for range pushesAtOnce {
-			d.pushesIn("slow").await(t.Context())
+			d.turnsOf("slow").assignments.await(t.Context())
 		}
 		for i, zone := range []string{"other", "slow"} {
-			if d.pushesIn(zone).await(t.Context()); time.Since(began) != time.Duration(i)*pushTurn {
+			if d.turnsOf(zone).assignments.await(t.Context()); time.Since(began) != time.Duration(i)*pushTurn {
 				t.Errorf("zone %s got a turn after %v, want %d turns", zone, time.Since(began), i)
 			}
 		}
+	})
+}
+
+// silentStream takes network sets, and acknowledges none.
+type silentStream struct {
+	grpc.BidiStreamingClient[api.NetworkSet, api.NetworkAck]
+	ctx context.Context
+}
+
+func (s silentStream) Context() context.Context { return s.ctx }
+func (silentStream) SendMsg(any) error          { return nil }
+
+// behind is a follower that always has a set. The set is large if the value is true.
+type behind bool
+
+func (far behind) FarBehind() bool { return bool(far) }
+func (behind) Next() *feed.Set     { return &feed.Set{Since: time.Now()} }
+func (behind) Close()              {}
+
+func TestLargeSetsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		// The lease is lost while a set waits for its turn.
+		lease := func() bool { return time.Since(began) < setTurn/2 || time.Since(began) >= 2*setTurn }
+		d := &Dispatcher{pushes: map[string]zoneTurns{}, cfg: Config{MayPush: lease}}
+		send := func(large behind, want time.Duration) *feeder {
+			t.Helper()
+			f := &feeder{s: &session{d: d}, follower: large, stream: silentStream{ctx: t.Context()}, late: time.NewTimer(time.Hour)}
+			if f.next(); f.sent.Since.Sub(began) != want {
+				t.Fatalf("a set (large: %t) was built after %v, want %v", large, f.sent.Since.Sub(began), want)
+			}
+			return f
+		}
+		send(true, 0).endTurn()
+		for range pushesAtOnce {
+			send(true, 0)
+		}
+		d.turnsOf("").assignments.await(t.Context())
+		send(false, 0)
+		send(true, 2*setTurn)
 	})
 }

@@ -28,3 +28,27 @@ func (t turns) await(ctx context.Context) {
 	case <-ctx.Done():
 	}
 }
+
+// At most pushesAtOnce sessions of a zone send an assignment at once, and as many send a large
+// network set. A slow node loses its turn after pushTurn or setTurn. A send goes on after its
+// turn has expired, so a shorter setTurn would let too many sets share a busy link.
+const (
+	pushesAtOnce = 64
+	pushTurn     = time.Second
+	setTurn      = 5 * time.Second
+)
+
+// zoneTurns are the turns of one zone. They are separate, so that an order to stop a task does not
+// queue behind the network sets of other nodes.
+type zoneTurns struct{ assignments, networkSets turns }
+
+// turnsOf returns the turns of a zone. Each zone has its own, so that slow or hostile nodes delay
+// no other zone.
+func (d *Dispatcher) turnsOf(zone string) zoneTurns {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if _, known := d.pushes[zone]; !known {
+		d.pushes[zone] = zoneTurns{newTurns(pushesAtOnce, pushTurn), newTurns(pushesAtOnce, setTurn)}
+	}
+	return d.pushes[zone]
+}
