@@ -300,7 +300,7 @@ peers: bin/peers
 # table as bin/scale.md.
 NODES ?= 9000
 scale: bin/peers
-	@cd test/bench/peers && ../../../bin/peers -scale $(NODES) -runs 1 -md ../../../bin/scale.md $(PEERS)
+	@cd test/bench/peers && ../../../bin/peers -scale $(NODES) -runs 1 -timeout 6m -md ../../../bin/scale.md $(PEERS)
 .PHONY: scale
 
 bin/peers: FORCE

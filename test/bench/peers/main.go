@@ -75,7 +75,7 @@ func run(ctx context.Context) error {
 	flag.IntVar(&o.again, "again", 0, "how often a measurement is taken again while others take more than 5% of the machine")
 	flag.DurationVar(&o.within, "within", 0, "begin no run that would not end within this time from the start (default: no bound)")
 	flag.DurationVar(&o.timeout, "timeout", 10*time.Minute, "for one measurement")
-	scale := flag.Int("scale", 0, "measure clusters of this many nodes, and of a tenth, instead of the usual rows")
+	scale := flag.Int("scale", 0, "measure clusters of this many nodes, and smaller ones, instead of the usual rows")
 	alone := flag.Bool("alone", false, "measure only Warden")
 	commit := flag.String("against", "", "compare with Warden at this commit instead of SwarmKit and Docker")
 	flag.Func("profile", "existing `folder` for profiles of managers and nodes; Warden's managers then also print warnings", func(dir string) error { return os.Setenv(profileEnv, dir) })
@@ -230,6 +230,11 @@ func (o options) once(ctx context.Context, w work, by string, run int) (values m
 		if err != nil && ctx.Err() == nil {
 			err = fmt.Errorf("run %d: %s by %s: %w", run+1, w.name, titles[by], err)
 			fmt.Fprintln(o.log, err)
+		}
+		// If SwarmKit runs out of time with a fleet, that is a result. The table shows the missing
+		// steps.
+		if w.long && by == "swarmkit" && time.Since(start) >= o.timeout {
+			return values, others, nil
 		}
 		if err != nil || others <= loaded || try == o.again {
 			return values, others, err

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -183,6 +184,13 @@ func (n *Nodes) Memory(_ int, bytes *float64) (err error) {
 	debug.FreeOSMemory()
 	*bytes, err = procBytes(os.Getpid(), "status", "RssAnon:")
 	return err
+}
+
+// Collect collects the garbage of all nodes. They share one heap of gigabytes, whose collection
+// would add seconds to a short step if it happened to fall into that step.
+func (n *Nodes) Collect(int, *int) error {
+	runtime.GC()
+	return nil
 }
 
 // Tasks returns how many tasks run on all nodes.

@@ -56,15 +56,15 @@ var fleetRows = []row{
 }
 
 // scaleWorks returns the measurements of `make scale`. The large fleets have the given number of
-// nodes, and the other fleets have a tenth as many.
+// nodes, those with networks a third as many, and the small fleet a tenth.
 func scaleWorks(s sizes, nodes int) []work {
-	small := max(2, nodes/10)
+	small, connected := max(2, nodes/10), max(2, nodes/3)
 	return []work{
 		fleet{nodes: small}.work(s, "small", ""),
 		fleet{nodes: nodes}.work(s, "large", ""),
 		fleet{nodes: nodes, namesakes: true}.work(s, "namesakes", " of one name"),
-		fleet{nodes: small, networks: 10}.work(s, "networks", ", 10 networks"),
-		fleet{nodes: small, networks: 10, publish: true}.work(s, "ports", ", 10 published ports"),
+		fleet{nodes: connected, networks: 10}.work(s, "networks", ", 10 networks"),
+		fleet{nodes: connected, networks: 10, publish: true}.work(s, "ports", ", 10 published ports"),
 	}
 }
 
@@ -215,6 +215,9 @@ func (r *fleetRun) idle(ctx context.Context) error {
 // lose ends the leader, and starts it again once all nodes are ready without it.
 func (r *fleetRun) lose(ctx context.Context, row int, end func(*managerProcess)) error {
 	i := slices.Index(r.c.managers, r.leader)
+	if err := r.c.nodes.client.Call("Nodes.Collect", 0, new(int)); err != nil {
+		return err
+	}
 	start := time.Now()
 	end(r.leader)
 	r.leader = r.c.managers[(i+1)%len(r.c.managers)]

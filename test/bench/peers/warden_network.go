@@ -6,6 +6,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/runtime/protoiface"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"warden/api"
@@ -23,13 +25,27 @@ func (wardenNetwork) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.N
 		if err := manager.Send(ack); err != nil {
 			return err
 		}
-		// A message without fields keeps the set's bytes as unknown fields.
-		var set emptypb.Empty
-		if err := manager.RecvMsg(&set); err != nil {
+		set := &indexOnly{Message: new(emptypb.Empty).ProtoReflect()}
+		if err := manager.RecvMsg(set); err != nil {
 			return err
 		}
-		ack = &api.NetworkAck{Index: setIndex(set.ProtoReflect().GetUnknown())}
+		ack = &api.NetworkAck{Index: set.index}
 	}
+}
+
+// indexOnly is a message that reads the index of an api.NetworkSet, and copies nothing else.
+type indexOnly struct {
+	protoreflect.Message
+	index uint64
+}
+
+func (m *indexOnly) ProtoReflect() protoreflect.Message { return m }
+
+func (m *indexOnly) ProtoMethods() *protoiface.Methods {
+	return &protoiface.Methods{Unmarshal: func(in protoiface.UnmarshalInput) (protoiface.UnmarshalOutput, error) {
+		m.index = setIndex(in.Buf)
+		return protoiface.UnmarshalOutput{Flags: protoiface.UnmarshalInitialized}, nil
+	}}
 }
 
 var indexField = new(api.NetworkSet).ProtoReflect().Descriptor().Fields().ByName("index").Number()
