@@ -24,7 +24,7 @@ import (
 // host is a node with tunnels.
 type host struct {
 	wire.Host
-	t     *testing.T
+	t     testing.TB
 	dir   string
 	died  chan struct{}
 	isSix bool // the other hosts reach this one over IPv6
@@ -54,7 +54,7 @@ func newHosts(t *testing.T, count int) (hosts []*host) {
 	return hosts
 }
 
-func newHost(t *testing.T, w wire.Host) *host {
+func newHost(t testing.TB, w wire.Host) *host {
 	h := &host{Host: w, t: t, dir: t.TempDir(), died: make(chan struct{}, 10)}
 	h.begin()
 	t.Cleanup(func() {

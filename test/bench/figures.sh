@@ -47,7 +47,10 @@ entry() {
 while read -r -u 3 -a row; do
   [[ ${row[0]:-#} == '#'* ]] || entry "${row[0]}" benchmark "$out/${row[0]}.txt" "${row[@]:1}"
 done
-for target in peers scale peers-network; do
+# TABLE already has the benchmarks of the other rows of `make peers`.
+entry peers make --no-print-directory peers \
+  PEERS="-only join,create1k,create10k,failover,secret,write1,write3,restart,memory,docker20 ${PEERS:-}"
+for target in scale peers-network; do
   entry $target make --no-print-directory $target
 done
 
