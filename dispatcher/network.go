@@ -136,8 +136,8 @@ func (f *feeder) wake() {
 func (f *feeder) next() {
 	for {
 		turn, endTurn := context.WithCancel(f.stream.Context())
+		f.s.hold(turn) // The set may become large while the manager catches up.
 		if f.follower.FarBehind() {
-			f.s.hold(turn) // Without the lease, a turn would pass unused.
 			f.s.d.turnsOf(f.s.peer.Zone).networkSets.await(turn)
 		}
 		if f.s.hold(turn); turn.Err() != nil {

@@ -54,22 +54,22 @@ type silentStream struct {
 func (s silentStream) Context() context.Context { return s.ctx }
 func (silentStream) SendMsg(any) error          { return nil }
 
-// behind is a follower that always has a set. The set is large if the value is true.
-type behind bool
+// behind is a follower that always has a set. The set is large if the function returns true.
+type behind func() bool
 
-func (far behind) FarBehind() bool { return bool(far) }
+func (far behind) FarBehind() bool { return far() }
 func (behind) Next() *feed.Set     { return &feed.Set{Since: time.Now()} }
 func (behind) Close()              {}
 
 func TestLargeSetsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		// The lease is lost while a set waits for its turn.
-		lease := func() bool { return time.Since(began) < setTurn/2 || time.Since(began) >= 2*setTurn }
+		// The lease is lost while a set waits for its turn. Without the lease, no set looks large.
+		lease := func() bool { return time.Since(began)%(2*setTurn) < setTurn/2 }
 		d := &Dispatcher{pushes: map[string]zoneTurns{}, cfg: Config{MayPush: lease}}
-		send := func(large behind, want time.Duration) *feeder {
+		send := func(large bool, want time.Duration) *feeder {
 			t.Helper()
-			f := &feeder{s: &session{d: d}, follower: large, stream: silentStream{ctx: t.Context()}, late: time.NewTimer(time.Hour)}
+			f := &feeder{s: &session{d: d}, follower: behind(func() bool { return large && lease() }), stream: silentStream{ctx: t.Context()}, late: time.NewTimer(time.Hour)}
 			if f.next(); f.sent.Since.Sub(began) != want {
 				t.Fatalf("a set (large: %t) was built after %v, want %v", large, f.sent.Since.Sub(began), want)
 			}
@@ -82,5 +82,9 @@ func TestLargeSetsTakeTurns(t *testing.T) {
 		d.turnsOf("").assignments.await(t.Context())
 		send(false, 0)
 		send(true, 2*setTurn)
+		time.Sleep(setTurn)
+		if send(true, 4*setTurn); len(d.turnsOf("").networkSets.slots) != 1 {
+			t.Error("a set that became large while the manager caught up took no turn")
+		}
 	})
 }
