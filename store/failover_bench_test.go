@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -145,7 +146,7 @@ func (p *peers) seed(b *testing.B, replay int) {
 	}
 	state := w.state(b, true).View()
 	for _, m := range p.all {
-		snapshots, err := sealedlog.OpenSnapshots(m.dir, p.id, m.id, m.sealer, 2, p.config(m).Logger)
+		snapshots, err := sealedlog.OpenSnapshots(m.dir, p.id, m.id, m.sealer, 2, slog.New(slog.DiscardHandler))
 		p.must(err)
 		sink, err := snapshots.Create(raft.SnapshotVersionMax, 1, 1, members, 1, nil)
 		p.must(err)

@@ -50,7 +50,11 @@ func crowded(b *testing.B, apply func(*Host, *network.State, network.Delta)) (*H
 	if err != nil {
 		b.Fatal(err)
 	}
-	b.Cleanup(func() { h.Close() })
+	b.Cleanup(func() {
+		if h.cluster != nil { // BenchmarkLoad closes and clears its Host.
+			h.Close()
+		}
+	})
 	s := &network.State{}
 	d, err := s.Take(crowd(100_000, 1000))
 	if err != nil {

@@ -82,7 +82,8 @@ func BenchmarkMachine(b *testing.B) {
 		go func() {
 			if c, err := l.Accept(); err == nil {
 				defer c.Close()
-				io.Copy(c, c)
+				// With bare connections, io.Copy would use splice, and leave a pipe open.
+				io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c})
 			}
 		}()
 		c, err := net.Dial("tcp", l.Addr().String())
