@@ -60,7 +60,7 @@ func newLinks() (*links, error) {
 		grpc.WithMaxHeaderListSize(8<<10),
 		grpc.WithStaticStreamWindowSize(windowSize), grpc.WithStaticConnWindowSize(2*windowSize),
 		grpc.WithReadBufferSize(512), // TLS buffers reads already.
-		// This fills one TLS record. An idle link holds no buffer.
+		// A full write buffer makes one TLS record. An idle link holds no buffer.
 		grpc.WithWriteBufferSize(16<<10),
 		grpc.WithDisableRetry(),
 		grpc.WithDisableServiceConfig(),

@@ -136,10 +136,12 @@ func (f *feeder) wake() {
 func (f *feeder) next() {
 	for {
 		turn, endTurn := context.WithCancel(f.stream.Context())
-		f.s.hold(turn) // The set may become large while the manager catches up.
+		// Wait for the lease first. While the manager catches up, the set can become large.
+		f.s.hold(turn)
 		if f.follower.FarBehind() {
 			f.s.d.turnsOf(f.s.peer.Zone).networkSets.await(turn)
 		}
+		// The lease may have ended during the wait for a turn.
 		if f.s.hold(turn); turn.Err() != nil {
 			endTurn()
 			return

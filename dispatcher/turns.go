@@ -29,13 +29,15 @@ func (t turns) await(ctx context.Context) {
 	}
 }
 
-// At most pushesAtOnce sessions of a zone send an assignment at once, and as many send a large
-// network set. A slow node loses its turn after pushTurn or setTurn. A send goes on after its
-// turn has expired, so a shorter setTurn would let too many sets share a busy link.
 const (
+	// pushesAtOnce is how many sessions of a zone may send an assignment at once. The same limit
+	// applies separately to large network sets.
 	pushesAtOnce = 64
-	pushTurn     = time.Second
-	setTurn      = 5 * time.Second
+	// pushTurn is how long an assignment may hold a turn.
+	pushTurn = time.Second
+	// setTurn is how long a network set may hold a turn. A send goes on after its turn has expired,
+	// so a shorter time would let too many sets share a busy link.
+	setTurn = 5 * time.Second
 )
 
 // zoneTurns are the turns of one zone. They are separate, so that an order to stop a task does not

@@ -32,7 +32,7 @@ type scope struct {
 	id      string
 	entries map[name]proto.Message // the messages are immutable
 	log     []change               // oldest first
-	latest  map[name]place         // where log has the last change of each entry
+	latest  map[name]place         // the place of each entry's newest change in log
 	first   place                  // the place of log[0]
 	floor   uint64                 // change.after of the last change dropped from log
 	sum     network.Sum            // checksum of entries
@@ -57,7 +57,7 @@ type change struct {
 	field      []byte // caches the encoded entry, because nodes at many places need it
 }
 
-// logMin is the length up to which the log may grow even in a small scope.
+// A scope's log is trimmed only when it has more than logMin changes.
 const logMin = 1 << 10
 
 func newScope(id string) *scope {

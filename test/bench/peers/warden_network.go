@@ -33,7 +33,7 @@ func (wardenNetwork) Feed(manager grpc.BidiStreamingServer[api.NetworkSet, api.N
 	}
 }
 
-// indexOnly is a message that reads the index of an api.NetworkSet, and copies nothing else.
+// indexOnly takes the place of an api.NetworkSet in RecvMsg. It decodes only the index.
 type indexOnly struct {
 	protoreflect.Message
 	index uint64
