@@ -320,3 +320,13 @@ func TestTokensMax(t *testing.T) {
 		t.Errorf("rotate revoked %d, want %d", r.Revoked, warden.TokensMax-1)
 	}
 }
+
+// A node without a stored description is not taken for one of the first release.
+func TestPromoteRightAfterTheJoin(t *testing.T) {
+	box := worker("box")
+	box.Description = nil
+	w := newWorld(t, box)
+	w.cluster.liveness[box.Id] = api.Liveness_LIVENESS_READY
+	_, err := call(t.Context(), w.Server, "UpdateNode", &api.UpdateNodeRequest{Reference: "box", Role: api.Role_ROLE_MANAGER})
+	wantError(t, "promotion", err, warden.CodeConflict, "its version is not known yet")
+}

@@ -159,6 +159,9 @@ func (s *call) rerole(ctx context.Context, v *store.View, n *api.Node, role api.
 				"start its daemon first; `wardenctl node ls` shows its state")
 		}
 		if err := v.KnowsRules(n.GetDescription().GetApplyVersion()); err != nil {
+			if n.Description == nil { // A node is ready a moment before its description is stored.
+				err = warden.Hint(warden.Errorf(warden.CodeConflict, "", "the node has just joined, and its version is not known yet"), "try again in a few seconds")
+			}
 			return nil, warden.Wrap(op, err)
 		}
 		if n.Address, err = s.cfg.Address(n.GetDescription().GetAdvertise(), n.Ip); err != nil {

@@ -181,6 +181,8 @@ func TestEngineBridge(t *testing.T) {
 		{"", image, nodes{troubled, node(3, "", drained)}, "no node of zone pci can connect tasks to networks (w1: this host has no /dev/net/tun), so"},
 		{"", image, nodes{node(2, "", active)}, "no node of zone pci can connect tasks to networks (w1: its warden is older), so"},
 		{"", image, nodes{troubled, starting}, ""},
+		{"", image, nodes{{Hostname: "just-joined", Availability: active}}, ""},
+		{"", image, nodes{{Hostname: "never-connected", Availability: active}, troubled}, "no node of zone pci can connect tasks to networks (w1: this"},
 		{"", image, nodes{node(2, "", drained)}, ""},
 		{"", image, nodes{troubled, nil}, ""},
 		{"", image, nodes{}, ""},

@@ -42,14 +42,15 @@ func completeNetwork(ctx context.Context, spec *api.ServiceSpec, opt Options) (w
 }
 
 // whyNoNetwork explains why no active node of the zone can give tasks a network of their own. It
-// returns "" if a node may be able to, if the zone has no active node yet, or if listing the nodes
-// fails.
+// returns "" if a node may be able to, if no active node of the zone has described itself yet, or
+// if listing the nodes fails.
 func whyNoNetwork(ctx context.Context, nodes NodeLister, zone string) (why string) {
 	for n, err := range nodes.NodesOf(ctx, zone) {
 		if err != nil {
 			return ""
 		}
-		if n.GetAvailability() != api.Availability_AVAILABILITY_ACTIVE {
+		// A node has no description until its first session.
+		if n.GetAvailability() != api.Availability_AVAILABILITY_ACTIVE || n.GetDescription() == nil {
 			continue
 		}
 		// A node that has just started does not connect tasks yet, but it reports no trouble
