@@ -15,6 +15,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"warden"
@@ -46,6 +47,7 @@ type Config struct {
 type Registrar struct {
 	cfg        Config
 	unfinished allowance.Allowance // rate limit for restarting unfinished renewals
+	dnsName    atomic.Pointer[dnsNameVerdict]
 }
 
 // New returns a registrar.
@@ -171,7 +173,7 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 	if n.Role == api.Role_ROLE_MANAGER {
 		n.Address = a.Advertise // The join door has checked and completed the address.
 	}
-	if err := issueFirst(authority, n, a, v); err != nil {
+	if err := r.issueFirst(authority, n, a, v); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	res, err := r.cfg.Propose(ctx, &api.Command{
@@ -251,7 +253,7 @@ func (r *Registrar) grant(ctx context.Context, n *api.Node, a join.Admission) (*
 			}, nil
 		}
 		next := api.Clone(n)
-		if err := issueFirst(authority, next, a, v); err != nil {
+		if err := r.issueFirst(authority, next, a, v); err != nil {
 			return nil, err
 		}
 		res, err := r.cfg.Propose(ctx, r.command("renew certificate", store.Put(next, n.Meta.Version)))
@@ -265,9 +267,9 @@ func (r *Registrar) grant(ctx context.Context, n *api.Node, a join.Admission) (*
 }
 
 // issueFirst issues the leaf that a node joins with, and sets it in n.
-func issueFirst(authority *ca.Authority, n *api.Node, a join.Admission, v *store.View) error {
+func (r *Registrar) issueFirst(authority *ca.Authority, n *api.Node, a join.Admission, v *store.View) error {
 	n.LeafGeneration = v.Cluster().IssuingGeneration
-	vetted, err := issueInto(authority, n, a.Parsed, v, a.ApplyVersion, time.Now())
+	vetted, err := r.issueInto(authority, n, a.Parsed, v, a.ApplyVersion, time.Now())
 	if err != nil {
 		return err
 	}
@@ -278,11 +280,11 @@ func issueFirst(authority *ca.Authority, n *api.Node, a join.Admission, v *store
 
 // issueInto issues the leaf that the record n describes, and stores the leaf in n. Only the CSR's
 // public key is used. known is the newest apply version that the node supports.
-func issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR, v *store.View, known uint32, now time.Time) (*ca.Vetted, error) {
+func (r *Registrar) issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR, v *store.View, known uint32, now time.Time) (*ca.Vetted, error) {
 	vetted, err := authority.Vet(ca.Request{
 		Parsed: csr, NodeID: n.Id, Role: n.LeafRole.Word(), Zone: n.LeafZone, TTL: time.Duration(v.Cluster().LeafTtlNs),
 		ClientOnly: min(known, v.ApplyVersion()) < warden.ServingVersion,
-		DNSName:    min(known, v.ApplyVersion()) >= warden.OutsidersVersion && clusterkeys.LeavesNeedDNSName(v.Cluster()),
+		DNSName:    min(known, v.ApplyVersion()) >= warden.OutsidersVersion && r.needsDNSName(v.Cluster()),
 	}, now)
 	if err != nil {
 		return nil, err
@@ -296,4 +298,20 @@ func issueInto(authority *ca.Authority, n *api.Node, csr *ca.CSR, v *store.View,
 		n.Issued = n.Issued[max(0, len(n.Issued)-warden.IssuedMax):]
 	}
 	return vetted, nil
+}
+
+// dnsNameVerdict is the result of clusterkeys.LeavesNeedDNSName for one immutable record.
+type dnsNameVerdict struct {
+	of     *api.Cluster
+	needed bool
+}
+
+// needsDNSName caches clusterkeys.LeavesNeedDNSName, which parses the certificates of all CAs.
+func (r *Registrar) needsDNSName(c *api.Cluster) bool {
+	verdict := r.dnsName.Load()
+	if verdict == nil || verdict.of != c {
+		verdict = &dnsNameVerdict{c, clusterkeys.LeavesNeedDNSName(c)}
+		r.dnsName.Store(verdict)
+	}
+	return verdict.needed
 }

@@ -61,7 +61,7 @@ func (r *Registrar) Renew(ctx context.Context, nodeID string, keyHash [32]byte, 
 		if next.LeafDekGeneration = 0; next.LeafRole == api.Role_ROLE_MANAGER {
 			next.LeafDekGeneration = v.Cluster().DekGeneration
 		}
-		if _, err := issueInto(authority, next, parsed, v, knownVersion(n), time.Now()); err != nil {
+		if _, err := r.issueInto(authority, next, parsed, v, knownVersion(n), time.Now()); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
 		res, err := r.cfg.Propose(ctx, r.command("renew certificate", store.Put(next, n.Meta.Version)))

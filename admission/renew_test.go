@@ -41,6 +41,12 @@ func TestRenewalBeforeTheFirstSession(t *testing.T) {
 	keys := clusterkeys.New(clusterkeys.Config{NodeID: self, Store: s, Logger: logger})
 	r := admission.New(admission.Config{NodeID: self, Store: s, Keys: keys, Propose: s.Propose, CatchUp: func(context.Context) error { return nil }, Logger: logger})
 
+	// This node joins under a root that needs no DNS name. The registrar must not keep that
+	// verdict.
+	early, csr := storetest.Token(api.Role_ROLE_WORKER), check(ca.ParseCSR(check(ca.NewCSR(check(ca.NewKey())))))
+	storetest.Propose(t, s, store.Put(early, 0))
+	check(r.Admit(t.Context(), join.Admission{TokenID: early.Id, Parsed: csr, KeyHash: csr.KeyHash, Hostname: "early", IP: netip.MustParseAddr("192.0.2.2"), ApplyVersion: warden.ApplyVersion}))
+
 	orgKey, next := check[crypto.Signer](ca.NewKey()), api.Clone(s.View().Cluster())
 	org := &x509.Certificate{Subject: pkix.Name{CommonName: "Org"}, NotAfter: time.Now().AddDate(1, 0, 0), IsCA: true, BasicConstraintsValid: true}
 	rotation := &api.RotateCARequest{RootCert: check(x509.CreateCertificate(rand.Reader, org, org, orgKey.Public(), orgKey)), Data: check(ca.MarshalKey(orgKey))}
