@@ -239,7 +239,7 @@ func askManagers(ctx context.Context, addresses []string, token tokens.Token, re
 	}
 	grant, failures := discovery.First(ctx, addresses, func(ctx context.Context, address string) (*api.JoinGrant, error) {
 		return join.Join(ctx, address, token, req, func(ctx context.Context, address string) (net.Conn, error) {
-			return (&net.Dialer{Timeout: warden.HandshakeTimeout}).DialContext(ctx, "tcp", address)
+			return (&net.Dialer{Timeout: warden.HandshakeTimeout, KeepAlive: -1}).DialContext(ctx, "tcp", address)
 		})
 	}, join.Final)
 	return grant, mostTelling(failures)

@@ -1,12 +1,15 @@
 package join
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -70,7 +73,7 @@ func Withdraw(ctx context.Context, addr string, t tokens.Token, req Request, dia
 // join makes one attempt. applyVersion is the version that the request announces.
 func join(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error), applyVersion uint32) (*api.JoinGrant, error) {
 	op := "joining through " + addr
-	grant, root, err := ask(ctx, addr, t, req, dial, applyVersion)
+	grant, manager, err := ask(ctx, addr, t, req, dial, applyVersion)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
@@ -86,27 +89,42 @@ func join(ctx context.Context, addr string, t tokens.Token, req Request, dial fu
 		}
 		return grant, nil
 	}
-	if err := checkGrant(grant, root, req.Key.Public()); err != nil {
+	if err := checkGrant(grant, manager, req.Key.Public()); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	return grant, nil
 }
 
+// shown holds the certificates of a verified manager.
+type shown struct {
+	certs []*x509.Certificate // the certificates from the handshake, leaf first
+	root  *x509.Certificate   // the root that the token pins
+}
+
+// parseChain is like ca.ParseChain, but does not parse the manager's own CAs again.
+func (s *shown) parseChain(ders [][]byte) ([]*x509.Certificate, error) {
+	cas := s.certs[1:]
+	if len(ders) == 0 || !slices.EqualFunc(ders[1:], cas, func(der []byte, c *x509.Certificate) bool {
+		return len(der) <= warden.CertBytesMax && bytes.Equal(der, c.Raw)
+	}) {
+		return ca.ParseChain(ders)
+	}
+	leaf, err := ca.ParseChain(ders[:1])
+	return append(leaf, cas...), err
+}
+
 // ask sends one request over a new connection. It returns the grant, whose MAC it has checked, and
-// the root that t pins.
-func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error), applyVersion uint32) (*api.JoinGrant, *x509.Certificate, error) {
+// the manager's certificates.
+func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial func(ctx context.Context, addr string) (net.Conn, error), applyVersion uint32) (*api.JoinGrant, *shown, error) {
 	ctx, cancel := context.WithTimeout(ctx, warden.JoinTimeout)
 	defer cancel()
-	// The CSR is signed during the handshake, which mostly waits for the manager.
-	sign := sync.OnceValues(func() ([]byte, error) { return ca.NewCSR(req.Key) })
 	if _, err := ca.KeyHash(req.Key.Public()); err != nil {
 		return nil, nil, err
 	}
-	go sign()
-	defer sign() // Wait for the goroutine, so that it does not use the key after the return.
 	if dial == nil {
 		dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", addr)
+			// JoinTimeout limits the connection, so it needs no keepalive.
+			return (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", addr)
 		}
 	}
 	raw, err := dial(ctx, addr)
@@ -116,7 +134,11 @@ func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial fun
 	defer raw.Close() // No TLS alert is needed: the manager reads nothing after the request.
 	defer context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })()
 
-	conn, root, err := shake(ctx, raw, t.RootHash)
+	// The CSR is signed while the handshake waits for the manager.
+	sign := sync.OnceValues(func() ([]byte, error) { return ca.NewCSR(req.Key) })
+	turns := &turnConn{Conn: raw, in: bufio.NewReader(raw), meanwhile: func() { sign() }}
+	defer turns.flush() // Send the TLS alert that a failed handshake has buffered.
+	conn, root, err := shake(ctx, turns, t.RootHash)
 	if req.login && warden.CodeOf(err) == warden.CodeWrongRoot {
 		err = errOtherRoot
 	}
@@ -128,15 +150,16 @@ func ask(ctx context.Context, addr string, t tokens.Token, req Request, dial fun
 		return nil, nil, err
 	}
 	grant, err := exchange(conn, t, req, csr, applyVersion)
+	certs := conn.ConnectionState().PeerCertificates
 	// If the manager has a newer root, the token is unknown because the cluster has dropped it
 	// along with the old root.
-	if warden.CodeOf(err) == warden.CodeUnknownToken && !(ca.Trust{Root: root}).Read(conn.ConnectionState().PeerCertificates).Root.Equal(root) {
+	if warden.CodeOf(err) == warden.CodeUnknownToken && !(ca.Trust{Root: root}).Read(certs).Root.Equal(root) {
 		err = warden.Hint(warden.Errorf(warden.CodeWrongRoot, "", "the root CA that the token names was replaced"), "create a new token on a manager: wardenctl swarm join-token")
 		if req.login {
 			err = errRootReplaced
 		}
 	}
-	return grant, root, err
+	return grant, &shown{certs, root}, err
 }
 
 // shake performs the TLS handshake, which verifies the manager, and returns the pinned root.
@@ -277,9 +300,10 @@ func printable(s string) string {
 
 // checkGrant checks that the grant's leaf is for the key pub, verifies under the pinned root or its
 // successor, and agrees with the grant's other fields.
-func checkGrant(g *api.JoinGrant, root *x509.Certificate, pub crypto.PublicKey) error {
+func checkGrant(g *api.JoinGrant, manager *shown, pub crypto.PublicKey) error {
 	const op = "checking the grant"
-	chain, err := ca.ParseChain(g.GetChain())
+	root := manager.root
+	chain, err := manager.parseChain(g.GetChain())
 	if err != nil {
 		return warden.Wrap(op, err)
 	}

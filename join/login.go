@@ -36,9 +36,9 @@ var (
 // invitation that cannot be used; CodeUnsupported if the manager is too old; otherwise as for Join.
 // After a lost reply it is safe to retry with the same key, at any manager.
 func Login(ctx context.Context, addr string, invitation tokens.Token, key crypto.Signer, dial func(ctx context.Context, addr string) (net.Conn, error)) (*api.JoinGrant, error) {
-	grant, root, err := ask(ctx, addr, invitation, Request{Key: key, login: true}, dial, warden.ApplyVersion)
+	grant, manager, err := ask(ctx, addr, invitation, Request{Key: key, login: true}, dial, warden.ApplyVersion)
 	if err == nil {
-		err = checkLogin(grant, root, key.Public())
+		err = checkLogin(grant, manager.root, key.Public())
 	}
 	if err != nil {
 		return nil, warden.Wrap("logging in at "+addr, err)

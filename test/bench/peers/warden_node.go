@@ -49,17 +49,13 @@ func wardenJoin(args JoinArgs, number, client int) (member, error) {
 	if err != nil {
 		return nil, err
 	}
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 80, byte(client/250), byte(client%250+1))}}
+	dialer := net.Dialer{KeepAlive: -1, LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 80, byte(client/250), byte(client%250+1))}}
 	grant, err := join.Join(context.Background(), args.address(number), token, join.Request{Key: key, Hostname: fmt.Sprint("w", number)},
 		func(ctx context.Context, addr string) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", addr) })
 	if err != nil {
 		return nil, err
 	}
-	root, err := x509.ParseCertificate(grant.Chain[len(grant.Chain)-1])
-	if err != nil {
-		return nil, err
-	}
-	n := &wardenNode{hostname: args.hostname(number), zone: grant.Zone, root: root, cert: &tls.Certificate{Certificate: grant.Chain, PrivateKey: crypto.Signer(key)}}
+	n := &wardenNode{hostname: args.hostname(number), zone: grant.Zone, cert: &tls.Certificate{Certificate: grant.Chain, PrivateKey: crypto.Signer(key)}}
 	n.id = grant.NodeId
 	n.managers.Store(grant.Managers)
 	if args.Networks {
@@ -68,7 +64,11 @@ func wardenJoin(args JoinArgs, number, client int) (member, error) {
 	return n, nil
 }
 
-func (n *wardenNode) open() error {
+func (n *wardenNode) open() (err error) {
+	chain := n.cert.Certificate
+	if n.root, err = x509.ParseCertificate(chain[len(chain)-1]); err != nil {
+		return err
+	}
 	n.agent = agent.New(agent.Config{
 		NodeID: n.id, Zone: func() string { return n.zone }, Executor: &wardenNoop{&n.nodeState}, Network: n.network, Dial: n.dial,
 		Describe: func() *api.NodeDescription {
