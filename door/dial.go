@@ -41,7 +41,8 @@ func Dial(ctx context.Context, addr, door string, cert *tls.Certificate, want Ex
 	op := "dialling " + addr
 	ctx, cancel := context.WithTimeout(ctx, warden.HandshakeTimeout)
 	defer cancel()
-	raw, err := (&net.Dialer{Timeout: connectMax}).DialContext(ctx, "tcp", addr)
+	// endUnheard configures the keepalive.
+	raw, err := (&net.Dialer{Timeout: connectMax, KeepAlive: -1}).DialContext(ctx, "tcp", addr)
 	if err == nil {
 		if err = endUnheard(raw); err != nil {
 			raw.Close()
@@ -76,7 +77,13 @@ func Dial(ctx context.Context, addr, door string, cert *tls.Certificate, want Ex
 		}
 	}
 	conn := tls.Client(raw, cfg)
-	if err := conn.HandshakeContext(ctx); err != nil {
+	// The handshake runs in its own goroutine, so that its large stack is freed when it ends.
+	done := make(chan error, 1)
+	go func() { // ends with ctx at the latest
+		growStack()
+		done <- conn.HandshakeContext(ctx)
+	}()
+	if err := <-done; err != nil {
 		raw.Close()
 		if warden.CodeOf(err) == warden.CodeInternal {
 			err = warden.Recode(warden.CodeUnavailable, "", err)

@@ -41,7 +41,7 @@ type Voucher struct {
 // ServeDocker is like Serve for Docker's port. Config.Operators must be set.
 func (s *Server) ServeDocker(ctx context.Context, l net.Listener, p DockerPort) error {
 	shaking := new(handshakes)
-	return s.accept(ctx, l, shaking, func(ctx context.Context, c *Conn) { s.serveDocker(ctx, c, p, shaking) })
+	return s.accept(ctx, l, shaking, func(ctx context.Context, c *Conn) func() { return s.greetDocker(ctx, c, p, shaking) })
 }
 
 var errNoCertificate = warden.Hint(warden.Errorf(warden.CodeDenied, "", "the client has sent no certificate"),
@@ -58,11 +58,9 @@ var dockerSuites = []uint16{
 const plainAnswer = "HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\n\r\n" +
 	`{"message":"this port speaks only TLS; set DOCKER_TLS_VERIFY=1 and DOCKER_CERT_PATH"}` + "\n"
 
-// serveDocker handles one connection from its handshake until it closes. The handshake succeeds
-// with any certificate or none, so that a refused client can read the reason.
-func (s *Server) serveDocker(ctx context.Context, c *Conn, p DockerPort, shaking *handshakes) {
-	defer c.Close()
-	defer shaking.end(c)
+// greetDocker is the greeter of Docker's port. The handshake succeeds with any certificate or none,
+// so that a refused client can read the reason.
+func (s *Server) greetDocker(ctx context.Context, c *Conn, p DockerPort, shaking *handshakes) (serve func()) {
 	c.Door = warden.DoorControl
 	var refusal error
 	first, err := s.handshake(c, &tls.Config{
@@ -78,9 +76,9 @@ func (s *Server) serveDocker(ctx context.Context, c *Conn, p DockerPort, shaking
 		if err = broken(err, ""); err != nil && s.cfg.Refused != nil {
 			s.cfg.Refused(c.Door, c.ID, c.Remote, err)
 		}
-		return
+		return nil
 	}
-	s.serveOperator(ctx, c, first, entrance{shaking: shaking, handle: p.Handle, refuse: p.Refuse, admit: func() (Operator, error) {
+	e := entrance{shaking: shaking, handle: p.Handle, refuse: p.Refuse, admit: func() (Operator, error) {
 		switch {
 		case refusal != nil:
 			return Operator{}, refusal
@@ -88,7 +86,8 @@ func (s *Server) serveDocker(ctx context.Context, c *Conn, p DockerPort, shaking
 			return p.Admit(c.ctx, c.Operator.Voucher, c.Remote)
 		}
 		return s.cfg.Operators.Admit(c.ctx, c.Operator.KeyHash, c.Remote)
-	}})
+	}}
+	return func() { s.serveOperator(ctx, c, first, e) }
 }
 
 // read notes in c what the client's certificates claim. It runs during the handshake, and so within

@@ -196,11 +196,15 @@ func New(cfg Config) *Server {
 // Serve accepts from l until ctx ends, then closes l and every connection and waits for the
 // handlers.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
-	return s.accept(ctx, l, &s.shaking, s.serve)
+	return s.accept(ctx, l, &s.shaking, s.greet)
 }
 
-// accept implements Serve. It adds each connection to shaking, and passes it to serve.
-func (s *Server) accept(ctx context.Context, l net.Listener, shaking *handshakes, serve func(context.Context, *Conn)) error {
+// A greeter runs the handshake of a connection. It returns the function that serves the connection,
+// or nil if the handshake has failed. ctx is the context of Serve.
+type greeter func(ctx context.Context, c *Conn) (serve func())
+
+// accept implements Serve. It adds each connection to shaking, and passes it to greet.
+func (s *Server) accept(ctx context.Context, l net.Listener, shaking *handshakes, greet greeter) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var serving sync.WaitGroup
 	defer serving.Wait()
@@ -221,14 +225,31 @@ func (s *Server) accept(ctx context.Context, l net.Listener, shaking *handshakes
 			warden.Sleep(ctx, 50*time.Millisecond)
 			continue
 		}
-		if err := endUnheard(raw); err != nil { // the connection is already dead
-			raw.Close()
-			continue
-		}
 		c := &Conn{raw: raw, Remote: addrOf(raw.RemoteAddr()), closed: make(chan struct{})}
 		c.ctx, c.cancel = context.WithCancelCause(ctx)
 		shaking.begin(c)
-		serving.Go(func() { serve(ctx, c) })
+		serving.Go(func() {
+			growStack()
+			serve := greet(ctx, c)
+			finish := func() {
+				defer c.Close()
+				defer shaking.end(c)
+				if serve != nil {
+					serve()
+				}
+			}
+			// A join ends within JoinTimeout, so it needs no keepalive.
+			if serve == nil || c.Door == warden.DoorJoin {
+				finish()
+				return
+			}
+			if endUnheard(raw) != nil {
+				raw.Close() // The connection is dead, but serve must still judge the client's key.
+			}
+			// Serve a long-lived connection in a new goroutine, so that this one can exit and free
+			// its large stack.
+			serving.Go(finish)
+		})
 	}
 }
 
@@ -241,20 +262,14 @@ func (s *Server) handshake(c *Conn, cfg *tls.Config) (*bounded, error) {
 	c.Conn = tls.Server(first, cfg)
 	c.raw.SetDeadline(time.Now().Add(warden.HandshakeTimeout))
 	c.turn = &first.turn
-	// The handshake runs in its own goroutine, so that its large stack is freed when it ends.
-	done := make(chan error, 1)
-	go func() { done <- c.Conn.HandshakeContext(ctx) }() // ends with ctx at the latest
-	err := <-done
+	err := c.Conn.HandshakeContext(ctx)
 	first.turn.end()
 	c.turn, first.turn = nil, turn{}
 	return first, err
 }
 
-// serve handles one connection from its handshake until it closes. ctx is the context of Serve.
-func (s *Server) serve(ctx context.Context, c *Conn) {
-	defer c.Close()
-	defer s.shaking.end(c)
-
+// greet is the greeter of the manager's port.
+func (s *Server) greet(ctx context.Context, c *Conn) (serve func()) {
 	var refusal error
 	first, err := s.handshake(c, &tls.Config{
 		MinVersion: tls.VersionTLS13,
@@ -266,7 +281,6 @@ func (s *Server) serve(ctx context.Context, c *Conn) {
 			return cfg, err
 		},
 	})
-	defer s.remove(c)
 	if err != nil {
 		if refusal == nil {
 			refusal = broken(err, c.Door)
@@ -274,8 +288,14 @@ func (s *Server) serve(ctx context.Context, c *Conn) {
 		if refusal != nil && s.cfg.Refused != nil {
 			s.cfg.Refused(c.Door, c.ID, c.Remote, refusal)
 		}
-		return
+		return nil
 	}
+	return func() { s.serve(ctx, c, first) }
+}
+
+// serve handles one connection after its handshake. ctx is the context of Serve.
+func (s *Server) serve(ctx context.Context, c *Conn, first *bounded) {
+	defer s.remove(c)
 	if c.Door == warden.DoorControl {
 		s.serveOperator(ctx, c, first, entrance{shaking: &s.shaking, handle: s.cfg.Handlers[c.Door], refuse: s.cfg.Operators.Refuse,
 			admit: func() (Operator, error) { return s.cfg.Operators.Admit(c.ctx, c.Operator.KeyHash, c.Remote) }})
@@ -407,6 +427,8 @@ func (s *Server) configFor(c *Conn, hello *tls.ClientHelloInfo) (*tls.Config, er
 		Certificates:           []tls.Certificate{*cert},
 		SessionTicketsDisabled: true,
 		ClientAuth:             tls.NoClientCert,
+		// Peers act only on whole messages, so small first records would only add system calls.
+		DynamicRecordSizingDisabled: true,
 	}
 	if p.certificate {
 		cfg.ClientAuth = tls.RequireAnyClientCert
@@ -568,7 +590,11 @@ func (s *Server) Rejudge(id string) {
 			err = s.trusted(c, trust)
 		}
 		if err != nil && c.ctx.Err() == nil {
-			s.cfg.Logger.Warn("closed a connection whose node lost its access", "node_id", c.ID.NodeID, "door", c.Door, "reason", err, "code", warden.CodeOf(err))
+			level, message := slog.LevelWarn, "closed a connection whose node lost its access"
+			if warden.CodeOf(err) == warden.CodeWrongKey { // Any renewal can cause this.
+				level, message = slog.LevelInfo, "closed a connection whose node has another key"
+			}
+			s.cfg.Logger.Log(c.ctx, level, message, "node_id", c.ID.NodeID, "door", c.Door, "reason", err, "code", warden.CodeOf(err))
 			c.cut(err)
 		}
 	}

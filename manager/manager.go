@@ -166,7 +166,8 @@ func Start(cfg Config) (*Manager, error) {
 	m := &Manager{
 		cfg: cfg, logger: cfg.Logger, lost: make(chan struct{}), done: make(chan struct{}),
 	}
-	listener, err := net.Listen("tcp", cfg.Listen)
+	// Package door enables the keepalive of long-lived connections.
+	listener, err := (&net.ListenConfig{KeepAlive: -1}).Listen(context.Background(), "tcp", cfg.Listen)
 	if err != nil {
 		return nil, warden.Hint(warden.Recode(warden.CodeUnavailable, "opening the port "+cfg.Listen, err),
 			"another program uses the port, or this host does not have the address: choose another with --listen")
