@@ -29,7 +29,8 @@ type Watcher struct {
 	signal chan struct{}     // holds one token while changes are pending
 	closed chan struct{}
 
-	pending map[Key]struct{} // guarded by hub.mu, like resync and index
+	pending map[Key]struct{} // guarded by hub.mu, like the fields below
+	burst   bool             // the last Take found many keys
 	resync  bool
 	index   uint64
 }
@@ -81,10 +82,11 @@ func (w *Watcher) Take() (Changes, bool) {
 		slices.SortFunc(c.Keys, Key.Compare)
 	}
 	// Reuse the map during a burst. Afterwards replace it, because a map never shrinks.
-	if clear(w.pending); len(c.Keys) < 100 {
+	burst := len(c.Keys) >= 100
+	if clear(w.pending); w.resync || w.burst && !burst {
 		w.pending = map[Key]struct{}{}
 	}
-	w.resync = false
+	w.resync, w.burst = false, burst
 	return c, true
 }
 

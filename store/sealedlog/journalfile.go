@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"warden"
@@ -45,6 +46,7 @@ func frameBytes(body []byte) int {
 }
 
 // sealFrame returns a frame that holds the values, or nil if the frame would not fit at offset.
+// The frame is valid until the next call. The caller holds journal.mu.
 func (l *Log) sealFrame(epoch uint64, offset int, values [][]byte) ([]byte, error) {
 	size := 0
 	for _, v := range values {
@@ -53,7 +55,7 @@ func (l *Log) sealFrame(epoch uint64, offset int, values [][]byte) ([]byte, erro
 	if offset+size > journalBytes {
 		return nil, nil
 	}
-	plain := make([]byte, 0, size)
+	plain := slices.Grow(l.journal.buffer[:0], size)
 	for _, v := range values {
 		plain = append(binary.BigEndian.AppendUint32(plain, uint32(len(v))), v...)
 	}
@@ -61,7 +63,8 @@ func (l *Log) sealFrame(epoch uint64, offset int, values [][]byte) ([]byte, erro
 	if err != nil || offset+frameBytes(body) > journalBytes {
 		return nil, err
 	}
-	frame := make([]byte, frameBytes(body))
+	l.journal.buffer = append(plain, make([]byte, frameBytes(body))...)
+	frame := l.journal.buffer[len(plain):]
 	binary.BigEndian.PutUint32(frame[4:], uint32(len(body)))
 	binary.BigEndian.PutUint64(frame[8:], epoch)
 	end := frameHeader + copy(frame[frameHeader:], body)
