@@ -413,6 +413,9 @@ func (a *Agent) tell(t *task) {
 
 // add queues the task's status for sending. The caller holds Agent.mu.
 func (w *watcher) add(t *task) {
+	if w.pending == nil {
+		w.pending = map[string]*api.TaskStatus{}
+	}
 	w.pending[t.id] = t.status
 	w.poke()
 }

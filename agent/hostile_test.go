@@ -277,6 +277,17 @@ func TestStates(t *testing.T) {
 		if final['c'].ExitCode != 3 || h.exec.starts() != 5 {
 			t.Errorf("exit code %d, %d starts", final['c'].ExitCode, h.exec.starts())
 		}
+		// A repeated task is reported again only if its record lacks the status.
+		current := api.Clone(all[0])
+		current.Status = final['a']
+		before := final['b']
+		if err := push(stream, &api.AssignmentSet{Sequence: 4, PutTasks: []*api.Task{current, all[1]}}); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if a, b := final['a'] != current.Status, final['b'] != before; a || !b {
+			t.Errorf("reported again: the current task %t, the outdated task %t; want false, true", a, b)
+		}
 		watch.Send(&api.WatchRequest{TimeNs: 2})
 		synctest.Wait()
 		if beats != 2 {
@@ -286,7 +297,7 @@ func TestStates(t *testing.T) {
 		for _, task := range all {
 			ids = append(ids, task.Id)
 		}
-		if err := push(stream, &api.AssignmentSet{Sequence: 4, RemoveTasks: ids}); err != nil {
+		if err := push(stream, &api.AssignmentSet{Sequence: 5, RemoveTasks: ids}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()

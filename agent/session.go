@@ -38,8 +38,8 @@ type session struct {
 	since   time.Time
 	charter *ledger.Receiver // used only on a guarded node
 
-	beats  chan struct{}          // signals a heartbeat; capacity 1
-	redial atomic.Pointer[redial] // from the last heartbeat; nil before the first
+	silence *time.Timer            // fires silenceMax after the last heartbeat
+	redial  atomic.Pointer[redial] // from the last heartbeat; nil before the first
 	// over is closed by finish. The streams then return, the connection closes, and the node dials
 	// again.
 	over     chan struct{}
@@ -67,7 +67,7 @@ type session struct {
 
 func newSession(a *Agent, manager string) *session {
 	zone := a.cfg.Zone()
-	return &session{a: a, manager: manager, number: a.sessions.Add(1), zone: zone, charter: a.cfg.Guard.Receiver(), since: time.Now(), beats: make(chan struct{}, 1), assigning: make(chan struct{}, 1), over: make(chan struct{}),
+	return &session{a: a, manager: manager, number: a.sessions.Add(1), zone: zone, charter: a.cfg.Guard.Receiver(), since: time.Now(), silence: time.NewTimer(silenceMax), assigning: make(chan struct{}, 1), over: make(chan struct{}),
 		renewed: make(chan struct{}), done: make(chan struct{}), evict: make(chan *api.EvictRequest, 1), evicted: make(chan struct{}), assigned: Assignment{NodeID: a.cfg.NodeID, OwnZone: zone}}
 }
 
@@ -124,6 +124,8 @@ func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *ap
 		grpc.StaticStreamWindowSize(windowSize), grpc.StaticConnWindowSize(2*windowSize),
 		grpc.MaxConcurrentStreams(callsMax), grpc.ReadBufferSize(4<<10), grpc.ConnectionTimeout(warden.HandshakeTimeout),
 		grpc.WaitForHandlers(true),
+		// A table for the compression of headers would cost the manager 2 KiB for each node.
+		grpc.HeaderTableSize(0),
 		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 			if err := s.admit(info.FullMethod); err != nil {
 				return nil, api.Error(err)
@@ -148,33 +150,25 @@ func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *ap
 	a.cfg.Logger.Info("opened session", "manager_id", s.manager)
 
 	why := "the manager closed it"
-	silence := time.NewTimer(silenceMax)
-	defer silence.Stop()
-	for open := true; open; {
-		select {
-		case <-s.beats:
-			silence.Reset(silenceMax)
-			continue
-		case evict = <-s.evict:
-			why = "this node was evicted"
-			stopCtx, cancel := context.WithTimeout(ctx, evictTimeout)
-			if err := a.StopAll(stopCtx); err != nil {
-				a.cfg.Logger.Error("could not stop all tasks of the evicted node", "error", err)
-			}
-			cancel()
-			close(s.evicted)
-			s.finish()
-			graceful(server)
-		case <-s.over:
-			why = "redialling"
-			graceful(server)
-		case <-silence.C:
-			why, s.fellSilent = "the manager stopped answering", true
-		case <-lis.conn.closed:
-		case <-ctx.Done():
-			why = "the daemon is stopping"
+	select {
+	case evict = <-s.evict:
+		why = "this node was evicted"
+		stopCtx, cancel := context.WithTimeout(ctx, evictTimeout)
+		if err := a.StopAll(stopCtx); err != nil {
+			a.cfg.Logger.Error("could not stop all tasks of the evicted node", "error", err)
 		}
-		open = false
+		cancel()
+		close(s.evicted)
+		s.finish()
+		graceful(server)
+	case <-s.over:
+		why = "redialling"
+		graceful(server)
+	case <-s.silence.C:
+		why, s.fellSilent = "the manager stopped answering", true
+	case <-lis.conn.closed:
+	case <-ctx.Done():
+		why = "the daemon is stopping"
 	}
 	server.Stop()
 	conn.Close()
@@ -206,10 +200,7 @@ func (s *session) Describe(_ context.Context, req *api.DescribeRequest) (*api.De
 // heard notes a heartbeat.
 func (s *session) heard() {
 	s.a.cfg.Offline.Heard()
-	select {
-	case s.beats <- struct{}{}:
-	default:
-	}
+	s.silence.Reset(silenceMax)
 }
 
 // Assign receives and applies assignment sets. It fails at the first set that breaks a rule. A
@@ -363,11 +354,11 @@ func (a *Agent) rule(s *session, set *api.AssignmentSet) {
 }
 
 // put adds or updates a task. A known task is never started again, but it may be ordered to stop.
-// Its status is reported again, because a manager drops reports about tasks that it does not know
-// yet. The caller holds mu.
+// If the task's status differs from the record's, put reports the status again, because a manager
+// drops reports about tasks that it does not know yet. The caller holds mu.
 func (a *Agent) put(record *api.Task) {
 	t := a.tasks[record.GetId()]
-	if t != nil && t.status != nil {
+	if t != nil && t.status != nil && !proto.Equal(t.status, record.GetStatus()) {
 		a.tell(t)
 	}
 	if t == nil {
@@ -415,7 +406,7 @@ const reportsBytesMax = 128 << 10
 // is always sent.
 func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]) error {
 	a := s.a
-	w := &watcher{wake: make(chan struct{}, 1), pending: map[string]*api.TaskStatus{}}
+	w := &watcher{wake: make(chan struct{}, 1)}
 	a.mu.Lock()
 	a.watchers[w] = struct{}{}
 	for _, t := range a.tasks {
@@ -477,8 +468,7 @@ func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.Wa
 func (w *watcher) send(a *Agent, stream grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]) error {
 	a.mu.Lock()
 	pending, parting := w.pending, a.parting
-	// The map is replaced even if it is empty, because pending is read below without the lock.
-	w.pending = map[string]*api.TaskStatus{}
+	w.pending = nil
 	a.mu.Unlock()
 	if parting != staying {
 		return w.part(parting, stream)
@@ -488,6 +478,9 @@ func (w *watcher) send(a *Agent, stream grpc.BidiStreamingServer[api.WatchReques
 
 // report sends the task states, split into as many messages as needed.
 func report(pending map[string]*api.TaskStatus, stream grpc.BidiStreamingServer[api.WatchRequest, api.WatchReply]) error {
+	if len(pending) == 0 {
+		return nil
+	}
 	reply, size := &api.WatchReply{}, 0
 	for _, id := range slices.Sorted(maps.Keys(pending)) {
 		report := &api.TaskReport{TaskId: id, Status: pending[id]}

@@ -148,6 +148,10 @@ func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.Wat
 	var mu sync.Mutex // stop takes mu to wait for a heartbeat that is being sent
 	stopped := false
 	repeated := time.Now()
+	late := time.AfterFunc(warden.HeartbeatMissed, func() {
+		s.end(warden.Errorf(warden.CodeTimeout, "watching tasks", "the node did not accept a heartbeat for %s", warden.HeartbeatMissed))
+	})
+	late.Stop()
 	mu.Lock()
 	defer mu.Unlock()
 	timer = time.AfterFunc(nextBeat(time.Now()), func() {
@@ -165,9 +169,7 @@ func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.Wat
 		s.mu.Unlock()
 		switch {
 		case waits.IsZero():
-			late := time.AfterFunc(warden.HeartbeatMissed, func() {
-				s.end(warden.Errorf(warden.CodeTimeout, "watching tasks", "the node did not accept a heartbeat for %s", warden.HeartbeatMissed))
-			})
+			late.Reset(warden.HeartbeatMissed)
 			err := stream.Send(&api.WatchRequest{TimeNs: now.UnixNano(), RedialSpreadNs: int64(s.d.redialSpread())})
 			if late.Stop(); err != nil {
 				return // Recv reports the cause.

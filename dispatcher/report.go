@@ -265,6 +265,7 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 			continue
 		}
 		r = cutReport(r)
+		r.TaskId = task.GetId() // Reuse the store's string, so that told keeps no second copy.
 		r.Status.Refreshes = min(r.Status.Refreshes, task.GetRefreshes())
 		if s.told[r.GetTaskId()].GetStatus().GetState() < api.TaskState_TASK_RUNNING {
 			explainPull(v, task, r.Status)
