@@ -52,7 +52,7 @@ func ClusterFacts(v *store.View, now time.Time) *api.ClusterFacts {
 		f.TasksWanted += s.Wanted()
 	}
 	states, unplaced := map[api.TaskState]uint64{}, map[string]uint64{}
-	for _, t := range v.Tasks() {
+	for t := range v.EachTask("") {
 		states[t.GetStatus().GetState()]++
 		if t.GetNodeId() != "" || t.GetStatus().GetState() != api.TaskState_TASK_PENDING || t.GetDesiredState() != api.TaskState_TASK_RUNNING {
 			continue

@@ -179,7 +179,12 @@ func pausedUpdates(v *store.View) []string {
 func sharedRoots(v *store.View) []string {
 	shares := map[string]bool{}
 	for _, n := range v.Nodes() {
-		shares[n.Id] = slices.ContainsFunc(n.GetDescription().GetAbilities(), (*api.Ability).GetSharesRoot)
+		if slices.ContainsFunc(n.GetDescription().GetAbilities(), (*api.Ability).GetSharesRoot) {
+			shares[n.Id] = true
+		}
+	}
+	if len(shares) == 0 {
+		return nil
 	}
 	var names []string
 	for _, s := range v.Services() {
@@ -323,7 +328,7 @@ func (r report) expiring(name, what string) {
 func (r report) tasks(v *store.View) {
 	for _, sv := range v.Services() {
 		wanted, running := int(sv.Wanted()), 0
-		for _, t := range v.TasksByService(sv.Id) {
+		for t := range v.BySlot(sv.Id, 0) {
 			if sv.Exited(t) {
 				wanted = 0
 			}

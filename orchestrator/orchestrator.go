@@ -443,7 +443,7 @@ func (o *Orchestrator) reread(v *store.View) {
 	clear(o.short)
 	clear(o.wakes)
 	clear(o.waiting)
-	for _, t := range v.Tasks() {
+	for t := range v.EachTask("") {
 		if waiting(t) {
 			o.waiting[t.GetId()] = t.GetMeta().GetVersion()
 		}
