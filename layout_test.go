@@ -110,7 +110,7 @@ var may = map[string]string{
 	"peers":                ". advertise api audit ca door store store/auditlog",
 	"membership":           ". api liveness store",
 	"admission":            ". api ca clusterkeys internal/allowance join peers store tokens guard",
-	"manager":              ". admission advertise api audit policy store/auditlog ca clusterkeys control dispatcher door identity image join liveness membership orchestrator peers store store/sealedlog store/rafttransport internal/allowance internal/tally dockerapi dockertls internal/inproc backup",
+	"manager":              ". admission advertise api audit policy store/auditlog ca clusterkeys control dispatcher door identity image join liveness membership orchestrator peers store store/sealedlog store/rafttransport internal/allowance internal/collector internal/tally dockerapi dockertls internal/inproc backup",
 	"metrics":              ". api internal/plainhttp",
 	"internal/plainhttp":   ".",
 	"daemon":               ". restore store advertise api agent identity/workloadapi readapi network/plane autolock autolock/program internal/cgroups ca clusterkeys door executor join manager peers policy tokens internal/courier internal/cpulevel internal/durable internal/netdump internal/sensitive internal/tally internal/plainhttp metrics discovery internal/textfile dockerapi internal/inproc dockertls internal/unixsocket shares backup guard guard/ledger",

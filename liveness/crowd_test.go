@@ -46,20 +46,51 @@ func (n manySessions) Claims() []*api.SessionClaim { return make([]*api.SessionC
 func (manySessions) Waiting() map[string]string    { return nil }
 func (manySessions) Close(string, string)          {}
 
+// runReporter runs the reporter of 3,000 sessions, and counts the reports that list them.
+func runReporter(t *testing.T) (*Reporter, *atomic.Int64) {
+	lists := new(atomic.Int64)
+	r := NewReporter(ReporterConfig{
+		Store: storetest.New(t), Sessions: manySessions(3000), Lease: new(Lease), Alarms: new(Alarms), CaughtUp: func() {}, Logger: slog.New(slog.DiscardHandler),
+		Lock: func() *api.ManagerLock { return &api.ManagerLock{} }, Origins: func() map[string]string { return nil },
+		Send: func(_ context.Context, req *api.ReportRequest) (*api.ReportReply, error) {
+			lists.Add(int64(min(1, len(req.Claims))))
+			return &api.ReportReply{}, nil
+		},
+	})
+	go r.Run(t.Context())
+	return r, lists
+}
+
+// The leader hears of new sessions when their burst ends, but only of one burst in each period.
+func TestNewSessionsAreReportedEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, lists := runReporter(t)
+		for _, step := range []struct {
+			what string
+			wait time.Duration
+			want int64
+		}{
+			{"during a burst", settleTime / 2, 0},
+			{"later in the burst", settleTime / 2, 0},
+			{"after the burst", settleTime, 1},
+			{"after a second burst", settleTime, 1},
+			{"after the periodic report", warden.ReportPeriod / 2, 2},
+			{"after a burst in the next period", settleTime, 3},
+		} {
+			r.Opened()
+			time.Sleep(step.wait)
+			if synctest.Wait(); lists.Load() != step.want {
+				t.Fatalf("%s, %d reports have listed the sessions, want %d", step.what, lists.Load(), step.want)
+			}
+		}
+	})
+}
+
 // However often a manager catches up, it lists thousands of sessions once in each period, and
 // whenever a node leaves.
 func TestFewReportsListTheSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var lists atomic.Int64
-		r := NewReporter(ReporterConfig{
-			Store: storetest.New(t), Sessions: manySessions(3000), Lease: new(Lease), Alarms: new(Alarms), CaughtUp: func() {}, Logger: slog.New(slog.DiscardHandler),
-			Lock: func() *api.ManagerLock { return &api.ManagerLock{} }, Origins: func() map[string]string { return nil },
-			Send: func(_ context.Context, req *api.ReportRequest) (*api.ReportReply, error) {
-				lists.Add(int64(min(1, len(req.Claims))))
-				return &api.ReportReply{}, nil
-			},
-		})
-		go r.Run(t.Context())
+		r, lists := runReporter(t)
 		for range 35 {
 			r.Ask()
 			time.Sleep(warden.ReportPeriod / 10)

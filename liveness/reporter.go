@@ -50,6 +50,7 @@ type ReporterConfig struct {
 type Reporter struct {
 	cfg               ReporterConfig
 	due               chan struct{} // signals Run to report at once
+	settled           *time.Timer   // fires settleTime after the last call of Opened
 	catching, telling flight
 	told              atomic.Pointer[toldTime] // nil before the leader's first answer
 	listed            atomic.Pointer[listing]  // nil before the first report with sessions
@@ -90,8 +91,17 @@ func (r *Reporter) LeaderTime() time.Time {
 
 // NewReporter returns a Reporter. Call Run to start the periodic reports.
 func NewReporter(cfg ReporterConfig) *Reporter {
-	return &Reporter{cfg: cfg, due: make(chan struct{}, 1)}
+	r := &Reporter{cfg: cfg, due: make(chan struct{}, 1), settled: time.NewTimer(settleTime)}
+	r.settled.Stop()
+	return r
 }
+
+// A burst of sessions is over when none has opened for settleTime.
+const settleTime = 200 * time.Millisecond
+
+// Opened notes a new session, and does not block. Run sends an early report once no session has
+// opened for settleTime, so that the nodes are ready sooner.
+func (r *Reporter) Opened() { r.settled.Reset(settleTime) }
 
 // Ask makes Run send a report soon. It does not block.
 func (r *Reporter) Ask() { signal(r.due) }
@@ -110,17 +120,25 @@ const reportGap = 20 * time.Millisecond
 func (r *Reporter) Run(ctx context.Context) {
 	tick := time.NewTicker(warden.ReportPeriod)
 	defer tick.Stop()
+	settled := r.settled.C
 	for {
-		periodic := false
+		list := false
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			periodic = true
+			list, settled = true, r.settled.C
+			select {
+			case <-settled: // This report covers the burst.
+			default:
+			}
+		case <-settled:
+			// New sessions cause at most one report in each period, however often nodes dial.
+			list, settled = true, nil
 		case <-r.due:
 		}
 		rctx, cancel := context.WithTimeout(ctx, warden.LeasePush)
-		err := r.sync(rctx, periodic)
+		err := r.sync(rctx, list)
 		cancel()
 		if err != nil {
 			r.cfg.Logger.Debug("failed to report to the leader", "error", err)

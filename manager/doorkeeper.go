@@ -14,6 +14,7 @@ import (
 	"warden/ca"
 	"warden/dispatcher"
 	"warden/door"
+	"warden/internal/collector"
 	"warden/join"
 	"warden/liveness"
 	"warden/store"
@@ -158,6 +159,7 @@ var breaches = map[warden.Code]bool{warden.CodeInvalid: true, warden.CodeTooLarg
 // serveNode runs the session of a node that dialled in. A session that never came up counts as a
 // refusal, and so does the connection of a removed node.
 func (k *doorkeeper) serveNode(ctx context.Context, c *door.Conn) {
+	collector.Hurry() // Thousands of nodes may follow, if their manager has failed.
 	p := dispatcher.Peer{
 		NodeID: c.ID.NodeID, Zone: c.ID.Zone, KeyHash: c.ID.KeyHash, NotBefore: c.ID.NotBefore, NotAfter: c.ID.NotAfter,
 		IP: c.Remote.String(), RenewOnly: c.Expired, RootLeft: c.RootLeft,
@@ -173,6 +175,7 @@ func (k *doorkeeper) serveNode(ctx context.Context, c *door.Conn) {
 	p.Up = func() {
 		served = true
 		close(up)
+		k.reporter.Opened()
 		if n := k.store.View().Node(p.NodeID); n.EffectiveRole() == api.Role_ROLE_MANAGER && !n.GetWasManager() {
 			k.reporter.Ask() // A newly joined manager is waiting to be added to raft.
 		}

@@ -3,7 +3,7 @@
 // tenth of its CPU time on collecting. When the heap is large, it collects more often than
 // Go would, so that the process needs little more than its live memory.
 //
-// The setting affects the whole process, so only main programs should use this package. An
+// The setting affects the whole process, so only main programs should call Tune. An
 // operator's GOGC takes precedence. The package deliberately sets no memory limit, because near
 // such a limit a burst of work does little but collect.
 //
@@ -16,13 +16,31 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync/atomic"
 )
 
 const (
 	growth     = 80 << 20 // bytes that a small heap may grow by between two collections
 	percentMin = 30       // the GOGC of a large heap
 	percentMax = 400
+	// A large heap may grow by percentRush once Hurry has been called rushCalls times since the
+	// last collection.
+	rushCalls   = 100
+	percentRush = 70
 )
+
+var (
+	tuned   atomic.Bool  // Tune is in effect
+	hurried atomic.Int64 // calls of Hurry since the last collection
+)
+
+// Hurry notes one piece of urgent work, such as a node that opens its session. Many calls postpone
+// the next collection of a large heap. Hurry does nothing unless Tune is in effect.
+func Hurry() {
+	if tuned.Load() && hurried.Add(1) == rushCalls {
+		set(percentRush)
+	}
+}
 
 // Tune adjusts the collector at once, and again after each collection until ctx ends. It does
 // nothing if GOGC is set.
@@ -30,7 +48,8 @@ func Tune(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	set()
+	set(percentMin)
+	tuned.Store(true)
 	arm(ctx, new(sentinel))
 }
 
@@ -41,17 +60,20 @@ type sentinel struct{ _ *byte }
 func arm(ctx context.Context, s *sentinel) {
 	runtime.SetFinalizer(s, func(s *sentinel) {
 		if ctx.Err() != nil {
+			tuned.Store(false)
 			return
 		}
-		set()
+		hurried.Store(0)
+		set(percentMin)
 		arm(ctx, s)
 	})
 }
 
-func set() {
+// set sets GOGC to Percent of the live heap, or to least if that is higher.
+func set(least int) {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
-	debug.SetGCPercent(Percent(live[0].Value.Uint64()))
+	debug.SetGCPercent(max(least, Percent(live[0].Value.Uint64())))
 }
 
 // Percent returns the GOGC value for a heap in which live bytes survived the last collection. Pure.

@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"testing"
 	"time"
 
@@ -24,9 +25,9 @@ func TestTune(t *testing.T) {
 	before := debug.SetGCPercent(100)
 	defer debug.SetGCPercent(before)
 	current := func() int {
-		p := debug.SetGCPercent(100)
-		debug.SetGCPercent(p)
-		return p
+		percent := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+		metrics.Read(percent)
+		return int(percent[0].Value.Uint64())
 	}
 	t.Setenv("GOGC", "100")
 	collector.Tune(t.Context())
@@ -51,6 +52,13 @@ func TestTune(t *testing.T) {
 				t.Fatalf("GOGC = %d, want %d", current(), want)
 			default:
 			}
+		}
+	}
+	await(30)
+	// The finalizer of an earlier collection may still reset the count, so repeat the calls.
+	for calls := 0; current() != 70; calls++ {
+		if collector.Hurry(); calls > 10_000 {
+			t.Fatalf("GOGC = %d after %d calls of Hurry, want 70", current(), calls)
 		}
 	}
 	await(30)
