@@ -30,6 +30,8 @@ func TestNames(t *testing.T) {
 		"another user":     {show, shown, func(s *executor.Spec) { s.Container.User = "app" }},
 		"a read-only root": {show, shown, func(s *executor.Spec) { s.Container.ReadOnly = true }},
 		"root adds a line": {`echo more >>/etc/hosts; tail -n 1 /etc/hosts`, "more", func(*executor.Spec) {}},
+		// The engine's network setup would mount the file.
+		"no network setup": {`grep -c ' /etc/hosts ' /proc/mounts; true`, "0", func(*executor.Spec) {}},
 		"a config": {`cat /etc/resolv.conf`, "mine", func(s *executor.Spec) {
 			s.Configs = []executor.SecretFile{{Target: "/etc/resolv.conf", Mode: 0o444, Data: sensitive.New([]byte("mine"))}}
 		}},
