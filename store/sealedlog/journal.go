@@ -38,9 +38,10 @@ type journal struct {
 	offset int      // file offset of the next frame
 	// next is the index that the next frame begins with. While it is 0, appends go to log.db. It is
 	// 0 in an empty log, after Open, and after a failed write, which may be partly on disk.
-	next   uint64
-	timer  *time.Timer // moves the tail to log.db after moveAfter
-	buffer []byte      // reused by sealFrame
+	next  uint64
+	timer *time.Timer // moves the tail to log.db after moveAfter
+	// buffer is reused by sealFrame. It is a pointer, so that the type Log stays comparable.
+	buffer *[]byte
 }
 
 // tail holds the entries that are only in the journal, sealed in the same way as in log.db. A tail

@@ -55,7 +55,11 @@ func (l *Log) sealFrame(epoch uint64, offset int, values [][]byte) ([]byte, erro
 	if offset+size > journalBytes {
 		return nil, nil
 	}
-	plain := slices.Grow(l.journal.buffer[:0], size)
+	if l.journal.buffer == nil {
+		l.journal.buffer = new([]byte)
+	}
+	buffer := l.journal.buffer
+	plain := slices.Grow((*buffer)[:0], size)
 	for _, v := range values {
 		plain = append(binary.BigEndian.AppendUint32(plain, uint32(len(v))), v...)
 	}
@@ -63,8 +67,8 @@ func (l *Log) sealFrame(epoch uint64, offset int, values [][]byte) ([]byte, erro
 	if err != nil || offset+frameBytes(body) > journalBytes {
 		return nil, err
 	}
-	l.journal.buffer = append(plain, make([]byte, frameBytes(body))...)
-	frame := l.journal.buffer[len(plain):]
+	*buffer = append(plain, make([]byte, frameBytes(body))...)
+	frame := (*buffer)[len(plain):]
 	binary.BigEndian.PutUint32(frame[4:], uint32(len(body)))
 	binary.BigEndian.PutUint64(frame[8:], epoch)
 	end := frameHeader + copy(frame[frameHeader:], body)
