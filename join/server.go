@@ -83,8 +83,8 @@ type attempt struct {
 // It returns the error that it sent to the client, or the error that prevented an answer. That
 // error has already been logged.
 func (s *Server) Serve(ctx context.Context, conn *tls.Conn) error {
-	// Skip TLS's close_notify. The length prefix lets the client detect a truncated reply.
-	defer conn.NetConn().Close()
+	// Close sends TLS's close_notify. Without it, a client that reads to the end may get a reset.
+	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, warden.JoinTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { conn.NetConn().Close() })()
