@@ -7,22 +7,14 @@ import (
 	"time"
 
 	"warden"
-	"warden/ca"
-	"warden/door"
 )
 
 // A heartbeat waits behind everything that the kernel has accepted before it.
 func TestBacklogIsShort(t *testing.T) {
 	w := onLoopback(t, nil)
 	for _, name := range []string{warden.DoorNode, warden.DoorPeer} {
-		cert, id := w.leaf(t, ca.RoleManager, warden.NewID(), warden.LeafTTLDefault, time.Now())
-		w.record(id)
-		client, err := door.Dial(t.Context(), w.addr(), name, cert, door.Expect{Trust: ca.Trust{Root: w.root}, NodeID: w.self, KeyHashes: [][32]byte{w.certID.KeyHash}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer client.NetConn().Close()
-		for end, conn := range map[string]*tls.Conn{"client": client, "server": (<-w.entered).Conn} {
+		client, server := w.connect(t, name)
+		for end, conn := range map[string]*tls.Conn{"client": client, "server": server.Conn} {
 			if n := accepted(conn.NetConn()); n > 1<<20 {
 				t.Errorf("the %s at %s queues %d bytes that nobody reads, want at most 1 MiB", end, name, n)
 			}

@@ -228,29 +228,32 @@ func (s *Server) accept(ctx context.Context, l net.Listener, shaking *handshakes
 		c := &Conn{raw: raw, Remote: addrOf(raw.RemoteAddr()), closed: make(chan struct{})}
 		c.ctx, c.cancel = context.WithCancelCause(ctx)
 		shaking.begin(c)
-		serving.Go(func() {
-			growStack()
-			serve := greet(ctx, c)
-			finish := func() {
-				defer c.Close()
-				defer shaking.end(c)
-				if serve != nil {
-					serve()
-				}
-			}
-			// A join ends within JoinTimeout, so it needs no keepalive.
-			if serve == nil || c.Door == warden.DoorJoin {
-				finish()
-				return
-			}
-			if endUnheard(raw) != nil {
-				raw.Close() // The connection is dead, but serve must still judge the client's key.
-			}
-			// Serve a long-lived connection in a new goroutine, so that this one can exit and free
-			// its large stack.
-			serving.Go(finish)
-		})
+		serving.Go(func() { attend(ctx, c, shaking, greet, &serving) })
 	}
+}
+
+// attend greets, serves and closes one connection. It may continue in a new goroutine of serving.
+func attend(ctx context.Context, c *Conn, shaking *handshakes, greet greeter, serving *sync.WaitGroup) {
+	growStack()
+	serve := greet(ctx, c)
+	finish := func() {
+		defer c.Close()
+		defer shaking.end(c)
+		if serve != nil {
+			serve()
+		}
+	}
+	// A join ends within JoinTimeout, so it needs no keepalive.
+	if serve == nil || c.Door == warden.DoorJoin {
+		finish()
+		return
+	}
+	if endUnheard(c.raw) != nil {
+		c.raw.Close() // The connection is dead, but serve must still judge the client's key.
+	}
+	// Serve a long-lived connection in a new goroutine, so that this one can exit and free its
+	// large stack.
+	serving.Go(finish)
 }
 
 // handshake runs the TLS handshake of c within the limits of time, bytes and CPU. The deadline and

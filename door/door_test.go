@@ -235,6 +235,21 @@ func TestRejudgeCutsTheNodeAloneAndSaysWhy(t *testing.T) {
 	}
 }
 
+// Every renewal replaces a key, so only other reasons for a cut deserve a warning.
+func TestRejudgeDoesNotWarnOfARenewal(t *testing.T) {
+	for code, want := range map[warden.Code]string{warden.CodeWrongKey: "level=INFO", warden.CodeEvicted: "level=WARN"} {
+		w := onLoopback(t, nil)
+		client, conn := w.connect(t, warden.DoorPeer)
+		w.set(func() { w.shut[conn.ID.NodeID] = warden.Errorf(code, "", "the record has changed") })
+		w.server.Rejudge(conn.ID.NodeID)
+		ended(t, client)
+		w.stop()
+		if got := w.log.String(); !strings.Contains(got, want) {
+			t.Errorf("the log after a cut with [%s] = %q, want %s", code, got, want)
+		}
+	}
+}
+
 // A live connection whose key no record vouches for ends when its issuing CA is distrusted: what an
 // evicted manager may have issued for itself does not outlast the rotation.
 func TestDistrustCutsLiveConnections(t *testing.T) {

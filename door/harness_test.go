@@ -1,6 +1,7 @@
 package door_test
 
 import (
+	"bytes"
 	"context"
 	"crypto"
 	"crypto/sha256"
@@ -106,6 +107,7 @@ type world struct {
 	handlers map[string]func(context.Context, *door.Conn)
 	entered  chan *door.Conn // what reached the default handler
 	refused  chan refusal
+	log      bytes.Buffer // read it only after stop
 
 	mu         sync.Mutex // guards all below
 	records    map[string][32]byte
@@ -190,7 +192,7 @@ func newWorld(t testing.TB, l net.Listener, began time.Time, handlers map[string
 		Refused:   func(d string, id ca.Identity, _ netip.Addr, err error) { w.refused <- refusal{d, id, err} },
 		Handlers:  w.handlers,
 		Operators: w.operators(),
-		Logger:    slog.New(slog.DiscardHandler),
+		Logger:    slog.New(slog.NewTextHandler(&w.log, nil)),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { w.served <- w.server.Serve(ctx, l) }()
@@ -218,6 +220,19 @@ func onLoopback(t testing.TB, handlers map[string]func(context.Context, *door.Co
 }
 
 func (w *world) addr() string { return w.listener.Addr().String() }
+
+// connect opens a connection with door.Dial, as a new manager would, and returns both ends.
+func (w *world) connect(t testing.TB, name string) (*tls.Conn, *door.Conn) {
+	t.Helper()
+	cert, id := w.leaf(t, ca.RoleManager, warden.NewID(), warden.LeafTTLDefault, time.Now())
+	w.record(id)
+	client, err := door.Dial(t.Context(), w.addr(), name, cert, door.Expect{Trust: ca.Trust{Root: w.root}, NodeID: w.self, KeyHashes: [][32]byte{w.certID.KeyHash}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.NetConn().Close() })
+	return client, <-w.entered
+}
 
 // dial shakes hands as a client that checks nothing.
 func (w *world) dial(t testing.TB, cert *tls.Certificate, protocols ...string) (*tls.Conn, error) {

@@ -4,12 +4,10 @@ import (
 	"errors"
 	"net"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"warden"
-	"warden/ca"
 	"warden/door"
 )
 
@@ -17,14 +15,8 @@ import (
 func TestKernelsWatchTheConnection(t *testing.T) {
 	w := onLoopback(t, nil)
 	for _, name := range []string{warden.DoorNode, warden.DoorPeer, warden.DoorRaft} {
-		cert, id := w.leaf(t, ca.RoleManager, warden.NewID(), warden.LeafTTLDefault, time.Now())
-		w.record(id)
-		client, err := door.Dial(t.Context(), w.addr(), name, cert, door.Expect{Trust: ca.Trust{Root: w.root}, NodeID: w.self, KeyHashes: [][32]byte{w.certID.KeyHash}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer client.NetConn().Close()
-		for end, conn := range map[string]net.Conn{"client": client.NetConn(), "server": door.Raw(<-w.entered)} {
+		client, server := w.connect(t, name)
+		for end, conn := range map[string]net.Conn{"client": client.NetConn(), "server": door.Raw(server)} {
 			probes, timeout := option(t, conn, unix.SOL_SOCKET, unix.SO_KEEPALIVE), option(t, conn, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
 			if probes != 1 || timeout != 8000 {
 				t.Errorf("the %s at %s has SO_KEEPALIVE %d and TCP_USER_TIMEOUT %d, want 1 and 8000", end, name, probes, timeout)
