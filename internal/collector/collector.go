@@ -63,8 +63,8 @@ func arm(ctx context.Context, s *sentinel) {
 			tuned.Store(false)
 			return
 		}
-		hurried.Store(0)
 		set(percentMin)
+		hurried.Store(0) // Reset last, so that Hurry can repeat a setting that set has just undone.
 		arm(ctx, s)
 	})
 }

@@ -42,11 +42,12 @@ func TestTune(t *testing.T) {
 		t.Errorf("Tune of a small heap sets %d, want 400", got)
 	}
 	large := make([]byte, 280<<20)
-	await := func(want int) {
+	// await repeats step, because the finalizer of a collection runs some time after it.
+	await := func(want int, step func()) {
 		t.Helper()
 		deadline := time.After(10 * time.Second)
 		for current() != want {
-			runtime.GC() // its finalizers run some time after
+			step()
 			select {
 			case <-deadline:
 				t.Fatalf("GOGC = %d, want %d", current(), want)
@@ -54,16 +55,11 @@ func TestTune(t *testing.T) {
 			}
 		}
 	}
-	await(30)
-	// The finalizer of an earlier collection may still reset the count, so repeat the calls.
-	for calls := 0; current() != 70; calls++ {
-		if collector.Hurry(); calls > 10_000 {
-			t.Fatalf("GOGC = %d after %d calls of Hurry, want 70", current(), calls)
-		}
-	}
-	await(30)
+	await(30, runtime.GC)
+	await(70, collector.Hurry)
+	await(30, runtime.GC)
 	runtime.KeepAlive(large)
-	await(400)
+	await(400, runtime.GC)
 	stop()
 	runtime.GC()
 	runtime.GC()
