@@ -159,7 +159,7 @@ func TestExpiredWhileOff(t *testing.T) {
 func TestLockedAtRest(t *testing.T) {
 	t.Parallel()
 	c := newSix(t, "--autolock")
-	c.m[0].Ctl("node", "promote", "w1")
+	testcluster.AwaitSuccess(t, c.m[0], "node", "promote", "w1")
 	c.awaitVoters(t, c.m[0], 4)
 	for _, h := range append(c.m[:], c.w[0]) {
 		b, err := os.ReadFile(filepath.Join(h.State, "identity", "node.key"))
