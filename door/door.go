@@ -232,7 +232,8 @@ func (s *Server) accept(ctx context.Context, l net.Listener, shaking *handshakes
 	}
 }
 
-// attend greets, serves and closes one connection. It may continue in a new goroutine of serving.
+// attend greets, serves and closes one connection. It may continue in a new goroutine, which it
+// adds to serving.
 func attend(ctx context.Context, c *Conn, shaking *handshakes, greet greeter, serving *sync.WaitGroup) {
 	growStack()
 	serve := greet(ctx, c)

@@ -244,8 +244,8 @@ func TestRejudgeDoesNotWarnOfARenewal(t *testing.T) {
 		w.server.Rejudge(conn.ID.NodeID)
 		ended(t, client)
 		w.stop()
-		if got := w.log.String(); !strings.Contains(got, want) {
-			t.Errorf("the log after a cut with [%s] = %q, want %s", code, got, want)
+		if got := w.log.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != 1 {
+			t.Errorf("the log after a cut with [%s] = %q, want one line with %s", code, got, want)
 		}
 	}
 }

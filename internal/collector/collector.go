@@ -64,7 +64,9 @@ func arm(ctx context.Context, s *sentinel) {
 			return
 		}
 		set(percentMin)
-		hurried.Store(0) // Reset last, so that Hurry can repeat a setting that set has just undone.
+		// Reset the count after set. Otherwise set could undo Hurry's setting while the count stays
+		// past rushCalls.
+		hurried.Store(0)
 		arm(ctx, s)
 	})
 }

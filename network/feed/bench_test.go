@@ -147,7 +147,7 @@ func BenchmarkElsewhere(b *testing.B) {
 				manager += cpu() - start
 				f.Close()
 				f = l.feed.Follow(id, "a", nil, func() {})
-				runtime.GC() // A collection of the manager's heap must not count as the node's work.
+				runtime.GC() // Do not charge the node for the manager's garbage.
 				start = cpu()
 				drain(b, f, state)
 				node += cpu() - start
