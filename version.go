@@ -8,7 +8,7 @@ package warden
 // effect only when the version in the cluster record (state.View.ApplyVersion) is high enough. Code
 // that writes a field or a value that an older rule would refuse or ignore must check that version
 // too. The leader raises the version in the record when every manager supports the new one.
-const ApplyVersion = 12
+const ApplyVersion = 13
 
 // Each constant is the first apply version that has a feature. In a cluster with a lower version,
 // an operator's request for the feature is refused. A node that knows only a lower version does not
@@ -128,4 +128,18 @@ const (
 
 	// GuardVersion adds guarded zones.
 	GuardVersion = 12
+
+	// SilenceVersion keeps the tasks of a silent node until their replacements are ready, and makes
+	// the period of the heartbeat a setting.
+	SilenceVersion = 13
+	// DisksVersion lets a node report that its disk is short of space.
+	DisksVersion = 13
+	// InterruptedVersion lets a task's status say that the host ended the task.
+	InterruptedVersion = 13
+	// LostVolumesVersion records that a task has lost its volume, and lets nodes name the volumes
+	// that they have.
+	LostVolumesVersion = 13
+	// PruneVersionsVersion removes the oldest unused version of a secret or config to make room for
+	// a new one.
+	PruneVersionsVersion = 13
 )

@@ -5321,6 +5321,9 @@ type NodeFacts struct {
 	Connects bool `protobuf:"varint,20,opt,name=connects,proto3" json:"connects,omitempty"`
 	// True if the node's network currently has a problem.
 	NetworkTrouble bool `protobuf:"varint,21,opt,name=network_trouble,json=networkTrouble,proto3" json:"network_trouble,omitempty"`
+	// The free space and the size of the file system of the node's state directory.
+	DiskFreeBytes uint64 `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	DiskSizeBytes uint64 `protobuf:"varint,23,opt,name=disk_size_bytes,json=diskSizeBytes,proto3" json:"disk_size_bytes,omitempty"`
 	// The earliest expiry among the SVIDs of this node's tasks, or 0 if they have none.
 	IdentityExpiresNs int64 `protobuf:"varint,140,opt,name=identity_expires_ns,json=identityExpiresNs,proto3" json:"identity_expires_ns,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -5460,6 +5463,20 @@ func (x *NodeFacts) GetNetworkTrouble() bool {
 		return x.NetworkTrouble
 	}
 	return false
+}
+
+func (x *NodeFacts) GetDiskFreeBytes() uint64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *NodeFacts) GetDiskSizeBytes() uint64 {
+	if x != nil {
+		return x.DiskSizeBytes
+	}
+	return 0
 }
 
 func (x *NodeFacts) GetIdentityExpiresNs() int64 {
@@ -5913,6 +5930,8 @@ type ClusterFacts struct {
 	Tasks []*TaskCount `protobuf:"bytes,21,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// The number of tasks for which no node fits, by reason.
 	Unplaced []*ReasonCount `protobuf:"bytes,22,rep,name=unplaced,proto3" json:"unplaced,omitempty"`
+	// The number of nodes that report a disk that is short of space.
+	NodesShortOfDisk uint64 `protobuf:"varint,23,opt,name=nodes_short_of_disk,json=nodesShortOfDisk,proto3" json:"nodes_short_of_disk,omitempty"`
 	// The time at which the last backup was stored, or 0 if there is none.
 	LastBackupNs     int64  `protobuf:"varint,120,opt,name=last_backup_ns,json=lastBackupNs,proto3" json:"last_backup_ns,omitempty"`
 	BackupRecipients uint64 `protobuf:"varint,121,opt,name=backup_recipients,json=backupRecipients,proto3" json:"backup_recipients,omitempty"`
@@ -6102,6 +6121,13 @@ func (x *ClusterFacts) GetUnplaced() []*ReasonCount {
 		return x.Unplaced
 	}
 	return nil
+}
+
+func (x *ClusterFacts) GetNodesShortOfDisk() uint64 {
+	if x != nil {
+		return x.NodesShortOfDisk
+	}
+	return 0
 }
 
 func (x *ClusterFacts) GetLastBackupNs() int64 {
@@ -7155,7 +7181,7 @@ const file_control_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\";\n" +
 	"\vReasonCount\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\x04R\x05count\"\xe9\x04\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\"\xb9\x05\n" +
 	"\tNodeFacts\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1d\n" +
@@ -7174,7 +7200,9 @@ const file_control_proto_rawDesc = "" +
 	" \x03(\v2\x14.warden.v1.TaskCountR\x05tasks\x123\n" +
 	"\binstalls\x18\v \x03(\v2\x17.warden.v1.RenewalCountR\binstalls\x12\x1a\n" +
 	"\bconnects\x18\x14 \x01(\bR\bconnects\x12'\n" +
-	"\x0fnetwork_trouble\x18\x15 \x01(\bR\x0enetworkTrouble\x12/\n" +
+	"\x0fnetwork_trouble\x18\x15 \x01(\bR\x0enetworkTrouble\x12&\n" +
+	"\x0fdisk_free_bytes\x18\x16 \x01(\x04R\rdiskFreeBytes\x12&\n" +
+	"\x0fdisk_size_bytes\x18\x17 \x01(\x04R\rdiskSizeBytes\x12/\n" +
 	"\x13identity_expires_ns\x18\x8c\x01 \x01(\x03R\x11identityExpiresNs\"\xf4\x05\n" +
 	"\fManagerFacts\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x14\n" +
@@ -7226,7 +7254,7 @@ const file_control_proto_rawDesc = "" +
 	"\raudit_missing\x18\x12 \x01(\x04R\fauditMissing\x12#\n" +
 	"\raudit_failing\x18\x13 \x01(\bR\fauditFailing\x12\x1f\n" +
 	"\vaudit_bytes\x18\x14 \x01(\x04R\n" +
-	"auditBytes\"\xa9\a\n" +
+	"auditBytes\"\xd8\a\n" +
 	"\fClusterFacts\x12)\n" +
 	"\x11root_not_after_ns\x18\x01 \x01(\x03R\x0erootNotAfterNs\x12/\n" +
 	"\x14issuing_not_after_ns\x18\x02 \x01(\x03R\x11issuingNotAfterNs\x12-\n" +
@@ -7250,7 +7278,8 @@ const file_control_proto_rawDesc = "" +
 	"\rnodes_removed\x18\x13 \x01(\x04R\fnodesRemoved\x12!\n" +
 	"\ftasks_wanted\x18\x14 \x01(\x04R\vtasksWanted\x12*\n" +
 	"\x05tasks\x18\x15 \x03(\v2\x14.warden.v1.TaskCountR\x05tasks\x122\n" +
-	"\bunplaced\x18\x16 \x03(\v2\x16.warden.v1.ReasonCountR\bunplaced\x12$\n" +
+	"\bunplaced\x18\x16 \x03(\v2\x16.warden.v1.ReasonCountR\bunplaced\x12-\n" +
+	"\x13nodes_short_of_disk\x18\x17 \x01(\x04R\x10nodesShortOfDisk\x12$\n" +
 	"\x0elast_backup_ns\x18x \x01(\x03R\flastBackupNs\x12+\n" +
 	"\x11backup_recipients\x18y \x01(\x04R\x10backupRecipients\"\xba\x02\n" +
 	"\vLeaderFacts\x122\n" +

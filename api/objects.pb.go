@@ -2537,7 +2537,9 @@ type NodeDescription struct {
 	// architectures, and if the node's version does not report the level.
 	ArchVariant string `protobuf:"bytes,15,opt,name=arch_variant,json=archVariant,proto3" json:"arch_variant,omitempty"`
 	// Set if the node is guarded. The report has no length and no pin here.
-	Guard         *GuardReport `protobuf:"bytes,16,opt,name=guard,proto3" json:"guard,omitempty"`
+	Guard *GuardReport `protobuf:"bytes,16,opt,name=guard,proto3" json:"guard,omitempty"`
+	// The node's file systems that are short of space. Requires apply version 13.
+	ShortDisks    []*ShortDisk `protobuf:"bytes,17,rep,name=short_disks,json=shortDisks,proto3" json:"short_disks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2684,6 +2686,85 @@ func (x *NodeDescription) GetGuard() *GuardReport {
 	return nil
 }
 
+func (x *NodeDescription) GetShortDisks() []*ShortDisk {
+	if x != nil {
+		return x.ShortDisks
+	}
+	return nil
+}
+
+// ShortDisk is a file system of a node that is short of space.
+type ShortDisk struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A folder on the file system, such as the node's state directory.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The free space, rounded down coarsely, because each new value is a change of the node's record.
+	FreeBytes int64 `protobuf:"varint,2,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
+	SizeBytes int64 `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// True if the file system is short of inodes.
+	Inodes        bool `protobuf:"varint,4,opt,name=inodes,proto3" json:"inodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShortDisk) Reset() {
+	*x = ShortDisk{}
+	mi := &file_objects_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShortDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShortDisk) ProtoMessage() {}
+
+func (x *ShortDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShortDisk.ProtoReflect.Descriptor instead.
+func (*ShortDisk) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ShortDisk) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *ShortDisk) GetFreeBytes() int64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
+func (x *ShortDisk) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *ShortDisk) GetInodes() bool {
+	if x != nil {
+		return x.Inodes
+	}
+	return false
+}
+
 // NetworkReport says whether a node can connect its tasks to networks, and how other nodes reach
 // them.
 type NetworkReport struct {
@@ -2702,7 +2783,7 @@ type NetworkReport struct {
 
 func (x *NetworkReport) Reset() {
 	*x = NetworkReport{}
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2714,7 +2795,7 @@ func (x *NetworkReport) String() string {
 func (*NetworkReport) ProtoMessage() {}
 
 func (x *NetworkReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2727,7 +2808,7 @@ func (x *NetworkReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkReport.ProtoReflect.Descriptor instead.
 func (*NetworkReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NetworkReport) GetKeys() []*TunnelKey {
@@ -2773,7 +2854,7 @@ type TunnelKey struct {
 
 func (x *TunnelKey) Reset() {
 	*x = TunnelKey{}
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +2866,7 @@ func (x *TunnelKey) String() string {
 func (*TunnelKey) ProtoMessage() {}
 
 func (x *TunnelKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +2879,7 @@ func (x *TunnelKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelKey.ProtoReflect.Descriptor instead.
 func (*TunnelKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TunnelKey) GetEpoch() uint64 {
@@ -2838,7 +2919,7 @@ type NodeNetwork struct {
 
 func (x *NodeNetwork) Reset() {
 	*x = NodeNetwork{}
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2850,7 +2931,7 @@ func (x *NodeNetwork) String() string {
 func (*NodeNetwork) ProtoMessage() {}
 
 func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2863,7 +2944,7 @@ func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeNetwork.ProtoReflect.Descriptor instead.
 func (*NodeNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NodeNetwork) GetNumber() uint32 {
@@ -2920,7 +3001,7 @@ type Ability struct {
 
 func (x *Ability) Reset() {
 	*x = Ability{}
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +3013,7 @@ func (x *Ability) String() string {
 func (*Ability) ProtoMessage() {}
 
 func (x *Ability) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3026,7 @@ func (x *Ability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ability.ProtoReflect.Descriptor instead.
 func (*Ability) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Ability) GetKind() string {
@@ -3097,7 +3178,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3109,7 +3190,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3122,7 +3203,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Node) GetId() string {
@@ -3352,7 +3433,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3364,7 +3445,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3377,7 +3458,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *IssuedCertificate) GetSerial() []byte {
@@ -3438,7 +3519,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3450,7 +3531,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3463,7 +3544,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Tombstone) GetId() string {
@@ -3573,7 +3654,7 @@ type Zone struct {
 
 func (x *Zone) Reset() {
 	*x = Zone{}
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3585,7 +3666,7 @@ func (x *Zone) String() string {
 func (*Zone) ProtoMessage() {}
 
 func (x *Zone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3598,7 +3679,7 @@ func (x *Zone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Zone.ProtoReflect.Descriptor instead.
 func (*Zone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Zone) GetId() string {
@@ -3668,7 +3749,7 @@ type ZoneGuard struct {
 
 func (x *ZoneGuard) Reset() {
 	*x = ZoneGuard{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3680,7 +3761,7 @@ func (x *ZoneGuard) String() string {
 func (*ZoneGuard) ProtoMessage() {}
 
 func (x *ZoneGuard) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3693,7 +3774,7 @@ func (x *ZoneGuard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneGuard.ProtoReflect.Descriptor instead.
 func (*ZoneGuard) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ZoneGuard) GetLength() uint64 {
@@ -3727,7 +3808,7 @@ type CharterItem struct {
 
 func (x *CharterItem) Reset() {
 	*x = CharterItem{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3739,7 +3820,7 @@ func (x *CharterItem) String() string {
 func (*CharterItem) ProtoMessage() {}
 
 func (x *CharterItem) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3752,7 +3833,7 @@ func (x *CharterItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CharterItem.ProtoReflect.Descriptor instead.
 func (*CharterItem) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CharterItem) GetId() string {
@@ -3808,7 +3889,7 @@ type GuardReport struct {
 
 func (x *GuardReport) Reset() {
 	*x = GuardReport{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3820,7 +3901,7 @@ func (x *GuardReport) String() string {
 func (*GuardReport) ProtoMessage() {}
 
 func (x *GuardReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3833,7 +3914,7 @@ func (x *GuardReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuardReport.ProtoReflect.Descriptor instead.
 func (*GuardReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GuardReport) GetLength() uint64 {
@@ -3905,7 +3986,7 @@ type TaskPolicy struct {
 
 func (x *TaskPolicy) Reset() {
 	*x = TaskPolicy{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3917,7 +3998,7 @@ func (x *TaskPolicy) String() string {
 func (*TaskPolicy) ProtoMessage() {}
 
 func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3930,7 +4011,7 @@ func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskPolicy.ProtoReflect.Descriptor instead.
 func (*TaskPolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TaskPolicy) GetConfinement() Confinement {
@@ -4007,7 +4088,7 @@ type HostPort struct {
 
 func (x *HostPort) Reset() {
 	*x = HostPort{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4019,7 +4100,7 @@ func (x *HostPort) String() string {
 func (*HostPort) ProtoMessage() {}
 
 func (x *HostPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4032,7 +4113,7 @@ func (x *HostPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPort.ProtoReflect.Descriptor instead.
 func (*HostPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HostPort) GetProtocol() Protocol {
@@ -4077,7 +4158,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4170,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4183,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Network) GetId() string {
@@ -4187,7 +4268,7 @@ type AddressBlock struct {
 
 func (x *AddressBlock) Reset() {
 	*x = AddressBlock{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4199,7 +4280,7 @@ func (x *AddressBlock) String() string {
 func (*AddressBlock) ProtoMessage() {}
 
 func (x *AddressBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4212,7 +4293,7 @@ func (x *AddressBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBlock.ProtoReflect.Descriptor instead.
 func (*AddressBlock) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AddressBlock) GetId() string {
@@ -4295,7 +4376,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4307,7 +4388,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4320,7 +4401,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Token) GetId() string {
@@ -4462,7 +4543,7 @@ type SecretReference struct {
 
 func (x *SecretReference) Reset() {
 	*x = SecretReference{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4474,7 +4555,7 @@ func (x *SecretReference) String() string {
 func (*SecretReference) ProtoMessage() {}
 
 func (x *SecretReference) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4487,7 +4568,7 @@ func (x *SecretReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretReference.ProtoReflect.Descriptor instead.
 func (*SecretReference) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SecretReference) GetSecretId() string {
@@ -4576,7 +4657,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4588,7 +4669,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4601,7 +4682,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Resources) GetReserveNanoCpus() int64 {
@@ -4703,7 +4784,7 @@ type TaskSpec struct {
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4715,7 +4796,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4728,7 +4809,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TaskSpec) GetImage() string {
@@ -4919,7 +5000,7 @@ type LogLimits struct {
 
 func (x *LogLimits) Reset() {
 	*x = LogLimits{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4931,7 +5012,7 @@ func (x *LogLimits) String() string {
 func (*LogLimits) ProtoMessage() {}
 
 func (x *LogLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4944,7 +5025,7 @@ func (x *LogLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLimits.ProtoReflect.Descriptor instead.
 func (*LogLimits) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LogLimits) GetFileBytes() int64 {
@@ -4977,7 +5058,7 @@ type ImagePlatforms struct {
 
 func (x *ImagePlatforms) Reset() {
 	*x = ImagePlatforms{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4989,7 +5070,7 @@ func (x *ImagePlatforms) String() string {
 func (*ImagePlatforms) ProtoMessage() {}
 
 func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5002,7 +5083,7 @@ func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
 func (*ImagePlatforms) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ImagePlatforms) GetImage() string {
@@ -5043,7 +5124,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5055,7 +5136,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5068,7 +5149,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{32}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HealthCheck) GetTest() []string {
@@ -5147,7 +5228,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5159,7 +5240,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5172,7 +5253,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{33}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Mount) GetType() MountType {
@@ -5306,7 +5387,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5318,7 +5399,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5331,7 +5412,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{34}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Container) GetConfinement() Confinement {
@@ -5494,7 +5575,7 @@ type Ulimit struct {
 
 func (x *Ulimit) Reset() {
 	*x = Ulimit{}
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5506,7 +5587,7 @@ func (x *Ulimit) String() string {
 func (*Ulimit) ProtoMessage() {}
 
 func (x *Ulimit) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5519,7 +5600,7 @@ func (x *Ulimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
 func (*Ulimit) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{35}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Ulimit) GetName() string {
@@ -5553,7 +5634,7 @@ type HostEntry struct {
 
 func (x *HostEntry) Reset() {
 	*x = HostEntry{}
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5565,7 +5646,7 @@ func (x *HostEntry) String() string {
 func (*HostEntry) ProtoMessage() {}
 
 func (x *HostEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5578,7 +5659,7 @@ func (x *HostEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
 func (*HostEntry) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{36}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HostEntry) GetName() string {
@@ -5608,7 +5689,7 @@ type TaskNetwork struct {
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5620,7 +5701,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5633,7 +5714,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{37}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -5662,7 +5743,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5674,7 +5755,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5687,7 +5768,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -5729,7 +5810,7 @@ type PortConfig struct {
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5741,7 +5822,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5754,7 +5835,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -5814,7 +5895,7 @@ type UpdatePolicy struct {
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5826,7 +5907,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5839,7 +5920,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -5912,7 +5993,7 @@ type ServiceSpec struct {
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5924,7 +6005,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5937,7 +6018,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -6049,7 +6130,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6061,7 +6142,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6074,7 +6155,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Run) GetStopped() bool {
@@ -6120,7 +6201,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6132,7 +6213,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6145,7 +6226,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -6208,7 +6289,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6220,7 +6301,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6233,7 +6314,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Service) GetId() string {
@@ -6309,7 +6390,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6321,7 +6402,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6334,7 +6415,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -6376,7 +6457,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6388,7 +6469,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6401,7 +6482,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -6467,7 +6548,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6479,7 +6560,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6492,7 +6573,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{47}
+	return file_objects_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -6541,14 +6622,17 @@ type TaskStatus struct {
 	Silent []*HostPort `protobuf:"bytes,10,rep,name=silent,proto3" json:"silent,omitempty"`
 	// The ports that the task's image declares with EXPOSE. Nodes report them for a task whose
 	// container has report_exposed. Requires apply version 9.
-	Exposed       []*HostPort `protobuf:"bytes,11,rep,name=exposed,proto3" json:"exposed,omitempty"`
+	Exposed []*HostPort `protobuf:"bytes,11,rep,name=exposed,proto3" json:"exposed,omitempty"`
+	// True if the task's host ended the task, for example at a shutdown. The exit code then says
+	// nothing about the task's work. Requires apply version 13.
+	Interrupted   bool `protobuf:"varint,12,opt,name=interrupted,proto3" json:"interrupted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6560,7 +6644,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6573,7 +6657,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{48}
+	return file_objects_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -6653,6 +6737,13 @@ func (x *TaskStatus) GetExposed() []*HostPort {
 	return nil
 }
 
+func (x *TaskStatus) GetInterrupted() bool {
+	if x != nil {
+		return x.Interrupted
+	}
+	return false
+}
+
 type Task struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -6712,7 +6803,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6724,7 +6815,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6737,7 +6828,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{49}
+	return file_objects_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Task) GetId() string {
@@ -6921,7 +7012,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6933,7 +7024,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6946,7 +7037,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{50}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -6982,7 +7073,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6994,7 +7085,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7007,7 +7098,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -7055,7 +7146,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7067,7 +7158,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7080,7 +7171,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Secret) GetId() string {
@@ -7174,7 +7265,7 @@ type SecretRecipe struct {
 
 func (x *SecretRecipe) Reset() {
 	*x = SecretRecipe{}
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7186,7 +7277,7 @@ func (x *SecretRecipe) String() string {
 func (*SecretRecipe) ProtoMessage() {}
 
 func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7199,7 +7290,7 @@ func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretRecipe.ProtoReflect.Descriptor instead.
 func (*SecretRecipe) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{53}
+	return file_objects_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SecretRecipe) GetLength() uint32 {
@@ -7229,7 +7320,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7241,7 +7332,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7254,7 +7345,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{54}
+	return file_objects_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -7296,7 +7387,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7308,7 +7399,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7321,7 +7412,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{55}
+	return file_objects_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -7419,7 +7510,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7431,7 +7522,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7444,7 +7535,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{56}
+	return file_objects_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Exposure) GetId() string {
@@ -7553,7 +7644,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7565,7 +7656,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7578,7 +7669,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{57}
+	return file_objects_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Volume) GetId() string {
@@ -7673,7 +7764,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7685,7 +7776,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7698,7 +7789,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{58}
+	return file_objects_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -8093,7 +8184,7 @@ const file_objects_proto_rawDesc = "" +
 	"actor_kind\x18\a \x01(\tR\tactorKind\x12\x1d\n" +
 	"\n" +
 	"actor_name\x18\b \x01(\tR\tactorName\x12#\n" +
-	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\"\x9e\x06\n" +
+	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\"\xd5\x06\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -8111,13 +8202,22 @@ const file_objects_proto_rawDesc = "" +
 	"\anetwork\x18\r \x01(\v2\x18.warden.v1.NetworkReportR\anetwork\x12]\n" +
 	"\x11generic_resources\x18\x0e \x03(\v20.warden.v1.NodeDescription.GenericResourcesEntryR\x10genericResources\x12!\n" +
 	"\farch_variant\x18\x0f \x01(\tR\varchVariant\x12,\n" +
-	"\x05guard\x18\x10 \x01(\v2\x16.warden.v1.GuardReportR\x05guard\x1a?\n" +
+	"\x05guard\x18\x10 \x01(\v2\x16.warden.v1.GuardReportR\x05guard\x125\n" +
+	"\vshort_disks\x18\x11 \x03(\v2\x14.warden.v1.ShortDiskR\n" +
+	"shortDisks\x1a?\n" +
 	"\x11EngineLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aC\n" +
 	"\x15GenericResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"}\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"u\n" +
+	"\tShortDisk\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x02 \x01(\x03R\tfreeBytes\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\x12\x16\n" +
+	"\x06inodes\x18\x04 \x01(\bR\x06inodes\"}\n" +
 	"\rNetworkReport\x12(\n" +
 	"\x04keys\x18\x01 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\x12\x18\n" +
 	"\atrouble\x18\x02 \x01(\tR\atrouble\x12\x16\n" +
@@ -8518,7 +8618,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xfc\x02\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\x9e\x03\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -8532,7 +8632,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06health\x18\t \x01(\x0e2\x11.warden.v1.HealthR\x06health\x12+\n" +
 	"\x06silent\x18\n" +
 	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12-\n" +
-	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\"\xc9\x06\n" +
+	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\x12 \n" +
+	"\vinterrupted\x18\f \x01(\bR\vinterrupted\"\xc9\x06\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -8802,7 +8903,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 22)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -8837,212 +8938,214 @@ var file_objects_proto_goTypes = []any{
 	(*OldRoot)(nil),           // 30: warden.v1.OldRoot
 	(*RootRotation)(nil),      // 31: warden.v1.RootRotation
 	(*NodeDescription)(nil),   // 32: warden.v1.NodeDescription
-	(*NetworkReport)(nil),     // 33: warden.v1.NetworkReport
-	(*TunnelKey)(nil),         // 34: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 35: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 36: warden.v1.Ability
-	(*Node)(nil),              // 37: warden.v1.Node
-	(*IssuedCertificate)(nil), // 38: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 39: warden.v1.Tombstone
-	(*Zone)(nil),              // 40: warden.v1.Zone
-	(*ZoneGuard)(nil),         // 41: warden.v1.ZoneGuard
-	(*CharterItem)(nil),       // 42: warden.v1.CharterItem
-	(*GuardReport)(nil),       // 43: warden.v1.GuardReport
-	(*TaskPolicy)(nil),        // 44: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 45: warden.v1.HostPort
-	(*Network)(nil),           // 46: warden.v1.Network
-	(*AddressBlock)(nil),      // 47: warden.v1.AddressBlock
-	(*Token)(nil),             // 48: warden.v1.Token
-	(*SecretReference)(nil),   // 49: warden.v1.SecretReference
-	(*Resources)(nil),         // 50: warden.v1.Resources
-	(*TaskSpec)(nil),          // 51: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 52: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 53: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 54: warden.v1.HealthCheck
-	(*Mount)(nil),             // 55: warden.v1.Mount
-	(*Container)(nil),         // 56: warden.v1.Container
-	(*Ulimit)(nil),            // 57: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 58: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 59: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 60: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 61: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 62: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 63: warden.v1.ServiceSpec
-	(*Run)(nil),               // 64: warden.v1.Run
-	(*Placement)(nil),         // 65: warden.v1.Placement
-	(*Service)(nil),           // 66: warden.v1.Service
-	(*VirtualIP)(nil),         // 67: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 68: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 69: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 70: warden.v1.TaskStatus
-	(*Task)(nil),              // 71: warden.v1.Task
-	(*TaskNode)(nil),          // 72: warden.v1.TaskNode
-	(*StateTime)(nil),         // 73: warden.v1.StateTime
-	(*Secret)(nil),            // 74: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 75: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 76: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 77: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 78: warden.v1.Exposure
-	(*Volume)(nil),            // 79: warden.v1.Volume
-	(*Object)(nil),            // 80: warden.v1.Object
-	nil,                       // 81: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 82: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 83: warden.v1.Node.LabelsEntry
-	nil,                       // 84: warden.v1.Network.LabelsEntry
-	nil,                       // 85: warden.v1.Network.OptionsEntry
-	nil,                       // 86: warden.v1.Resources.GenericEntry
-	nil,                       // 87: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 88: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 89: warden.v1.Mount.LabelsEntry
-	nil,                       // 90: warden.v1.Container.SysctlsEntry
-	nil,                       // 91: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 92: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 93: warden.v1.Secret.LabelsEntry
-	nil,                       // 94: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 95: warden.v1.BackupRecipient
-	(*Restore)(nil),           // 96: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 97: warden.v1.WorkloadCA
-	(*TaskIdentity)(nil),      // 98: warden.v1.TaskIdentity
+	(*ShortDisk)(nil),         // 33: warden.v1.ShortDisk
+	(*NetworkReport)(nil),     // 34: warden.v1.NetworkReport
+	(*TunnelKey)(nil),         // 35: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 36: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 37: warden.v1.Ability
+	(*Node)(nil),              // 38: warden.v1.Node
+	(*IssuedCertificate)(nil), // 39: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 40: warden.v1.Tombstone
+	(*Zone)(nil),              // 41: warden.v1.Zone
+	(*ZoneGuard)(nil),         // 42: warden.v1.ZoneGuard
+	(*CharterItem)(nil),       // 43: warden.v1.CharterItem
+	(*GuardReport)(nil),       // 44: warden.v1.GuardReport
+	(*TaskPolicy)(nil),        // 45: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 46: warden.v1.HostPort
+	(*Network)(nil),           // 47: warden.v1.Network
+	(*AddressBlock)(nil),      // 48: warden.v1.AddressBlock
+	(*Token)(nil),             // 49: warden.v1.Token
+	(*SecretReference)(nil),   // 50: warden.v1.SecretReference
+	(*Resources)(nil),         // 51: warden.v1.Resources
+	(*TaskSpec)(nil),          // 52: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 53: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 54: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 55: warden.v1.HealthCheck
+	(*Mount)(nil),             // 56: warden.v1.Mount
+	(*Container)(nil),         // 57: warden.v1.Container
+	(*Ulimit)(nil),            // 58: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 59: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 60: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 61: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 62: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 63: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 64: warden.v1.ServiceSpec
+	(*Run)(nil),               // 65: warden.v1.Run
+	(*Placement)(nil),         // 66: warden.v1.Placement
+	(*Service)(nil),           // 67: warden.v1.Service
+	(*VirtualIP)(nil),         // 68: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 69: warden.v1.UpdateStatus
+	(*PreviousSpec)(nil),      // 70: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 71: warden.v1.TaskStatus
+	(*Task)(nil),              // 72: warden.v1.Task
+	(*TaskNode)(nil),          // 73: warden.v1.TaskNode
+	(*StateTime)(nil),         // 74: warden.v1.StateTime
+	(*Secret)(nil),            // 75: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 76: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 77: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 78: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 79: warden.v1.Exposure
+	(*Volume)(nil),            // 80: warden.v1.Volume
+	(*Object)(nil),            // 81: warden.v1.Object
+	nil,                       // 82: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 83: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 84: warden.v1.Node.LabelsEntry
+	nil,                       // 85: warden.v1.Network.LabelsEntry
+	nil,                       // 86: warden.v1.Network.OptionsEntry
+	nil,                       // 87: warden.v1.Resources.GenericEntry
+	nil,                       // 88: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 89: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 90: warden.v1.Mount.LabelsEntry
+	nil,                       // 91: warden.v1.Container.SysctlsEntry
+	nil,                       // 92: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 93: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 94: warden.v1.Secret.LabelsEntry
+	nil,                       // 95: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 96: warden.v1.BackupRecipient
+	(*Restore)(nil),           // 97: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 98: warden.v1.WorkloadCA
+	(*TaskIdentity)(nil),      // 99: warden.v1.TaskIdentity
 }
 var file_objects_proto_depIdxs = []int32{
 	22,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
 	24,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
 	17,  // 2: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	38,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	39,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
 	3,   // 4: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
 	30,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
 	31,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	29,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	25,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	95,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	96,  // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	97,  // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	96,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	97,  // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	98,  // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
 	22,  // 12: warden.v1.Operator.meta:type_name -> warden.v1.Meta
 	27,  // 13: warden.v1.Operator.grants:type_name -> warden.v1.Grant
 	28,  // 14: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
 	4,   // 15: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	81,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	36,  // 17: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	33,  // 18: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	82,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	43,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
-	34,  // 21: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	34,  // 22: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	22,  // 23: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 24: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 25: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 26: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	83,  // 27: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	32,  // 28: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 29: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	35,  // 30: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	38,  // 31: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 32: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 33: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	38,  // 34: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 35: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	45,  // 36: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	44,  // 37: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	41,  // 38: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	22,  // 39: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	9,   // 40: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	5,   // 41: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	22,  // 42: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	84,  // 43: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	85,  // 44: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	22,  // 45: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	22,  // 46: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 47: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 48: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	86,  // 49: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	87,  // 50: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	49,  // 51: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	50,  // 52: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 53: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	59,  // 54: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	56,  // 55: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	49,  // 56: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	55,  // 57: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	54,  // 58: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	53,  // 59: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	52,  // 60: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	88,  // 61: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	98,  // 62: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	8,   // 63: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	89,  // 64: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 65: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	90,  // 66: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	57,  // 67: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	58,  // 68: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	11,  // 69: warden.v1.Container.init:type_name -> warden.v1.Init
-	10,  // 70: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	12,  // 71: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	60,  // 72: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 73: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	13,  // 74: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	15,  // 75: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	16,  // 76: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	91,  // 77: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	51,  // 78: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	62,  // 79: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	61,  // 80: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	14,  // 81: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	62,  // 82: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	18,  // 83: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	65,  // 84: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	92,  // 85: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	64,  // 86: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	17,  // 87: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	22,  // 88: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	63,  // 89: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	68,  // 90: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	69,  // 91: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	67,  // 92: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	61,  // 93: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	19,  // 94: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	63,  // 95: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	20,  // 96: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	21,  // 97: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	45,  // 98: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	45,  // 99: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	22,  // 100: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	20,  // 101: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	70,  // 102: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	51,  // 103: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	49,  // 104: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	73,  // 105: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	72,  // 106: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	20,  // 107: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	22,  // 108: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	93,  // 109: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	76,  // 110: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	75,  // 111: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	22,  // 112: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	22,  // 113: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	22,  // 114: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	94,  // 115: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	23,  // 116: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	37,  // 117: warden.v1.Object.node:type_name -> warden.v1.Node
-	39,  // 118: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	40,  // 119: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	48,  // 120: warden.v1.Object.token:type_name -> warden.v1.Token
-	66,  // 121: warden.v1.Object.service:type_name -> warden.v1.Service
-	71,  // 122: warden.v1.Object.task:type_name -> warden.v1.Task
-	74,  // 123: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	77,  // 124: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	78,  // 125: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	46,  // 126: warden.v1.Object.network:type_name -> warden.v1.Network
-	47,  // 127: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	74,  // 128: warden.v1.Object.config:type_name -> warden.v1.Secret
-	77,  // 129: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	79,  // 130: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	26,  // 131: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	42,  // 132: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	133, // [133:133] is the sub-list for method output_type
-	133, // [133:133] is the sub-list for method input_type
-	133, // [133:133] is the sub-list for extension type_name
-	133, // [133:133] is the sub-list for extension extendee
-	0,   // [0:133] is the sub-list for field type_name
+	82,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	37,  // 17: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	34,  // 18: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	83,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	44,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	33,  // 21: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
+	35,  // 22: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	35,  // 23: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	22,  // 24: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 25: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 26: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 27: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	84,  // 28: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	32,  // 29: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 30: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	36,  // 31: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	39,  // 32: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 33: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 34: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	39,  // 35: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	22,  // 36: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	46,  // 37: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	45,  // 38: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	42,  // 39: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	22,  // 40: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	9,   // 41: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	5,   // 42: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	22,  // 43: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	85,  // 44: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	86,  // 45: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	22,  // 46: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	22,  // 47: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 48: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 49: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	87,  // 50: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	88,  // 51: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	50,  // 52: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	51,  // 53: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 54: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	60,  // 55: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	57,  // 56: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	50,  // 57: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	56,  // 58: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	55,  // 59: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	54,  // 60: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	53,  // 61: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	89,  // 62: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	99,  // 63: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	8,   // 64: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	90,  // 65: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 66: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	91,  // 67: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	58,  // 68: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	59,  // 69: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	11,  // 70: warden.v1.Container.init:type_name -> warden.v1.Init
+	10,  // 71: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	12,  // 72: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	61,  // 73: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 74: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	13,  // 75: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	15,  // 76: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	16,  // 77: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	92,  // 78: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	52,  // 79: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	63,  // 80: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	62,  // 81: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	14,  // 82: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	63,  // 83: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	18,  // 84: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	66,  // 85: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	93,  // 86: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	65,  // 87: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	17,  // 88: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	22,  // 89: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	64,  // 90: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	69,  // 91: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	70,  // 92: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	68,  // 93: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	62,  // 94: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	19,  // 95: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	64,  // 96: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	20,  // 97: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	21,  // 98: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	46,  // 99: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	46,  // 100: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	22,  // 101: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	20,  // 102: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	71,  // 103: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	52,  // 104: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	50,  // 105: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	74,  // 106: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	73,  // 107: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	20,  // 108: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	22,  // 109: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	94,  // 110: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	77,  // 111: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	76,  // 112: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	22,  // 113: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	22,  // 114: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	22,  // 115: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	95,  // 116: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	23,  // 117: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	38,  // 118: warden.v1.Object.node:type_name -> warden.v1.Node
+	40,  // 119: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	41,  // 120: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	49,  // 121: warden.v1.Object.token:type_name -> warden.v1.Token
+	67,  // 122: warden.v1.Object.service:type_name -> warden.v1.Service
+	72,  // 123: warden.v1.Object.task:type_name -> warden.v1.Task
+	75,  // 124: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	78,  // 125: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	79,  // 126: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	47,  // 127: warden.v1.Object.network:type_name -> warden.v1.Network
+	48,  // 128: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	75,  // 129: warden.v1.Object.config:type_name -> warden.v1.Secret
+	78,  // 130: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	80,  // 131: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	26,  // 132: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	43,  // 133: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	134, // [134:134] is the sub-list for method output_type
+	134, // [134:134] is the sub-list for method input_type
+	134, // [134:134] is the sub-list for extension type_name
+	134, // [134:134] is the sub-list for extension extendee
+	0,   // [0:134] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -9053,7 +9156,7 @@ func file_objects_proto_init() {
 	file_backup_proto_init()
 	file_identity_proto_init()
 	file_restore_proto_init()
-	file_objects_proto_msgTypes[58].OneofWrappers = []any{
+	file_objects_proto_msgTypes[59].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -9078,7 +9181,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      22,
-			NumMessages:   73,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
