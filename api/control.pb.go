@@ -70,6 +70,63 @@ func (Liveness) EnumDescriptor() ([]byte, []int) {
 	return file_control_proto_rawDescGZIP(), []int{0}
 }
 
+// Absence says what happens to the tasks of a node that is down.
+type Absence int32
+
+const (
+	// Each task gets a replacement, and stays until the replacement is ready.
+	Absence_ABSENCE_UNSPECIFIED Absence = 0
+	// Many nodes have fallen silent together, so the brake holds the replacements back.
+	Absence_ABSENCE_BRAKED Absence = 1
+	// Like ABSENCE_BRAKED, but the node is expected back within seconds. Its tasks keep their routes.
+	Absence_ABSENCE_AWAITED Absence = 2
+	// The node has left the cluster, or is not approved after a restore. Its tasks are orphaned.
+	Absence_ABSENCE_FINAL Absence = 3
+)
+
+// Enum value maps for Absence.
+var (
+	Absence_name = map[int32]string{
+		0: "ABSENCE_UNSPECIFIED",
+		1: "ABSENCE_BRAKED",
+		2: "ABSENCE_AWAITED",
+		3: "ABSENCE_FINAL",
+	}
+	Absence_value = map[string]int32{
+		"ABSENCE_UNSPECIFIED": 0,
+		"ABSENCE_BRAKED":      1,
+		"ABSENCE_AWAITED":     2,
+		"ABSENCE_FINAL":       3,
+	}
+)
+
+func (x Absence) Enum() *Absence {
+	p := new(Absence)
+	*p = x
+	return p
+}
+
+func (x Absence) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Absence) Descriptor() protoreflect.EnumDescriptor {
+	return file_control_proto_enumTypes[1].Descriptor()
+}
+
+func (Absence) Type() protoreflect.EnumType {
+	return &file_control_proto_enumTypes[1]
+}
+
+func (x Absence) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Absence.Descriptor instead.
+func (Absence) EnumDescriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{1}
+}
+
 // ZoneStep is the next step of a node that is moving to another zone.
 type ZoneStep int32
 
@@ -110,11 +167,11 @@ func (x ZoneStep) String() string {
 }
 
 func (ZoneStep) Descriptor() protoreflect.EnumDescriptor {
-	return file_control_proto_enumTypes[1].Descriptor()
+	return file_control_proto_enumTypes[2].Descriptor()
 }
 
 func (ZoneStep) Type() protoreflect.EnumType {
-	return &file_control_proto_enumTypes[1]
+	return &file_control_proto_enumTypes[2]
 }
 
 func (x ZoneStep) Number() protoreflect.EnumNumber {
@@ -123,7 +180,7 @@ func (x ZoneStep) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ZoneStep.Descriptor instead.
 func (ZoneStep) EnumDescriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{1}
+	return file_control_proto_rawDescGZIP(), []int{2}
 }
 
 type StepEffect int32
@@ -168,11 +225,11 @@ func (x StepEffect) String() string {
 }
 
 func (StepEffect) Descriptor() protoreflect.EnumDescriptor {
-	return file_control_proto_enumTypes[2].Descriptor()
+	return file_control_proto_enumTypes[3].Descriptor()
 }
 
 func (StepEffect) Type() protoreflect.EnumType {
-	return &file_control_proto_enumTypes[2]
+	return &file_control_proto_enumTypes[3]
 }
 
 func (x StepEffect) Number() protoreflect.EnumNumber {
@@ -181,7 +238,7 @@ func (x StepEffect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StepEffect.Descriptor instead.
 func (StepEffect) EnumDescriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{2}
+	return file_control_proto_rawDescGZIP(), []int{3}
 }
 
 type ListRequest struct {
@@ -1088,7 +1145,9 @@ type NodeState struct {
 	// If the node waits after a restore with a key that its record lacks, the hash of that key.
 	NewKey []byte `protobuf:"bytes,130,opt,name=new_key,json=newKey,proto3" json:"new_key,omitempty"`
 	// Absent unless the node has reported on the identities of its tasks.
-	Identity      *IdentityState `protobuf:"bytes,140,opt,name=identity,proto3" json:"identity,omitempty"`
+	Identity *IdentityState `protobuf:"bytes,140,opt,name=identity,proto3" json:"identity,omitempty"`
+	// Set only if the node is down.
+	Absence       Absence `protobuf:"varint,30,opt,name=absence,proto3,enum=warden.v1.Absence" json:"absence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1249,6 +1308,13 @@ func (x *NodeState) GetIdentity() *IdentityState {
 	return nil
 }
 
+func (x *NodeState) GetAbsence() Absence {
+	if x != nil {
+		return x.Absence
+	}
+	return Absence_ABSENCE_UNSPECIFIED
+}
+
 type ChangeReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1396,6 +1462,10 @@ type UpdateClusterRequest struct {
 	TrustDomain string `protobuf:"bytes,140,opt,name=trust_domain,json=trustDomain,proto3" json:"trust_domain,omitempty"`
 	// The lifetime of the tasks' SVIDs. 0 keeps the current value.
 	IdentityTtlNs int64 `protobuf:"varint,141,opt,name=identity_ttl_ns,json=identityTtlNs,proto3" json:"identity_ttl_ns,omitempty"`
+	// The period of the heartbeat. 0 keeps the current value.
+	HeartbeatNs int64 `protobuf:"varint,150,opt,name=heartbeat_ns,json=heartbeatNs,proto3" json:"heartbeat_ns,omitempty"`
+	// If true, the tasks of the nodes that are silent now are replaced without the brake.
+	ReleaseBrake  bool `protobuf:"varint,151,opt,name=release_brake,json=releaseBrake,proto3" json:"release_brake,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1512,6 +1582,20 @@ func (x *UpdateClusterRequest) GetIdentityTtlNs() int64 {
 		return x.IdentityTtlNs
 	}
 	return 0
+}
+
+func (x *UpdateClusterRequest) GetHeartbeatNs() int64 {
+	if x != nil {
+		return x.HeartbeatNs
+	}
+	return 0
+}
+
+func (x *UpdateClusterRequest) GetReleaseBrake() bool {
+	if x != nil {
+		return x.ReleaseBrake
+	}
+	return false
 }
 
 type RotateUnlockKeyRequest struct {
@@ -6156,6 +6240,8 @@ type LeaderFacts struct {
 	ManagersReachable uint64 `protobuf:"varint,6,opt,name=managers_reachable,json=managersReachable,proto3" json:"managers_reachable,omitempty"`
 	// The number of nodes with an active alarm.
 	Alarms uint64 `protobuf:"varint,7,opt,name=alarms,proto3" json:"alarms,omitempty"`
+	// The number of nodes that are down, and whose tasks the brake keeps from being replaced.
+	NodesBraked uint64 `protobuf:"varint,8,opt,name=nodes_braked,json=nodesBraked,proto3" json:"nodes_braked,omitempty"`
 	// The earliest expiry of a task's SVID that a node has reported, or 0.
 	IdentityExpiresNs int64 `protobuf:"varint,140,opt,name=identity_expires_ns,json=identityExpiresNs,proto3" json:"identity_expires_ns,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -6237,6 +6323,13 @@ func (x *LeaderFacts) GetManagersReachable() uint64 {
 func (x *LeaderFacts) GetAlarms() uint64 {
 	if x != nil {
 		return x.Alarms
+	}
+	return 0
+}
+
+func (x *LeaderFacts) GetNodesBraked() uint64 {
+	if x != nil {
+		return x.NodesBraked
 	}
 	return 0
 }
@@ -6819,7 +6912,7 @@ const file_control_proto_rawDesc = "" +
 	"\bversions\x18\x01 \x01(\rR\bversions\x12\x1a\n" +
 	"\bservices\x18\x02 \x01(\rR\bservices\x12\x14\n" +
 	"\x05names\x18\x03 \x03(\tR\x05names\x12\x14\n" +
-	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xfd\x04\n" +
+	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xab\x05\n" +
 	"\tNodeState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12/\n" +
 	"\bliveness\x18\x02 \x01(\x0e2\x13.warden.v1.LivenessR\bliveness\x12'\n" +
@@ -6844,7 +6937,8 @@ const file_control_proto_rawDesc = "" +
 	"\vrenew_error\x18\x16 \x01(\tR\n" +
 	"renewError\x12\x18\n" +
 	"\anew_key\x18\x82\x01 \x01(\fR\x06newKey\x125\n" +
-	"\bidentity\x18\x8c\x01 \x01(\v2\x18.warden.v1.IdentityStateR\bidentity\"\x92\x01\n" +
+	"\bidentity\x18\x8c\x01 \x01(\v2\x18.warden.v1.IdentityStateR\bidentity\x12,\n" +
+	"\aabsence\x18\x1e \x01(\x0e2\x12.warden.v1.AbsenceR\aabsence\"\x92\x01\n" +
 	"\vChangeReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -6852,7 +6946,7 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\xb4\x04\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\xfe\x04\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
@@ -6866,7 +6960,9 @@ const file_control_proto_rawDesc = "" +
 	"\x12audit_retention_ns\x18\a \x01(\x03R\x10auditRetentionNs\x12\x18\n" +
 	"\aversion\x18\b \x01(\x04R\aversion\x12\"\n" +
 	"\ftrust_domain\x18\x8c\x01 \x01(\tR\vtrustDomain\x12'\n" +
-	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNsB\v\n" +
+	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNs\x12\"\n" +
+	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12$\n" +
+	"\rrelease_brake\x18\x97\x01 \x01(\bR\freleaseBrakeB\v\n" +
 	"\t_autolockB\x0e\n" +
 	"\f_auto_unlock\"~\n" +
 	"\x16RotateUnlockKeyRequest\x12)\n" +
@@ -7281,7 +7377,7 @@ const file_control_proto_rawDesc = "" +
 	"\bunplaced\x18\x16 \x03(\v2\x16.warden.v1.ReasonCountR\bunplaced\x12-\n" +
 	"\x13nodes_short_of_disk\x18\x17 \x01(\x04R\x10nodesShortOfDisk\x12$\n" +
 	"\x0elast_backup_ns\x18x \x01(\x03R\flastBackupNs\x12+\n" +
-	"\x11backup_recipients\x18y \x01(\x04R\x10backupRecipients\"\xba\x02\n" +
+	"\x11backup_recipients\x18y \x01(\x04R\x10backupRecipients\"\xdd\x02\n" +
 	"\vLeaderFacts\x122\n" +
 	"\bmanagers\x18\x01 \x03(\v2\x16.warden.v1.ManagerLockR\bmanagers\x12\x1a\n" +
 	"\bsessions\x18\x02 \x01(\x04R\bsessions\x12\x1f\n" +
@@ -7291,7 +7387,8 @@ const file_control_proto_rawDesc = "" +
 	"nodes_down\x18\x04 \x01(\x04R\tnodesDown\x12#\n" +
 	"\rnodes_unknown\x18\x05 \x01(\x04R\fnodesUnknown\x12-\n" +
 	"\x12managers_reachable\x18\x06 \x01(\x04R\x11managersReachable\x12\x16\n" +
-	"\x06alarms\x18\a \x01(\x04R\x06alarms\x12/\n" +
+	"\x06alarms\x18\a \x01(\x04R\x06alarms\x12!\n" +
+	"\fnodes_braked\x18\b \x01(\x04R\vnodesBraked\x12/\n" +
 	"\x13identity_expires_ns\x18\x8c\x01 \x01(\x03R\x11identityExpiresNs\"\x90\x01\n" +
 	"\vManagerLock\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
@@ -7334,7 +7431,12 @@ const file_control_proto_rawDesc = "" +
 	"\bLiveness\x12\x14\n" +
 	"\x10LIVENESS_UNKNOWN\x10\x00\x12\x12\n" +
 	"\x0eLIVENESS_READY\x10\x01\x12\x11\n" +
-	"\rLIVENESS_DOWN\x10\x02*e\n" +
+	"\rLIVENESS_DOWN\x10\x02*^\n" +
+	"\aAbsence\x12\x17\n" +
+	"\x13ABSENCE_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eABSENCE_BRAKED\x10\x01\x12\x13\n" +
+	"\x0fABSENCE_AWAITED\x10\x02\x12\x11\n" +
+	"\rABSENCE_FINAL\x10\x03*e\n" +
 	"\bZoneStep\x12\x19\n" +
 	"\x15ZONE_STEP_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fZONE_STEP_DRAIN\x10\x01\x12\x12\n" +
@@ -7443,385 +7545,387 @@ func file_control_proto_rawDescGZIP() []byte {
 	return file_control_proto_rawDescData
 }
 
-var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
 var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_control_proto_goTypes = []any{
 	(Liveness)(0),                     // 0: warden.v1.Liveness
-	(ZoneStep)(0),                     // 1: warden.v1.ZoneStep
-	(StepEffect)(0),                   // 2: warden.v1.StepEffect
-	(*ListRequest)(nil),               // 3: warden.v1.ListRequest
-	(*ListReply)(nil),                 // 4: warden.v1.ListReply
-	(*NetworkUse)(nil),                // 5: warden.v1.NetworkUse
-	(*NetworkMember)(nil),             // 6: warden.v1.NetworkMember
-	(*SecretUse)(nil),                 // 7: warden.v1.SecretUse
-	(*BrowseRequest)(nil),             // 8: warden.v1.BrowseRequest
-	(*Filter)(nil),                    // 9: warden.v1.Filter
-	(*BrowseReply)(nil),               // 10: warden.v1.BrowseReply
-	(*Line)(nil),                      // 11: warden.v1.Line
-	(*Rollout)(nil),                   // 12: warden.v1.Rollout
-	(*SecretUsers)(nil),               // 13: warden.v1.SecretUsers
-	(*NodeState)(nil),                 // 14: warden.v1.NodeState
-	(*ChangeReply)(nil),               // 15: warden.v1.ChangeReply
-	(*ReferenceRequest)(nil),          // 16: warden.v1.ReferenceRequest
-	(*UpdateClusterRequest)(nil),      // 17: warden.v1.UpdateClusterRequest
-	(*RotateUnlockKeyRequest)(nil),    // 18: warden.v1.RotateUnlockKeyRequest
-	(*RotateDEKRequest)(nil),          // 19: warden.v1.RotateDEKRequest
-	(*RotateIssuingRequest)(nil),      // 20: warden.v1.RotateIssuingRequest
-	(*RequestIssuingRequest)(nil),     // 21: warden.v1.RequestIssuingRequest
-	(*RotateCARequest)(nil),           // 22: warden.v1.RotateCARequest
-	(*RotateTunnelKeysRequest)(nil),   // 23: warden.v1.RotateTunnelKeysRequest
-	(*ResetTimeRequest)(nil),          // 24: warden.v1.ResetTimeRequest
-	(*ResetTimeReply)(nil),            // 25: warden.v1.ResetTimeReply
-	(*CreateTokenRequest)(nil),        // 26: warden.v1.CreateTokenRequest
-	(*CreateTokenReply)(nil),          // 27: warden.v1.CreateTokenReply
-	(*UpdateNodeRequest)(nil),         // 28: warden.v1.UpdateNodeRequest
-	(*RemoveNodeRequest)(nil),         // 29: warden.v1.RemoveNodeRequest
-	(*RemoveNodeReply)(nil),           // 30: warden.v1.RemoveNodeReply
-	(*CreateZoneRequest)(nil),         // 31: warden.v1.CreateZoneRequest
-	(*UpdateZoneRequest)(nil),         // 32: warden.v1.UpdateZoneRequest
-	(*CreateNetworkRequest)(nil),      // 33: warden.v1.CreateNetworkRequest
-	(*DiagnoseNetworkRequest)(nil),    // 34: warden.v1.DiagnoseNetworkRequest
-	(*DiagnoseNetworkReply)(nil),      // 35: warden.v1.DiagnoseNetworkReply
-	(*NodeFinding)(nil),               // 36: warden.v1.NodeFinding
-	(*CreateServiceRequest)(nil),      // 37: warden.v1.CreateServiceRequest
-	(*UpdateServiceRequest)(nil),      // 38: warden.v1.UpdateServiceRequest
-	(*ScaleServiceRequest)(nil),       // 39: warden.v1.ScaleServiceRequest
-	(*NodeImagesRequest)(nil),         // 40: warden.v1.NodeImagesRequest
-	(*ResolveImageRequest)(nil),       // 41: warden.v1.ResolveImageRequest
-	(*ResolveImageReply)(nil),         // 42: warden.v1.ResolveImageReply
-	(*ExplainPlacementRequest)(nil),   // 43: warden.v1.ExplainPlacementRequest
-	(*ExplainPlacementReply)(nil),     // 44: warden.v1.ExplainPlacementReply
-	(*NodeVerdict)(nil),               // 45: warden.v1.NodeVerdict
-	(*CheckPlanRequest)(nil),          // 46: warden.v1.CheckPlanRequest
-	(*PlanStep)(nil),                  // 47: warden.v1.PlanStep
-	(*CheckPlanReply)(nil),            // 48: warden.v1.CheckPlanReply
-	(*StepVerdict)(nil),               // 49: warden.v1.StepVerdict
-	(*StepFinding)(nil),               // 50: warden.v1.StepFinding
-	(*CreateSecretRequest)(nil),       // 51: warden.v1.CreateSecretRequest
-	(*LogInRequest)(nil),              // 52: warden.v1.LogInRequest
-	(*RotateSecretRequest)(nil),       // 53: warden.v1.RotateSecretRequest
-	(*RotateSecretReply)(nil),         // 54: warden.v1.RotateSecretReply
-	(*UpdateSecretRequest)(nil),       // 55: warden.v1.UpdateSecretRequest
-	(*UpdateSecretReply)(nil),         // 56: warden.v1.UpdateSecretReply
-	(*CreateVolumeRequest)(nil),       // 57: warden.v1.CreateVolumeRequest
-	(*RemoveVolumeRequest)(nil),       // 58: warden.v1.RemoveVolumeRequest
-	(*StatusRequest)(nil),             // 59: warden.v1.StatusRequest
-	(*TaskProblem)(nil),               // 60: warden.v1.TaskProblem
-	(*StatusReply)(nil),               // 61: warden.v1.StatusReply
-	(*Facts)(nil),                     // 62: warden.v1.Facts
-	(*Histogram)(nil),                 // 63: warden.v1.Histogram
-	(*TaskCount)(nil),                 // 64: warden.v1.TaskCount
-	(*RefusalCount)(nil),              // 65: warden.v1.RefusalCount
-	(*RenewalCount)(nil),              // 66: warden.v1.RenewalCount
-	(*ReasonCount)(nil),               // 67: warden.v1.ReasonCount
-	(*NodeFacts)(nil),                 // 68: warden.v1.NodeFacts
-	(*ManagerFacts)(nil),              // 69: warden.v1.ManagerFacts
-	(*RaftFacts)(nil),                 // 70: warden.v1.RaftFacts
-	(*ClusterFacts)(nil),              // 71: warden.v1.ClusterFacts
-	(*LeaderFacts)(nil),               // 72: warden.v1.LeaderFacts
-	(*ManagerLock)(nil),               // 73: warden.v1.ManagerLock
-	(*ControlLogsRequest)(nil),        // 74: warden.v1.ControlLogsRequest
-	(*EventsRequest)(nil),             // 75: warden.v1.EventsRequest
-	(*Event)(nil),                     // 76: warden.v1.Event
-	(*EventChange)(nil),               // 77: warden.v1.EventChange
-	(*RevocationListRequest)(nil),     // 78: warden.v1.RevocationListRequest
-	(*RevocationListPart)(nil),        // 79: warden.v1.RevocationListPart
-	nil,                               // 80: warden.v1.UpdateNodeRequest.LabelsAddEntry
-	nil,                               // 81: warden.v1.CreateNetworkRequest.LabelsEntry
-	nil,                               // 82: warden.v1.CreateNetworkRequest.OptionsEntry
-	nil,                               // 83: warden.v1.CreateSecretRequest.LabelsEntry
-	nil,                               // 84: warden.v1.UpdateSecretRequest.LabelsEntry
-	nil,                               // 85: warden.v1.CreateVolumeRequest.LabelsEntry
-	(Kind)(0),                         // 86: warden.v1.Kind
-	(*Object)(nil),                    // 87: warden.v1.Object
-	(*KeyProtection)(nil),             // 88: warden.v1.KeyProtection
-	(*IdentityState)(nil),             // 89: warden.v1.IdentityState
-	(*KeyShares)(nil),                 // 90: warden.v1.KeyShares
-	(PlacementStrategy)(0),            // 91: warden.v1.PlacementStrategy
-	(RootPlace)(0),                    // 92: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 93: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 94: warden.v1.RootChain
-	(Role)(0),                         // 95: warden.v1.Role
-	(Availability)(0),                 // 96: warden.v1.Availability
-	(*Exposure)(nil),                  // 97: warden.v1.Exposure
-	(*HostPort)(nil),                  // 98: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 99: warden.v1.TaskPolicy
-	(Confinement)(0),                  // 100: warden.v1.Confinement
-	(*NetworkFinding)(nil),            // 101: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 102: warden.v1.ServiceSpec
-	(*SecretRecipe)(nil),              // 103: warden.v1.SecretRecipe
-	(*ResumeRequest)(nil),             // 104: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 105: warden.v1.ApproveKeyRequest
-	(*ExecInput)(nil),                 // 106: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 107: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 108: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 109: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 110: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 111: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 112: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 113: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 114: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 115: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 116: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 117: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 118: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 119: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 120: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 121: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 122: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 123: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 124: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 125: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 126: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 127: warden.v1.LogChunk
-	(*ExecOutput)(nil),                // 128: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 129: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 130: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 131: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 132: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 133: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 134: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 135: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 136: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 137: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 138: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 139: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 140: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 141: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 142: warden.v1.VerifyZoneReply
+	(Absence)(0),                      // 1: warden.v1.Absence
+	(ZoneStep)(0),                     // 2: warden.v1.ZoneStep
+	(StepEffect)(0),                   // 3: warden.v1.StepEffect
+	(*ListRequest)(nil),               // 4: warden.v1.ListRequest
+	(*ListReply)(nil),                 // 5: warden.v1.ListReply
+	(*NetworkUse)(nil),                // 6: warden.v1.NetworkUse
+	(*NetworkMember)(nil),             // 7: warden.v1.NetworkMember
+	(*SecretUse)(nil),                 // 8: warden.v1.SecretUse
+	(*BrowseRequest)(nil),             // 9: warden.v1.BrowseRequest
+	(*Filter)(nil),                    // 10: warden.v1.Filter
+	(*BrowseReply)(nil),               // 11: warden.v1.BrowseReply
+	(*Line)(nil),                      // 12: warden.v1.Line
+	(*Rollout)(nil),                   // 13: warden.v1.Rollout
+	(*SecretUsers)(nil),               // 14: warden.v1.SecretUsers
+	(*NodeState)(nil),                 // 15: warden.v1.NodeState
+	(*ChangeReply)(nil),               // 16: warden.v1.ChangeReply
+	(*ReferenceRequest)(nil),          // 17: warden.v1.ReferenceRequest
+	(*UpdateClusterRequest)(nil),      // 18: warden.v1.UpdateClusterRequest
+	(*RotateUnlockKeyRequest)(nil),    // 19: warden.v1.RotateUnlockKeyRequest
+	(*RotateDEKRequest)(nil),          // 20: warden.v1.RotateDEKRequest
+	(*RotateIssuingRequest)(nil),      // 21: warden.v1.RotateIssuingRequest
+	(*RequestIssuingRequest)(nil),     // 22: warden.v1.RequestIssuingRequest
+	(*RotateCARequest)(nil),           // 23: warden.v1.RotateCARequest
+	(*RotateTunnelKeysRequest)(nil),   // 24: warden.v1.RotateTunnelKeysRequest
+	(*ResetTimeRequest)(nil),          // 25: warden.v1.ResetTimeRequest
+	(*ResetTimeReply)(nil),            // 26: warden.v1.ResetTimeReply
+	(*CreateTokenRequest)(nil),        // 27: warden.v1.CreateTokenRequest
+	(*CreateTokenReply)(nil),          // 28: warden.v1.CreateTokenReply
+	(*UpdateNodeRequest)(nil),         // 29: warden.v1.UpdateNodeRequest
+	(*RemoveNodeRequest)(nil),         // 30: warden.v1.RemoveNodeRequest
+	(*RemoveNodeReply)(nil),           // 31: warden.v1.RemoveNodeReply
+	(*CreateZoneRequest)(nil),         // 32: warden.v1.CreateZoneRequest
+	(*UpdateZoneRequest)(nil),         // 33: warden.v1.UpdateZoneRequest
+	(*CreateNetworkRequest)(nil),      // 34: warden.v1.CreateNetworkRequest
+	(*DiagnoseNetworkRequest)(nil),    // 35: warden.v1.DiagnoseNetworkRequest
+	(*DiagnoseNetworkReply)(nil),      // 36: warden.v1.DiagnoseNetworkReply
+	(*NodeFinding)(nil),               // 37: warden.v1.NodeFinding
+	(*CreateServiceRequest)(nil),      // 38: warden.v1.CreateServiceRequest
+	(*UpdateServiceRequest)(nil),      // 39: warden.v1.UpdateServiceRequest
+	(*ScaleServiceRequest)(nil),       // 40: warden.v1.ScaleServiceRequest
+	(*NodeImagesRequest)(nil),         // 41: warden.v1.NodeImagesRequest
+	(*ResolveImageRequest)(nil),       // 42: warden.v1.ResolveImageRequest
+	(*ResolveImageReply)(nil),         // 43: warden.v1.ResolveImageReply
+	(*ExplainPlacementRequest)(nil),   // 44: warden.v1.ExplainPlacementRequest
+	(*ExplainPlacementReply)(nil),     // 45: warden.v1.ExplainPlacementReply
+	(*NodeVerdict)(nil),               // 46: warden.v1.NodeVerdict
+	(*CheckPlanRequest)(nil),          // 47: warden.v1.CheckPlanRequest
+	(*PlanStep)(nil),                  // 48: warden.v1.PlanStep
+	(*CheckPlanReply)(nil),            // 49: warden.v1.CheckPlanReply
+	(*StepVerdict)(nil),               // 50: warden.v1.StepVerdict
+	(*StepFinding)(nil),               // 51: warden.v1.StepFinding
+	(*CreateSecretRequest)(nil),       // 52: warden.v1.CreateSecretRequest
+	(*LogInRequest)(nil),              // 53: warden.v1.LogInRequest
+	(*RotateSecretRequest)(nil),       // 54: warden.v1.RotateSecretRequest
+	(*RotateSecretReply)(nil),         // 55: warden.v1.RotateSecretReply
+	(*UpdateSecretRequest)(nil),       // 56: warden.v1.UpdateSecretRequest
+	(*UpdateSecretReply)(nil),         // 57: warden.v1.UpdateSecretReply
+	(*CreateVolumeRequest)(nil),       // 58: warden.v1.CreateVolumeRequest
+	(*RemoveVolumeRequest)(nil),       // 59: warden.v1.RemoveVolumeRequest
+	(*StatusRequest)(nil),             // 60: warden.v1.StatusRequest
+	(*TaskProblem)(nil),               // 61: warden.v1.TaskProblem
+	(*StatusReply)(nil),               // 62: warden.v1.StatusReply
+	(*Facts)(nil),                     // 63: warden.v1.Facts
+	(*Histogram)(nil),                 // 64: warden.v1.Histogram
+	(*TaskCount)(nil),                 // 65: warden.v1.TaskCount
+	(*RefusalCount)(nil),              // 66: warden.v1.RefusalCount
+	(*RenewalCount)(nil),              // 67: warden.v1.RenewalCount
+	(*ReasonCount)(nil),               // 68: warden.v1.ReasonCount
+	(*NodeFacts)(nil),                 // 69: warden.v1.NodeFacts
+	(*ManagerFacts)(nil),              // 70: warden.v1.ManagerFacts
+	(*RaftFacts)(nil),                 // 71: warden.v1.RaftFacts
+	(*ClusterFacts)(nil),              // 72: warden.v1.ClusterFacts
+	(*LeaderFacts)(nil),               // 73: warden.v1.LeaderFacts
+	(*ManagerLock)(nil),               // 74: warden.v1.ManagerLock
+	(*ControlLogsRequest)(nil),        // 75: warden.v1.ControlLogsRequest
+	(*EventsRequest)(nil),             // 76: warden.v1.EventsRequest
+	(*Event)(nil),                     // 77: warden.v1.Event
+	(*EventChange)(nil),               // 78: warden.v1.EventChange
+	(*RevocationListRequest)(nil),     // 79: warden.v1.RevocationListRequest
+	(*RevocationListPart)(nil),        // 80: warden.v1.RevocationListPart
+	nil,                               // 81: warden.v1.UpdateNodeRequest.LabelsAddEntry
+	nil,                               // 82: warden.v1.CreateNetworkRequest.LabelsEntry
+	nil,                               // 83: warden.v1.CreateNetworkRequest.OptionsEntry
+	nil,                               // 84: warden.v1.CreateSecretRequest.LabelsEntry
+	nil,                               // 85: warden.v1.UpdateSecretRequest.LabelsEntry
+	nil,                               // 86: warden.v1.CreateVolumeRequest.LabelsEntry
+	(Kind)(0),                         // 87: warden.v1.Kind
+	(*Object)(nil),                    // 88: warden.v1.Object
+	(*KeyProtection)(nil),             // 89: warden.v1.KeyProtection
+	(*IdentityState)(nil),             // 90: warden.v1.IdentityState
+	(*KeyShares)(nil),                 // 91: warden.v1.KeyShares
+	(PlacementStrategy)(0),            // 92: warden.v1.PlacementStrategy
+	(RootPlace)(0),                    // 93: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 94: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 95: warden.v1.RootChain
+	(Role)(0),                         // 96: warden.v1.Role
+	(Availability)(0),                 // 97: warden.v1.Availability
+	(*Exposure)(nil),                  // 98: warden.v1.Exposure
+	(*HostPort)(nil),                  // 99: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 100: warden.v1.TaskPolicy
+	(Confinement)(0),                  // 101: warden.v1.Confinement
+	(*NetworkFinding)(nil),            // 102: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 103: warden.v1.ServiceSpec
+	(*SecretRecipe)(nil),              // 104: warden.v1.SecretRecipe
+	(*ResumeRequest)(nil),             // 105: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 106: warden.v1.ApproveKeyRequest
+	(*ExecInput)(nil),                 // 107: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 108: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 109: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 110: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 111: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 112: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 113: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 114: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 115: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 116: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 117: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 118: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 119: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 120: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 121: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 122: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 123: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 124: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 125: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 126: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 127: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 128: warden.v1.LogChunk
+	(*ExecOutput)(nil),                // 129: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 130: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 131: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 132: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 133: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 134: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 135: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 136: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 137: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 138: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 139: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 140: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 141: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 142: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 143: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
-	86,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
-	87,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
-	14,  // 2: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
-	7,   // 3: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
-	5,   // 4: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
-	6,   // 5: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
-	86,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
-	9,   // 7: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
-	11,  // 8: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
-	87,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
-	14,  // 10: warden.v1.Line.node:type_name -> warden.v1.NodeState
-	12,  // 11: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
-	13,  // 12: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
+	87,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
+	88,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
+	15,  // 2: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
+	8,   // 3: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
+	6,   // 4: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
+	7,   // 5: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
+	87,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
+	10,  // 7: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
+	12,  // 8: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
+	88,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
+	15,  // 10: warden.v1.Line.node:type_name -> warden.v1.NodeState
+	13,  // 11: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
+	14,  // 12: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
 	0,   // 13: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
-	88,  // 14: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
-	1,   // 15: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	89,  // 16: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
-	90,  // 17: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	91,  // 18: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	90,  // 19: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	92,  // 20: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	93,  // 21: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	94,  // 22: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	95,  // 23: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	96,  // 24: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	80,  // 25: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	95,  // 26: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	95,  // 27: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	97,  // 28: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	98,  // 29: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	99,  // 30: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	98,  // 31: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	98,  // 32: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	100, // 33: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	81,  // 34: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	82,  // 35: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	36,  // 36: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	36,  // 37: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	101, // 38: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	102, // 39: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	102, // 40: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	102, // 41: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	45,  // 42: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	47,  // 43: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	33,  // 44: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	51,  // 45: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	51,  // 46: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	53,  // 47: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	53,  // 48: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	37,  // 49: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	38,  // 50: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	16,  // 51: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	49,  // 52: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	2,   // 53: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	50,  // 54: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	83,  // 55: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	103, // 56: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	103, // 57: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	84,  // 58: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	54,  // 59: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	85,  // 60: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	60,  // 61: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	14,  // 62: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	62,  // 63: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	68,  // 64: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	69,  // 65: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	71,  // 66: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	72,  // 67: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	64,  // 68: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	66,  // 69: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	65,  // 70: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	66,  // 71: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	63,  // 72: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	63,  // 73: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	70,  // 74: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	63,  // 75: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	63,  // 76: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	63,  // 77: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	64,  // 78: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	67,  // 79: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	73,  // 80: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	86,  // 81: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	86,  // 82: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	77,  // 83: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	3,   // 84: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	8,   // 85: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	17,  // 86: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	18,  // 87: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	19,  // 88: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	20,  // 89: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	21,  // 90: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	22,  // 91: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	23,  // 92: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	24,  // 93: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	104, // 94: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	26,  // 95: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	16,  // 96: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	28,  // 97: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	16,  // 98: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	105, // 99: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	29,  // 100: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	31,  // 101: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	32,  // 102: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	16,  // 103: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	33,  // 104: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	16,  // 105: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	34,  // 106: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	37,  // 107: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	38,  // 108: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	39,  // 109: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	16,  // 110: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	16,  // 111: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	16,  // 112: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	41,  // 113: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	43,  // 114: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	46,  // 115: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	40,  // 116: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	51,  // 117: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	53,  // 118: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	16,  // 119: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	52,  // 120: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	51,  // 121: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	53,  // 122: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	16,  // 123: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	55,  // 124: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	55,  // 125: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	57,  // 126: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	58,  // 127: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	59,  // 128: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	78,  // 129: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	74,  // 130: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	106, // 131: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	106, // 132: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	107, // 133: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	16,  // 134: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	75,  // 135: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	108, // 136: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	109, // 137: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	16,  // 138: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	110, // 139: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	111, // 140: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	112, // 141: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	113, // 142: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	114, // 143: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	115, // 144: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	116, // 145: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	117, // 146: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	16,  // 147: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	118, // 148: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	119, // 149: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	120, // 150: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	121, // 151: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	122, // 152: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	123, // 153: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	124, // 154: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	4,   // 155: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	10,  // 156: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	15,  // 157: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	15,  // 158: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	15,  // 159: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	15,  // 160: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 161: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	15,  // 162: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	15,  // 163: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	25,  // 164: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	125, // 165: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	27,  // 166: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	15,  // 167: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	15,  // 168: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	15,  // 169: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	15,  // 170: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	30,  // 171: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	15,  // 172: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	15,  // 173: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	15,  // 174: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	15,  // 175: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	15,  // 176: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	35,  // 177: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	15,  // 178: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	15,  // 179: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	15,  // 180: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	15,  // 181: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	15,  // 182: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	15,  // 183: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	42,  // 184: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	44,  // 185: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	48,  // 186: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	126, // 187: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	15,  // 188: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	54,  // 189: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	15,  // 190: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	15,  // 191: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	15,  // 192: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	54,  // 193: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	15,  // 194: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	56,  // 195: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	56,  // 196: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	15,  // 197: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	15,  // 198: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	61,  // 199: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	79,  // 200: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	127, // 201: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	128, // 202: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	128, // 203: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	129, // 204: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	15,  // 205: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	76,  // 206: warden.v1.Control.Events:output_type -> warden.v1.Event
-	130, // 207: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	15,  // 208: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	15,  // 209: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	131, // 210: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	132, // 211: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	15,  // 212: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	133, // 213: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	134, // 214: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	135, // 215: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	136, // 216: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	15,  // 217: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	15,  // 218: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	137, // 219: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	138, // 220: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	15,  // 221: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	139, // 222: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	140, // 223: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	141, // 224: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	142, // 225: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	155, // [155:226] is the sub-list for method output_type
-	84,  // [84:155] is the sub-list for method input_type
-	84,  // [84:84] is the sub-list for extension type_name
-	84,  // [84:84] is the sub-list for extension extendee
-	0,   // [0:84] is the sub-list for field type_name
+	89,  // 14: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
+	2,   // 15: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
+	90,  // 16: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
+	1,   // 17: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
+	91,  // 18: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	92,  // 19: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	91,  // 20: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	93,  // 21: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	94,  // 22: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	95,  // 23: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	96,  // 24: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	97,  // 25: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	81,  // 26: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	96,  // 27: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	96,  // 28: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	98,  // 29: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	99,  // 30: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	100, // 31: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	99,  // 32: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	99,  // 33: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	101, // 34: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	82,  // 35: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	83,  // 36: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	37,  // 37: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	37,  // 38: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	102, // 39: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	103, // 40: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	103, // 41: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	103, // 42: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	46,  // 43: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	48,  // 44: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	34,  // 45: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	52,  // 46: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	52,  // 47: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	54,  // 48: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	54,  // 49: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	38,  // 50: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	39,  // 51: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	17,  // 52: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	50,  // 53: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	3,   // 54: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	51,  // 55: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	84,  // 56: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	104, // 57: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	104, // 58: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	85,  // 59: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	55,  // 60: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	86,  // 61: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	61,  // 62: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	15,  // 63: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	63,  // 64: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	69,  // 65: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	70,  // 66: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	72,  // 67: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	73,  // 68: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	65,  // 69: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	67,  // 70: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	66,  // 71: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	67,  // 72: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	64,  // 73: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	64,  // 74: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	71,  // 75: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	64,  // 76: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	64,  // 77: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	64,  // 78: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	65,  // 79: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	68,  // 80: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	74,  // 81: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	87,  // 82: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	87,  // 83: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	78,  // 84: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	4,   // 85: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	9,   // 86: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	18,  // 87: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	19,  // 88: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	20,  // 89: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	21,  // 90: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	22,  // 91: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	23,  // 92: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	24,  // 93: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	25,  // 94: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	105, // 95: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	27,  // 96: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	17,  // 97: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	29,  // 98: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	17,  // 99: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	106, // 100: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	30,  // 101: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	32,  // 102: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	33,  // 103: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	17,  // 104: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	34,  // 105: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	17,  // 106: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	35,  // 107: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	38,  // 108: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	39,  // 109: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	40,  // 110: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	17,  // 111: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	17,  // 112: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	17,  // 113: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	42,  // 114: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	44,  // 115: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	47,  // 116: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	41,  // 117: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	52,  // 118: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	54,  // 119: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	17,  // 120: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	53,  // 121: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	52,  // 122: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	54,  // 123: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	17,  // 124: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	56,  // 125: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	56,  // 126: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	58,  // 127: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	59,  // 128: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	60,  // 129: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	79,  // 130: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	75,  // 131: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	107, // 132: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	107, // 133: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	108, // 134: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	17,  // 135: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	76,  // 136: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	109, // 137: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	110, // 138: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	17,  // 139: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	111, // 140: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	112, // 141: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	113, // 142: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	114, // 143: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	115, // 144: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	116, // 145: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	117, // 146: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	118, // 147: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	17,  // 148: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	119, // 149: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	120, // 150: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	121, // 151: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	122, // 152: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	123, // 153: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	124, // 154: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	125, // 155: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	5,   // 156: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	11,  // 157: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	16,  // 158: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	16,  // 159: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	16,  // 160: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	16,  // 161: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	16,  // 162: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	16,  // 163: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	16,  // 164: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	26,  // 165: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	126, // 166: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	28,  // 167: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	16,  // 168: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	16,  // 169: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	16,  // 170: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	16,  // 171: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	31,  // 172: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	16,  // 173: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	16,  // 174: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	16,  // 175: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	16,  // 176: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	16,  // 177: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	36,  // 178: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	16,  // 179: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	16,  // 180: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	16,  // 181: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	16,  // 182: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	16,  // 183: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	16,  // 184: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	43,  // 185: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	45,  // 186: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	49,  // 187: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	127, // 188: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	16,  // 189: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	55,  // 190: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	16,  // 191: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	16,  // 192: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	16,  // 193: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	55,  // 194: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	16,  // 195: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	57,  // 196: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	57,  // 197: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	16,  // 198: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	16,  // 199: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	62,  // 200: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	80,  // 201: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	128, // 202: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	129, // 203: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	129, // 204: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	130, // 205: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	16,  // 206: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	77,  // 207: warden.v1.Control.Events:output_type -> warden.v1.Event
+	131, // 208: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	16,  // 209: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	16,  // 210: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	132, // 211: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	133, // 212: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	16,  // 213: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	134, // 214: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	135, // 215: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	136, // 216: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	137, // 217: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	16,  // 218: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	16,  // 219: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	138, // 220: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	139, // 221: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	16,  // 222: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	140, // 223: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	141, // 224: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	142, // 225: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	143, // 226: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	156, // [156:227] is the sub-list for method output_type
+	85,  // [85:156] is the sub-list for method input_type
+	85,  // [85:85] is the sub-list for extension type_name
+	85,  // [85:85] is the sub-list for extension extendee
+	0,   // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -7857,7 +7961,7 @@ func file_control_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_control_proto_rawDesc), len(file_control_proto_rawDesc)),
-			NumEnums:      3,
+			NumEnums:      4,
 			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -354,6 +354,8 @@ type InitRequest struct {
 	AddressMaskLength uint32 `protobuf:"varint,7,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"`
 	// The first of the two UDP ports that the tunnels use, or 0 for the default.
 	DataPathPort uint32 `protobuf:"varint,12,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
+	// The period of the heartbeat, or 0 for the default.
+	HeartbeatNs int64 `protobuf:"varint,150,opt,name=heartbeat_ns,json=heartbeatNs,proto3" json:"heartbeat_ns,omitempty"`
 	// The URI of the root key in an HSM.
 	RootKms string `protobuf:"bytes,8,opt,name=root_kms,json=rootKms,proto3" json:"root_kms,omitempty"`
 	// The next three fields set up a root CA whose key the caller keeps. They hold the root
@@ -460,6 +462,13 @@ func (x *InitRequest) GetAddressMaskLength() uint32 {
 func (x *InitRequest) GetDataPathPort() uint32 {
 	if x != nil {
 		return x.DataPathPort
+	}
+	return 0
+}
+
+func (x *InitRequest) GetHeartbeatNs() int64 {
+	if x != nil {
+		return x.HeartbeatNs
 	}
 	return 0
 }
@@ -1400,7 +1409,7 @@ const file_local_proto_rawDesc = "" +
 	"\x0eReconnectReply\x12\x1d\n" +
 	"\n" +
 	"manager_id\x18\x01 \x01(\tR\tmanagerId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xb4\x04\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xd8\x04\n" +
 	"\vInitRequest\x12\x1c\n" +
 	"\tadvertise\x18\x01 \x01(\tR\tadvertise\x12\x1a\n" +
 	"\bautolock\x18\x02 \x01(\bR\bautolock\x12\x1e\n" +
@@ -1410,7 +1419,8 @@ const file_local_proto_rawDesc = "" +
 	"\runlock_shares\x18d \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\x12#\n" +
 	"\raddress_pools\x18\x06 \x03(\tR\faddressPools\x12.\n" +
 	"\x13address_mask_length\x18\a \x01(\rR\x11addressMaskLength\x12$\n" +
-	"\x0edata_path_port\x18\f \x01(\rR\fdataPathPort\x12\x19\n" +
+	"\x0edata_path_port\x18\f \x01(\rR\fdataPathPort\x12\"\n" +
+	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12\x19\n" +
 	"\broot_kms\x18\b \x01(\tR\arootKms\x12\x1b\n" +
 	"\troot_cert\x18\t \x01(\fR\brootCert\x12!\n" +
 	"\fissuing_cert\x18\n" +

@@ -1492,9 +1492,15 @@ type Cluster struct {
 	// The lifetime of the tasks' SVIDs, or 0 for the default.
 	IdentityTtlNs int64 `protobuf:"varint,141,opt,name=identity_ttl_ns,json=identityTtlNs,proto3" json:"identity_ttl_ns,omitempty"`
 	// Absent until an identity is first asked for.
-	WorkloadCa    *WorkloadCA `protobuf:"bytes,142,opt,name=workload_ca,json=workloadCa,proto3" json:"workload_ca,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WorkloadCa *WorkloadCA `protobuf:"bytes,142,opt,name=workload_ca,json=workloadCa,proto3" json:"workload_ca,omitempty"`
+	// The period of the heartbeat, or 0 for the default. A node is down after four periods without an
+	// answer. This field and the next require apply version 13.
+	HeartbeatNs int64 `protobuf:"varint,150,opt,name=heartbeat_ns,json=heartbeatNs,proto3" json:"heartbeat_ns,omitempty"`
+	// The time when an admin last released the brake. The brake does not hold the tasks of nodes that
+	// were silent then.
+	BrakeReleasedNs int64 `protobuf:"varint,151,opt,name=brake_released_ns,json=brakeReleasedNs,proto3" json:"brake_released_ns,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -1903,6 +1909,20 @@ func (x *Cluster) GetWorkloadCa() *WorkloadCA {
 		return x.WorkloadCa
 	}
 	return nil
+}
+
+func (x *Cluster) GetHeartbeatNs() int64 {
+	if x != nil {
+		return x.HeartbeatNs
+	}
+	return 0
+}
+
+func (x *Cluster) GetBrakeReleasedNs() int64 {
+	if x != nil {
+		return x.BrakeReleasedNs
+	}
+	return 0
 }
 
 // KeyShares is the public record of a key that was split into shares. The record proves a single
@@ -6796,7 +6816,12 @@ type Task struct {
 	// True if the task's service has a Run. The record of such a task outlives its service by a few
 	// seconds, so that a client that waits for the container can read the exit code. Requires apply
 	// version 9.
-	OfRun         bool `protobuf:"varint,25,opt,name=of_run,json=ofRun,proto3" json:"of_run,omitempty"`
+	OfRun bool `protobuf:"varint,25,opt,name=of_run,json=ofRun,proto3" json:"of_run,omitempty"`
+	// The command time since which the task's node has been down, or 0. The status of such a task is
+	// the node's last report. This field and the next require apply version 13.
+	AbsentSinceNs int64 `protobuf:"varint,30,opt,name=absent_since_ns,json=absentSinceNs,proto3" json:"absent_since_ns,omitempty"`
+	// True if the task is absent, and new connections go only to the other tasks of its service.
+	Bypassed      bool `protobuf:"varint,31,opt,name=bypassed,proto3" json:"bypassed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6995,6 +7020,20 @@ func (x *Task) GetAwaitClient() bool {
 func (x *Task) GetOfRun() bool {
 	if x != nil {
 		return x.OfRun
+	}
+	return false
+}
+
+func (x *Task) GetAbsentSinceNs() int64 {
+	if x != nil {
+		return x.AbsentSinceNs
+	}
+	return 0
+}
+
+func (x *Task) GetBypassed() bool {
+	if x != nil {
+		return x.Bypassed
 	}
 	return false
 }
@@ -8069,7 +8108,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xd2\x11\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xa3\x12\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -8134,7 +8173,9 @@ const file_objects_proto_rawDesc = "" +
 	"\ftrust_domain\x18\x8c\x01 \x01(\tR\vtrustDomain\x12'\n" +
 	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNs\x127\n" +
 	"\vworkload_ca\x18\x8e\x01 \x01(\v2\x15.warden.v1.WorkloadCAR\n" +
-	"workloadCa\"Z\n" +
+	"workloadCa\x12\"\n" +
+	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12+\n" +
+	"\x11brake_released_ns\x18\x97\x01 \x01(\x03R\x0fbrakeReleasedNs\"Z\n" +
 	"\tKeyShares\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\tR\x05keyId\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12\x18\n" +
@@ -8633,7 +8674,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x06silent\x18\n" +
 	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12-\n" +
 	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\x12 \n" +
-	"\vinterrupted\x18\f \x01(\bR\vinterrupted\"\xc9\x06\n" +
+	"\vinterrupted\x18\f \x01(\bR\vinterrupted\"\x8d\a\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -8661,7 +8702,9 @@ const file_objects_proto_rawDesc = "" +
 	"\x0fmoving_since_ns\x18\x16 \x01(\x03R\rmovingSinceNs\x12'\n" +
 	"\x04node\x18\x17 \x01(\v2\x13.warden.v1.TaskNodeR\x04node\x12!\n" +
 	"\fawait_client\x18\x18 \x01(\bR\vawaitClient\x12\x15\n" +
-	"\x06of_run\x18\x19 \x01(\bR\x05ofRun\"J\n" +
+	"\x06of_run\x18\x19 \x01(\bR\x05ofRun\x12&\n" +
+	"\x0fabsent_since_ns\x18\x1e \x01(\x03R\rabsentSinceNs\x12\x1a\n" +
+	"\bbypassed\x18\x1f \x01(\bR\bbypassed\"J\n" +
 	"\bTaskNode\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +

@@ -129,7 +129,7 @@ func pastTimes(r Record) []*int64 {
 	}
 	switch r := r.(type) {
 	case *api.Cluster:
-		times = append(times, &r.LeafTtlChangedNs, &r.DekChangedNs)
+		times = append(times, &r.LeafTtlChangedNs, &r.DekChangedNs, &r.BrakeReleasedNs)
 		revoked(r.GetOldIssuers())
 		if restore := r.GetRestore(); restore != nil {
 			times = append(times, &restore.KnownNs)
@@ -155,7 +155,7 @@ func pastTimes(r Record) []*int64 {
 			times = append(times, &update.StartedNs, &update.EndedNs)
 		}
 	case *api.Task:
-		times = append(times, &r.RunningNs, &r.AttemptsSinceNs, &r.MovingSinceNs)
+		times = append(times, &r.RunningNs, &r.AttemptsSinceNs, &r.MovingSinceNs, &r.AbsentSinceNs)
 		if status := r.GetStatus(); status != nil {
 			times = append(times, &status.TimeNs)
 		}
