@@ -4239,7 +4239,9 @@ type RotateSecretReply struct {
 	// The names of the services whose tasks are replaced.
 	Services []string `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`
 	// The names of the services whose running tasks get the new version in place.
-	Refreshed     []string `protobuf:"bytes,5,rep,name=refreshed,proto3" json:"refreshed,omitempty"`
+	Refreshed []string `protobuf:"bytes,5,rep,name=refreshed,proto3" json:"refreshed,omitempty"`
+	// The unused version that was removed to make room for the new one, or 0.
+	PrunedVersion uint64 `protobuf:"varint,6,opt,name=pruned_version,json=prunedVersion,proto3" json:"pruned_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4307,6 +4309,13 @@ func (x *RotateSecretReply) GetRefreshed() []string {
 		return x.Refreshed
 	}
 	return nil
+}
+
+func (x *RotateSecretReply) GetPrunedVersion() uint64 {
+	if x != nil {
+		return x.PrunedVersion
+	}
+	return 0
 }
 
 // UpdateSecretRequest states what a secret or config should be. The reply tells whether the value
@@ -7179,13 +7188,14 @@ const file_control_proto_rawDesc = "" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x123\n" +
 	"\bgenerate\x18\x03 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\x12'\n" +
-	"\x0fguarded_version\x18\x04 \x01(\x04R\x0eguardedVersion\"\x8d\x01\n" +
+	"\x0fguarded_version\x18\x04 \x01(\x04R\x0eguardedVersion\"\xb4\x01\n" +
 	"\x11RotateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1a\n" +
 	"\bservices\x18\x04 \x03(\tR\bservices\x12\x1c\n" +
-	"\trefreshed\x18\x05 \x03(\tR\trefreshed\"\xf9\x01\n" +
+	"\trefreshed\x18\x05 \x03(\tR\trefreshed\x12%\n" +
+	"\x0epruned_version\x18\x06 \x01(\x04R\rprunedVersion\"\xf9\x01\n" +
 	"\x13UpdateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12B\n" +
