@@ -142,4 +142,6 @@ const (
 	// PruneVersionsVersion removes the oldest unused version of a secret or config to make room for
 	// a new one.
 	PruneVersionsVersion = 13
+	// OvertimeVersion records how long the leaders have waited after the deadline of a rotation.
+	OvertimeVersion = 13
 )

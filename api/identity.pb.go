@@ -235,7 +235,10 @@ type IdentityRotation struct {
 	OverlapNs int64 `protobuf:"varint,3,opt,name=overlap_ns,json=overlapNs,proto3" json:"overlap_ns,omitempty"`
 	// True if an attacker may hold a certificate or the key of the old CA. Such a rotation has no
 	// overlap, and each of its steps waits only a minute for late nodes.
-	Compromised   bool `protobuf:"varint,4,opt,name=compromised,proto3" json:"compromised,omitempty"`
+	Compromised bool `protobuf:"varint,4,opt,name=compromised,proto3" json:"compromised,omitempty"`
+	// How long leaders have waited for late nodes after the present step was due. Requires apply
+	// version 13.
+	OvertimeNs    int64 `protobuf:"varint,5,opt,name=overtime_ns,json=overtimeNs,proto3" json:"overtime_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -296,6 +299,13 @@ func (x *IdentityRotation) GetCompromised() bool {
 		return x.Compromised
 	}
 	return false
+}
+
+func (x *IdentityRotation) GetOvertimeNs() int64 {
+	if x != nil {
+		return x.OvertimeNs
+	}
+	return 0
 }
 
 // ExternalIdentity records a certificate for a host outside the cluster.
@@ -1115,13 +1125,15 @@ const file_identity_proto_rawDesc = "" +
 	"\told_certs\x18\x06 \x03(\fR\boldCerts\x127\n" +
 	"\brotation\x18\a \x01(\v2\x1b.warden.v1.IdentityRotationR\brotation\x12%\n" +
 	"\x0eremovals_index\x18\b \x01(\x04R\rremovalsIndex\x129\n" +
-	"\texternals\x18\t \x03(\v2\x1b.warden.v1.ExternalIdentityR\texternals\"\x84\x01\n" +
+	"\texternals\x18\t \x03(\v2\x1b.warden.v1.ExternalIdentityR\texternals\"\xa5\x01\n" +
 	"\x10IdentityRotation\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x17\n" +
 	"\astep_ns\x18\x02 \x01(\x03R\x06stepNs\x12\x1d\n" +
 	"\n" +
 	"overlap_ns\x18\x03 \x01(\x03R\toverlapNs\x12 \n" +
-	"\vcompromised\x18\x04 \x01(\bR\vcompromised\"\xbc\x01\n" +
+	"\vcompromised\x18\x04 \x01(\bR\vcompromised\x12\x1f\n" +
+	"\vovertime_ns\x18\x05 \x01(\x03R\n" +
+	"overtimeNs\"\xbc\x01\n" +
 	"\x10ExternalIdentity\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tdns_names\x18\x02 \x03(\tR\bdnsNames\x12\x16\n" +

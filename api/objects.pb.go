@@ -2431,7 +2431,9 @@ type RootRotation struct {
 	ActorName string `protobuf:"bytes,8,opt,name=actor_name,json=actorName,proto3" json:"actor_name,omitempty"`
 	// The CAs above the old roots, in DER. They are kept until the rotation ends. Requires apply
 	// version 5.
-	LeavingChain  [][]byte `protobuf:"bytes,9,rep,name=leaving_chain,json=leavingChain,proto3" json:"leaving_chain,omitempty"`
+	LeavingChain [][]byte `protobuf:"bytes,9,rep,name=leaving_chain,json=leavingChain,proto3" json:"leaving_chain,omitempty"`
+	// How long leaders have waited for nodes after the deadline. Requires apply version 13.
+	OvertimeNs    int64 `protobuf:"varint,10,opt,name=overtime_ns,json=overtimeNs,proto3" json:"overtime_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2527,6 +2529,13 @@ func (x *RootRotation) GetLeavingChain() [][]byte {
 		return x.LeavingChain
 	}
 	return nil
+}
+
+func (x *RootRotation) GetOvertimeNs() int64 {
+	if x != nil {
+		return x.OvertimeNs
+	}
+	return 0
 }
 
 // NodeDescription is what a node reports about itself. Security never depends on it.
@@ -8208,7 +8217,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x04cert\x18\x01 \x01(\fR\x04cert\x12!\n" +
 	"\fissuing_cert\x18\x02 \x01(\fR\vissuingCert\x12\x1a\n" +
 	"\bhandover\x18\x03 \x01(\fR\bhandover\x12\x17\n" +
-	"\aleft_ns\x18\x04 \x01(\x03R\x06leftNs\"\xcd\x02\n" +
+	"\aleft_ns\x18\x04 \x01(\x03R\x06leftNs\"\xee\x02\n" +
 	"\fRootRotation\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -8225,7 +8234,10 @@ const file_objects_proto_rawDesc = "" +
 	"actor_kind\x18\a \x01(\tR\tactorKind\x12\x1d\n" +
 	"\n" +
 	"actor_name\x18\b \x01(\tR\tactorName\x12#\n" +
-	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\"\xd5\x06\n" +
+	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\x12\x1f\n" +
+	"\vovertime_ns\x18\n" +
+	" \x01(\x03R\n" +
+	"overtimeNs\"\xd5\x06\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
