@@ -24,7 +24,14 @@ func (s *supervisor) furnish(ij *initJob, files []tmpfsmount.File) (m imageMount
 		return m, warden.Recode(warden.CodeInternal, "finding the task's user namespace", err)
 	}
 	defer userns.Close()
-	if m.root, err = s.job.makeRoot(userns); err != nil {
+	if s.job.Blank != "" && s.job.writes() {
+		s.layer = new(layer)
+	}
+	if m.root, err = s.job.makeRoot(userns, s.layer); err != nil {
+		return m, err
+	}
+	first := s.init.Process
+	if err := s.layer.watch(m.root, func() { _ = first.Kill() }); err != nil {
 		return m, err
 	}
 	ij.User = stranger
@@ -48,7 +55,7 @@ func (s *supervisor) furnish(ij *initJob, files []tmpfsmount.File) (m imageMount
 			return m, err
 		}
 	}
-	if m.sys, err = detachedSysfs(); err != nil {
+	if m.sys, err = detachedSysfs(kernelFiles); err != nil {
 		return m, warden.Recode(warden.CodeInternal, "mounting /sys", err)
 	}
 	// Language runtimes read their resource limits from /sys/fs/cgroup.
@@ -66,9 +73,9 @@ func readOnlyMount(mount *os.File) error {
 	return unix.MountSetattr(int(mount.Fd()), "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: kernelFiles})
 }
 
-// detachedSysfs returns a detached, read-only sysfs mount. It shows the network devices of the
-// calling thread's namespace.
-func detachedSysfs() (*os.File, error) {
+// detachedSysfs returns a detached sysfs mount with the given attributes. It shows the network
+// devices of the calling thread's namespace.
+func detachedSysfs(attributes int) (*os.File, error) {
 	fs, err := unix.Fsopen("sysfs", unix.FSOPEN_CLOEXEC)
 	if err != nil {
 		return nil, err
@@ -77,7 +84,7 @@ func detachedSysfs() (*os.File, error) {
 	if err := unix.FsconfigCreate(fs); err != nil {
 		return nil, err
 	}
-	fd, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, kernelFiles)
+	fd, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, attributes)
 	if err != nil {
 		return nil, err
 	}

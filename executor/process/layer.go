@@ -20,7 +20,8 @@ import (
 // A task's writes to its image go to a separate file system, which is stored in a file in the
 // task's directory. This enforces a size limit on any kind of disk, and deleting the file deletes
 // the data. The file is sparse: space that is unused or freed again takes no room on disk. The file
-// system has no journal and never syncs, because no task survives a power loss.
+// system has no journal and never syncs, because no task survives a power loss. layerspace.go keeps it
+// within the room on the node's disk. The file is deleted when the task ends.
 
 // LayerBytesMax is the default limit, in bytes, on a task's writes to its image.
 const LayerBytesMax = 10 << 30
@@ -65,19 +66,19 @@ func makeBlank(dir string, size int64) (string, error) {
 	return path, durable.WriteFile(path, packed, 0o600)
 }
 
-// mountLayer unpacks the template blank into a file at path and mounts that file system on target.
-func mountLayer(blank, path, target string) error {
-	file, err := unpack(blank, path)
-	if err != nil {
+// mount unpacks the template blank into a file at path and mounts that file system on target.
+// The caller must close the layer, also after an error.
+func (l *layer) mount(blank, path, target string) (err error) {
+	if l.file, err = unpack(blank, path); err != nil {
 		return err
 	}
-	defer file.Close()
-	device, err := attachLoop(file)
-	if err != nil {
+	if l.device, err = attachLoop(l.file); err != nil {
 		return err
 	}
-	defer device.Close() // the mount keeps the device attached until it is unmounted
-	return os.NewSyscallError("mounting the task's file system", unix.Mount(device.Name(), target, "ext4", unix.MS_NODEV|unix.MS_NOSUID, layerData))
+	if err := unix.Mount(l.device.Name(), target, "ext4", unix.MS_NODEV|unix.MS_NOSUID, layerData); err != nil {
+		return os.NewSyscallError("mounting the task's file system", err)
+	}
+	return l.open(target)
 }
 
 // extent is a range of a sparse file that contains data. A packed file consists of the original

@@ -26,9 +26,10 @@ import (
 // newline followed the line: either the line continues in the next record of the same output, or
 // the output has ended.
 //
-// If the disk is full, lines are dropped and the task is not blocked. A task that writes faster
-// than logRate is slowed down, because the supervisor is outside the task's limits and must not be
-// made to waste the host's CPU and disk.
+// If the disk is full, lines are dropped and the task is not blocked. When there is room again, a
+// line in their place says how many are missing. A task that writes faster than logRate is slowed
+// down, because the supervisor is outside the task's limits and must not be made to waste the
+// host's CPU and disk.
 type logWriter struct {
 	pace   *rate.Limiter
 	limits taskspec.LogLimits // must not change after the first write
@@ -38,6 +39,8 @@ type logWriter struct {
 	file  *os.File
 	size  int64
 	older int64 // the number of files that have got a name from olderLogFile
+	lost  int   // the number of records that were dropped or cut since the last whole one
+	torn  bool  // whether the file ends in the middle of a record
 }
 
 // olderLogPrefix begins the names of the log files that are older than oldLogFile.
@@ -68,7 +71,7 @@ func (w *logWriter) open() (err error) {
 		// If this write fails, readers only report the line ends as unknown.
 		_, _ = w.file.WriteString(logHead)
 	}
-	w.size = int64(len(logHead))
+	w.size, w.torn = int64(len(logHead)), false
 	return err
 }
 
@@ -77,13 +80,46 @@ func (w *logWriter) open() (err error) {
 func (w *logWriter) append(records []byte) (cost int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	rest := records
+	if w.mend() {
+		cost, rest = w.write(records)
+	}
+	w.lost += bytes.Count(rest, []byte("\n"))
+	return max(cost, len(records))
+}
+
+// mend makes the log ready for the next record after failed writes, and notes the gap in the log.
+// It reports whether that succeeded. The caller holds mu.
+func (w *logWriter) mend() bool {
+	if w.lost == 0 {
+		return true
+	}
+	if w.file == nil && w.open() != nil {
+		return false
+	}
+	if w.torn { // End the torn record, so that the next one does not become a part of it.
+		if _, err := w.file.WriteString("\n"); err != nil {
+			return false
+		}
+		w.torn = false
+	}
+	const note = "%d e warden: the node's disk was full; lines lost or cut here: %d\n"
+	_, rest := w.write(fmt.Appendf(nil, note, time.Now().UnixNano(), w.lost))
+	if len(rest) == 0 {
+		w.lost = 0
+	}
+	return w.lost == 0
+}
+
+// write returns the cost of its work, and the records that it could not write. The caller holds mu.
+func (w *logWriter) write(records []byte) (cost int, rest []byte) {
 	limits := w.limits.OrDefaults()
 	for cost = len(records); len(records) > 0; {
 		room := max(0, min(limits.FileBytes-w.size, int64(len(records))))
 		fit := bytes.LastIndexByte(records[:room], '\n') + 1
 		if fit == 0 && w.size > int64(len(logHead)) {
 			if cost += rotationCost; w.rotate(int64(limits.Files)) != nil {
-				return cost
+				return cost, records
 			}
 			continue
 		}
@@ -93,15 +129,12 @@ func (w *logWriter) append(records []byte) (cost int) {
 		n, err := w.file.Write(records[:fit])
 		w.size += int64(n)
 		if err != nil {
-			// End the torn record with a newline, so that it does not corrupt the next record.
-			if n > 0 {
-				_, _ = w.file.Write([]byte("\n"))
-			}
-			return cost
+			w.torn = n > 0 && records[n-1] != '\n'
+			return cost, records[n:]
 		}
 		records = records[fit:]
 	}
-	return cost
+	return cost, nil
 }
 
 // rotate starts a new file, and removes the oldest one if there would be more than files.
@@ -155,6 +188,7 @@ func (w *logWriter) copy(r io.Reader, stream byte) {
 		}
 		held = append([]byte(nil), held...)
 		if err != nil {
+			w.append(nil) // notes a gap at the end of the log
 			return
 		}
 	}

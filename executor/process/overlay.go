@@ -25,15 +25,16 @@ import (
 const layersMax = 500
 
 // makeRoot returns the root of the task as a detached mount. userns is the task's user namespace.
-func (j job) makeRoot(userns *os.File) (root *os.File, err error) {
+// makeRoot mounts l, which is nil unless the task has a layer on a loop device.
+func (j job) makeRoot(userns *os.File, l *layer) (root *os.File, err error) {
 	err = thread.Run(func() (err error) {
-		root, err = j.mountRoot(userns)
+		root, err = j.mountRoot(userns, l)
 		return err
 	})
 	return root, warden.Recode(warden.CodeInternal, "mounting the image", err)
 }
 
-func (j job) mountRoot(userns *os.File) (*os.File, error) {
+func (j job) mountRoot(userns *os.File, l *layer) (*os.File, error) {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return nil, os.NewSyscallError("unshare", err)
 	}
@@ -58,7 +59,7 @@ func (j job) mountRoot(userns *os.File) (*os.File, error) {
 			return nil, os.NewSyscallError("mapping the ids of "+dir, err)
 		}
 	}
-	upper, err := j.openLayer()
+	upper, err := j.openLayer(l)
 	if err != nil {
 		return nil, err
 	}
@@ -118,20 +119,22 @@ func overlaid(layers []string) (dirs []string) {
 	return dirs
 }
 
-// openLayer returns the detached mount that stores the task's writes. It returns nil if the task's
-// root is read-only and has no writable directories.
-func (j job) openLayer() (*os.File, error) {
+// writes reports whether the task can write to some part of its image.
+func (j job) writes() bool { return !j.Container.ReadOnly || len(j.Writable) > 0 }
+
+// openLayer returns the detached mount that stores the task's writes, or nil if it cannot write.
+func (j job) openLayer(l *layer) (*os.File, error) {
 	path := filepath.Join(j.Dir, layerFile)
 	switch {
-	case j.Container.ReadOnly && len(j.Writable) == 0:
+	case !j.writes():
 		return nil, nil
-	case j.Blank == "":
+	case l == nil:
 		if err := os.Mkdir(path, 0o700); err != nil {
 			return nil, err
 		}
 		return openTree(path)
 	}
-	if err := mountLayer(j.Blank, path, base); err != nil {
+	if err := l.mount(j.Blank, path, base); err != nil {
 		return nil, err
 	}
 	tree, err := openTree(base)

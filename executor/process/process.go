@@ -399,6 +399,9 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
 	defer lock.Close()
+	if err := reserve(j.Dir, exitFile); err != nil {
+		return nil, warden.Recode(warden.CodeInternal, op, err)
+	}
 	stderr, err := os.OpenFile(filepath.Join(j.Dir, panicFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)

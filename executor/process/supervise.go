@@ -90,6 +90,7 @@ func supervise() int {
 		exit = s.attend(orders)
 		defer s.console.Close()
 	}
+	s.layer.end(&exit)
 	if err := j.Cgroup.remove(); err != nil {
 		fmt.Fprintln(os.Stderr, err) // the next Adopt or Remove tries again
 	}
@@ -112,6 +113,7 @@ type supervisor struct {
 	outputs   []*os.File
 	console   *runner.Console
 	terminals *os.File // delivers the program's terminal; nil if there is none
+	layer     *layer
 }
 
 // start sets up the task and returns when its program is running. An error is sent to the daemon,

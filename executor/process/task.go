@@ -102,7 +102,8 @@ func (t *task) find() error {
 	return nil
 }
 
-// end loads the task's exit status and wakes the callers of Wait. The supervisor must have exited.
+// end loads the task's exit status, deletes its writable layer, and wakes the callers of Wait. The
+// supervisor must have exited.
 func (t *task) end() {
 	if err := readJSON(t.dir, exitFile, &t.exit); err != nil {
 		_ = t.cgroup.remove() // kills any process that outlived the supervisor
@@ -110,6 +111,10 @@ func (t *task) end() {
 		// Save the status so that a restarted daemon reports the same time. The write fails if the
 		// directory has been removed.
 		_ = writeJSON(t.dir, exitFile, t.exit)
+	}
+	// No command reads the files of an ended task. If this fails, Remove tries again.
+	if err := os.RemoveAll(filepath.Join(t.dir, layerFile)); err != nil {
+		t.e.logger.Warn("could not delete the writable layer of an ended task", "task_id", t.id, "error", err)
 	}
 	close(t.done)
 }

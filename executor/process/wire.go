@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"warden"
 	"warden/executor"
 	"warden/executor/confine"
@@ -297,11 +299,30 @@ func writeJSON(dir, name string, v any) error {
 	if err != nil {
 		return err
 	}
-	temp := filepath.Join(dir, name+".new")
-	if err := os.WriteFile(temp, b, 0o600); err != nil {
+	// The file is cut only after the write, so that it keeps the room from reserve.
+	f, err := os.OpenFile(filepath.Join(dir, name+".new"), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
 		return err
 	}
-	return os.Rename(temp, filepath.Join(dir, name))
+	_, err = f.Write(b)
+	if err := errors.Join(err, f.Truncate(int64(len(b))), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), filepath.Join(dir, name))
+}
+
+// reserve takes room for a later writeJSON, which then succeeds on a full disk too.
+func reserve(dir, name string) error {
+	f, err := os.OpenFile(filepath.Join(dir, name+".new"), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	// Unlike a write, fallocate also works on file systems that copy on write.
+	const bytes = 4 << 10
+	if unix.Fallocate(int(f.Fd()), 0, 0, bytes) != nil {
+		_, err = f.Write(make([]byte, bytes))
+	}
+	return errors.Join(err, f.Close())
 }
 
 func readJSON(dir, name string, v any) error {

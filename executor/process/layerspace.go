@@ -1,0 +1,208 @@
+package process
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/executor"
+)
+
+// A layer's file is sparse, so its file system can accept more than the node's disk can hold. The
+// kernel finds that out only when it writes the data back. It then drops the data, and the task
+// reads zeros. The supervisor prevents that in three ways:
+//   - It withholds the blocks that the node's disk cannot back. A write then fails with ENOSPC, and
+//     df in the task shows the true room.
+//   - It writes new data back early, so that the data takes its room on the node's disk.
+//   - It kills the task if a writeback fails all the same. That happens only if somebody else takes
+//     the room between two looks.
+
+const (
+	// layerMargin is the room, in bytes, that layers leave on the node's disk. It covers their own
+	// metadata, and keeps the daemon and the logs working.
+	layerMargin = 8 << 20
+	// inodeBytes is the size of an inode in a layer. statfs does not count these bytes as used.
+	inodeBytes = 256
+	// The pause between two looks is the time in which fillRate, in bytes per second, would use up
+	// the room, but at least lookMin and at most lookMax. It is lookBusy during a writeback.
+	fillRate = 10 << 30
+	lookBusy = 10 * time.Millisecond
+	lookMin  = 100 * time.Millisecond
+	lookMax  = time.Second
+)
+
+// layer is a task's mounted file system on a loop device. A nil layer
+// stands for a task without one.
+type layer struct {
+	file, device *os.File // the sparse file and its loop device
+	top          *os.File // the top directory of the file system
+	overlay      *os.File // the task's root directory
+	knob         *os.File // reserved_clusters in sysfs; see ext4.rst in the kernel
+	blank        int64    // the bytes that the file takes beyond those in use, at the start
+	least, held  int64    // the blocks that ext4 withholds by default, and those withheld at present
+
+	unwatch func() // ends the goroutines of watch, and waits for them
+	failure error  // why watch killed the task; valid after unwatch
+}
+
+// usage says how much of a layer is in use.
+type usage struct{ blocks, inodes uint64 }
+
+// open opens the file system that is mounted on dir, and makes it fit the node's disk.
+func (l *layer) open(dir string) (err error) {
+	if l.top, err = os.Open(dir); err != nil {
+		return err
+	}
+	// The host's /sys may be read-only, as in a container.
+	sys, err := detachedSysfs(kernelFiles &^ unix.MOUNT_ATTR_RDONLY)
+	if err != nil {
+		return os.NewSyscallError("mounting sysfs", err)
+	}
+	defer sys.Close()
+	name := filepath.Join("fs/ext4", filepath.Base(l.device.Name()), "reserved_clusters")
+	if l.knob, err = openAt(sys, name, unix.O_RDWR); err != nil {
+		return err
+	}
+	if _, err := fmt.Fscan(l.knob, &l.least); err != nil {
+		return fmt.Errorf("reading %s: %w", name, err)
+	}
+	var file unix.Stat_t
+	var fs unix.Statfs_t
+	if err := errors.Join(unix.Fstat(int(l.file.Fd()), &file), unix.Fstatfs(int(l.top.Fd()), &fs)); err != nil {
+		return err
+	}
+	l.held, l.blank = l.least, file.Blocks*512-int64(fs.Blocks-fs.Bfree)*fs.Bsize
+	_, _, err = l.fit()
+	return err
+}
+
+func openAt(dir *os.File, name string, flags int) (*os.File, error) {
+	fd, err := unix.Openat(int(dir.Fd()), name, flags|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, &os.PathError{Op: "open", Path: name, Err: err}
+	}
+	return os.NewFile(uintptr(fd), name), nil
+}
+
+// fit limits the file system to the bytes that its file has on the node's disk, plus the room that
+// is left there. It returns the file system's usage, and that room in bytes.
+func (l *layer) fit() (used usage, room int64, err error) {
+	var file unix.Stat_t
+	var node, fs unix.Statfs_t
+	// In this order, a concurrent writeback makes the sum too small and never too large.
+	err = errors.Join(unix.Fstat(int(l.file.Fd()), &file), unix.Fstatfs(int(l.file.Fd()), &node), unix.Fstatfs(int(l.top.Fd()), &fs))
+	if err != nil {
+		return used, 0, err
+	}
+	used, room = usage{fs.Blocks - fs.Bfree, fs.Files - fs.Ffree}, int64(node.Bavail)*node.Frsize-layerMargin
+	if node.Blocks == 0 { // The node's file system has no size, like a tmpfs without a limit.
+		room = 1 << 50
+	}
+	backed := file.Blocks*512 - l.blank - int64(used.inodes)*inodeBytes + room
+	if held := max(l.least, int64(fs.Blocks)-max(backed, 0)/fs.Bsize); held != l.held {
+		if _, err := l.knob.WriteAt(strconv.AppendInt(nil, held, 10), 0); err != nil {
+			return used, room, err
+		}
+		l.held = held
+	}
+	return used, room, nil
+}
+
+// lost returns an error if the kernel could not write data or metadata back. It starts no write.
+func (l *layer) lost() error {
+	// A volatile overlay syncs nothing, but reports each writeback error of its upper file system
+	// (see overlayfs.rst in the kernel). The metadata is in the device's own cache.
+	err := unix.Fsync(int(l.overlay.Fd()))
+	if err == nil {
+		err = unix.SyncFileRange(int(l.device.Fd()), 0, 1, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
+	}
+	return err
+}
+
+// watch keeps the file system within the node's disk until end is called. It calls kill if the task
+// has lost data. root is the task's root.
+func (l *layer) watch(root *os.File, kill func()) (err error) {
+	if l == nil {
+		return nil
+	}
+	if l.overlay, err = openAt(root, ".", unix.O_RDONLY|unix.O_DIRECTORY); err != nil {
+		return warden.Recode(warden.CodeInternal, "watching the task's file system", err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	l.unwatch = func() { cancel(); running.Wait() }
+	running.Go(func() { // ends with ctx
+		if l.failure = l.look(ctx, &running); l.failure != nil {
+			kill()
+		}
+	})
+	return nil
+}
+
+// look is the loop of watch. It returns nil when ctx ends, and an error when data is lost.
+func (l *layer) look(ctx context.Context, running *sync.WaitGroup) error {
+	var written usage      // the usage at the start of the last writeback
+	var writing chan error // gets the result of the current writeback; nil if there is none
+	timer := time.NewTimer(lookMin)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case err := <-writing:
+			if err != nil {
+				return err
+			}
+			writing = nil
+			timer.Reset(lookMin)
+			continue
+		case <-timer.C:
+		}
+		if err := l.lost(); err != nil {
+			return err
+		}
+		used, room, _ := l.fit() // After an error, the last limit stays, and lost still works.
+		if writing == nil && used != written {
+			result := make(chan error, 1)
+			written, writing = used, result
+			running.Go(func() { result <- unix.Syncfs(int(l.top.Fd())) })
+		}
+		pause := min(max(time.Duration(room/(fillRate/1000))*time.Millisecond, lookMin), lookMax)
+		if writing != nil {
+			pause = lookBusy
+		}
+		timer.Reset(pause)
+	}
+}
+
+// end releases the file system of a task that has ended. If the task has lost data, end says so in
+// exit, also if the program has reported success.
+func (l *layer) end(exit *executor.Exit) {
+	if l == nil {
+		return
+	}
+	defer l.close()
+	if l.unwatch == nil {
+		return
+	}
+	if l.unwatch(); l.failure == nil {
+		l.failure = l.lost()
+	}
+	if l.failure != nil && exit.Error == "" {
+		exit.Error = "the node's disk is full or broken, so data that the task wrote to its root file system was lost: " + l.failure.Error()
+	}
+}
+
+func (l *layer) close() {
+	if l != nil {
+		closeAll([]*os.File{l.overlay, l.top, l.knob, l.device, l.file})
+	}
+}
