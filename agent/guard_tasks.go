@@ -27,6 +27,7 @@ func (a *Agent) putGuarded(claimed *api.Task, self *api.NodeDescription) {
 		record, err = t.amend(claimed)
 	}
 	record.Meta, record.DesiredState = &api.Meta{Index: claimed.GetMeta().GetIndex()}, claimed.GetDesiredState()
+	record.ExpectedVolumes = claimed.GetExpectedVolumes()
 	record.Status = &api.TaskStatus{State: claimed.GetStatus().GetState(), Ready: claimed.GetStatus().GetReady()}
 	// The record of an old task comes only for the sake of its log, and its order may be gone.
 	if err != nil && record.DesiredState == api.TaskState_TASK_RUNNING && !record.Status.State.Ended() && (t == nil || !t.stopping && !t.status.GetState().Ended()) {

@@ -194,7 +194,7 @@ func graceful(server *grpc.Server) {
 func (s *session) Describe(_ context.Context, req *api.DescribeRequest) (*api.DescribeReply, error) {
 	s.heard()
 	s.a.waits(req.GetNeedsApproval())
-	return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: s.a.describe()}, nil
+	return &api.DescribeReply{TimeNs: time.Now().UnixNano(), Description: new(volumeList).addTo(s.a, s.a.describe())}, nil
 }
 
 // heard notes a heartbeat.
@@ -438,6 +438,7 @@ func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.Wa
 		}
 	}()
 	var said *api.NodeDescription
+	var volumes volumeList
 	for {
 		if err := w.send(a, stream); err != nil {
 			return err
@@ -447,7 +448,7 @@ func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.Wa
 		case <-asked:
 			s.heard()
 			reply := &api.WatchReply{TimeNs: time.Now().UnixNano()}
-			if now := a.describe(); !proto.Equal(now, said) {
+			if now := volumes.addTo(a, a.describe()); !proto.Equal(now, said) {
 				reply.Description, said = now, now
 			}
 			if err := stream.Send(reply); err != nil {

@@ -75,7 +75,7 @@ func (t *task) awaitVolumes(ctx context.Context) bool {
 		case crowded:
 			t.set(api.TaskState_TASK_ACCEPTED, "waiting for another task of the service to end on this node", "")
 		default:
-			return true
+			return t.awaitExpected(ctx)
 		}
 		select {
 		case <-changed:

@@ -226,6 +226,7 @@ type Operation struct {
 	//	*Operation_WitnessTime
 	//	*Operation_PruneAudit
 	//	*Operation_ExportKey
+	//	*Operation_DecideVolumes
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -421,6 +422,15 @@ func (x *Operation) GetExportKey() *ExportKey {
 	return nil
 }
 
+func (x *Operation) GetDecideVolumes() *DecideVolumes {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_DecideVolumes); ok {
+			return x.DecideVolumes
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -498,6 +508,11 @@ type Operation_ExportKey struct {
 	ExportKey *ExportKey `protobuf:"bytes,40,opt,name=export_key,json=exportKey,proto3,oneof"`
 }
 
+type Operation_DecideVolumes struct {
+	// Requires apply version 13.
+	DecideVolumes *DecideVolumes `protobuf:"bytes,60,opt,name=decide_volumes,json=decideVolumes,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -531,6 +546,8 @@ func (*Operation_WitnessTime) isOperation_Of() {}
 func (*Operation_PruneAudit) isOperation_Of() {}
 
 func (*Operation_ExportKey) isOperation_Of() {}
+
+func (*Operation_DecideVolumes) isOperation_Of() {}
 
 // AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
 // sensitive read or an unlock.
@@ -1342,6 +1359,61 @@ func (x *RollBack) GetMessage() string {
 	return ""
 }
 
+// DecideVolumes says whether the tasks of a service may start with empty volumes.
+type DecideVolumes struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
+	// If true, the operation sets Service.volumes_held. If false, it clears that field and
+	// Service.lost_volumes.
+	Hold          bool `protobuf:"varint,2,opt,name=hold,proto3" json:"hold,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecideVolumes) Reset() {
+	*x = DecideVolumes{}
+	mi := &file_command_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecideVolumes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecideVolumes) ProtoMessage() {}
+
+func (x *DecideVolumes) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecideVolumes.ProtoReflect.Descriptor instead.
+func (*DecideVolumes) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *DecideVolumes) GetServiceId() string {
+	if x != nil {
+		return x.ServiceId
+	}
+	return ""
+}
+
+func (x *DecideVolumes) GetHold() bool {
+	if x != nil {
+		return x.Hold
+	}
+	return false
+}
+
 // Rebalance starts an update that leaves the service's spec unchanged and moves tasks to the nodes
 // that the scheduler prefers. expect must equal the service's current version.
 type Rebalance struct {
@@ -1354,7 +1426,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1438,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[16]
+	mi := &file_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1451,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{16}
+	return file_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Rebalance) GetServiceId() string {
@@ -1408,7 +1480,7 @@ type CountNodes struct {
 
 func (x *CountNodes) Reset() {
 	*x = CountNodes{}
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1492,7 @@ func (x *CountNodes) String() string {
 func (*CountNodes) ProtoMessage() {}
 
 func (x *CountNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[17]
+	mi := &file_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1505,7 @@ func (x *CountNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNodes.ProtoReflect.Descriptor instead.
 func (*CountNodes) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{17}
+	return file_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CountNodes) GetServiceId() string {
@@ -1462,7 +1534,7 @@ type WithdrawJoin struct {
 
 func (x *WithdrawJoin) Reset() {
 	*x = WithdrawJoin{}
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1546,7 @@ func (x *WithdrawJoin) String() string {
 func (*WithdrawJoin) ProtoMessage() {}
 
 func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[18]
+	mi := &file_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1559,7 @@ func (x *WithdrawJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawJoin.ProtoReflect.Descriptor instead.
 func (*WithdrawJoin) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{18}
+	return file_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *WithdrawJoin) GetNodeId() string {
@@ -1508,7 +1580,7 @@ type ResetTime struct {
 
 func (x *ResetTime) Reset() {
 	*x = ResetTime{}
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1592,7 @@ func (x *ResetTime) String() string {
 func (*ResetTime) ProtoMessage() {}
 
 func (x *ResetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[19]
+	mi := &file_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1605,7 @@ func (x *ResetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTime.ProtoReflect.Descriptor instead.
 func (*ResetTime) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{19}
+	return file_command_proto_rawDescGZIP(), []int{20}
 }
 
 // Result is the outcome of applying a command. The store keeps the results of recent commands, so
@@ -1554,7 +1626,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1638,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[20]
+	mi := &file_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1651,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{20}
+	return file_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Result) GetIndex() uint64 {
@@ -1644,7 +1716,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_command_proto_msgTypes[21]
+	mi := &file_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +1728,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[21]
+	mi := &file_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +1741,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{21}
+	return file_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -1759,7 +1831,7 @@ type StoredResult struct {
 
 func (x *StoredResult) Reset() {
 	*x = StoredResult{}
-	mi := &file_command_proto_msgTypes[22]
+	mi := &file_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1771,7 +1843,7 @@ func (x *StoredResult) String() string {
 func (*StoredResult) ProtoMessage() {}
 
 func (x *StoredResult) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[22]
+	mi := &file_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1784,7 +1856,7 @@ func (x *StoredResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredResult.ProtoReflect.Descriptor instead.
 func (*StoredResult) Descriptor() ([]byte, []int) {
-	return file_command_proto_rawDescGZIP(), []int{22}
+	return file_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StoredResult) GetRequestId() string {
@@ -1822,7 +1894,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xc8\a\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\x8b\b\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -1845,7 +1917,8 @@ const file_command_proto_rawDesc = "" +
 	"\vprune_audit\x18\" \x01(\v2\x15.warden.v1.PruneAuditH\x00R\n" +
 	"pruneAudit\x125\n" +
 	"\n" +
-	"export_key\x18( \x01(\v2\x14.warden.v1.ExportKeyH\x00R\texportKeyB\x04\n" +
+	"export_key\x18( \x01(\v2\x14.warden.v1.ExportKeyH\x00R\texportKey\x12A\n" +
+	"\x0edecide_volumes\x18< \x01(\v2\x18.warden.v1.DecideVolumesH\x00R\rdecideVolumesB\x04\n" +
 	"\x02of\"\xed\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
@@ -1904,6 +1977,10 @@ const file_command_proto_rawDesc = "" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\x04R\x06expect\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\"B\n" +
+	"\rDecideVolumes\x12\x1d\n" +
+	"\n" +
+	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x12\n" +
+	"\x04hold\x18\x02 \x01(\bR\x04hold\"B\n" +
 	"\tRebalance\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
@@ -1954,7 +2031,7 @@ func file_command_proto_rawDescGZIP() []byte {
 	return file_command_proto_rawDescData
 }
 
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_command_proto_goTypes = []any{
 	(*Actor)(nil),            // 0: warden.v1.Actor
 	(*Command)(nil),          // 1: warden.v1.Command
@@ -1972,21 +2049,22 @@ var file_command_proto_goTypes = []any{
 	(*DescribeNode)(nil),     // 13: warden.v1.DescribeNode
 	(*AdvanceUpdate)(nil),    // 14: warden.v1.AdvanceUpdate
 	(*RollBack)(nil),         // 15: warden.v1.RollBack
-	(*Rebalance)(nil),        // 16: warden.v1.Rebalance
-	(*CountNodes)(nil),       // 17: warden.v1.CountNodes
-	(*WithdrawJoin)(nil),     // 18: warden.v1.WithdrawJoin
-	(*ResetTime)(nil),        // 19: warden.v1.ResetTime
-	(*Result)(nil),           // 20: warden.v1.Result
-	(*SnapshotHeader)(nil),   // 21: warden.v1.SnapshotHeader
-	(*StoredResult)(nil),     // 22: warden.v1.StoredResult
-	(*AuditObject)(nil),      // 23: warden.v1.AuditObject
-	(*Object)(nil),           // 24: warden.v1.Object
-	(Kind)(0),                // 25: warden.v1.Kind
-	(*TaskStatus)(nil),       // 26: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 27: warden.v1.NodeDescription
-	(UpdateState)(0),         // 28: warden.v1.UpdateState
-	(*AuditTree)(nil),        // 29: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 30: warden.v1.AuditAge
+	(*DecideVolumes)(nil),    // 16: warden.v1.DecideVolumes
+	(*Rebalance)(nil),        // 17: warden.v1.Rebalance
+	(*CountNodes)(nil),       // 18: warden.v1.CountNodes
+	(*WithdrawJoin)(nil),     // 19: warden.v1.WithdrawJoin
+	(*ResetTime)(nil),        // 20: warden.v1.ResetTime
+	(*Result)(nil),           // 21: warden.v1.Result
+	(*SnapshotHeader)(nil),   // 22: warden.v1.SnapshotHeader
+	(*StoredResult)(nil),     // 23: warden.v1.StoredResult
+	(*AuditObject)(nil),      // 24: warden.v1.AuditObject
+	(*Object)(nil),           // 25: warden.v1.Object
+	(Kind)(0),                // 26: warden.v1.Kind
+	(*TaskStatus)(nil),       // 27: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 28: warden.v1.NodeDescription
+	(UpdateState)(0),         // 29: warden.v1.UpdateState
+	(*AuditTree)(nil),        // 30: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 31: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -1998,31 +2076,32 @@ var file_command_proto_depIdxs = []int32{
 	13, // 6: warden.v1.Operation.describe_node:type_name -> warden.v1.DescribeNode
 	14, // 7: warden.v1.Operation.advance_update:type_name -> warden.v1.AdvanceUpdate
 	15, // 8: warden.v1.Operation.roll_back:type_name -> warden.v1.RollBack
-	17, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
-	16, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
-	18, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
-	19, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
+	18, // 9: warden.v1.Operation.count_nodes:type_name -> warden.v1.CountNodes
+	17, // 10: warden.v1.Operation.rebalance:type_name -> warden.v1.Rebalance
+	19, // 11: warden.v1.Operation.withdraw_join:type_name -> warden.v1.WithdrawJoin
+	20, // 12: warden.v1.Operation.reset_time:type_name -> warden.v1.ResetTime
 	6,  // 13: warden.v1.Operation.accept_invitation:type_name -> warden.v1.AcceptInvitation
 	7,  // 14: warden.v1.Operation.renew_key:type_name -> warden.v1.RenewKey
 	3,  // 15: warden.v1.Operation.note:type_name -> warden.v1.AuditNote
 	4,  // 16: warden.v1.Operation.witness_time:type_name -> warden.v1.WitnessTime
 	5,  // 17: warden.v1.Operation.prune_audit:type_name -> warden.v1.PruneAudit
 	8,  // 18: warden.v1.Operation.export_key:type_name -> warden.v1.ExportKey
-	23, // 19: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 20: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	24, // 21: warden.v1.Put.object:type_name -> warden.v1.Object
-	25, // 22: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	26, // 23: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	27, // 24: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	28, // 25: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	29, // 26: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	30, // 27: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	20, // 28: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	16, // 19: warden.v1.Operation.decide_volumes:type_name -> warden.v1.DecideVolumes
+	24, // 20: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 21: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	25, // 22: warden.v1.Put.object:type_name -> warden.v1.Object
+	26, // 23: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	27, // 24: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	28, // 25: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	29, // 26: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	30, // 27: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	31, // 28: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	21, // 29: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	30, // [30:30] is the sub-list for method output_type
+	30, // [30:30] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2050,6 +2129,7 @@ func file_command_proto_init() {
 		(*Operation_WitnessTime)(nil),
 		(*Operation_PruneAudit)(nil),
 		(*Operation_ExportKey)(nil),
+		(*Operation_DecideVolumes)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2057,7 +2137,7 @@ func file_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

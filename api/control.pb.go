@@ -644,7 +644,9 @@ type BrowseRequest struct {
 	// If set, the list contains only the record with this ID. If there is none, it contains the
 	// records with this name, and if there are none either, the records whose IDs begin with this
 	// text. Requires whole.
-	Reference     string `protobuf:"bytes,8,opt,name=reference,proto3" json:"reference,omitempty"`
+	Reference string `protobuf:"bytes,8,opt,name=reference,proto3" json:"reference,omitempty"`
+	// If true, a list of volumes ends with the volumes that nodes only claim to have.
+	Claims        bool `protobuf:"varint,20,opt,name=claims,proto3" json:"claims,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -733,6 +735,13 @@ func (x *BrowseRequest) GetReference() string {
 		return x.Reference
 	}
 	return ""
+}
+
+func (x *BrowseRequest) GetClaims() bool {
+	if x != nil {
+		return x.Claims
+	}
+	return false
 }
 
 // Filter is a condition on the records of a list. The key is the one that users type, such as
@@ -879,7 +888,9 @@ type Line struct {
 	// Set for secrets and configs.
 	Users *SecretUsers `protobuf:"bytes,6,opt,name=users,proto3" json:"users,omitempty"`
 	// For volumes, the names of the services whose tasks use the volume or wait for it.
-	Services      []string `protobuf:"bytes,7,rep,name=services,proto3" json:"services,omitempty"`
+	Services []string `protobuf:"bytes,7,rep,name=services,proto3" json:"services,omitempty"`
+	// For volumes, true if the volume has no record, and its node only claims to have it.
+	Claimed       bool `protobuf:"varint,20,opt,name=claimed,proto3" json:"claimed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -961,6 +972,13 @@ func (x *Line) GetServices() []string {
 		return x.Services
 	}
 	return nil
+}
+
+func (x *Line) GetClaimed() bool {
+	if x != nil {
+		return x.Claimed
+	}
+	return false
 }
 
 // Rollout says how many of a service's tasks match its current spec. The numbers are computed from
@@ -2528,8 +2546,10 @@ type CreateZoneRequest struct {
 	TaskPolicy           *TaskPolicy            `protobuf:"bytes,4,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`
 	// See Zone.offline_limit_ns.
 	OfflineLimitNs int64 `protobuf:"varint,5,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// See Zone.wait_for_lost_volumes.
+	WaitForLostVolumes bool `protobuf:"varint,20,opt,name=wait_for_lost_volumes,json=waitForLostVolumes,proto3" json:"wait_for_lost_volumes,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *CreateZoneRequest) Reset() {
@@ -2597,6 +2617,13 @@ func (x *CreateZoneRequest) GetOfflineLimitNs() int64 {
 	return 0
 }
 
+func (x *CreateZoneRequest) GetWaitForLostVolumes() bool {
+	if x != nil {
+		return x.WaitForLostVolumes
+	}
+	return false
+}
+
 type UpdateZoneRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Reference string                 `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
@@ -2629,8 +2656,10 @@ type UpdateZoneRequest struct {
 	// See TaskPolicy.identity_dns. Removals are applied before identity_dns_add.
 	IdentityDnsRemove []string `protobuf:"bytes,22,rep,name=identity_dns_remove,json=identityDnsRemove,proto3" json:"identity_dns_remove,omitempty"`
 	IdentityDnsAdd    []string `protobuf:"bytes,23,rep,name=identity_dns_add,json=identityDnsAdd,proto3" json:"identity_dns_add,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// If absent, the setting is unchanged. See Zone.wait_for_lost_volumes.
+	WaitForLostVolumes *bool `protobuf:"varint,30,opt,name=wait_for_lost_volumes,json=waitForLostVolumes,proto3,oneof" json:"wait_for_lost_volumes,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *UpdateZoneRequest) Reset() {
@@ -2780,6 +2809,13 @@ func (x *UpdateZoneRequest) GetIdentityDnsAdd() []string {
 		return x.IdentityDnsAdd
 	}
 	return nil
+}
+
+func (x *UpdateZoneRequest) GetWaitForLostVolumes() bool {
+	if x != nil && x.WaitForLostVolumes != nil {
+		return *x.WaitForLostVolumes
+	}
+	return false
 }
 
 type CreateNetworkRequest struct {
@@ -3050,8 +3086,11 @@ func (x *NodeFinding) GetFinding() *NetworkFinding {
 }
 
 type CreateServiceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Spec          *ServiceSpec           `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Spec  *ServiceSpec           `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
+	// True if the service may have run before, in a cluster that was lost. If its zone has no nodes,
+	// or a node claims one of its volumes, the service gets Service.volumes_held.
+	Recreated     bool `protobuf:"varint,2,opt,name=recreated,proto3" json:"recreated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3091,6 +3130,13 @@ func (x *CreateServiceRequest) GetSpec() *ServiceSpec {
 		return x.Spec
 	}
 	return nil
+}
+
+func (x *CreateServiceRequest) GetRecreated() bool {
+	if x != nil {
+		return x.Recreated
+	}
+	return false
 }
 
 type UpdateServiceRequest struct {
@@ -4474,8 +4520,10 @@ type CreateVolumeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The reference to the node. Empty means the manager that receives the call.
-	Node          string            `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	Labels        map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Node   string            `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// If true, the request confirms a claim, and is refused unless the node claims the volume.
+	Claimed       bool `protobuf:"varint,4,opt,name=claimed,proto3" json:"claimed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4529,6 +4577,13 @@ func (x *CreateVolumeRequest) GetLabels() map[string]string {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *CreateVolumeRequest) GetClaimed() bool {
+	if x != nil {
+		return x.Claimed
+	}
+	return false
 }
 
 type RemoveVolumeRequest struct {
@@ -6884,7 +6939,7 @@ const file_control_proto_rawDesc = "" +
 	"size_bytes\x18\x04 \x01(\x04R\tsizeBytes\x12\x18\n" +
 	"\acurrent\x18\x05 \x01(\bR\acurrent\x12\x1a\n" +
 	"\bservices\x18\x06 \x03(\tR\bservices\x12\x14\n" +
-	"\x05tasks\x18\a \x01(\rR\x05tasks\"\xf9\x01\n" +
+	"\x05tasks\x18\a \x01(\rR\x05tasks\"\x91\x02\n" +
 	"\rBrowseRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12+\n" +
@@ -6893,7 +6948,8 @@ const file_control_proto_rawDesc = "" +
 	"\x05nodes\x18\x05 \x03(\tR\x05nodes\x12\x1a\n" +
 	"\btroubled\x18\x06 \x01(\bR\btroubled\x12\x14\n" +
 	"\x05whole\x18\a \x01(\bR\x05whole\x12\x1c\n" +
-	"\treference\x18\b \x01(\tR\treference\"2\n" +
+	"\treference\x18\b \x01(\tR\treference\x12\x16\n" +
+	"\x06claims\x18\x14 \x01(\bR\x06claims\"2\n" +
 	"\x06Filter\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\tR\x06values\"|\n" +
@@ -6901,7 +6957,7 @@ const file_control_proto_rawDesc = "" +
 	"\x05lines\x18\x01 \x03(\v2\x0f.warden.v1.LineR\x05lines\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
 	"\boutdated\x18\x03 \x01(\bR\boutdated\x12\x14\n" +
-	"\x05whole\x18\x04 \x01(\bR\x05whole\"\x9a\x02\n" +
+	"\x05whole\x18\x04 \x01(\bR\x05whole\"\xb4\x02\n" +
 	"\x04Line\x12)\n" +
 	"\x06object\x18\x01 \x01(\v2\x11.warden.v1.ObjectR\x06object\x12(\n" +
 	"\x04node\x18\x02 \x01(\v2\x14.warden.v1.NodeStateR\x04node\x12,\n" +
@@ -6909,7 +6965,8 @@ const file_control_proto_rawDesc = "" +
 	"\bhostname\x18\x04 \x01(\tR\bhostname\x12\x1d\n" +
 	"\acurrent\x18\x05 \x01(\bH\x00R\acurrent\x88\x01\x01\x12,\n" +
 	"\x05users\x18\x06 \x01(\v2\x16.warden.v1.SecretUsersR\x05users\x12\x1a\n" +
-	"\bservices\x18\a \x03(\tR\bservicesB\n" +
+	"\bservices\x18\a \x03(\tR\bservices\x12\x18\n" +
+	"\aclaimed\x18\x14 \x01(\bR\aclaimedB\n" +
 	"\n" +
 	"\b_current\"g\n" +
 	"\aRollout\x12\x14\n" +
@@ -7050,7 +7107,7 @@ const file_control_proto_rawDesc = "" +
 	"\x04todo\x18\t \x03(\tR\x04todo\x12!\n" +
 	"\fsecrets_todo\x18\v \x01(\tR\vsecretsTodo\x12'\n" +
 	"\x0folder_exposures\x18\n" +
-	" \x01(\rR\x0eolderExposures\"\xf3\x01\n" +
+	" \x01(\rR\x0eolderExposures\"\xa6\x02\n" +
 	"\x11CreateZoneRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bR\x14hostNetworkForbidden\x122\n" +
@@ -7058,7 +7115,8 @@ const file_control_proto_rawDesc = "" +
 	"host_ports\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x126\n" +
 	"\vtask_policy\x18\x04 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
-	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\"\xf0\x06\n" +
+	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\x121\n" +
+	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"\xc2\a\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x129\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bH\x00R\x14hostNetworkForbidden\x88\x01\x01\x12?\n" +
@@ -7078,12 +7136,14 @@ const file_control_proto_rawDesc = "" +
 	"\x0eexec_forbidden\x18\x14 \x01(\bH\x03R\rexecForbidden\x88\x01\x01\x12\x1e\n" +
 	"\bread_api\x18\x15 \x01(\bH\x04R\areadApi\x88\x01\x01\x12.\n" +
 	"\x13identity_dns_remove\x18\x16 \x03(\tR\x11identityDnsRemove\x12(\n" +
-	"\x10identity_dns_add\x18\x17 \x03(\tR\x0eidentityDnsAddB\x19\n" +
+	"\x10identity_dns_add\x18\x17 \x03(\tR\x0eidentityDnsAdd\x126\n" +
+	"\x15wait_for_lost_volumes\x18\x1e \x01(\bH\x05R\x12waitForLostVolumes\x88\x01\x01B\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
 	"\x0f_setuid_allowedB\x11\n" +
 	"\x0f_exec_forbiddenB\v\n" +
-	"\t_read_api\"\x98\x03\n" +
+	"\t_read_apiB\x18\n" +
+	"\x16_wait_for_lost_volumes\"\x98\x03\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12C\n" +
 	"\x06labels\x18\x02 \x03(\v2+.warden.v1.CreateNetworkRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -7109,9 +7169,10 @@ const file_control_proto_rawDesc = "" +
 	"\vNodeFinding\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x123\n" +
-	"\afinding\x18\x03 \x01(\v2\x19.warden.v1.NetworkFindingR\afinding\"B\n" +
+	"\afinding\x18\x03 \x01(\v2\x19.warden.v1.NetworkFindingR\afinding\"`\n" +
 	"\x14CreateServiceRequest\x12*\n" +
-	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\"z\n" +
+	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12\x1c\n" +
+	"\trecreated\x18\x02 \x01(\bR\trecreated\"z\n" +
 	"\x14UpdateServiceRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12*\n" +
@@ -7209,11 +7270,12 @@ const file_control_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12%\n" +
 	"\x0elabels_changed\x18\x03 \x01(\bR\rlabelsChanged\x128\n" +
-	"\brotation\x18\x04 \x01(\v2\x1c.warden.v1.RotateSecretReplyR\brotation\"\xbc\x01\n" +
+	"\brotation\x18\x04 \x01(\v2\x1c.warden.v1.RotateSecretReplyR\brotation\"\xd6\x01\n" +
 	"\x13CreateVolumeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12B\n" +
-	"\x06labels\x18\x03 \x03(\v2*.warden.v1.CreateVolumeRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\x03 \x03(\v2*.warden.v1.CreateVolumeRequest.LabelsEntryR\x06labels\x12\x18\n" +
+	"\aclaimed\x18\x04 \x01(\bR\aclaimed\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +
@@ -7458,7 +7520,7 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xd6'\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xa1(\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -7508,7 +7570,8 @@ const file_control_proto_rawDesc = "" +
 	"\fRemoveConfig\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
 	"\fUpdateSecret\x12\x1e.warden.v1.UpdateSecretRequest\x1a\x1c.warden.v1.UpdateSecretReply\x12L\n" +
 	"\fUpdateConfig\x12\x1e.warden.v1.UpdateSecretRequest\x1a\x1c.warden.v1.UpdateSecretReply\x12F\n" +
-	"\fCreateVolume\x12\x1e.warden.v1.CreateVolumeRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
+	"\fCreateVolume\x12\x1e.warden.v1.CreateVolumeRequest\x1a\x16.warden.v1.ChangeReply\x12I\n" +
+	"\x12AcceptEmptyVolumes\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
 	"\fRemoveVolume\x12\x1e.warden.v1.RemoveVolumeRequest\x1a\x16.warden.v1.ChangeReply\x12:\n" +
 	"\x06Status\x12\x18.warden.v1.StatusRequest\x1a\x16.warden.v1.StatusReply\x12S\n" +
 	"\x0eRevocationList\x12 .warden.v1.RevocationListRequest\x1a\x1d.warden.v1.RevocationListPart0\x01\x12<\n" +
@@ -7832,107 +7895,109 @@ var file_control_proto_depIdxs = []int32{
 	56,  // 125: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
 	56,  // 126: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
 	58,  // 127: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	59,  // 128: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	60,  // 129: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	79,  // 130: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	75,  // 131: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	107, // 132: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	107, // 133: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	108, // 134: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	17,  // 135: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	76,  // 136: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	109, // 137: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	110, // 138: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	17,  // 139: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	111, // 140: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	112, // 141: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	113, // 142: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	114, // 143: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	115, // 144: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	116, // 145: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	117, // 146: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	118, // 147: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	17,  // 148: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	119, // 149: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	120, // 150: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	121, // 151: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	122, // 152: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	123, // 153: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	124, // 154: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	125, // 155: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	5,   // 156: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	11,  // 157: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	16,  // 158: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	16,  // 159: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	16,  // 160: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	16,  // 161: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	16,  // 162: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	16,  // 163: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	16,  // 164: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	26,  // 165: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	126, // 166: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	28,  // 167: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	16,  // 168: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	16,  // 169: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	16,  // 170: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	16,  // 171: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	31,  // 172: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	16,  // 173: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	16,  // 174: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	16,  // 175: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	16,  // 176: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	16,  // 177: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	36,  // 178: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	16,  // 179: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	16,  // 180: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	16,  // 181: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	16,  // 182: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	16,  // 183: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	16,  // 184: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	43,  // 185: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	45,  // 186: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	49,  // 187: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	127, // 188: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	16,  // 189: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	55,  // 190: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	16,  // 191: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	16,  // 192: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	16,  // 193: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	55,  // 194: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	16,  // 195: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	57,  // 196: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	57,  // 197: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	16,  // 198: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	16,  // 199: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	62,  // 200: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	80,  // 201: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	128, // 202: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	129, // 203: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	129, // 204: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	130, // 205: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	16,  // 206: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	77,  // 207: warden.v1.Control.Events:output_type -> warden.v1.Event
-	131, // 208: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	16,  // 209: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	16,  // 210: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	132, // 211: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	133, // 212: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	16,  // 213: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	134, // 214: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	135, // 215: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	136, // 216: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	137, // 217: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	16,  // 218: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	16,  // 219: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	138, // 220: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	139, // 221: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	16,  // 222: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	140, // 223: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	141, // 224: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	142, // 225: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	143, // 226: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	156, // [156:227] is the sub-list for method output_type
-	85,  // [85:156] is the sub-list for method input_type
+	17,  // 128: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	59,  // 129: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	60,  // 130: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	79,  // 131: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	75,  // 132: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	107, // 133: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	107, // 134: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	108, // 135: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	17,  // 136: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	76,  // 137: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	109, // 138: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	110, // 139: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	17,  // 140: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	111, // 141: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	112, // 142: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	113, // 143: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	114, // 144: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	115, // 145: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	116, // 146: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	117, // 147: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	118, // 148: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	17,  // 149: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	119, // 150: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	120, // 151: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	121, // 152: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	122, // 153: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	123, // 154: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	124, // 155: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	125, // 156: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	5,   // 157: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	11,  // 158: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	16,  // 159: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	16,  // 160: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	16,  // 161: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	16,  // 162: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	16,  // 163: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	16,  // 164: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	16,  // 165: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	26,  // 166: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	126, // 167: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	28,  // 168: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	16,  // 169: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	16,  // 170: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	16,  // 171: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	16,  // 172: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	31,  // 173: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	16,  // 174: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	16,  // 175: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	16,  // 176: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	16,  // 177: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	16,  // 178: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	36,  // 179: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	16,  // 180: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	16,  // 181: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	16,  // 182: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	16,  // 183: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	16,  // 184: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	16,  // 185: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	43,  // 186: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	45,  // 187: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	49,  // 188: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	127, // 189: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	16,  // 190: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	55,  // 191: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	16,  // 192: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	16,  // 193: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	16,  // 194: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	55,  // 195: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	16,  // 196: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	57,  // 197: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	57,  // 198: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	16,  // 199: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	16,  // 200: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	16,  // 201: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	62,  // 202: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	80,  // 203: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	128, // 204: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	129, // 205: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	129, // 206: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	130, // 207: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	16,  // 208: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	77,  // 209: warden.v1.Control.Events:output_type -> warden.v1.Event
+	131, // 210: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	16,  // 211: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	16,  // 212: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	132, // 213: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	133, // 214: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	16,  // 215: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	134, // 216: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	135, // 217: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	136, // 218: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	137, // 219: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	16,  // 220: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	16,  // 221: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	138, // 222: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	139, // 223: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	16,  // 224: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	140, // 225: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	141, // 226: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	142, // 227: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	143, // 228: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	157, // [157:229] is the sub-list for method output_type
+	85,  // [85:157] is the sub-list for method input_type
 	85,  // [85:85] is the sub-list for extension type_name
 	85,  // [85:85] is the sub-list for extension extendee
 	0,   // [0:85] is the sub-list for field type_name

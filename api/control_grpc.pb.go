@@ -62,6 +62,7 @@ const (
 	Control_UpdateSecret_FullMethodName          = "/warden.v1.Control/UpdateSecret"
 	Control_UpdateConfig_FullMethodName          = "/warden.v1.Control/UpdateConfig"
 	Control_CreateVolume_FullMethodName          = "/warden.v1.Control/CreateVolume"
+	Control_AcceptEmptyVolumes_FullMethodName    = "/warden.v1.Control/AcceptEmptyVolumes"
 	Control_RemoveVolume_FullMethodName          = "/warden.v1.Control/RemoveVolume"
 	Control_Status_FullMethodName                = "/warden.v1.Control/Status"
 	Control_RevocationList_FullMethodName        = "/warden.v1.Control/RevocationList"
@@ -199,6 +200,9 @@ type ControlClient interface {
 	// CreateVolume records a volume on a node. The node creates the directory when the first task
 	// needs it. If the node already has the volume, the volume is left unchanged.
 	CreateVolume(ctx context.Context, in *CreateVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// AcceptEmptyVolumes clears a service's lost_volumes and volumes_held, so that its waiting tasks
+	// start with empty volumes. The reply has a warning for each loss.
+	AcceptEmptyVolumes(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// RemoveVolume makes a node delete a volume and its data, and then removes the volume's record.
 	RemoveVolume(ctx context.Context, in *RemoveVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// Status answers from the replica of the manager that receives the call. That manager asks the
@@ -711,6 +715,16 @@ func (c *controlClient) CreateVolume(ctx context.Context, in *CreateVolumeReques
 	return out, nil
 }
 
+func (c *controlClient) AcceptEmptyVolumes(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeReply)
+	err := c.cc.Invoke(ctx, Control_AcceptEmptyVolumes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) RemoveVolume(ctx context.Context, in *RemoveVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeReply)
@@ -1161,6 +1175,9 @@ type ControlServer interface {
 	// CreateVolume records a volume on a node. The node creates the directory when the first task
 	// needs it. If the node already has the volume, the volume is left unchanged.
 	CreateVolume(context.Context, *CreateVolumeRequest) (*ChangeReply, error)
+	// AcceptEmptyVolumes clears a service's lost_volumes and volumes_held, so that its waiting tasks
+	// start with empty volumes. The reply has a warning for each loss.
+	AcceptEmptyVolumes(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	// RemoveVolume makes a node delete a volume and its data, and then removes the volume's record.
 	RemoveVolume(context.Context, *RemoveVolumeRequest) (*ChangeReply, error)
 	// Status answers from the replica of the manager that receives the call. That manager asks the
@@ -1362,6 +1379,9 @@ func (UnimplementedControlServer) UpdateConfig(context.Context, *UpdateSecretReq
 }
 func (UnimplementedControlServer) CreateVolume(context.Context, *CreateVolumeRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateVolume not implemented")
+}
+func (UnimplementedControlServer) AcceptEmptyVolumes(context.Context, *ReferenceRequest) (*ChangeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcceptEmptyVolumes not implemented")
 }
 func (UnimplementedControlServer) RemoveVolume(context.Context, *RemoveVolumeRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveVolume not implemented")
@@ -2235,6 +2255,24 @@ func _Control_CreateVolume_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_AcceptEmptyVolumes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReferenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).AcceptEmptyVolumes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_AcceptEmptyVolumes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).AcceptEmptyVolumes(ctx, req.(*ReferenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_RemoveVolume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RemoveVolumeRequest)
 	if err := dec(in); err != nil {
@@ -2838,6 +2876,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CreateVolume",
 			Handler:    _Control_CreateVolume_Handler,
+		},
+		{
+			MethodName: "AcceptEmptyVolumes",
+			Handler:    _Control_AcceptEmptyVolumes_Handler,
 		},
 		{
 			MethodName: "RemoveVolume",

@@ -1293,6 +1293,62 @@ func (Health) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
+type LossCause int32
+
+const (
+	LossCause_LOSS_CAUSE_UNSPECIFIED   LossCause = 0
+	LossCause_LOSS_CAUSE_NODE_REMOVED  LossCause = 1
+	LossCause_LOSS_CAUSE_NODE_MOVED    LossCause = 2
+	LossCause_LOSS_CAUSE_SERVICE_MOVED LossCause = 3
+	// The node has reported that the volume's directory is missing.
+	LossCause_LOSS_CAUSE_MISSING LossCause = 4
+)
+
+// Enum value maps for LossCause.
+var (
+	LossCause_name = map[int32]string{
+		0: "LOSS_CAUSE_UNSPECIFIED",
+		1: "LOSS_CAUSE_NODE_REMOVED",
+		2: "LOSS_CAUSE_NODE_MOVED",
+		3: "LOSS_CAUSE_SERVICE_MOVED",
+		4: "LOSS_CAUSE_MISSING",
+	}
+	LossCause_value = map[string]int32{
+		"LOSS_CAUSE_UNSPECIFIED":   0,
+		"LOSS_CAUSE_NODE_REMOVED":  1,
+		"LOSS_CAUSE_NODE_MOVED":    2,
+		"LOSS_CAUSE_SERVICE_MOVED": 3,
+		"LOSS_CAUSE_MISSING":       4,
+	}
+)
+
+func (x LossCause) Enum() *LossCause {
+	p := new(LossCause)
+	*p = x
+	return p
+}
+
+func (x LossCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LossCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[22].Descriptor()
+}
+
+func (LossCause) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[22]
+}
+
+func (x LossCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LossCause.Descriptor instead.
+func (LossCause) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{22}
+}
+
 // Meta holds the version and the timestamps of a record. The store sets Meta when it applies a
 // command, and ignores the values in the command.
 type Meta struct {
@@ -2568,7 +2624,10 @@ type NodeDescription struct {
 	// Set if the node is guarded. The report has no length and no pin here.
 	Guard *GuardReport `protobuf:"bytes,16,opt,name=guard,proto3" json:"guard,omitempty"`
 	// The node's file systems that are short of space. Requires apply version 13.
-	ShortDisks    []*ShortDisk `protobuf:"bytes,17,rep,name=short_disks,json=shortDisks,proto3" json:"short_disks,omitempty"`
+	ShortDisks []*ShortDisk `protobuf:"bytes,17,rep,name=short_disks,json=shortDisks,proto3" json:"short_disks,omitempty"`
+	// A node names the volumes on its disk. Its manager passes on only those of the node's zone that
+	// have no record. They are claims, which place no task.
+	Volumes       []*ClaimedVolume `protobuf:"bytes,30,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2718,6 +2777,13 @@ func (x *NodeDescription) GetGuard() *GuardReport {
 func (x *NodeDescription) GetShortDisks() []*ShortDisk {
 	if x != nil {
 		return x.ShortDisks
+	}
+	return nil
+}
+
+func (x *NodeDescription) GetVolumes() []*ClaimedVolume {
+	if x != nil {
+		return x.Volumes
 	}
 	return nil
 }
@@ -3676,9 +3742,12 @@ type Zone struct {
 	// their secrets. 0 means no limit. Always 0 before apply version 4.
 	OfflineLimitNs int64 `protobuf:"varint,7,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`
 	// Set if the zone is guarded. Requires apply version 12.
-	Guard         *ZoneGuard `protobuf:"bytes,8,opt,name=guard,proto3" json:"guard,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Guard *ZoneGuard `protobuf:"bytes,8,opt,name=guard,proto3" json:"guard,omitempty"`
+	// If true, a task whose slot has lost a volume waits for an operator instead of starting with
+	// another volume. Requires apply version 13.
+	WaitForLostVolumes bool `protobuf:"varint,20,opt,name=wait_for_lost_volumes,json=waitForLostVolumes,proto3" json:"wait_for_lost_volumes,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Zone) Reset() {
@@ -3765,6 +3834,13 @@ func (x *Zone) GetGuard() *ZoneGuard {
 		return x.Guard
 	}
 	return nil
+}
+
+func (x *Zone) GetWaitForLostVolumes() bool {
+	if x != nil {
+		return x.WaitForLostVolumes
+	}
+	return false
 }
 
 // ZoneGuard names the newest entry of a guarded zone's chain that the managers have.
@@ -6311,7 +6387,14 @@ type Service struct {
 	// The ports of the spec, each with its published port filled in. Set by the store.
 	Ports []*PortConfig `protobuf:"bytes,8,rep,name=ports,proto3" json:"ports,omitempty"`
 	// For a global service, the number of eligible nodes. Set by the store.
-	Nodes         uint64 `protobuf:"varint,9,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	Nodes uint64 `protobuf:"varint,9,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// The losses that no operator has accepted yet, oldest first. Set by the store from apply version
+	// 13 on.
+	LostVolumes []*LostVolume `protobuf:"bytes,20,rep,name=lost_volumes,json=lostVolumes,proto3" json:"lost_volumes,omitempty"`
+	// If true, the service may have data that the cluster does not know, so its tasks create no
+	// volumes. The field can be set when the service is created. After that, only the store changes
+	// it. Requires apply version 13.
+	VolumesHeld   bool `protobuf:"varint,21,opt,name=volumes_held,json=volumesHeld,proto3" json:"volumes_held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6407,6 +6490,20 @@ func (x *Service) GetNodes() uint64 {
 		return x.Nodes
 	}
 	return 0
+}
+
+func (x *Service) GetLostVolumes() []*LostVolume {
+	if x != nil {
+		return x.LostVolumes
+	}
+	return nil
+}
+
+func (x *Service) GetVolumesHeld() bool {
+	if x != nil {
+		return x.VolumesHeld
+	}
+	return false
 }
 
 type VirtualIP struct {
@@ -6654,7 +6751,9 @@ type TaskStatus struct {
 	Exposed []*HostPort `protobuf:"bytes,11,rep,name=exposed,proto3" json:"exposed,omitempty"`
 	// True if the task's host ended the task, for example at a shutdown. The exit code then says
 	// nothing about the task's work. Requires apply version 13.
-	Interrupted   bool `protobuf:"varint,12,opt,name=interrupted,proto3" json:"interrupted,omitempty"`
+	Interrupted bool `protobuf:"varint,12,opt,name=interrupted,proto3" json:"interrupted,omitempty"`
+	// One of the task's expected_volumes that the node does not have. Requires apply version 13.
+	MissingVolume string `protobuf:"bytes,20,opt,name=missing_volume,json=missingVolume,proto3" json:"missing_volume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6773,6 +6872,13 @@ func (x *TaskStatus) GetInterrupted() bool {
 	return false
 }
 
+func (x *TaskStatus) GetMissingVolume() string {
+	if x != nil {
+		return x.MissingVolume
+	}
+	return ""
+}
+
 type Task struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -6830,9 +6936,12 @@ type Task struct {
 	// the node's last report. This field and the next require apply version 13.
 	AbsentSinceNs int64 `protobuf:"varint,30,opt,name=absent_since_ns,json=absentSinceNs,proto3" json:"absent_since_ns,omitempty"`
 	// True if the task is absent, and new connections go only to the other tasks of its service.
-	Bypassed      bool `protobuf:"varint,31,opt,name=bypassed,proto3" json:"bypassed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Bypassed bool `protobuf:"varint,31,opt,name=bypassed,proto3" json:"bypassed,omitempty"`
+	// The names of the volumes that earlier tasks have used on this task's node. The node does not
+	// start the task while one of them is missing. Set by the store from apply version 13 on.
+	ExpectedVolumes []string `protobuf:"bytes,40,rep,name=expected_volumes,json=expectedVolumes,proto3" json:"expected_volumes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Task) Reset() {
@@ -7045,6 +7154,13 @@ func (x *Task) GetBypassed() bool {
 		return x.Bypassed
 	}
 	return false
+}
+
+func (x *Task) GetExpectedVolumes() []string {
+	if x != nil {
+		return x.ExpectedVolumes
+	}
+	return nil
 }
 
 // TaskNode holds the values of the placeholders that describe a task's node. The node reported
@@ -7663,9 +7779,177 @@ func (x *Exposure) GetRegistry() string {
 	return ""
 }
 
+// LostVolume says that a slot of a service cannot return to the data of one of its volumes.
+type LostVolume struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Slot  uint64                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	// The name of the volume, and the source of the mount. The two differ if the source has
+	// placeholders.
+	Name   string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Source string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
+	// The node that had the data, and the zone to which the data belongs.
+	NodeId   string    `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Hostname string    `protobuf:"bytes,5,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Zone     string    `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`
+	Cause    LossCause `protobuf:"varint,7,opt,name=cause,proto3,enum=warden.v1.LossCause" json:"cause,omitempty"`
+	// The host name of the node on which the slot has got another volume. Empty until then.
+	ReplacedOn string `protobuf:"bytes,8,opt,name=replaced_on,json=replacedOn,proto3" json:"replaced_on,omitempty"`
+	// True if that volume is known to have been empty.
+	Empty         bool `protobuf:"varint,9,opt,name=empty,proto3" json:"empty,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostVolume) Reset() {
+	*x = LostVolume{}
+	mi := &file_objects_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostVolume) ProtoMessage() {}
+
+func (x *LostVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostVolume.ProtoReflect.Descriptor instead.
+func (*LostVolume) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *LostVolume) GetSlot() uint64 {
+	if x != nil {
+		return x.Slot
+	}
+	return 0
+}
+
+func (x *LostVolume) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *LostVolume) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *LostVolume) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *LostVolume) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+func (x *LostVolume) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *LostVolume) GetCause() LossCause {
+	if x != nil {
+		return x.Cause
+	}
+	return LossCause_LOSS_CAUSE_UNSPECIFIED
+}
+
+func (x *LostVolume) GetReplacedOn() string {
+	if x != nil {
+		return x.ReplacedOn
+	}
+	return ""
+}
+
+func (x *LostVolume) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
+}
+
+// ClaimedVolume is a volume that a node says it has.
+type ClaimedVolume struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The zone to which the data belongs. Empty if an operator has handed the data over to any zone.
+	Zone          string `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimedVolume) Reset() {
+	*x = ClaimedVolume{}
+	mi := &file_objects_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimedVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimedVolume) ProtoMessage() {}
+
+func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimedVolume.ProtoReflect.Descriptor instead.
+func (*ClaimedVolume) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *ClaimedVolume) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ClaimedVolume) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
 // Volume is a directory on one node that tasks mount by name and that outlives them. The store
 // records a volume when an operator creates it, or when the first task that needs it is placed on
-// the node. The cluster never relies on what nodes report about their volumes.
+// the node. A node's report never creates, moves or removes a record.
 type Volume struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID has the form "<node id>/<name>".
@@ -7685,14 +7969,17 @@ type Volume struct {
 	Zone string `protobuf:"bytes,9,opt,name=zone,proto3" json:"zone,omitempty"`
 	// True once an operator has asked to remove the volume. No new task gets the volume, and the node
 	// deletes the data.
-	Removing      bool `protobuf:"varint,8,opt,name=removing,proto3" json:"removing,omitempty"`
+	Removing bool `protobuf:"varint,8,opt,name=removing,proto3" json:"removing,omitempty"`
+	// True until a task has run with the volume. The node may not have the directory yet. Set by the
+	// store from apply version 13 on.
+	Fresh         bool `protobuf:"varint,10,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7704,7 +7991,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7717,7 +8004,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{58}
+	return file_objects_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Volume) GetId() string {
@@ -7783,6 +8070,13 @@ func (x *Volume) GetRemoving() bool {
 	return false
 }
 
+func (x *Volume) GetFresh() bool {
+	if x != nil {
+		return x.Fresh
+	}
+	return false
+}
+
 // Object is one record of any kind.
 type Object struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7812,7 +8106,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7824,7 +8118,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7837,7 +8131,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{59}
+	return file_objects_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -8237,7 +8531,7 @@ const file_objects_proto_rawDesc = "" +
 	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\x12\x1f\n" +
 	"\vovertime_ns\x18\n" +
 	" \x01(\x03R\n" +
-	"overtimeNs\"\xd5\x06\n" +
+	"overtimeNs\"\x89\a\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -8257,7 +8551,8 @@ const file_objects_proto_rawDesc = "" +
 	"\farch_variant\x18\x0f \x01(\tR\varchVariant\x12,\n" +
 	"\x05guard\x18\x10 \x01(\v2\x16.warden.v1.GuardReportR\x05guard\x125\n" +
 	"\vshort_disks\x18\x11 \x03(\v2\x14.warden.v1.ShortDiskR\n" +
-	"shortDisks\x1a?\n" +
+	"shortDisks\x122\n" +
+	"\avolumes\x18\x1e \x03(\v2\x18.warden.v1.ClaimedVolumeR\avolumes\x1a?\n" +
 	"\x11EngineLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aC\n" +
@@ -8364,7 +8659,7 @@ const file_objects_proto_rawDesc = "" +
 	" \x03(\v2\x1c.warden.v1.IssuedCertificateR\x06issued\x12\x1f\n" +
 	"\vleft_behind\x18\x14 \x01(\bR\n" +
 	"leftBehind\x12\"\n" +
-	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\"\xc7\x02\n" +
+	"\fhad_identity\x18\x8c\x01 \x01(\bR\vhadIdentity\"\xfa\x02\n" +
 	"\x04Zone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -8375,7 +8670,8 @@ const file_objects_proto_rawDesc = "" +
 	"\vtask_policy\x18\x06 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
 	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\x12*\n" +
-	"\x05guard\x18\b \x01(\v2\x14.warden.v1.ZoneGuardR\x05guard\"5\n" +
+	"\x05guard\x18\b \x01(\v2\x14.warden.v1.ZoneGuardR\x05guard\x121\n" +
+	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"5\n" +
 	"\tZoneGuard\x12\x16\n" +
 	"\x06length\x18\x01 \x01(\x04R\x06length\x12\x10\n" +
 	"\x03pin\x18\x02 \x01(\fR\x03pin\"\x8a\x01\n" +
@@ -8641,7 +8937,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xfa\x02\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xd7\x03\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -8652,7 +8948,9 @@ const file_objects_proto_rawDesc = "" +
 	"\vvirtual_ips\x18\a \x03(\v2\x14.warden.v1.VirtualIPR\n" +
 	"virtualIps\x12+\n" +
 	"\x05ports\x18\b \x03(\v2\x15.warden.v1.PortConfigR\x05ports\x12\x14\n" +
-	"\x05nodes\x18\t \x01(\x04R\x05nodes\"D\n" +
+	"\x05nodes\x18\t \x01(\x04R\x05nodes\x128\n" +
+	"\flost_volumes\x18\x14 \x03(\v2\x15.warden.v1.LostVolumeR\vlostVolumes\x12!\n" +
+	"\fvolumes_held\x18\x15 \x01(\bR\vvolumesHeld\"D\n" +
 	"\tVirtualIP\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x18\n" +
@@ -8671,7 +8969,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\x9e\x03\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xc5\x03\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -8686,7 +8984,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06silent\x18\n" +
 	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12-\n" +
 	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\x12 \n" +
-	"\vinterrupted\x18\f \x01(\bR\vinterrupted\"\x8d\a\n" +
+	"\vinterrupted\x18\f \x01(\bR\vinterrupted\x12%\n" +
+	"\x0emissing_volume\x18\x14 \x01(\tR\rmissingVolume\"\xb8\a\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -8716,7 +9015,8 @@ const file_objects_proto_rawDesc = "" +
 	"\fawait_client\x18\x18 \x01(\bR\vawaitClient\x12\x15\n" +
 	"\x06of_run\x18\x19 \x01(\bR\x05ofRun\x12&\n" +
 	"\x0fabsent_since_ns\x18\x1e \x01(\x03R\rabsentSinceNs\x12\x1a\n" +
-	"\bbypassed\x18\x1f \x01(\bR\bbypassed\"J\n" +
+	"\bbypassed\x18\x1f \x01(\bR\bbypassed\x12)\n" +
+	"\x10expected_volumes\x18( \x03(\tR\x0fexpectedVolumes\"J\n" +
 	"\bTaskNode\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -8774,7 +9074,22 @@ const file_objects_proto_rawDesc = "" +
 	"\rfirst_task_id\x18\t \x01(\tR\vfirstTaskId\x12\x14\n" +
 	"\x05older\x18\n" +
 	" \x01(\x04R\x05older\x12\x1a\n" +
-	"\bregistry\x18\v \x01(\tR\bregistry\"\xc3\x02\n" +
+	"\bregistry\x18\v \x01(\tR\bregistry\"\xf8\x01\n" +
+	"\n" +
+	"LostVolume\x12\x12\n" +
+	"\x04slot\x18\x01 \x01(\x04R\x04slot\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06source\x18\x03 \x01(\tR\x06source\x12\x17\n" +
+	"\anode_id\x18\x04 \x01(\tR\x06nodeId\x12\x1a\n" +
+	"\bhostname\x18\x05 \x01(\tR\bhostname\x12\x12\n" +
+	"\x04zone\x18\x06 \x01(\tR\x04zone\x12*\n" +
+	"\x05cause\x18\a \x01(\x0e2\x14.warden.v1.LossCauseR\x05cause\x12\x1f\n" +
+	"\vreplaced_on\x18\b \x01(\tR\n" +
+	"replacedOn\x12\x14\n" +
+	"\x05empty\x18\t \x01(\bR\x05empty\"7\n" +
+	"\rClaimedVolume\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\"\xd9\x02\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -8784,7 +9099,9 @@ const file_objects_proto_rawDesc = "" +
 	"\fservice_name\x18\x06 \x01(\tR\vserviceName\x12\x12\n" +
 	"\x04slot\x18\a \x01(\x04R\x04slot\x12\x12\n" +
 	"\x04zone\x18\t \x01(\tR\x04zone\x12\x1a\n" +
-	"\bremoving\x18\b \x01(\bR\bremoving\x1a9\n" +
+	"\bremoving\x18\b \x01(\bR\bremoving\x12\x14\n" +
+	"\x05fresh\x18\n" +
+	" \x01(\bR\x05fresh\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x06\n" +
@@ -8942,7 +9259,13 @@ const file_objects_proto_rawDesc = "" +
 	"\x12HEALTH_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fHEALTH_STARTING\x10\x01\x12\x12\n" +
 	"\x0eHEALTH_HEALTHY\x10\x02\x12\x14\n" +
-	"\x10HEALTH_UNHEALTHY\x10\x03B\fZ\n" +
+	"\x10HEALTH_UNHEALTHY\x10\x03*\x95\x01\n" +
+	"\tLossCause\x12\x1a\n" +
+	"\x16LOSS_CAUSE_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17LOSS_CAUSE_NODE_REMOVED\x10\x01\x12\x19\n" +
+	"\x15LOSS_CAUSE_NODE_MOVED\x10\x02\x12\x1c\n" +
+	"\x18LOSS_CAUSE_SERVICE_MOVED\x10\x03\x12\x16\n" +
+	"\x12LOSS_CAUSE_MISSING\x10\x04B\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (
@@ -8957,8 +9280,8 @@ func file_objects_proto_rawDescGZIP() []byte {
 	return file_objects_proto_rawDescData
 }
 
-var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 22)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 23)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -8982,225 +9305,231 @@ var file_objects_proto_goTypes = []any{
 	(UpdateState)(0),          // 19: warden.v1.UpdateState
 	(TaskState)(0),            // 20: warden.v1.TaskState
 	(Health)(0),               // 21: warden.v1.Health
-	(*Meta)(nil),              // 22: warden.v1.Meta
-	(*Cluster)(nil),           // 23: warden.v1.Cluster
-	(*KeyShares)(nil),         // 24: warden.v1.KeyShares
-	(*AuditKey)(nil),          // 25: warden.v1.AuditKey
-	(*Operator)(nil),          // 26: warden.v1.Operator
-	(*Grant)(nil),             // 27: warden.v1.Grant
-	(*OperatorKey)(nil),       // 28: warden.v1.OperatorKey
-	(*RootChain)(nil),         // 29: warden.v1.RootChain
-	(*OldRoot)(nil),           // 30: warden.v1.OldRoot
-	(*RootRotation)(nil),      // 31: warden.v1.RootRotation
-	(*NodeDescription)(nil),   // 32: warden.v1.NodeDescription
-	(*ShortDisk)(nil),         // 33: warden.v1.ShortDisk
-	(*NetworkReport)(nil),     // 34: warden.v1.NetworkReport
-	(*TunnelKey)(nil),         // 35: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 36: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 37: warden.v1.Ability
-	(*Node)(nil),              // 38: warden.v1.Node
-	(*IssuedCertificate)(nil), // 39: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 40: warden.v1.Tombstone
-	(*Zone)(nil),              // 41: warden.v1.Zone
-	(*ZoneGuard)(nil),         // 42: warden.v1.ZoneGuard
-	(*CharterItem)(nil),       // 43: warden.v1.CharterItem
-	(*GuardReport)(nil),       // 44: warden.v1.GuardReport
-	(*TaskPolicy)(nil),        // 45: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 46: warden.v1.HostPort
-	(*Network)(nil),           // 47: warden.v1.Network
-	(*AddressBlock)(nil),      // 48: warden.v1.AddressBlock
-	(*Token)(nil),             // 49: warden.v1.Token
-	(*SecretReference)(nil),   // 50: warden.v1.SecretReference
-	(*Resources)(nil),         // 51: warden.v1.Resources
-	(*TaskSpec)(nil),          // 52: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 53: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 54: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 55: warden.v1.HealthCheck
-	(*Mount)(nil),             // 56: warden.v1.Mount
-	(*Container)(nil),         // 57: warden.v1.Container
-	(*Ulimit)(nil),            // 58: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 59: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 60: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 61: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 62: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 63: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 64: warden.v1.ServiceSpec
-	(*Run)(nil),               // 65: warden.v1.Run
-	(*Placement)(nil),         // 66: warden.v1.Placement
-	(*Service)(nil),           // 67: warden.v1.Service
-	(*VirtualIP)(nil),         // 68: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 69: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 70: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 71: warden.v1.TaskStatus
-	(*Task)(nil),              // 72: warden.v1.Task
-	(*TaskNode)(nil),          // 73: warden.v1.TaskNode
-	(*StateTime)(nil),         // 74: warden.v1.StateTime
-	(*Secret)(nil),            // 75: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 76: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 77: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 78: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 79: warden.v1.Exposure
-	(*Volume)(nil),            // 80: warden.v1.Volume
-	(*Object)(nil),            // 81: warden.v1.Object
-	nil,                       // 82: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 83: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 84: warden.v1.Node.LabelsEntry
-	nil,                       // 85: warden.v1.Network.LabelsEntry
-	nil,                       // 86: warden.v1.Network.OptionsEntry
-	nil,                       // 87: warden.v1.Resources.GenericEntry
-	nil,                       // 88: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 89: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 90: warden.v1.Mount.LabelsEntry
-	nil,                       // 91: warden.v1.Container.SysctlsEntry
-	nil,                       // 92: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 93: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 94: warden.v1.Secret.LabelsEntry
-	nil,                       // 95: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 96: warden.v1.BackupRecipient
-	(*Restore)(nil),           // 97: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 98: warden.v1.WorkloadCA
-	(*TaskIdentity)(nil),      // 99: warden.v1.TaskIdentity
+	(LossCause)(0),            // 22: warden.v1.LossCause
+	(*Meta)(nil),              // 23: warden.v1.Meta
+	(*Cluster)(nil),           // 24: warden.v1.Cluster
+	(*KeyShares)(nil),         // 25: warden.v1.KeyShares
+	(*AuditKey)(nil),          // 26: warden.v1.AuditKey
+	(*Operator)(nil),          // 27: warden.v1.Operator
+	(*Grant)(nil),             // 28: warden.v1.Grant
+	(*OperatorKey)(nil),       // 29: warden.v1.OperatorKey
+	(*RootChain)(nil),         // 30: warden.v1.RootChain
+	(*OldRoot)(nil),           // 31: warden.v1.OldRoot
+	(*RootRotation)(nil),      // 32: warden.v1.RootRotation
+	(*NodeDescription)(nil),   // 33: warden.v1.NodeDescription
+	(*ShortDisk)(nil),         // 34: warden.v1.ShortDisk
+	(*NetworkReport)(nil),     // 35: warden.v1.NetworkReport
+	(*TunnelKey)(nil),         // 36: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 37: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 38: warden.v1.Ability
+	(*Node)(nil),              // 39: warden.v1.Node
+	(*IssuedCertificate)(nil), // 40: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 41: warden.v1.Tombstone
+	(*Zone)(nil),              // 42: warden.v1.Zone
+	(*ZoneGuard)(nil),         // 43: warden.v1.ZoneGuard
+	(*CharterItem)(nil),       // 44: warden.v1.CharterItem
+	(*GuardReport)(nil),       // 45: warden.v1.GuardReport
+	(*TaskPolicy)(nil),        // 46: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 47: warden.v1.HostPort
+	(*Network)(nil),           // 48: warden.v1.Network
+	(*AddressBlock)(nil),      // 49: warden.v1.AddressBlock
+	(*Token)(nil),             // 50: warden.v1.Token
+	(*SecretReference)(nil),   // 51: warden.v1.SecretReference
+	(*Resources)(nil),         // 52: warden.v1.Resources
+	(*TaskSpec)(nil),          // 53: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 54: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 55: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 56: warden.v1.HealthCheck
+	(*Mount)(nil),             // 57: warden.v1.Mount
+	(*Container)(nil),         // 58: warden.v1.Container
+	(*Ulimit)(nil),            // 59: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 60: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 61: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 62: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 63: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 64: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 65: warden.v1.ServiceSpec
+	(*Run)(nil),               // 66: warden.v1.Run
+	(*Placement)(nil),         // 67: warden.v1.Placement
+	(*Service)(nil),           // 68: warden.v1.Service
+	(*VirtualIP)(nil),         // 69: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 70: warden.v1.UpdateStatus
+	(*PreviousSpec)(nil),      // 71: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 72: warden.v1.TaskStatus
+	(*Task)(nil),              // 73: warden.v1.Task
+	(*TaskNode)(nil),          // 74: warden.v1.TaskNode
+	(*StateTime)(nil),         // 75: warden.v1.StateTime
+	(*Secret)(nil),            // 76: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 77: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 78: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 79: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 80: warden.v1.Exposure
+	(*LostVolume)(nil),        // 81: warden.v1.LostVolume
+	(*ClaimedVolume)(nil),     // 82: warden.v1.ClaimedVolume
+	(*Volume)(nil),            // 83: warden.v1.Volume
+	(*Object)(nil),            // 84: warden.v1.Object
+	nil,                       // 85: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 86: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 87: warden.v1.Node.LabelsEntry
+	nil,                       // 88: warden.v1.Network.LabelsEntry
+	nil,                       // 89: warden.v1.Network.OptionsEntry
+	nil,                       // 90: warden.v1.Resources.GenericEntry
+	nil,                       // 91: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 92: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 93: warden.v1.Mount.LabelsEntry
+	nil,                       // 94: warden.v1.Container.SysctlsEntry
+	nil,                       // 95: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 96: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 97: warden.v1.Secret.LabelsEntry
+	nil,                       // 98: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 99: warden.v1.BackupRecipient
+	(*Restore)(nil),           // 100: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 101: warden.v1.WorkloadCA
+	(*TaskIdentity)(nil),      // 102: warden.v1.TaskIdentity
 }
 var file_objects_proto_depIdxs = []int32{
-	22,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
-	24,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
+	23,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
+	25,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
 	17,  // 2: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	39,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	40,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
 	3,   // 4: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
-	30,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
-	31,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
-	29,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
-	25,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	96,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	97,  // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	98,  // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	22,  // 12: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	27,  // 13: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	28,  // 14: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	31,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
+	32,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
+	30,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
+	26,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
+	99,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	100, // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	101, // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	23,  // 12: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	28,  // 13: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	29,  // 14: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
 	4,   // 15: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	82,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	37,  // 17: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	34,  // 18: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	83,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	44,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
-	33,  // 21: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	35,  // 22: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	35,  // 23: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	22,  // 24: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 25: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 26: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 27: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	84,  // 28: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	32,  // 29: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 30: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	36,  // 31: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	39,  // 32: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 33: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 34: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	39,  // 35: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	22,  // 36: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	46,  // 37: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	45,  // 38: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	42,  // 39: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	22,  // 40: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	9,   // 41: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	5,   // 42: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	22,  // 43: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	85,  // 44: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	86,  // 45: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	22,  // 46: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	22,  // 47: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 48: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 49: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	87,  // 50: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	88,  // 51: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	50,  // 52: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	51,  // 53: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 54: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	60,  // 55: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	57,  // 56: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	50,  // 57: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	56,  // 58: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	55,  // 59: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	54,  // 60: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	53,  // 61: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	89,  // 62: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	99,  // 63: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	8,   // 64: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	90,  // 65: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 66: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	91,  // 67: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	58,  // 68: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	59,  // 69: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	11,  // 70: warden.v1.Container.init:type_name -> warden.v1.Init
-	10,  // 71: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	12,  // 72: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	61,  // 73: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 74: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	13,  // 75: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	15,  // 76: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	16,  // 77: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	92,  // 78: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	52,  // 79: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	63,  // 80: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	62,  // 81: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	14,  // 82: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	63,  // 83: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	18,  // 84: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	66,  // 85: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	93,  // 86: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	65,  // 87: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	17,  // 88: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	22,  // 89: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	64,  // 90: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	69,  // 91: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	70,  // 92: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	68,  // 93: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	62,  // 94: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	19,  // 95: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	64,  // 96: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	20,  // 97: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	21,  // 98: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	46,  // 99: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	46,  // 100: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	22,  // 101: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	20,  // 102: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	71,  // 103: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	52,  // 104: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	50,  // 105: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	74,  // 106: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	73,  // 107: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	20,  // 108: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	22,  // 109: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	94,  // 110: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	77,  // 111: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	76,  // 112: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	22,  // 113: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	22,  // 114: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	22,  // 115: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	95,  // 116: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	23,  // 117: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	38,  // 118: warden.v1.Object.node:type_name -> warden.v1.Node
-	40,  // 119: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	41,  // 120: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	49,  // 121: warden.v1.Object.token:type_name -> warden.v1.Token
-	67,  // 122: warden.v1.Object.service:type_name -> warden.v1.Service
-	72,  // 123: warden.v1.Object.task:type_name -> warden.v1.Task
-	75,  // 124: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	78,  // 125: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	79,  // 126: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	47,  // 127: warden.v1.Object.network:type_name -> warden.v1.Network
-	48,  // 128: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	75,  // 129: warden.v1.Object.config:type_name -> warden.v1.Secret
-	78,  // 130: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	80,  // 131: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	26,  // 132: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	43,  // 133: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	134, // [134:134] is the sub-list for method output_type
-	134, // [134:134] is the sub-list for method input_type
-	134, // [134:134] is the sub-list for extension type_name
-	134, // [134:134] is the sub-list for extension extendee
-	0,   // [0:134] is the sub-list for field type_name
+	85,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	38,  // 17: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	35,  // 18: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	86,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	45,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	34,  // 21: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
+	82,  // 22: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	36,  // 23: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	36,  // 24: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	23,  // 25: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 26: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 27: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 28: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	87,  // 29: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	33,  // 30: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 31: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	37,  // 32: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	40,  // 33: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	23,  // 34: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 35: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	40,  // 36: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	23,  // 37: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	47,  // 38: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	46,  // 39: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	43,  // 40: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	23,  // 41: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	9,   // 42: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	5,   // 43: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	23,  // 44: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	88,  // 45: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	89,  // 46: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	23,  // 47: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	23,  // 48: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 49: warden.v1.Token.role:type_name -> warden.v1.Role
+	6,   // 50: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	90,  // 51: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	91,  // 52: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	51,  // 53: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	52,  // 54: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	7,   // 55: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	61,  // 56: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	58,  // 57: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	51,  // 58: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	57,  // 59: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	56,  // 60: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	55,  // 61: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	54,  // 62: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	92,  // 63: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	102, // 64: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	8,   // 65: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	93,  // 66: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	9,   // 67: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	94,  // 68: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	59,  // 69: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	60,  // 70: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	11,  // 71: warden.v1.Container.init:type_name -> warden.v1.Init
+	10,  // 72: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	12,  // 73: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	62,  // 74: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	5,   // 75: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	13,  // 76: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	15,  // 77: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	16,  // 78: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	95,  // 79: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	53,  // 80: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	64,  // 81: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	63,  // 82: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	14,  // 83: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	64,  // 84: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	18,  // 85: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	67,  // 86: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	96,  // 87: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	66,  // 88: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	17,  // 89: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	23,  // 90: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	65,  // 91: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	70,  // 92: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	71,  // 93: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	69,  // 94: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	63,  // 95: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	81,  // 96: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	19,  // 97: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	65,  // 98: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	20,  // 99: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	21,  // 100: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	47,  // 101: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	47,  // 102: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	23,  // 103: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	20,  // 104: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	72,  // 105: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	53,  // 106: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	51,  // 107: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	75,  // 108: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	74,  // 109: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	20,  // 110: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	23,  // 111: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	97,  // 112: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	78,  // 113: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	77,  // 114: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	23,  // 115: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	23,  // 116: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	22,  // 117: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	23,  // 118: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	98,  // 119: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	24,  // 120: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	39,  // 121: warden.v1.Object.node:type_name -> warden.v1.Node
+	41,  // 122: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	42,  // 123: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	50,  // 124: warden.v1.Object.token:type_name -> warden.v1.Token
+	68,  // 125: warden.v1.Object.service:type_name -> warden.v1.Service
+	73,  // 126: warden.v1.Object.task:type_name -> warden.v1.Task
+	76,  // 127: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	79,  // 128: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	80,  // 129: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	48,  // 130: warden.v1.Object.network:type_name -> warden.v1.Network
+	49,  // 131: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	76,  // 132: warden.v1.Object.config:type_name -> warden.v1.Secret
+	79,  // 133: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	83,  // 134: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	27,  // 135: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	44,  // 136: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	137, // [137:137] is the sub-list for method output_type
+	137, // [137:137] is the sub-list for method input_type
+	137, // [137:137] is the sub-list for extension type_name
+	137, // [137:137] is the sub-list for extension extendee
+	0,   // [0:137] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -9211,7 +9540,7 @@ func file_objects_proto_init() {
 	file_backup_proto_init()
 	file_identity_proto_init()
 	file_restore_proto_init()
-	file_objects_proto_msgTypes[59].OneofWrappers = []any{
+	file_objects_proto_msgTypes[61].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -9235,8 +9564,8 @@ func file_objects_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
-			NumEnums:      22,
-			NumMessages:   74,
+			NumEnums:      23,
+			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

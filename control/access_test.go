@@ -173,6 +173,7 @@ func TestDeniedCallsHaveNoEffect(t *testing.T) {
 		{"dana", "UpdateService", same("new", "pci"), denied, "secret open, which names no zone"},
 		{"dana", "ScaleService", &api.ScaleServiceRequest{Reference: "lab-web", Replicas: 1}, denied, lab},
 		{"dana", "RollBackService", ref("lab-web"), denied, lab},
+		{"dana", "AcceptEmptyVolumes", ref("lab-web"), denied, lab},
 		{"dana", "RebalanceService", ref("lab-web"), denied, lab},
 		{"dana", "RemoveService", ref("lab-web"), denied, lab},
 		{"dana", "RemoveService", ref("default-web"), warden.CodeNotFound, ""},

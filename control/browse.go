@@ -54,8 +54,13 @@ func (s *call) browse(ctx context.Context, r *api.BrowseRequest, send func(*api.
 				return err
 			}
 		}
-		if err := send(reply); err != nil || !more {
+		if err := send(reply); err != nil {
 			return err
+		}
+		if !more && r.Claims && r.Kind == api.Kind_KIND_VOLUME {
+			return sendClaims(s.view(), r, send)
+		} else if !more {
+			return nil
 		}
 	}
 }

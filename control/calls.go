@@ -199,6 +199,10 @@ func (c caller) CreateVolume(ctx context.Context, r *api.CreateVolumeRequest) (*
 	return answer(ctx, c, api.Control_CreateVolume_FullMethodName, r, (*call).createVolume)
 }
 
+func (c caller) AcceptEmptyVolumes(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return answer(ctx, c, api.Control_AcceptEmptyVolumes_FullMethodName, r, (*call).acceptEmptyVolumes)
+}
+
 func (c caller) RemoveVolume(ctx context.Context, r *api.RemoveVolumeRequest) (*api.ChangeReply, error) {
 	return answer(ctx, c, api.Control_RemoveVolume_FullMethodName, r, (*call).removeVolume)
 }

@@ -87,7 +87,7 @@ func (s *call) checkGuardedPut(v *store.View, o *api.Object) error {
 	case *api.Zone:
 		if old := v.Zone(r.Name); old.GetGuard() != nil {
 			rest := api.Shallow(r)
-			if rest.OfflineLimitNs = old.OfflineLimitNs; !proto.Equal(rest, old) {
+			if rest.OfflineLimitNs, rest.WaitForLostVolumes = old.OfflineLimitNs, old.WaitForLostVolumes; !proto.Equal(rest, old) {
 				return unsigned(r.Name, "zone update")
 			}
 		}

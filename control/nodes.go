@@ -221,6 +221,7 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 	if n := len(e.volumes); n > 0 {
 		reply.Done = append(reply.Done, fmt.Sprintf("forgot the volumes of the node (%s): their data stays on that host", strings.Join(e.volumes[:min(n, volumesShown)], ", ")+more(n-volumesShown)))
 	}
+	reply.Todo = e.losses
 	if s.view().Held() {
 		reply.Todo = append(reply.Todo, "run `wardenctl swarm resume`: while the cluster is held, the other nodes do not hear of this removal, and may still accept the node's packets")
 	}
@@ -281,6 +282,7 @@ type eviction struct {
 	// seen is read before the command, which deletes the exposures of removed versions.
 	seen    []*api.Exposure
 	volumes []string // names of the node's volumes, whose data it holds
+	losses  []string // one line for each service that loses volumes
 }
 
 func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, error) {
@@ -305,7 +307,7 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 		}
 		// Without WasManager, the node joined as a manager but never became one.
 		manager := n.WasManager && (n.Role == api.Role_ROLE_MANAGER || n.DesiredRole == api.Role_ROLE_MANAGER)
-		e = &eviction{knew: n.WasManager, seen: v.ExposuresByNode(id)}
+		e = &eviction{knew: n.WasManager, seen: v.ExposuresByNode(id), losses: volumeLosses(v, n)}
 		for _, o := range v.VolumesByNode(id) {
 			e.volumes = append(e.volumes, o.Name)
 		}

@@ -264,6 +264,7 @@ func TestRefusals(t *testing.T) {
 		{method: "RemoveService", req: ref("nobody"), code: warden.CodeNotFound},
 		{method: "RollBackService", req: ref("nobody"), code: warden.CodeNotFound},
 		{method: "RollBackService", req: ref("web"), code: warden.CodeNotFound, text: "no earlier version"},
+		{method: "AcceptEmptyVolumes", req: ref("nobody"), code: warden.CodeNotFound},
 		{method: "RebalanceService", req: ref("nobody"), code: warden.CodeNotFound},
 		{method: "ApproveKey", req: &api.ApproveKeyRequest{Reference: "nobody"}, code: warden.CodeInvalid},
 		{method: "ApproveNode", req: ref("nobody"), code: warden.CodeNotFound},

@@ -52,6 +52,7 @@ func (s *call) resume(ctx context.Context, r *api.ResumeRequest) (*api.ResumeRep
 		reply.Warnings = append(reply.Warnings, "these nodes are not approved or not connected, and count as down: "+someHosts(absent))
 	}
 	reply.Warnings = append(reply.Warnings, outdated(v)...)
+	reply.Warnings = append(reply.Warnings, claimWarnings(v)...)
 	if r.DryRun {
 		return reply, nil
 	}
@@ -65,6 +66,9 @@ func (s *call) endHold(ctx context.Context) error {
 	defer s.resuming.Unlock()
 	if !s.view().Held() {
 		return nil
+	}
+	if err := s.holdClaimed(ctx); err != nil {
+		return warden.Wrap("resuming the cluster", err)
 	}
 	if s.cfg.Reconcile != nil {
 		if err := s.cfg.Reconcile(ctx); err != nil {

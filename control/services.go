@@ -50,20 +50,30 @@ func (s *call) createService(ctx context.Context, r *api.CreateServiceRequest) (
 	}
 	op := "creating service " + r.Spec.Name
 	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_SERVICE)
-	return s.alter(ctx, func(v *store.View) (change, error) {
+	reply, err = s.alter(ctx, func(v *store.View) (change, error) {
 		spec := api.Clone(r.Spec)
 		if err := s.placeSpec(spec); err != nil {
 			return change{}, warden.Wrap(op, err)
 		}
-		c, err := create(v, op, spec.Name, &api.Service{Id: id, Spec: spec})
+		service := &api.Service{Id: id, Spec: spec}
+		c, err := create(v, op, spec.Name, service)
 		if err != nil || c.already != nil {
 			return c, err
 		}
 		if v.ServiceByName(spec.Name) != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a service with this name exists"), "choose another name, or remove that service")
 		}
-		return c, checkService(v, op, spec, nil)
+		if err := checkService(v, op, spec, nil); err != nil {
+			return c, err
+		}
+		service.VolumesHeld = r.Recreated && holdsRecreated(v, service)
+		return c, nil
 	})
+	if err == nil && s.view().Service(id).GetVolumesHeld() {
+		reply.Warnings = append(reply.Warnings, "service "+r.Spec.Name+" waits, because nodes may have its data: let the nodes join, and confirm their volumes "+
+			"as `wardenctl status` says. To start with empty volumes, run "+api.AcceptEmptyCommand(r.Spec.Name))
+	}
+	return reply, err
 }
 
 // updateService replaces the spec of a service, provided that the service still has the version

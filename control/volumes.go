@@ -18,6 +18,9 @@ import (
 // createVolume records a volume. As in Docker, it is not an error if the volume exists.
 func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*api.ChangeReply, error) {
 	op := "creating volume " + warden.Clip(r.Name)
+	if r.Claimed {
+		op = "confirming volume " + warden.Clip(r.Name)
+	}
 	if err := taskspec.CheckVolumeName(r.Name); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
@@ -50,6 +53,10 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 			c.already = was.Meta
 		case v.Whole().Volume(node.Id, r.Name) != nil:
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "node %s keeps a volume of this name from its former zone", node.Hostname), "choose another name, or ask an admin to remove that volume")
+		case r.Claimed && v.ApplyVersion() < warden.LostVolumesVersion:
+			return c, needsLostVolumes(op)
+		case r.Claimed && !node.ClaimsVolume(r.Name):
+			return c, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "node %s does not claim to have it", node.Hostname), "`wardenctl volume ls` shows the claims")
 		case node.Availability == api.Availability_AVAILABILITY_ACTIVE:
 		case r.Node == "":
 			return c, warden.Hint(warden.Errorf(warden.CodeNoFit, op, "this node, %s, takes no tasks: its availability is %s", node.Hostname, node.Availability.Word()),

@@ -23,7 +23,8 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 		if err != nil {
 			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
 		}
-		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden, HostPorts: api.ChangeHostPorts(nil, nil, r.HostPorts), TaskPolicy: policy, OfflineLimitNs: r.OfflineLimitNs}
+		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden, HostPorts: api.ChangeHostPorts(nil, nil, r.HostPorts), TaskPolicy: policy,
+			OfflineLimitNs: r.OfflineLimitNs, WaitForLostVolumes: r.WaitForLostVolumes}
 		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
 			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
 		}
@@ -37,6 +38,8 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 			return c, warden.Errorf(warden.CodeTooLarge, op, "a cluster has at most %d zones", warden.ZonesMax)
 		case z.OfflineLimitNs != 0 && v.ApplyVersion() < warden.OfflineVersion:
 			return c, needsOffline(op)
+		case z.WaitForLostVolumes && v.ApplyVersion() < warden.LostVolumesVersion:
+			return c, needsLostVolumes(op)
 		case z.TaskPolicy.GetExecForbidden() && v.ApplyVersion() < warden.ExecVersion:
 			return c, needsExec(op)
 		case z.TaskPolicy.GetSetuidAllowed() && v.ApplyVersion() < warden.PrivilegesVersion:
@@ -54,8 +57,8 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	})
 }
 
-// updateZone changes a zone's task policy, its rules for the host network, and its offline limit.
-// An update that changes nothing creates no new version.
+// updateZone changes a zone's task policy, its rules for the host network, its offline limit, and
+// its rule for lost volumes. An update that changes nothing creates no new version.
 func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.ChangeReply, error) {
 	op := "updating zone " + r.Reference
 	var warnings []string
@@ -93,6 +96,12 @@ func (s *call) updateZone(ctx context.Context, r *api.UpdateZoneRequest) (*api.C
 		}
 		if len(r.IdentityDnsAdd) > 0 && v.ApplyVersion() < warden.IdentityVersion {
 			return c, needsIdentityDNS(op)
+		}
+		if r.WaitForLostVolumes != nil {
+			z.WaitForLostVolumes = *r.WaitForLostVolumes
+		}
+		if z.WaitForLostVolumes && v.ApplyVersion() < warden.LostVolumesVersion {
+			return c, needsLostVolumes(op)
 		}
 		if r.OfflineLimitNs != nil {
 			z.OfflineLimitNs = *r.OfflineLimitNs

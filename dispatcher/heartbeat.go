@@ -70,6 +70,9 @@ func (s *session) answered(asked time.Time, nodeNs int64, description *api.NodeD
 	defer s.mu.Unlock()
 	s.seen, s.skew, s.asked = now, skew, time.Time{}
 	if description != nil {
+		s.description, s.volumes = s.claimsOnly(description, description.Volumes), description.Volumes
+	} else if len(s.description.GetVolumes()) > 0 { // An operator may have confirmed a claim.
+		description = s.claimsOnly(s.description, s.volumes)
 		s.description = description
 	}
 	// If another node has this node's host name, the name may have become free.

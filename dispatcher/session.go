@@ -48,6 +48,7 @@ type session struct {
 	seen        time.Time  // time of the last answer; zero before the first
 	skew        time.Duration
 	description *api.NodeDescription // last valid description from the node
+	volumes     []*api.ClaimedVolume // all volumes that this description has named
 	stored      bool                 // the record shows description and peer.IP
 	// the record is current, except for a taken host name
 	nameTaken  bool

@@ -33,3 +33,21 @@ func (d *Dispatcher) DeleteVolume(ctx context.Context, nodeID, name string) erro
 	}
 	return warden.Wrap(op, api.FromError(err))
 }
+
+// claimsOnly returns d with only those of the named volumes that are valid claims and have no record.
+// The node's record therefore does not change with each volume that a task creates.
+func (s *session) claimsOnly(d *api.NodeDescription, named []*api.ClaimedVolume) *api.NodeDescription {
+	if len(named) == 0 {
+		return d
+	}
+	v := s.d.cfg.Store.View()
+	zone := v.Node(s.peer.NodeID).GetZone()
+	d = api.Shallow(d)
+	d.Volumes = nil
+	for _, c := range named {
+		if len(d.Volumes) < api.ClaimedVolumesMax && c.ValidIn(zone) && v.Volume(s.peer.NodeID, c.GetName()) == nil {
+			d.Volumes = append(d.Volumes, &api.ClaimedVolume{Name: c.GetName(), Zone: c.GetZone()})
+		}
+	}
+	return d
+}

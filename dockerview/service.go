@@ -32,7 +32,7 @@ func Service(s *api.Service, r *api.Rollout) Object {
 		}
 		members = append(members, Member{"PreviousSpec", ServiceSpec(spec)}, Member{"PreviousSpecVersion", p.GetSpecVersion()})
 	}
-	return record(s.GetId(), s.GetMeta(), members...)
+	return record(s.GetId(), s.GetMeta(), append(members, lostVolumes(s)...)...)
 }
 
 // UpdateState returns the state of the service's last update, in Docker's terms. Pure.

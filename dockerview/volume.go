@@ -22,10 +22,35 @@ func Volume(line *api.Line) Object {
 // VolumeStatus says in one word whether a service needs the volume.
 func VolumeStatus(line *api.Line) string {
 	switch {
+	case line.GetClaimed():
+		return "claimed"
 	case line.GetObject().GetVolume().GetRemoving():
 		return "removing"
 	case len(line.GetServices()) > 0:
 		return "used"
 	}
 	return "unused"
+}
+
+// LostVolume says what a task of the zone does if its volume is lost.
+func LostVolume(z *api.Zone) string {
+	if z.GetWaitForLostVolumes() {
+		return "wait"
+	}
+	return "empty"
+}
+
+// lostVolumes returns the members that show a service's lost volumes and its hold, if it has any.
+func lostVolumes(s *api.Service) (members []Member) {
+	var all []Object
+	for _, l := range s.GetLostVolumes() {
+		all = append(all, Object{{"Slot", l.GetSlot()}, {"Name", l.GetName()}, {"Node", l.GetHostname()}, {"Reason", l.Text()}, {"ReplacedOn", l.GetReplacedOn()}})
+	}
+	if len(all) > 0 {
+		members = append(members, Member{"LostVolumes", all})
+	}
+	if s.GetVolumesHeld() {
+		members = append(members, Member{"VolumesHeld", true})
+	}
+	return members
 }

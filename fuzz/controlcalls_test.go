@@ -54,6 +54,7 @@ func init() {
 		{5, "UpdateService", updateService, checkUpdateService, never},
 		{2, "ScaleService", scaleService, checkScaleService, mayScaleService},
 		{2, "RollBackService", reference(api.Kind_KIND_SERVICE), nil, never},
+		{1, "AcceptEmptyVolumes", reference(api.Kind_KIND_SERVICE), nil, never},
 		{2, "RebalanceService", reference(api.Kind_KIND_SERVICE), nil, never},
 		{2, "RemoveService", reference(api.Kind_KIND_SERVICE), checkRemoved(api.Kind_KIND_SERVICE), mayFind(api.Kind_KIND_SERVICE)},
 		{2, "CreateToken", createToken, checkCreateToken, never},

@@ -58,6 +58,8 @@ func Explain(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Se
 			out.Fits, out.Reason, out.ReasonClass = false, g.broken, scheduler.ClassOther
 		case g.refused != warden.Reason{}:
 			out.Fits, out.Reason, out.ReasonClass = false, g.refused.Text, g.refused.Class
+		case volumes.waits[t.GetId()] != warden.Reason{}:
+			out.Fits, out.Reason, out.ReasonClass = false, volumes.waits[t.GetId()].Text, scheduler.ClassVolume
 		}
 		all = append(all, out)
 	}

@@ -84,6 +84,10 @@ func schedule(c *cluster, tasks []*api.Task, nodes iter.Seq[string], now int64, 
 			changed = c.appendWaits(changed, t, g.refused)
 			continue
 		}
+		if why, waits := volumes.waits[t.GetId()]; waits {
+			changed = c.appendWaits(changed, t, why)
+			continue
+		}
 		if t.GetOnlyNode() != "" {
 			g = g.bound(t.GetOnlyNode())
 		}

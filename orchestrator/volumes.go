@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"warden"
 	"warden/api"
 	"warden/scheduler"
 	"warden/store"
@@ -14,6 +15,7 @@ import (
 type volumes struct {
 	needs map[string][]scheduler.Volume             // by task ID
 	on    map[string]map[string]scheduler.VolumeUse // by node ID, then by the volume's name
+	waits map[string]warden.Reason                  // by task ID: why the task waits for an operator
 }
 
 // findVolumes locates the volumes of all waiting tasks. It includes tasks in backoff, so that their
@@ -99,6 +101,7 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 			found.on[v.GetNodeId()][name] = use
 		}
 	}
+	c.awaitOperators(&found, waits, copies)
 	return found
 }
 

@@ -25,6 +25,9 @@ func nodeRemoveCommand(c *cli) *cobra.Command {
 		Long: `Remove nodes permanently. Every manager closes the node's connections, and its tasks run elsewhere. The ID and the keys of a removed node are
 never accepted again.
 
+The volumes of the node are abandoned, and their data stays on that host. The command names each service that loses a volume. At a terminal it
+asks first, unless you pass --yes or --compromised.
+
 A node that is not down is removed only with --force. --compromised implies --force and assumes that an attacker knows the node's keys and
 everything that it held. It lists every secret version that the node was ever assigned, what Warden has done, and what you have to do.
 
@@ -42,6 +45,7 @@ asking. A random value has 32 bytes, written as base64url text, and is not shown
 	cmd.Flags().BoolVar(&f.compromised, "compromised", false, "assume that an attacker controls the node, and list the secrets that it had")
 	cmd.Flags().BoolVar(&f.rotate, "rotate", false, "set new values for the secrets that it had (with --compromised)")
 	cmd.Flags().BoolVar(&f.generate, "generate", false, "create random values instead of asking for them (with --rotate)")
+	c.yesFlag(cmd, "abandon the node's volumes without asking")
 	return cmd
 }
 
@@ -62,6 +66,9 @@ func removeNodes(c *cli, cmd *cobra.Command, args []string, f *removeFlags) erro
 	err := c.with(func(ctx context.Context, d *daemon, args []string) error {
 		return c.each(args, func(ref string) (string, error) {
 			id, err := d.self(ctx, ref)
+			if err == nil && !f.compromised {
+				err = c.askAboutVolumes(ctx, d, id, f.force)
+			}
 			if err != nil {
 				return "", err
 			}

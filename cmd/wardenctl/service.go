@@ -18,6 +18,7 @@ import (
 func serviceCommand(c *cli) *cobra.Command {
 	return group("service", "Manage services", "  wardenctl service create --name web --replicas 3 host python3 -m http.server\n  wardenctl service ps web",
 		serviceCreateCommand(c), serviceListCommand(c), serviceTasksCommand(c), serviceInspectCommand(c), serviceUpdateCommand(c), serviceRollbackCommand(c), serviceRebalanceCommand(c), serviceScaleCommand(c),
+		serviceAcceptEmptyCommand(c),
 		serviceExplainCommand(c), serviceRemoveCommand(c), serviceLogsCommand(c), serviceExecCommand(c))
 }
 

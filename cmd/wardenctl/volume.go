@@ -16,7 +16,7 @@ import (
 
 func volumeCommand(c *cli) *cobra.Command {
 	return group("volume", "Manage volumes, which keep the data of tasks on their nodes", "  wardenctl service create --name db --mount source=data,target=/var/lib/postgresql/data postgres:17\n  wardenctl volume ls",
-		volumeCreateCommand(c), volumeListCommand(c), volumeInspectCommand(c), volumeRemoveCommand(c))
+		volumeCreateCommand(c), volumeConfirmCommand(c), volumeListCommand(c), volumeInspectCommand(c), volumeRemoveCommand(c))
 }
 
 func volumeCreateCommand(c *cli) *cobra.Command {
@@ -65,6 +65,7 @@ var dockerVolumeFlags = []dockerFlag{
 
 func volumeListCommand(c *cli) *cobra.Command {
 	var flags listFlags
+	var claims bool
 	cmd := &cobra.Command{
 		Use:     "ls",
 		Aliases: []string{"list"},
@@ -79,6 +80,8 @@ func volumeListCommand(c *cli) *cobra.Command {
 			if err := d.needs(ctx, warden.ContainersVersion, "volume ls"); err != nil {
 				return err
 			}
+			// Scripts pass the names on to commands that know only recorded volumes.
+			r.Claims = claims || !flags.quiet && flags.format == ""
 			found, err := d.browse(ctx, r)
 			if err != nil {
 				return err
@@ -88,6 +91,7 @@ func volumeListCommand(c *cli) *cobra.Command {
 	}
 	flags.add(cmd, api.FilterKeys(api.Kind_KIND_VOLUME)...)
 	cmd.Flags().Lookup("quiet").Usage = "print only names"
+	cmd.Flags().BoolVar(&claims, "claims", false, "also list the volumes that nodes only claim to have (default unless --quiet or --format is given)")
 	return cmd
 }
 

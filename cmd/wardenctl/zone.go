@@ -33,13 +33,14 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 		offline time.Duration
 		noExec  *bool
 		readAPI *bool
+		wait    *bool
 	)
 	cmd := &cobra.Command{
 		Use:   "create [flags] NAME",
 		Short: "Create a zone",
 		Long: `Create a zone. Nodes, services, secrets and join tokens can only use zones that exist, so a mistyped name is refused.
 
-` + hostNetworkHelp + taskPolicyHelp + readAPIHelp + offlineHelp,
+` + hostNetworkHelp + taskPolicyHelp + readAPIHelp + offlineHelp + lostVolumeHelp,
 		Example: "  wardenctl zone create pci\n  wardenctl zone create --host-network forbid --host-port 53/udp pci\n  wardenctl zone create --confinement strict --image registry.example/pci/* pci\n  wardenctl zone create --offline-limit 12h shops",
 		Args:    takes(1, 1),
 		RunE: c.with(func(ctx context.Context, d *daemon, args []string) error {
@@ -81,6 +82,11 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 				}
 				request.OfflineLimitNs = int64(offline)
 			}
+			if request.WaitForLostVolumes = wait != nil && *wait; request.WaitForLostVolumes {
+				if err := d.needs(ctx, warden.LostVolumesVersion, "--lost-volume"); err != nil {
+					return err
+				}
+			}
 			reply, err := d.control.CreateZone(ctx, request)
 			if err != nil {
 				return err
@@ -92,6 +98,7 @@ func zoneCreateCommand(c *cli) *cobra.Command {
 	}
 	newZoneFlags(cmd.Flags(), &forbid, &ports, &policy)
 	offlineFlag(cmd.Flags(), &offline)
+	lostVolumeFlag(cmd.Flags(), &wait, " (default empty)")
 	execFlag(cmd.Flags(), &noExec)
 	readAPIFlag(cmd.Flags(), &readAPI)
 	return cmd
@@ -158,7 +165,7 @@ func zoneUpdateCommand(c *cli) *cobra.Command {
 
 ` + hostNetworkHelp + taskPolicyHelp + `
 
-Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` + readAPIHelp + offlineHelp + rulesHelp,
+Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` + readAPIHelp + offlineHelp + lostVolumeHelp + rulesHelp,
 		Example: "  wardenctl zone update --host-network forbid pci\n  wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci\n  wardenctl zone update --cap-add NET_ADMIN default\n  wardenctl zone update --offline-limit 12h shops\n  wardenctl zone update --deployer-add bob.pub --deployer-threshold 2 pci",
 		Args:    takes(1, 1), ValidArgsFunction: name(c, api.Kind_KIND_ZONE, noFiles),
 	}
@@ -188,6 +195,11 @@ Running tasks continue when the zone forbids what they have, but their services 
 		}
 		if request.OfflineLimitNs != nil {
 			if err := d.needs(ctx, warden.OfflineVersion, "--offline-limit"); err != nil {
+				return err
+			}
+		}
+		if request.WaitForLostVolumes != nil {
+			if err := d.needs(ctx, warden.LostVolumesVersion, "--lost-volume"); err != nil {
 				return err
 			}
 		}
@@ -230,6 +242,7 @@ Running tasks continue when the zone forbids what they have, but their services 
 	rules.addFlags(cmd)
 	c.signFlags(cmd)
 	offlineFlag(cmd.Flags(), &offline)
+	lostVolumeFlag(cmd.Flags(), &request.WaitForLostVolumes, "")
 	execFlag(cmd.Flags(), &request.ExecForbidden)
 	readAPIFlag(cmd.Flags(), &request.ReadApi)
 	cmd.Flags().StringSliceVar(&request.IdentityDnsAdd, "identity-dns-add", nil, "allow services to add the DNS name `NAME` to their certificates; '*.example.org' allows all names below example.org (repeatable)")
@@ -295,7 +308,7 @@ func zoneListCommand(c *cli) *cobra.Command {
 
 // zoneListing returns the table of zones, sorted by name. Pure.
 func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
-	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI", "Guarded"}}
+	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded", "LostVolume"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI", "Guarded"}}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	var rows []row
 	for _, z := range zones {
@@ -307,7 +320,7 @@ func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
 			policy := z.GetTaskPolicy().Values()
 			rows = append(rows, row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z), "HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z), "Setuid": dockerview.Setuid(z), "DockerAPI": dockerview.DockerAPI(z), "IdentityDNS": strings.Join(policy.IdentityDNS, ","),
 				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","), "Images": strings.Join(policy.AllowedImages(), ","), "BindMounts": strings.Join(policy.BindMounts, ","), "OfflineLimit": dockerview.OfflineLimit(z), "CreatedAt": ago(z.GetMeta().GetCreatedNs(), now),
-				"Guarded": map[bool]string{true: "yes", false: "no"}[z.GetGuard() != nil]})
+				"Guarded": map[bool]string{true: "yes", false: "no"}[z.GetGuard() != nil], "LostVolume": dockerview.LostVolume(z)})
 		}
 	}
 	l.rows = rowsOf(rows)

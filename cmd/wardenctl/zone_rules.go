@@ -21,8 +21,8 @@ import (
 
 const rulesHelp = `
 
-In a guarded zone, the owners sign every change except --offline-limit. The change starts from the rules in the guard folder. Only a guarded zone
-has owners, deployers, address pools and a key. What a removed signer has signed stays valid.`
+In a guarded zone, the owners sign every change except --offline-limit and --lost-volume. The change starts from the rules in the guard folder.
+Only a guarded zone has owners, deployers, address pools and a key. What a removed signer has signed stays valid.`
 
 // rulesChange holds the flags of "zone update" that only a guarded zone has.
 type rulesChange struct {
@@ -72,9 +72,12 @@ func (u *rulesChange) update(ctx context.Context, c *cli, d *daemon, name string
 	if err != nil {
 		return false, warden.Wrap(cmp.Or(u.given(), "--propose")+" is for guarded zones", err)
 	}
-	offline := r.OfflineLimitNs
+	offline, wait := r.OfflineLimitNs, r.WaitForLostVolumes
 	if offline != nil && c.proposes() {
 		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "a proposal cannot hold --offline-limit, which needs no signature"), "change the limit with a command of its own")
+	}
+	if wait != nil && c.proposes() {
+		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "a proposal cannot hold --lost-volume, which needs no signature"), "change the setting with a command of its own")
 	}
 	if err := c.pull(ctx, d, z); err != nil {
 		return false, err
@@ -90,10 +93,11 @@ func (u *rulesChange) update(ctx context.Context, c *cli, d *daemon, name string
 		return true, err
 	}
 	proto.Reset(r)
-	if r.OfflineLimitNs = offline; offline == nil {
+	r.OfflineLimitNs, r.WaitForLostVolumes = offline, wait
+	if done = offline == nil && wait == nil; done {
 		fmt.Fprintln(c.stdout, name)
 	}
-	return offline == nil, nil
+	return done, nil
 }
 
 func (u *rulesChange) apply(rules *api.CharterRules, r *api.UpdateZoneRequest) (err error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -26,6 +27,9 @@ The command creates the listed networks, secrets, configs and services. It remov
 charter does not list. Each service gets its newest order, even after an automatic rollback. Existing services keep their number of replicas. The
 command does not wait for tasks.
 
+If the zone has no nodes yet, a service that the command creates gets no new volumes. Its tasks wait until you confirm the volumes that the nodes
+bring along, with "wardenctl volume confirm", or until you run "wardenctl service accept-empty".
+
 --replace does not ask for confirmation. Update the folder first, because an outdated folder puts the old charter back on the managers.`,
 		Example:           "  wardenctl zone push pci\n  wardenctl --context new --guard-dir ./charters zone push pci",
 		Args:              takes(1, 1),
@@ -47,6 +51,10 @@ command does not wait for tasks.
 			}
 			if cluster, err := d.clusterBasics(ctx); err == nil {
 				c.warnOfPools(cluster, z.Charter().Rules().AddressPools)
+			}
+			keeps := func(service string) bool { return z.Charter().Orders(service)[0].Spec.GetTask().KeepsVolumes() }
+			if slices.ContainsFunc(z.Charter().Services(), keeps) && d.needs(ctx, warden.LostVolumesVersion, "") != nil {
+				c.warn("not all managers are upgraded, so a new task may start with an empty volume: record each node's volumes with `wardenctl volume create --node NODE NAME` first")
 			}
 			if c.signing.dir != "" {
 				c.rememberSigner(ctx, d)

@@ -148,7 +148,7 @@ func (a *applier) service(ctx context.Context, o *guard.Order, stored *api.Servi
 	}
 	spec := api.Clone(o.Spec)
 	if stored == nil {
-		reply, err := a.control.CreateService(ctx, &api.CreateServiceRequest{Spec: spec})
+		reply, err := a.control.CreateService(ctx, &api.CreateServiceRequest{Spec: spec, Recreated: a.only == nil})
 		return a.note("created service "+o.Service, reply, err)
 	}
 	if matched, _ := a.charter.MatchService(stored.Spec); matched == o && a.only == nil {

@@ -163,6 +163,11 @@ func (x *tx) run() error {
 				return errUnknownOperation
 			}
 			version, err = rebalance(x, of.Rebalance)
+		case *api.Operation_DecideVolumes:
+			if x.version() < warden.LostVolumesVersion {
+				return errUnknownOperation
+			}
+			version, err = decideVolumes(x, of.DecideVolumes)
 		case *api.Operation_CountNodes:
 			if x.version() < warden.ModesVersion {
 				return errUnknownOperation

@@ -168,6 +168,12 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 		return Key{api.Kind_KIND_SERVICE, of.RollBack.GetServiceId()}, "roll back service"
 	case *api.Operation_Rebalance:
 		return Key{api.Kind_KIND_SERVICE, of.Rebalance.GetServiceId()}, "rebalance service"
+	case *api.Operation_DecideVolumes:
+		if x.version() >= warden.LostVolumesVersion && of.DecideVolumes.GetHold() {
+			return Key{api.Kind_KIND_SERVICE, of.DecideVolumes.GetServiceId()}, "hold volumes"
+		} else if x.version() >= warden.LostVolumesVersion {
+			return Key{api.Kind_KIND_SERVICE, of.DecideVolumes.GetServiceId()}, "accept empty volumes"
+		}
 	case *api.Operation_WithdrawJoin:
 		return Key{api.Kind_KIND_NODE, of.WithdrawJoin.GetNodeId()}, "withdraw join"
 	case *api.Operation_AcceptInvitation:

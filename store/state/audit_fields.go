@@ -364,6 +364,7 @@ func (f *facts) zone(z *api.Zone, version uint32) {
 		f.add("identity_dns", p.GetIdentityDns()...)
 	}
 	f.seconds("offline_limit_seconds", z.GetOfflineLimitNs())
+	f.flag("wait_for_lost_volumes", version >= warden.LostVolumesVersion && z.GetWaitForLostVolumes())
 }
 
 func (f *facts) service(s *api.Service) {

@@ -32,7 +32,7 @@ func (s *sight) veiled(db source, record any) any {
 		}
 		return r
 	case *api.Service:
-		return s.veiledService(r)
+		return s.veiledLosses(s.veiledService(r))
 	case *api.SecretVersion:
 		if r.GetConfig() && !s.read.hasAny(first[*api.Secret](db, api.Kind_KIND_CONFIG, byID, r.GetSecretId()).GetZones()) {
 			r = api.Shallow(r)

@@ -224,6 +224,9 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 			if x.version() >= warden.OfflineVersion {
 				c.OfflineLimitNs = old.GetOfflineLimitNs()
 			}
+			if x.version() >= warden.LostVolumesVersion {
+				c.WaitForLostVolumes = old.GetWaitForLostVolumes()
+			}
 		})
 	}
 	return firstError(

@@ -161,6 +161,10 @@ func (g *guard) operation(op *api.Operation) error {
 		case *api.Operation_Rebalance:
 			s := g.find(api.Kind_KIND_SERVICE, of.Rebalance.GetServiceId())
 			return g.write(s, s)
+		case *api.Operation_DecideVolumes:
+			if g.version() >= warden.LostVolumesVersion {
+				return g.service(as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.DecideVolumes.GetServiceId())), nil)
+			}
 		case *api.Operation_RollBack:
 			s := as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.RollBack.GetServiceId()))
 			if s == nil {

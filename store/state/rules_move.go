@@ -32,6 +32,7 @@ func ruleMove(x *tx, old, next *api.Node) error {
 		if slices.ContainsFunc(list[*api.Task](x.txn, api.Kind_KIND_TASK, byNode, next.GetId()), (*api.Task).Holds) {
 			return warden.Errorf(warden.CodeInUse, "", "it still has tasks of zone %s", old.GetZone())
 		}
+		loseVolumes(x, old, api.LossCause_LOSS_CAUSE_NODE_MOVED)
 	}
 	if next.GetNextZone() == next.GetZone() && next.GetLeafZone() == next.GetZone() && len(next.GetNextKeyHash()) == 0 {
 		next.NextZone = ""

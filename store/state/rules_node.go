@@ -182,7 +182,7 @@ func ruleDeleteNode(x *tx, old *api.Node) error {
 		}
 		forgetExposures(x, list[*api.Exposure](x.txn, api.Kind_KIND_EXPOSURE, byNode, old.GetId()))
 		releaseBlocks(x, api.Kind_KIND_NODE, old.GetId())
-		forgetVolumes(x, old.GetId())
+		forgetVolumes(x, old)
 		return nil
 	})
 	return nil

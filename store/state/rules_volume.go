@@ -16,6 +16,9 @@ func ruleVolume(x *tx, old, next *api.Volume) error {
 				return err
 			}
 		}
+		if x.version() >= warden.LostVolumesVersion {
+			next.Fresh = old.GetFresh()
+		}
 		return frozen(old, next, func(c *api.Volume) { c.Removing = old.GetRemoving() })
 	}
 	node := as[*api.Node](x.find(api.Kind_KIND_NODE, next.GetNodeId()))
@@ -28,6 +31,7 @@ func ruleVolume(x *tx, old, next *api.Volume) error {
 		return invalid("a new volume cannot belong to a task or be marked as being removed")
 	}
 	next.Zone = node.GetZone()
+	confirmVolume(x, node, next)
 	return firstError(taskspec.CheckVolumeName(next.GetName()), warden.CheckLabels("labels", next.GetLabels()), x.room(api.Kind_KIND_VOLUME, warden.VolumesMax))
 }
 
@@ -54,6 +58,10 @@ func volumeUsers(x *tx, id string) []string {
 // whatever the node reports. A volume belongs to the slot that used it first for as long as a
 // service of that name exists, even if the service is waiting or scaled down.
 func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
+	if err := replaceVolumes(x, node, t); err != nil {
+		return err
+	}
+	tracked := x.version() >= warden.LostVolumesVersion
 	for name, labels := range t.Volumes() {
 		id := VolumeID(node.GetId(), name)
 		old := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, id))
@@ -62,7 +70,8 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 			if err := x.room(api.Kind_KIND_VOLUME, warden.VolumesMax); err != nil {
 				return warden.Hint(err, "remove unused volumes: `wardenctl volume rm`")
 			}
-			x.store(api.Kind_KIND_VOLUME, nil, &api.Volume{Id: id, Name: name, NodeId: node.GetId(), Zone: node.GetZone(), Labels: labels, ServiceName: t.GetServiceName(), Slot: t.GetSlot()})
+			x.store(api.Kind_KIND_VOLUME, nil, &api.Volume{Id: id, Name: name, NodeId: node.GetId(), Zone: node.GetZone(), Labels: labels,
+				ServiceName: t.GetServiceName(), Slot: t.GetSlot(), Fresh: tracked})
 		case old.GetZone() != node.GetZone():
 			return warden.Errorf(warden.CodeWrongZone, "", "volume %s of node %s has data of zone %s", name, node.GetHostname(), old.GetZone())
 		case old.GetRemoving():
@@ -71,6 +80,7 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 		case !KeepsVolume(first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.GetServiceName()), old, x.version()):
 			next := api.Shallow(old)
 			next.ServiceName, next.Slot = t.GetServiceName(), t.GetSlot()
+			next.Fresh = old.GetFresh() || tracked && old.GetServiceName() == ""
 			x.amend(api.Kind_KIND_VOLUME, next)
 		}
 	}
@@ -87,8 +97,9 @@ func KeepsVolume(s *api.Service, v *api.Volume, applyVersion uint32) bool {
 }
 
 // forgetVolumes removes the records of a node's volumes. Their data stays on the host.
-func forgetVolumes(x *tx, nodeID string) {
-	for _, v := range list[*api.Volume](x.txn, api.Kind_KIND_VOLUME, byNode, nodeID) {
+func forgetVolumes(x *tx, node *api.Node) {
+	loseVolumes(x, node, api.LossCause_LOSS_CAUSE_NODE_REMOVED)
+	for _, v := range list[*api.Volume](x.txn, api.Kind_KIND_VOLUME, byNode, node.GetId()) {
 		x.remove(api.Kind_KIND_VOLUME, v)
 	}
 }

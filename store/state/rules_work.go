@@ -55,6 +55,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 	if err := ruleRun(x, old, next); err != nil {
 		return err
 	}
+	ruleServiceVolumes(x, old, next)
 	if old == nil {
 		next.SpecVersion = 1
 		ruleUpdate(x, nil, next)
@@ -123,6 +124,9 @@ func ruleTask(x *tx, old, next *api.Task) error {
 	}
 	if x.version() >= warden.ProgramsVersion {
 		next.Node = old.GetNode()
+	}
+	if x.version() >= warden.LostVolumesVersion {
+		next.ExpectedVolumes = old.GetExpectedVolumes()
 	}
 	if x.version() >= warden.RefreshVersion {
 		if err := refreshTask(x, old, next); err != nil {
@@ -405,6 +409,7 @@ func reportTask(x *tx, r *api.ReportTask) {
 	}
 	noteRunningTime(x, old, next)
 	noteStateTime(x, old, next)
+	reportVolumes(x, old, next)
 	if !proto.Equal(old.GetStatus(), next.GetStatus()) {
 		x.store(api.Kind_KIND_TASK, old, next)
 	}

@@ -1,0 +1,278 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+)
+
+// acceptEmptyVolumes acknowledges a service's lost volumes, and lets its waiting tasks start.
+func (s *call) acceptEmptyVolumes(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	op := "accepting empty volumes for service " + warden.Clip(r.Reference)
+	var warnings []string
+	reply, err := s.commit(ctx, func(v *store.View) (change, error) {
+		c := change{kind: api.Kind_KIND_SERVICE, action: "accept empty volumes", name: r.Reference}
+		if v.ApplyVersion() < warden.LostVolumesVersion {
+			return c, needsLostVolumes(op)
+		}
+		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
+		if err != nil {
+			return c, err
+		}
+		now := v.Service(id)
+		c.id, c.name = id, now.Spec.Name
+		if err := s.owns(v, now); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		warnings = nil
+		for _, l := range now.LostVolumes {
+			warnings = append(warnings, lossText(now, l))
+		}
+		if len(now.LostVolumes) == 0 && !now.VolumesHeld {
+			c.already, warnings = now.Meta, []string{"service " + c.name + " has lost no volume, and waits for none"}
+		}
+		c.ops = []*api.Operation{decideVolumes(id, false)}
+		return c, nil
+	})
+	if err == nil {
+		reply.Warnings = append(reply.Warnings, warnings...)
+	}
+	return reply, err
+}
+
+func decideVolumes(serviceID string, hold bool) *api.Operation {
+	return &api.Operation{Of: &api.Operation_DecideVolumes{DecideVolumes: &api.DecideVolumes{ServiceId: serviceID, Hold: hold}}}
+}
+
+func needsLostVolumes(op string) error {
+	return upgradeFirst(op, "older managers do not keep track of lost volumes")
+}
+
+// lossText says what a slot has lost, and what the slot has got instead.
+func lossText(s *api.Service, l *api.LostVolume) string {
+	task := fmt.Sprintf("task %s.%d", s.Spec.Name, l.Slot)
+	if s.Spec.Mode.Global() {
+		task = "a task of service " + s.Spec.Name
+	}
+	switch {
+	case l.ReplacedOn == "":
+		return task + " has lost its data: " + l.Text()
+	case l.Empty:
+		return task + " got an empty volume on node " + l.ReplacedOn + ": " + l.Text()
+	}
+	return task + " got another volume of the same name on node " + l.ReplacedOn + ": " + l.Text()
+}
+
+// volumes reports lost volumes, held services and claims. A claim is only a note, because any node
+// can make one.
+func (r report) volumes(v *store.View) {
+	var unwell, notes []string
+	for _, s := range v.Services() {
+		if len(s.LostVolumes) == 0 && !s.VolumesHeld {
+			continue
+		}
+		accept := api.AcceptEmptyCommand(s.Spec.Name)
+		replaced := slices.DeleteFunc(slices.Clone(s.LostVolumes), func(l *api.LostVolume) bool { return l.ReplacedOn == "" })
+		pending := slices.DeleteFunc(slices.Clone(s.LostVolumes), func(l *api.LostVolume) bool { return l.ReplacedOn != "" })
+		if len(replaced) > 0 {
+			unwell = append(unwell, lossesText(s, replaced)+". Restore the data if you need it, and then run "+accept)
+		}
+		switch {
+		case len(pending) == 0:
+		case v.Zone(s.Spec.Task.Zone).GetWaitForLostVolumes():
+			unwell = append(unwell, lossesText(s, pending)+". The task waits until the data is back, or until you let it start empty with "+accept)
+		default:
+			notes = append(notes, lossesText(s, pending)+". Unless the data comes back, the slot's next task starts empty. Acknowledge that with "+accept)
+		}
+		if s.VolumesHeld {
+			unwell = append(unwell, "service "+s.Spec.Name+" creates no volumes, because nodes may have its data. Let these nodes join, and confirm the volumes that they claim. "+
+				"To start the other tasks empty, run "+accept)
+		}
+	}
+	for _, n := range v.Nodes() {
+		if names := claimsOf(v, n); len(names) > 0 {
+			notes = append(notes, fmt.Sprintf("node %s claims to have volumes that the cluster has no record of: %s. If you expect this data on that node, run %s",
+				n.Hostname, some(names), confirmCommand(v, n, names[0])))
+		}
+	}
+	r.Unwell, r.Notes = append(r.Unwell, firstLines(unwell)...), append(r.Notes, firstLines(notes)...)
+}
+
+func lossesText(s *api.Service, losses []*api.LostVolume) string {
+	if len(losses) == 1 {
+		return lossText(s, losses[0])
+	}
+	return fmt.Sprintf("%s (and %d more: `wardenctl service inspect %s` lists them)", lossText(s, losses[0]), len(losses)-1, s.Spec.Name)
+}
+
+// firstLines keeps the lines about volumes within one screen.
+func firstLines(lines []string) []string {
+	if len(lines) <= problemsMax {
+		return lines
+	}
+	return append(lines[:problemsMax], fmt.Sprintf("and %d more lines about volumes, which appear when you have dealt with those above", len(lines)-problemsMax))
+}
+
+// confirmCommand names the node by its ID if its host name is ambiguous. A host that has joined again
+// has the name of its former record.
+func confirmCommand(v *store.View, n *api.Node, volume string) string {
+	ref := n.Id
+	if id, _ := v.Resolve(api.Kind_KIND_NODE, n.Hostname); id == n.Id && warden.CheckNameAnyCase("node", n.Hostname) == nil {
+		ref = n.Hostname
+	}
+	return "`wardenctl volume confirm --node " + ref + " " + volume + "`"
+}
+
+// claimsOf returns the sorted names of the volumes that the node claims and that have no record.
+func claimsOf(v *store.View, n *api.Node) (names []string) {
+	for name := range n.ClaimedVolumes() {
+		if v.Whole().Volume(n.Id, name) == nil {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// sendClaims ends a list of volumes with the claims that fit the request's filters.
+func sendClaims(v *store.View, r *api.BrowseRequest, send func(*api.BrowseReply) error) error {
+	for _, n := range v.Nodes() {
+		reply := &api.BrowseReply{Index: v.Index()}
+		for _, name := range claimsOf(v, n) {
+			volume := &api.Volume{Id: store.VolumeID(n.Id, name), Name: name, NodeId: n.Id, Zone: n.Zone}
+			if line := (&api.Line{Object: store.Wrap(volume), Hostname: n.Hostname, Claimed: true}); line.Fits(r.Kind, r.Filters) {
+				reply.Lines = append(reply.Lines, line)
+			}
+		}
+		if len(reply.Lines) > 0 {
+			if err := send(reply); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// claimants returns the nodes that claim volumes, by zone.
+func claimants(v *store.View) map[string][]*api.Node {
+	all := map[string][]*api.Node{}
+	for _, n := range v.Nodes() {
+		if len(claimsOf(v, n)) > 0 {
+			all[n.Zone] = append(all[n.Zone], n)
+		}
+	}
+	return all
+}
+
+// wantsClaim reports whether one of the nodes claims a volume that a task of the service would
+// mount there.
+func wantsClaim(v *store.View, s *api.Service, nodes []*api.Node) bool {
+	if !s.Spec.Task.KeepsVolumes() {
+		return false
+	}
+	return slices.ContainsFunc(nodes, func(n *api.Node) bool {
+		names := claimsOf(v, n)
+		t := (&api.Task{ServiceId: s.Id, ServiceName: s.Spec.Name, Spec: s.Spec.Task}).On(n)
+		// Slots need not be consecutive, but those of a new or larger service are.
+		for t.Slot = 1; t.Slot <= max(1, s.Spec.Replicas); t.Slot++ {
+			for name := range t.Volumes() {
+				if _, found := slices.BinarySearch(names, name); found {
+					return true
+				}
+			}
+		}
+		return false
+	})
+}
+
+// holdsRecreated reports whether a service that is created again must not create volumes, because
+// nodes that have its data may still join, or already claim that data.
+func holdsRecreated(v *store.View, s *api.Service) bool {
+	zone := s.Spec.Task.Zone
+	return v.ApplyVersion() >= warden.LostVolumesVersion && s.Spec.Task.KeepsVolumes() &&
+		(!slices.ContainsFunc(v.Nodes(), func(n *api.Node) bool { return n.Zone == zone }) || wantsClaim(v, s, claimants(v)[zone]))
+}
+
+// claimedServices returns the services of a restored cluster that would create a volume, although a
+// node of their zone claims a volume of that name.
+func claimedServices(v *store.View) (services []*api.Service) {
+	if v.ApplyVersion() < warden.LostVolumesVersion {
+		return nil
+	}
+	nodes := claimants(v)
+	for _, s := range v.Services() {
+		if !s.VolumesHeld && wantsClaim(v, s, nodes[s.Spec.Task.Zone]) && lacksVolumes(v, s) {
+			services = append(services, s)
+		}
+	}
+	return services
+}
+
+// lacksVolumes reports whether the service has fewer slots with all their volumes than replicas.
+func lacksVolumes(v *store.View, s *api.Service) bool {
+	placed := map[uint64]bool{}
+	for _, t := range v.TasksByService(s.Id) {
+		next := (&api.Task{ServiceId: s.Id, ServiceName: s.Spec.Name, Slot: t.Slot, Spec: s.Spec.Task}).On(v.Node(t.NodeId))
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(maps.Collect(next.Volumes()))), func(name string) bool { return v.Volume(t.NodeId, name) == nil }) {
+			placed[t.Slot] = true
+		}
+	}
+	return !s.Spec.Mode.Global() && uint64(len(placed)) < s.Spec.Replicas
+}
+
+// holdClaimed holds the services that claimedServices returns.
+func (s *call) holdClaimed(ctx context.Context) error {
+	for _, sv := range claimedServices(s.view()) {
+		_, err := s.cfg.Store.Propose(ctx, store.NamedCommand("hold volumes", s.actor, decideVolumes(sv.Id, true)))
+		if err != nil && warden.CodeOf(err) != warden.CodeNotFound {
+			return err
+		}
+	}
+	return nil
+}
+
+// claimWarnings names the services that holdClaimed would hold.
+func claimWarnings(v *store.View) []string {
+	var names []string
+	for _, s := range claimedServices(v) {
+		names = append(names, s.Spec.Name)
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"nodes claim to have volumes that are newer than the backup, so these services create no volumes until you decide: " + some(names) + "; see `wardenctl status`"}
+}
+
+// volumeLosses returns one line for each service that loses volumes when the node leaves its zone.
+func volumeLosses(v *store.View, n *api.Node) (lines []string) {
+	byService := map[string][]string{}
+	for volume, services := range v.VolumeUsers(n) {
+		for _, name := range services {
+			byService[name] = append(byService[name], volume)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byService)) {
+		slices.Sort(byService[name])
+		line := fmt.Sprintf("service %s loses volume %s", name, some(byService[name]))
+		switch accept := api.AcceptEmptyCommand(name); {
+		case v.ServiceByName(name).GetSpec().GetMode().Global():
+		case v.ApplyVersion() < warden.LostVolumesVersion:
+			line += ", and starts with an empty one: restore the data"
+		case v.Zone(n.Zone).GetWaitForLostVolumes():
+			line += ", and waits: to let it start with an empty one, run " + accept
+		default:
+			line += ", and starts with an empty one: restore the data, and then run " + accept
+		}
+		lines = append(lines, line)
+	}
+	const shown = 1000 // fits into one message
+	if len(lines) > shown {
+		return append(lines[:shown], fmt.Sprintf("%d more services lose volumes", len(lines)-shown))
+	}
+	return lines
+}

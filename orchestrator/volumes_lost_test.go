@@ -1,0 +1,235 @@
+package orchestrator_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+func mountsData(s *api.Service) { storetest.Mount(s, "data") }
+
+func (b *bed) waitForLostVolumes(zone string) {
+	b.t.Helper()
+	z := api.Clone(b.s.View().Zone(zone))
+	z.WaitForLostVolumes = true
+	b.apply(store.Put(z, z.Meta.Version))
+}
+
+func (b *bed) acceptEmpty(service string) {
+	b.t.Helper()
+	b.apply(&api.Operation{Of: &api.Operation_DecideVolumes{DecideVolumes: &api.DecideVolumes{ServiceId: service}}})
+}
+
+// claim lets the node report a volume.
+func (b *bed) claim(n *api.Node, name string) {
+	b.t.Helper()
+	d := api.Clone(n.Description)
+	d.Volumes = []*api.ClaimedVolume{{Name: name, Zone: n.Zone}}
+	b.apply(&api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: n.Id, Description: d}}})
+}
+
+func (b *bed) confirm(n *api.Node, name string) {
+	b.t.Helper()
+	b.apply(store.Put(&api.Volume{Id: store.VolumeID(n.Id, name), NodeId: n.Id, Name: name}, 0))
+}
+
+// wantLosses compares the service's losses with a text such as "1:data@a>b", in which b is the node
+// of the replacement.
+func (b *bed) wantLosses(service, want string) {
+	b.t.Helper()
+	var got []string
+	for _, l := range b.s.View().Service(service).LostVolumes {
+		got = append(got, fmt.Sprintf("%d:%s@%s>%s", l.Slot, l.Name, l.Hostname, l.ReplacedOn))
+	}
+	if strings.Join(got, " ") != want {
+		b.t.Fatalf("the losses are %q, want %q", got, want)
+	}
+}
+
+// wantHosts compares the nodes of the service's wanted tasks with a text in which - is no node.
+func (b *bed) wantHosts(service, want string) {
+	b.t.Helper()
+	b.later()
+	var got []string
+	for _, t := range b.wanted(service) {
+		if got = append(got, b.s.View().Node(t.NodeId).GetHostname()); t.NodeId == "" {
+			got[len(got)-1] = "-"
+		}
+	}
+	if strings.Join(got, " ") != want {
+		b.t.Fatalf("the tasks are on %q, want %q: %v", got, want, b.wanted(service))
+	}
+}
+
+func (b *bed) moveNode(id, zone string) {
+	b.t.Helper()
+	b.changeNode(id, func(n *api.Node) { n.NextZone = zone })
+	b.later()
+	b.endAll()
+	b.changeNode(id, func(n *api.Node) { n.Zone, n.LeafZone = zone, zone })
+}
+
+// Each way to lose a volume is recorded. The slot then starts empty or waits, as its zone says.
+func TestEachLossIsRecorded(t *testing.T) {
+	scale := func(b *bed, db string, replicas uint64) {
+		b.changeService(db, func(s *api.Service) { s.Spec.Replicas = replicas })
+		b.later()
+		b.endAll()
+		b.later()
+	}
+	for name, c := range map[string]struct {
+		lose func(b *bed, a *api.Node, db string)
+		to   string
+	}{
+		"the node is removed": {func(b *bed, a *api.Node, _ string) { b.evict(a.Id) }, "b"},
+		"the node moves":      {func(b *bed, a *api.Node, _ string) { b.moveNode(a.Id, "pci") }, "b"},
+		"the node of an idle service is removed": {func(b *bed, a *api.Node, db string) {
+			scale(b, db, 0)
+			b.evict(a.Id)
+			scale(b, db, 1)
+		}, "b"},
+		"the service moves": {func(b *bed, _ *api.Node, db string) {
+			b.changeService(db, func(s *api.Service) { s.Spec.Task.Zone = "pci" })
+			b.later()
+			b.endAll()
+		}, "far"},
+	} {
+		for _, waits := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/", waits), func(t *testing.T) {
+				b, nodes := volumeBed(t, "a", "b")
+				b.node("far", b.pci)
+				if waits {
+					b.waitForLostVolumes("default")
+					b.waitForLostVolumes("pci")
+				}
+				db := b.service("db", 1, mountsData)
+				b.wantHosts(db, "a")
+				b.runAll(db)
+				c.lose(b, nodes["a"], db)
+				if waits {
+					b.wantHosts(db, "-")
+					b.wantLosses(db, "1:data@a>")
+					if why := b.wanted(db)[0].Status.Message; !strings.Contains(why, "volume data was on node a") || !strings.Contains(why, "`wardenctl service accept-empty db`") {
+						t.Errorf("the task waits because %q, want the volume, its node and the command", why)
+					}
+				} else {
+					b.wantHosts(db, c.to)
+					b.runAll(db)
+					b.changeService(db, func(s *api.Service) { s.LostVolumes = nil }) // Only the store sets the field.
+					b.wantLosses(db, "1:data@a>"+c.to)
+				}
+				b.acceptEmpty(db)
+				b.wantHosts(db, c.to)
+				b.wantLosses(db, "")
+			})
+		}
+	}
+}
+
+func TestOlderClustersRecordNoLoss(t *testing.T) {
+	b := newBedOf(t, warden.LostVolumesVersion-1)
+	a := b.node("a", b.token)
+	db := b.service("db", 1, mountsData)
+	b.wantHosts(db, "a")
+	b.node("b", b.token)
+	b.evict(a.Id)
+	b.wantHosts(db, "b")
+	b.wantLosses(db, "")
+}
+
+// Only the slots that had the volume lose it: a guest does, and other replicas and global services
+// do not. A name with the node's placeholders counts as the same volume.
+func TestWhoLosesAVolume(t *testing.T) {
+	b, nodes := volumeBed(t, "a")
+	db := b.service("db", 1, mountsData)
+	b.wantHosts(db, "a")
+	guest := b.service("guest", 1, mountsData)
+	local := b.service("local", 1, func(s *api.Service) { storetest.Mount(s, "of-{{.Node.Hostname}}").Spec.Task.Templates = true })
+	logs := b.service("logs", 0, func(s *api.Service) { storetest.Mount(s, "logs").Spec.Mode = api.ServiceMode_SERVICE_MODE_GLOBAL })
+	b.wantHosts(guest, "a")
+	b.node("b", b.token)
+	b.changeService(db, func(s *api.Service) { s.Spec.Replicas = 2 })
+	b.wantHosts(db, "a b")
+	b.evict(nodes["a"].Id)
+	b.wantHosts(db, "b b")
+	b.wantLosses(db, "1:data@a>b")
+	b.wantLosses(guest, "1:data@a>b")
+	b.wantLosses(local, "1:of-a@a>b")
+	b.wantLosses(logs, "")
+}
+
+// A waiting slot goes on when its node returns to the zone. A slot that has got another volume
+// meanwhile does not lose the old one a second time.
+func TestANodeReturnsToItsZone(t *testing.T) {
+	b, nodes := volumeBed(t, "a", "b")
+	b.waitForLostVolumes("default")
+	db := b.service("db", 1, mountsData)
+	b.wantHosts(db, "a")
+	b.moveNode(nodes["a"].Id, "pci")
+	b.wantHosts(db, "-")
+	b.moveNode(nodes["a"].Id, "default")
+	b.wantHosts(db, "a")
+	b.runAll(db)
+	b.wantLosses(db, "")
+
+	b.moveNode(nodes["a"].Id, "pci")
+	b.acceptEmpty(db)
+	b.wantHosts(db, "b")
+	b.moveNode(nodes["a"].Id, "default")
+	b.evict(nodes["a"].Id)
+	b.wantLosses(db, "")
+}
+
+// A claim attracts no task. A confirmed claim gives each waiting slot the data of its own host.
+func TestAConfirmedClaimEndsALoss(t *testing.T) {
+	b, nodes := volumeBed(t, "a", "b", "c")
+	b.waitForLostVolumes("default")
+	db := b.service("db", 2, mountsData)
+	b.wantHosts(db, "a b")
+	b.evict(nodes["a"].Id)
+	b.evict(nodes["b"].Id)
+	again := b.node("b", b.token)
+	b.claim(again, "data")
+	b.wantHosts(db, "- -")
+	b.confirm(nodes["c"], "data") // c claims nothing, so this volume is an empty one
+	b.wantHosts(db, "- -")
+	b.confirm(again, "data")
+	b.wantHosts(db, "- b")
+	b.runAll(db)
+	b.wantLosses(db, "1:data@a>")
+}
+
+// A held service gets only confirmed volumes, one for each task, and is released with the last one.
+func TestAHeldServiceCreatesNoVolume(t *testing.T) {
+	b, nodes := volumeBed(t, "a", "b", "c")
+	db := b.service("db", 2, mountsData, func(s *api.Service) { s.VolumesHeld = true })
+	b.claim(nodes["b"], "data")
+	b.claim(nodes["c"], "data")
+	b.wantHosts(db, "- -")
+	b.confirm(nodes["c"], "data")
+	b.wantHosts(db, "c -")
+	b.confirm(nodes["b"], "data")
+	b.wantHosts(db, "c b")
+	b.changeService(db, func(s *api.Service) { s.Spec.Replicas = 3 })
+	b.wantHosts(db, "c b a")
+}
+
+// A full list of losses lets no further slot start empty in a zone that waits.
+func TestMoreLossesThanTheListHolds(t *testing.T) {
+	b, nodes := volumeBed(t, "a")
+	b.waitForLostVolumes("default")
+	const n = api.LostVolumesMax + 1
+	db := b.service("db", n, func(s *api.Service) { storetest.Mount(s, "data-{{.Task.Slot}}") })
+	b.wantHosts(db, strings.TrimSpace(strings.Repeat("a ", n)))
+	b.node("b", b.token)
+	b.evict(nodes["a"].Id)
+	b.wantHosts(db, strings.TrimSpace(strings.Repeat("- ", n)))
+	if got := len(b.s.View().Service(db).LostVolumes); got != api.LostVolumesMax {
+		t.Errorf("the service lists %d losses, want %d", got, api.LostVolumesMax)
+	}
+}

@@ -1,0 +1,322 @@
+package state
+
+import (
+	"slices"
+
+	"warden"
+	"warden/api"
+)
+
+// This file keeps Service.LostVolumes. Each change that cuts a slot off from its data adds a loss,
+// whichever command makes that change. The loss is completed when the slot gets another volume. It
+// ends when a task runs with the lost volume again, or when an operator accepts it.
+
+// slotsOn returns, by the name of each of the node's volumes, one task for each slot that would
+// return to the volume. The task has the current spec of its service, and is not stored. The cost
+// is linear in the node's tasks and volumes.
+func slotsOn(db source, node *api.Node, version uint32) map[string][]*api.Task {
+	volumes := list[*api.Volume](db, api.Kind_KIND_VOLUME, byNode, node.GetId())
+	if len(volumes) == 0 {
+		return nil
+	}
+	users := make(map[string][]*api.Task)
+	add := func(s *api.Service, slot uint64, v *api.Volume) {
+		if s == nil || v == nil || v.GetRemoving() || v.GetZone() != node.GetZone() || v.GetZone() != s.GetSpec().GetTask().GetZone() ||
+			slices.ContainsFunc(users[v.Name], func(t *api.Task) bool { return t.ServiceId == s.Id && t.Slot == slot }) {
+			return
+		}
+		t := &api.Task{ServiceId: s.Id, ServiceName: s.Spec.GetName(), Slot: slot, Spec: s.Spec.GetTask(), NodeId: node.Id, Node: node.Facts()}
+		if s.Spec.GetMode().Global() {
+			t.OnlyNode = node.Id
+		}
+		if t.HasVolume(v.Name) && (t.OnlyNode != "" || returnsTo(db, t, v)) {
+			users[v.Name] = append(users[v.Name], t)
+		}
+	}
+	for _, v := range volumes {
+		if s := first[*api.Service](db, api.Kind_KIND_SERVICE, byName, v.GetServiceName()); KeepsVolume(s, v, version) {
+			add(s, v.GetSlot(), v)
+		}
+	}
+	for t := range each[*api.Task](db, api.Kind_KIND_TASK, byNode, node.GetId()) {
+		for name := range t.Volumes() {
+			add(first[*api.Service](db, api.Kind_KIND_SERVICE, byID, t.GetServiceId()), t.GetSlot(), first[*api.Volume](db, api.Kind_KIND_VOLUME, byID, VolumeID(node.Id, name)))
+		}
+	}
+	return users
+}
+
+// returnsTo reports whether v has the newest data of t's slot. A slot can own an older volume of the
+// same name on a node that has been in another zone for a while.
+func returnsTo(db source, t *api.Task, v *api.Volume) bool {
+	var last *api.Task
+	for o := range selected[*api.Task](db, prefixed(api.Kind_KIND_TASK, byService, slotKey(t.ServiceId, t.Slot))) {
+		if o.GetNodeId() != "" && (last == nil || o.GetMeta().GetCreatedNs() >= last.GetMeta().GetCreatedNs()) {
+			last = o
+		}
+	}
+	if last.HasVolume(v.Name) && first[*api.Volume](db, api.Kind_KIND_VOLUME, byID, VolumeID(last.NodeId, v.Name)) != nil {
+		return last.NodeId == v.NodeId
+	}
+	for o := range each[*api.Volume](db, api.Kind_KIND_VOLUME, byName, v.Name) {
+		if o.ServiceName == t.ServiceName && o.Slot == t.Slot && o.Zone == v.Zone && o.GetMeta().GetCreatedNs() > v.GetMeta().GetCreatedNs() {
+			return false
+		}
+	}
+	return true
+}
+
+// VolumeUsers returns, by the name of each of the node's volumes, the sorted names of the services
+// whose tasks use the volume or would return to it.
+func (v *View) VolumeUsers(node *api.Node) map[string][]string {
+	users := make(map[string][]string)
+	for name, tasks := range slotsOn(v.txn(), node, v.ApplyVersion()) {
+		for _, t := range tasks {
+			users[name] = append(users[name], t.ServiceName)
+		}
+		slices.Sort(users[name])
+		users[name] = slices.Compact(users[name])
+	}
+	return users
+}
+
+// losses returns a loss for each slot that would return to a volume of the node, with the slot's
+// task. A task of a global service never moves, so it replaces no volume of another node.
+func losses(x *tx, node *api.Node, cause api.LossCause) (all []slotLoss) {
+	users := slotsOn(x.txn, node, x.version())
+	for v := range each[*api.Volume](x.txn, api.Kind_KIND_VOLUME, byNode, node.GetId()) {
+		for _, t := range users[v.Name] {
+			if t.OnlyNode == "" {
+				all = append(all, slotLoss{t, newLoss(t, v.Name, node, cause)})
+			}
+		}
+	}
+	return all
+}
+
+type slotLoss struct {
+	task *api.Task
+	loss *api.LostVolume
+}
+
+func newLoss(t *api.Task, name string, node *api.Node, cause api.LossCause) *api.LostVolume {
+	return &api.LostVolume{Slot: t.GetSlot(), Name: name, Source: t.VolumeSource(name), NodeId: node.GetId(), Hostname: node.GetHostname(), Zone: node.GetZone(), Cause: cause}
+}
+
+// loseVolumes records the losses of a node that leaves its zone or the cluster.
+func loseVolumes(x *tx, node *api.Node, cause api.LossCause) {
+	if x.version() >= warden.LostVolumesVersion {
+		for _, l := range losses(x, node, cause) {
+			setLoss(x, l.task, l.loss.Name, l.loss)
+		}
+	}
+}
+
+// setLoss stores the loss of the named volume in t's slot. A nil loss removes the stored one.
+func setLoss(x *tx, t *api.Task, name string, loss *api.LostVolume) {
+	if s := as[*api.Service](x.find(api.Kind_KIND_SERVICE, t.GetServiceId())); s != nil {
+		s = api.Shallow(s)
+		s.LostVolumes = withLoss(s, t, name, loss)
+		x.amend(api.Kind_KIND_SERVICE, s)
+	}
+}
+
+func withLoss(s *api.Service, t *api.Task, name string, loss *api.LostVolume) []*api.LostVolume {
+	all := slices.Clone(s.GetLostVolumes())
+	switch i := s.LossOf(t, name); {
+	case i >= 0 && loss == nil:
+		return slices.Delete(all, i, i+1)
+	case i >= 0:
+		all[i] = loss
+	case loss != nil && len(all) < api.LostVolumesMax:
+		return append(all, loss)
+	}
+	return all
+}
+
+// ruleServiceVolumes keeps the fields that only the store sets, and records the losses of a service
+// that moves to another zone. Such a move costs a pass over all nodes.
+func ruleServiceVolumes(x *tx, old, next *api.Service) {
+	if x.version() < warden.LostVolumesVersion {
+		return
+	}
+	if next.LostVolumes = old.GetLostVolumes(); old == nil {
+		return
+	}
+	next.VolumesHeld = old.GetVolumesHeld()
+	zone := old.GetSpec().GetTask().GetZone()
+	if zone == next.GetSpec().GetTask().GetZone() || !old.GetSpec().GetTask().KeepsVolumes() || !next.GetSpec().GetTask().KeepsVolumes() {
+		return
+	}
+	for _, node := range list[*api.Node](x.txn, api.Kind_KIND_NODE, byZone, zone) {
+		for _, l := range losses(x, node, api.LossCause_LOSS_CAUSE_SERVICE_MOVED) {
+			if l.task.ServiceId == old.GetId() {
+				next.LostVolumes = withLoss(next, l.task, l.loss.Name, l.loss)
+			}
+		}
+	}
+}
+
+// replaceVolumes runs before takeVolumes. It refuses a task that must wait for an operator, notes
+// which lost volumes the task replaces, and tells the task's node which volumes must exist.
+func replaceVolumes(x *tx, node *api.Node, t *api.Task) error {
+	if x.version() < warden.LostVolumesVersion || !t.GetSpec().KeepsVolumes() {
+		return nil
+	}
+	zone := first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, node.GetZone())
+	for name := range t.Volumes() {
+		s := as[*api.Service](x.find(api.Kind_KIND_SERVICE, t.GetServiceId()))
+		v := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, VolumeID(node.GetId(), name)))
+		if why := s.VolumeWait(zone, t, name, v.GetNodeId()); why != "" {
+			return warden.Errorf(warden.CodeNoFit, "", "the task waits for an operator: %s", why)
+		}
+		if v.GetServiceName() != "" && !v.GetFresh() {
+			t.ExpectedVolumes = append(t.ExpectedVolumes, name)
+		}
+		if i := s.LossOf(t, name); i >= 0 && s.LostVolumes[i].GetReplacedOn() == "" && s.LostVolumes[i].GetNodeId() != v.GetNodeId() {
+			loss := api.Shallow(s.LostVolumes[i])
+			loss.ReplacedOn, loss.Empty = node.GetHostname(), v == nil && !node.ClaimsVolume(name)
+			setLoss(x, t, name, loss)
+		}
+	}
+	endHold(x, t)
+	return nil
+}
+
+// endHold ends the hold of t's service if t is the last replica that lacked a node. A global
+// service stays held, because more of its nodes may join.
+func endHold(x *tx, t *api.Task) {
+	s := as[*api.Service](x.find(api.Kind_KIND_SERVICE, t.GetServiceId()))
+	if !s.GetVolumesHeld() || s.GetSpec().GetMode().Global() {
+		return
+	}
+	placed := map[uint64]bool{t.GetSlot(): true}
+	for o := range each[*api.Task](x.txn, api.Kind_KIND_TASK, byService, s.GetId()) {
+		if o.GetNodeId() != "" && o.GetSpecVersion() == t.GetSpecVersion() {
+			placed[o.GetSlot()] = true
+		}
+	}
+	if uint64(len(placed)) >= s.GetSpec().GetReplicas() {
+		s = api.Shallow(s)
+		s.VolumesHeld = false
+		x.amend(api.Kind_KIND_SERVICE, s)
+	}
+}
+
+// reportVolumes draws the conclusions from a node's report, which changes a task from old to next.
+// A node creates an expected volume anew only after the loss has been committed here, so that no
+// crash can hide the loss.
+func reportVolumes(x *tx, old, next *api.Task) {
+	if x.version() < warden.LostVolumesVersion {
+		return
+	}
+	state, name := next.GetStatus().GetState(), next.GetStatus().GetMissingVolume()
+	if state != api.TaskState_TASK_ACCEPTED || !slices.Contains(next.GetExpectedVolumes(), name) {
+		next.Status.MissingVolume = ""
+	} else if name != old.GetStatus().GetMissingVolume() && next.GetDesiredState() == api.TaskState_TASK_RUNNING {
+		node := as[*api.Node](x.find(api.Kind_KIND_NODE, next.GetNodeId()))
+		loss := newLoss(next, name, node, api.LossCause_LOSS_CAUSE_MISSING)
+		if !first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, node.GetZone()).GetWaitForLostVolumes() {
+			loss.ReplacedOn, loss.Empty = node.GetHostname(), true
+			giveUp(x, next, name)
+		}
+		setLoss(x, next, name, loss)
+	}
+	if state == old.GetStatus().GetState() || state != api.TaskState_TASK_RUNNING && state != api.TaskState_TASK_COMPLETE || !next.GetSpec().KeepsVolumes() {
+		return
+	}
+	for name := range next.Volumes() {
+		setFresh(x, next.GetNodeId(), name, false)
+		s := as[*api.Service](x.find(api.Kind_KIND_SERVICE, next.GetServiceId()))
+		if i := s.LossOf(next, name); i >= 0 && s.LostVolumes[i].GetReplacedOn() == "" && s.LostVolumes[i].GetNodeId() == next.GetNodeId() {
+			setLoss(x, next, name, nil)
+		}
+	}
+}
+
+// giveUp lets the node create the task's missing volume anew. t must not be shared yet.
+func giveUp(x *tx, t *api.Task, name string) {
+	t.ExpectedVolumes = slices.DeleteFunc(slices.Clone(t.ExpectedVolumes), func(n string) bool { return n == name })
+	setFresh(x, t.GetNodeId(), name, true)
+}
+
+func setFresh(x *tx, nodeID, name string, fresh bool) {
+	if v := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, VolumeID(nodeID, name))); v != nil && v.GetFresh() != fresh {
+		v = api.Shallow(v)
+		v.Fresh = fresh
+		x.mark(api.Kind_KIND_VOLUME, v)
+	}
+}
+
+// confirmVolume gives a new record of a claimed volume to a slot that has lost a volume of this
+// name in the node's zone and has no replacement yet. If several slots qualify, only the one that
+// had its volume under the node's host name does. The cost is linear in the number of services.
+func confirmVolume(x *tx, node *api.Node, v *api.Volume) {
+	if x.version() < warden.LostVolumesVersion || !node.ClaimsVolume(v.GetName()) {
+		return
+	}
+	var all, sameHost []slotLoss
+	for s := range every[*api.Service](x.txn, api.Kind_KIND_SERVICE) {
+		for _, l := range s.GetLostVolumes() {
+			if l.Name != v.Name || l.ReplacedOn != "" || l.Cause == api.LossCause_LOSS_CAUSE_MISSING || s.GetSpec().GetTask().GetZone() != v.Zone {
+				continue
+			}
+			found := slotLoss{&api.Task{ServiceId: s.Id, ServiceName: s.Spec.GetName(), Slot: l.Slot}, l}
+			if all = append(all, found); folded(l.Hostname) == folded(node.GetHostname()) {
+				sameHost = append(sameHost, found)
+			}
+		}
+	}
+	if len(sameHost) > 0 {
+		all = sameHost
+	}
+	// Slots that have shared the lost volume get it back together.
+	if len(all) == 0 || slices.ContainsFunc(all, func(l slotLoss) bool { return l.loss.NodeId != all[0].loss.NodeId }) {
+		return
+	}
+	v.ServiceName, v.Slot = all[0].task.ServiceName, all[0].task.Slot
+	for _, l := range all {
+		back := api.Shallow(l.loss)
+		back.NodeId = node.GetId()
+		setLoss(x, l.task, v.Name, back)
+	}
+}
+
+// decideVolumes applies the operation, and returns the new version of the service.
+func decideVolumes(x *tx, d *api.DecideVolumes) (uint64, error) {
+	old := as[*api.Service](x.find(api.Kind_KIND_SERVICE, d.GetServiceId()))
+	if old == nil {
+		return 0, warden.Errorf(warden.CodeNotFound, "deciding on the volumes of service "+warden.Clip(d.GetServiceId()), "it does not exist")
+	}
+	next := api.Shallow(old)
+	if next.VolumesHeld = d.GetHold(); !d.GetHold() {
+		next.LostVolumes = nil
+		for _, l := range old.GetLostVolumes() {
+			if l.GetCause() == api.LossCause_LOSS_CAUSE_MISSING && l.GetReplacedOn() == "" {
+				setFresh(x, l.GetNodeId(), l.GetName(), true)
+			}
+		}
+		for _, t := range list[*api.Task](x.txn, api.Kind_KIND_TASK, byService, old.GetId()) {
+			if name := t.GetStatus().GetMissingVolume(); name != "" && t.Holds() {
+				released := api.Shallow(t)
+				giveUp(x, released, name)
+				x.store(api.Kind_KIND_TASK, t, released)
+			}
+		}
+	}
+	return x.store(api.Kind_KIND_SERVICE, old, next), nil
+}
+
+// veiledLosses hides the nodes of the losses in zones that the operator does not see.
+func (s *sight) veiledLosses(r *api.Service) *api.Service {
+	if !slices.ContainsFunc(r.GetLostVolumes(), func(l *api.LostVolume) bool { return !s.view.has(l.GetZone()) }) {
+		return r
+	}
+	r = api.Clone(r)
+	for _, l := range r.LostVolumes {
+		if !s.view.has(l.Zone) {
+			l.NodeId, l.Hostname, l.Zone = "", hidden, ""
+		}
+	}
+	return r
+}
