@@ -100,6 +100,8 @@ func TestHiddenTasksKeepEveryField(t *testing.T) {
 		for i, fields := 0, m.Descriptor().Fields(); i < fields.Len(); i++ {
 			switch f := fields.Get(i); {
 			case m.Has(f):
+			case f.IsList() && f.Kind() == protoreflect.StringKind:
+				m.Mutable(f).List().Append(protoreflect.ValueOfString("data"))
 			case f.IsList():
 				m.Mutable(f).List().AppendMutable()
 			case f.Message() != nil:

@@ -65,6 +65,7 @@ type heldTask struct {
 	spec      *api.TaskSpec
 	desired   api.TaskState
 	refreshes uint32
+	expected  uint32 // the number of expected volumes, which only falls
 }
 
 func newHolding() holding { return holding{map[string]*heldTask{}, map[version]int{}} }
@@ -262,7 +263,8 @@ func (c *change) add(have holding, want assignment, room int) {
 	added := map[version]bool{}
 	for _, id := range slices.Sorted(maps.Keys(want.tasks)) {
 		task := want.tasks[id]
-		if old := have.tasks[id]; old != nil && old.desired == task.GetDesiredState() && old.refreshes == task.GetRefreshes() {
+		if old := have.tasks[id]; old != nil && old.desired == task.GetDesiredState() && old.refreshes == task.GetRefreshes() &&
+			int(old.expected) == len(task.GetExpectedVolumes()) {
 			continue
 		}
 		if task.GetDesiredState() == api.TaskState_TASK_RUNNING {
@@ -306,7 +308,7 @@ func (c change) apply(have holding, sizes map[version]int) holding {
 		next.secrets[ver] = sizes[ver]
 	}
 	for _, task := range c.addTasks {
-		next.tasks[task.GetId()] = &heldTask{task.GetSpec(), task.GetDesiredState(), task.GetRefreshes()}
+		next.tasks[task.GetId()] = &heldTask{task.GetSpec(), task.GetDesiredState(), task.GetRefreshes(), uint32(len(task.GetExpectedVolumes()))}
 	}
 	return next
 }

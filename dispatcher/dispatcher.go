@@ -229,6 +229,7 @@ type placed struct {
 	ended, orphaned bool
 	refreshes       uint32 // changes when the task gets new versions of secrets or configs
 	pulls           bool   // the node may need the registry login for the image
+	expected        uint16 // the number of expected volumes
 }
 
 func placedOf(t *api.Task) placed {
@@ -236,7 +237,8 @@ func placedOf(t *api.Task) placed {
 		return placed{}
 	}
 	state := t.GetStatus().GetState()
-	return placed{t.GetNodeId(), t.GetDesiredState() != api.TaskState_TASK_RUNNING, state.Ended(), state == api.TaskState_TASK_ORPHANED, t.GetRefreshes(), pulls(t)}
+	return placed{t.GetNodeId(), t.GetDesiredState() != api.TaskState_TASK_RUNNING, state.Ended(), state == api.TaskState_TASK_ORPHANED, t.GetRefreshes(), pulls(t),
+		uint16(len(t.GetExpectedVolumes()))}
 }
 
 // of returns the sessions of the given nodes, or all sessions if all is set.

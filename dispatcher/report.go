@@ -287,7 +287,8 @@ func (s *session) news(reports []*api.TaskReport) (news []*api.TaskReport) {
 
 // isNews reports whether the status s adds anything to the known statuses, which are ordered from
 // oldest to newest. A later state is news. For a starting or running task, so are newer secrets and
-// a change of readiness, health, error, or silent or exposed ports.
+// a change of readiness, health, error, or silent or exposed ports. For an accepted task, so is a
+// change of the missing volume.
 func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 	var last *api.TaskStatus
 	for _, k := range known {
@@ -296,6 +297,9 @@ func isNews(s *api.TaskStatus, known ...*api.TaskStatus) bool {
 		}
 	}
 	if s.GetState() == last.GetState() {
+		if s.GetState() == api.TaskState_TASK_ACCEPTED {
+			return s.GetMissingVolume() != last.GetMissingVolume()
+		}
 		runs := s.GetState() == api.TaskState_TASK_RUNNING || s.GetState() == api.TaskState_TASK_STARTING
 		return runs && (s.GetReady() != last.GetReady() || s.GetError() != last.GetError() || s.GetHealth() != last.GetHealth() || !samePorts(s.GetSilent(), last.GetSilent()) ||
 			!samePorts(s.GetExposed(), last.GetExposed()) || s.GetRefreshes() > last.GetRefreshes())
