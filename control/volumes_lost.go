@@ -131,7 +131,7 @@ func confirmCommand(v *store.View, n *api.Node, volume string) string {
 // claimsOf returns the sorted names of the volumes that the node claims and that have no record.
 func claimsOf(v *store.View, n *api.Node) (names []string) {
 	for name := range n.ClaimedVolumes() {
-		if v.Whole().Volume(n.Id, name) == nil {
+		if v.Volume(n.Id, name) == nil {
 			names = append(names, name)
 		}
 	}
