@@ -102,6 +102,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	r.Unwell = append(r.Unwell, pausedUpdates(v)...)
 	r.Notes = append(r.Notes, sharedRoots(v)...)
 	r.Notes = append(r.Notes, tunnelNotes(c, v.Nodes())...)
+	report{r}.volumes(v)
 	report{r}.identities(v, now)
 	if !v.SeesAllZones() {
 		return r, nil
