@@ -8,8 +8,9 @@ import (
 
 // The commits of the releases. Every later version accepts their commands, calls and stored data.
 const (
-	firstRelease  = "d63bde1" // apply version 1
-	secondRelease = "be0a581" // apply version 4, with the log's journal
+	firstRelease  = "d63bde1"  // apply version 1
+	secondRelease = "be0a581"  // apply version 4, with the log's journal
+	thirdRelease  = "28744471" // apply version 12
 )
 
 // released returns the folder with the programs of a release. It skips the test in a copy of the

@@ -21,7 +21,7 @@ var unlockKey = regexp.MustCompile(`WDNKEY-1-[0-9a-z]+-[0-9a-z]+`)
 type cluster struct {
 	*testcluster.Cluster
 	t        *testing.T
-	old, key string // the programs of the first release; the unlock key
+	old, key string // the programs of the release; the unlock key or its shares
 	m        []*testcluster.Host
 }
 
@@ -31,6 +31,12 @@ func (c *cluster) restart(h *testcluster.Host, bin string) {
 	c.t.Helper()
 	h.Stop()
 	h.Daemon = bin
+	c.start(h)
+}
+
+// start starts a host's daemon, and unlocks it if it is a manager.
+func (c *cluster) start(h *testcluster.Host) {
+	c.t.Helper()
 	h.Start()
 	if slices.Contains(c.m, h) {
 		if out, stderr, code := h.TryIn(c.key+"\n", "swarm", "unlock"); code != 0 {

@@ -15,42 +15,33 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
 
+	"warden"
 	"warden/api"
 	"warden/autolock"
+	"warden/shares"
 	"warden/store"
 	"warden/test/testcluster"
 )
 
 // TestStored opens what a manager of each release left on its disk: its locked key file, its log
-// and its snapshot. The manager of the second release was killed, so its last changes are only in
-// the log's journal. Unlike the other tests, this one needs no history of the project.
+// and its snapshot. The managers of the later releases were killed, so their last changes are only
+// in the log's journal. Unlike the other tests, this one needs no history of the project.
 //
 // The file view in each folder has the records as the release itself read them. A checkout of the
 // release writes that file, with this test in place and the flag -write.
 func TestStored(t *testing.T) {
-	for _, release := range []string{"first-release", "second-release"} {
+	for _, release := range []string{"first-release", "second-release", "third-release"} {
 		t.Run(release, func(t *testing.T) { openStored(t, filepath.Join("testdata", release)) })
 	}
 }
 
 func openStored(t *testing.T, stored string) {
-	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS(stored)); err != nil {
-		t.Fatal(err)
-	}
-	keyFile := filepath.Join(dir, "identity/node.key")
-	if err := os.Chmod(keyFile, 0o600); err != nil { // git does not keep it
-		t.Fatal(err)
-	}
-	file, err := autolock.ReadKeyFile(keyFile)
+	dir := copyStored(t, stored)
+	file, err := autolock.ReadKeyFile(filepath.Join(dir, "identity/node.key"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := os.ReadFile(filepath.Join(dir, "unlock-key"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	key, err := autolock.ParseUnlockKey(bytes.TrimSpace(text))
+	key, err := autolock.ParseUnlockKey(combined(t, bytes.TrimSpace(read(t, filepath.Join(dir, "unlock-key")))))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,9 +80,31 @@ func openStored(t *testing.T, stored string) {
 			t.Errorf("record %d is\n%v\nthe release read\n%v", i, got[i], want[i])
 		}
 	}
+	if s.View().ApplyVersion() >= warden.AuditVersion {
+		checkAudit(t, s, read(t, filepath.Join(dir, "operator/audit.jsonl")))
+	}
 }
 
-var write = flag.Bool("write", false, "write the files testdata/*/view")
+// combined returns the unlock key that the shares in text make, or text itself if it is a key.
+func combined(t *testing.T, text []byte) (key []byte) {
+	t.Helper()
+	if !shares.Is(text) {
+		return text
+	}
+	c := shares.Collector{Kind: shares.Kind{Purpose: shares.Unlock, Key: autolock.UnlockKeyText}}
+	for share := range bytes.FieldsSeq(text) {
+		done, err := c.Add(share)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if done != nil {
+			_ = done.Key.Use(func(b []byte) error { key = bytes.Clone(b); return nil })
+		}
+	}
+	return key
+}
+
+var write = flag.Bool("write", false, "write the files in testdata")
 
 // objects reads the records of a snapshot's content.
 func objects(t *testing.T, r io.Reader) (all []*api.Object) {
