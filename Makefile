@@ -256,7 +256,7 @@ format: bin/tools/comments ## gofmt, and comments wrapped at 100 columns
 
 # To add a release, add its commit to this line, run `make compat`, and commit the new file in
 # tools/compat/released.
-RELEASES := d63bde1 be0a581
+RELEASES := d63bde1 be0a581 28744471
 # `make compat`: what the releases offered is still there: Go names, flags, columns, proto fields.
 compat: bin/tools/compat $(RELEASES:%=tools/compat/released/%.txt)
 	bin/tools/compat $(RELEASES)
