@@ -112,14 +112,18 @@ const (
 	RenewSpread      = 45 * time.Second
 	HandshakeTimeout = 10 * time.Second
 	JoinTimeout      = 30 * time.Second // for the whole exchange at the join door
-	HeartbeatPeriod  = 3 * time.Second  // between heartbeats on a session
-	ReportPeriod     = time.Second      // between the reports that managers exchange
+	HeartbeatPeriod  = 3 * time.Second  // default and longest time between heartbeats on a session
+	HeartbeatMin     = time.Second      // range of the cluster's setting for the heartbeat
+	HeartbeatMax     = time.Hour
+	// HeartbeatsMissedMax is the number of periods without an answer after which a node is down.
+	HeartbeatsMissedMax = 4
+	ReportPeriod        = time.Second // between the reports that managers exchange
 	// DescribePeriod is the shortest interval at which a node's description is stored, after an
 	// initial burst.
 	DescribePeriod  = 30 * time.Second
 	HeartbeatMissed = 10 * time.Second // a session without an answer for this long is dead
-	// NodeDownAfter is how long a node may be without a session before it counts as down and its
-	// tasks move.
+	// NodeDownAfter is how long a node may be silent before it counts as down, if the cluster has
+	// the default heartbeat.
 	NodeDownAfter   = 12 * time.Second
 	LeasePush       = 3 * time.Second  // a manager that lags by more sends nothing to nodes
 	LeaseHold       = 15 * time.Second // a manager that lags by more closes its sessions

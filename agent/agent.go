@@ -262,7 +262,7 @@ func (a *Agent) dial(parent context.Context) error {
 			select {
 			case <-s.renewed:
 			case <-s.done:
-				if s.fellSilent {
+				if s.fellSilent() {
 					silent = manager
 				}
 				if s.endedWell() && !s.endedHere() {

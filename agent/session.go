@@ -39,6 +39,7 @@ type session struct {
 	charter *ledger.Receiver // used only on a guarded node
 
 	silence *time.Timer            // fires silenceMax after the last heartbeat
+	heardAt atomic.Int64           // the time of the last heartbeat, as a duration after since
 	redial  atomic.Pointer[redial] // from the last heartbeat; nil before the first
 	// over is closed by finish. The streams then return, the connection closes, and the node dials
 	// again.
@@ -51,10 +52,6 @@ type session struct {
 	done    chan struct{}          // closed when the session has ended
 	evict   chan *api.EvictRequest // holds the first eviction order; capacity 1
 	evicted chan struct{}          // closed when all tasks are gone after an Evict
-
-	// fellSilent is true if the session ended because the manager stopped answering. Read it only
-	// after done is closed.
-	fellSilent bool
 
 	assigning chan struct{} // semaphore that admits one Assign stream at a time
 	assigned  Assignment    // used only by the admitted Assign stream
@@ -73,6 +70,12 @@ func newSession(a *Agent, manager string) *session {
 
 // finish ends the session gracefully.
 func (s *session) finish() { s.overOnce.Do(func() { close(s.over) }) }
+
+// fellSilent reports whether a heartbeat is overdue. If the session ends then, the manager hangs or
+// the path to it is lost, and a dial of the same manager would only time out.
+func (s *session) fellSilent() bool {
+	return time.Since(s.since)-time.Duration(s.heardAt.Load()) > 2*warden.HeartbeatPeriod
+}
 
 // endedWell reports whether the next session may be opened without backoff. That is the case if
 // this node ended or renewed the session, or if the session lasted longer than dialBackoffMax.
@@ -165,7 +168,7 @@ func (a *Agent) serve(ctx context.Context, s *session, conn net.Conn) (evict *ap
 		why = "redialling"
 		graceful(server)
 	case <-s.silence.C:
-		why, s.fellSilent = "the manager stopped answering", true
+		why = "the manager stopped answering"
 	case <-lis.conn.closed:
 	case <-ctx.Done():
 		why = "the daemon is stopping"
@@ -201,6 +204,7 @@ func (s *session) Describe(_ context.Context, req *api.DescribeRequest) (*api.De
 func (s *session) heard() {
 	s.a.cfg.Offline.Heard()
 	s.silence.Reset(silenceMax)
+	s.heardAt.Store(int64(time.Since(s.since)))
 }
 
 // Assign receives and applies assignment sets. It fails at the first set that breaks a rule. A

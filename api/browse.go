@@ -123,11 +123,21 @@ func (l *Line) Fits(kind Kind, wanted []*Filter) bool {
 // Name returns "service.slot".
 func (t *Task) Name() string { return fmt.Sprintf("%s.%d", t.GetServiceName(), t.GetSlot()) }
 
-// Reason returns why the task failed, or why it is not running yet. It returns "" for a running
+// ShownState returns the state that users see. It is "unknown" for an absent task.
+func (t *Task) ShownState() string {
+	if t.Absent() {
+		return "unknown"
+	}
+	return t.GetStatus().GetState().Word()
+}
+
+// Reason returns why the task failed, is absent, or is not running yet. It returns "" for a running
 // task.
 func (t *Task) Reason() string {
 	st := t.GetStatus()
 	switch {
+	case t.Absent():
+		return "its node is down"
 	case st.GetError() != "":
 		return st.GetError()
 	case st.GetState() < TaskState_TASK_RUNNING:

@@ -80,7 +80,8 @@ const (
 	Absence_ABSENCE_BRAKED Absence = 1
 	// Like ABSENCE_BRAKED, but the node is expected back within seconds. Its tasks keep their routes.
 	Absence_ABSENCE_AWAITED Absence = 2
-	// The node has left the cluster, or is not approved after a restore. Its tasks are orphaned.
+	// The node has left the cluster, has passed its zone's offline limit, or is not approved after a
+	// restore. Its tasks are orphaned.
 	Absence_ABSENCE_FINAL Absence = 3
 )
 

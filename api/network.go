@@ -53,8 +53,11 @@ func (s *TaskSpec) OwnNetwork() bool { return s.GetNetwork().GetMode() == Networ
 
 // Serves reports whether the task accepts connections. The task must be running. It must also be
 // healthy if it has a health check, and ready if it has its own network. A task with a health check
-// does not reach the running state until it has been healthy once.
-func (t *Task) Serves() bool {
+// does not reach the running state until it has been healthy once. An absent task does not serve.
+func (t *Task) Serves() bool { return t.reportsServing() && !t.Absent() }
+
+// reportsServing reports whether the task accepted connections when its node last reported.
+func (t *Task) reportsServing() bool {
 	s := t.GetStatus()
 	return s.GetState() == TaskState_TASK_RUNNING && s.GetHealth().Serves() && (s.GetReady() || !t.GetSpec().OwnNetwork())
 }

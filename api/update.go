@@ -256,7 +256,7 @@ func (m ServiceMode) Word() string {
 }
 
 // RolloutOf counts how many of the service's tasks are up to date, running and done. Tasks that
-// were told to stop are ignored.
+// are absent or were told to stop are ignored.
 //
 // current returns the current version of the secret or config with the given ID. fits reports
 // whether a placed task's node meets the service's constraints. If fits is nil, constraints are
@@ -269,7 +269,7 @@ func RolloutOf(s *Service, tasks iter.Seq[*Task], current func(secretID string) 
 			r.Total = 0
 			continue
 		}
-		if t.GetDesiredState() != TaskState_TASK_RUNNING {
+		if t.GetDesiredState() != TaskState_TASK_RUNNING || t.Absent() {
 			continue
 		}
 		state := t.GetStatus().GetState()

@@ -142,7 +142,7 @@ func (d *diagnosis) service(s *api.Service, called bool) (tasks []*api.Task) {
 		if task.DesiredState != api.TaskState_TASK_RUNNING {
 			continue
 		}
-		if task.GetStatus().GetState() != api.TaskState_TASK_RUNNING {
+		if task.GetStatus().GetState() != api.TaskState_TASK_RUNNING || task.Absent() {
 			why = cmp.Or(why, task.Reason())
 			continue
 		}

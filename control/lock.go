@@ -23,6 +23,9 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a certificate lifetime of %s is out of range", ttl),
 			fmt.Sprintf("give one from %s to %s", warden.LeafTTLMin, warden.LeafTTLMax))
 	}
+	if r.ReleaseBrake {
+		return s.releaseBrake(ctx, r)
+	}
 	var to *autolock.Recipient
 	if r.Autolock != nil && *r.Autolock {
 		parsed, err := autolock.ParseRecipient(r.UnlockRecipient)
@@ -38,6 +41,12 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 		}
 		if changed, warnings, err = setIdentities(op, c, r); err != nil {
 			return false, err
+		}
+		if period := time.Duration(r.HeartbeatNs); period != 0 && period != c.Heartbeat() {
+			if err := checkHeartbeat(op, c, period); err != nil {
+				return false, err
+			}
+			c.HeartbeatNs, changed, warnings = r.HeartbeatNs, true, append(warnings, heartbeatWarnings(period)...)
 		}
 		if ttl != 0 && c.LeafTtlNs != r.LeafTtlNs {
 			c.LeafTtlNs, changed = r.LeafTtlNs, true

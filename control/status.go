@@ -90,6 +90,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	if len(down) > 0 && err == nil {
 		r.Unwell = append(r.Unwell, clusterhealth.AboutWorkers(r)+"; not ready: "+some(down))
 	}
+	r.Unwell = append(r.Unwell, brakes(v, r.Nodes)...)
 	if err == nil && v.SeesAllZones() {
 		r.Notes = append(r.Notes, rotations(v, states)...)
 		r.Notes = append(r.Notes, recovery(v, states)...)
@@ -336,10 +337,10 @@ func (r report) tasks(v *store.View) {
 			if t.DesiredState != api.TaskState_TASK_RUNNING || sv.Exited(t) {
 				continue
 			}
-			switch t.GetStatus().GetState() {
-			case api.TaskState_TASK_RUNNING:
+			switch state := t.GetStatus().GetState(); {
+			case state == api.TaskState_TASK_RUNNING && !t.Absent():
 				running++
-			case api.TaskState_TASK_COMPLETE:
+			case state == api.TaskState_TASK_COMPLETE:
 				// The task completed. If it is to run again, its replacement is counted.
 				wanted--
 			default:
@@ -357,11 +358,13 @@ func (r report) problem(t *api.Task) {
 		return
 	}
 	why := t.GetStatus().GetError()
-	if why == "" {
+	if t.Absent() {
+		why = t.Reason()
+	} else if why == "" {
 		why = t.GetStatus().GetMessage()
 	}
 	r.Problems = append(r.Problems, &api.TaskProblem{
-		TaskId: t.Id, ServiceName: t.ServiceName, Slot: t.Slot, State: t.GetStatus().GetState().Word(), Reason: why,
+		TaskId: t.Id, ServiceName: t.ServiceName, Slot: t.Slot, State: t.ShownState(), Reason: why,
 	})
 }
 

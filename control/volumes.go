@@ -136,7 +136,8 @@ func (s *call) removeVolume(ctx context.Context, r *api.RemoveVolumeRequest) (*a
 // mayRemoveVolume refuses a removal that needs force. away reports that the node cannot delete
 // anything now.
 func (s *call) mayRemoveVolume(v *store.View, op string, volume *api.Volume, node *api.Node, force bool) (away bool, err error) {
-	if tasks := v.TasksByVolume(volume.Id); len(tasks) > 0 {
+	// The store gives absent tasks up, and the check of the node below makes that need force.
+	if tasks := v.TasksByVolume(volume.Id); slices.ContainsFunc(tasks, func(t *api.Task) bool { return !t.Absent() }) {
 		if !slices.ContainsFunc(tasks, func(t *api.Task) bool { return t.DesiredState == api.TaskState_TASK_RUNNING }) {
 			return false, warden.Hint(warden.Errorf(warden.CodeInUse, op, "%s is stopping on node %s", tasks[0].Name(), node.Hostname), "try again when it has ended")
 		}

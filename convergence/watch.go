@@ -169,7 +169,7 @@ func (w *Watch) judgeSlots(p *Progress, s *api.Service, tasks []*api.Line, old p
 	anySpec := w.Scaling && s.GetUpdateStatus().GetState().Paused()
 	for _, l := range tasks {
 		t := l.GetObject().GetTask()
-		if t.GetDesiredState() != api.TaskState_TASK_RUNNING {
+		if t.GetDesiredState() != api.TaskState_TASK_RUNNING || t.Absent() {
 			continue
 		}
 		slot := Slot{Number: t.GetSlot(), State: t.GetStatus().GetState(), Outdated: !l.GetCurrent() && !anySpec, Reason: t.Reason()}

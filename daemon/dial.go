@@ -61,6 +61,9 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 		// whose own leaf is not valid yet.
 		want.AnyTime = m != nil
 		conn, err := door.Dial(ctx, info.Address, warden.DoorNode, i.certificate(), want)
+		if err == nil {
+			door.WatchPath(conn)
+		}
 		if info == found {
 			// Any host can relay the handshake and then close the connection, so a failure at this
 			// address says nothing about the manager.

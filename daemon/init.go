@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"time"
@@ -44,7 +45,7 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	if ttl < warden.LeafTTLMin || ttl > warden.LeafTTLMax {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "a certificate lifetime of %s is not between %s and %s", ttl, warden.LeafTTLMin, warden.LeafTTLMax)
 	}
-	if err := api.DataPathOf(r.DataPathPort).Check(); err != nil {
+	if err := cmp.Or(api.DataPathOf(r.DataPathPort).Check(), api.CheckHeartbeat(r.HeartbeatNs)); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	defer d.forgetListen()
@@ -81,7 +82,7 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 		return nil, err
 	}
 	cluster.AddressPools, cluster.AddressMaskLength = poolsFor(r.AddressPools), r.AddressMaskLength
-	cluster.DataPathPort, cluster.UnlockShares = r.DataPathPort, r.UnlockShares
+	cluster.DataPathPort, cluster.UnlockShares, cluster.HeartbeatNs = r.DataPathPort, r.UnlockShares, r.HeartbeatNs
 	if err := r.UnlockShares.Check(cluster.UnlockKeyId); err != nil {
 		return nil, warden.Wrap(op, err)
 	}

@@ -24,7 +24,7 @@ func (s *scene) serviceRows() (services map[string]serviceRow, tasks map[string]
 		for i, l := range lines {
 			if t := taskOf(l); t.GetDesiredState() == api.TaskState_TASK_RUNNING && !s.hasExited(t) || t.Holds() {
 				tasks[t.GetId()] = taskRow{
-					Service: t.GetServiceId(), Node: t.GetNodeId(), Slot: t.GetSlot(), State: t.GetStatus().GetState().Word(),
+					Service: t.GetServiceId(), Node: t.GetNodeId(), Slot: t.GetSlot(), State: t.ShownState(),
 					Stopping: t.GetDesiredState() != api.TaskState_TASK_RUNNING, Outdated: l.Current != nil && !l.GetCurrent(), Why: whyNotRunning(lines[i:]),
 				}
 			}
@@ -69,16 +69,16 @@ func (s *scene) serviceRow(sv *api.Service) serviceRow {
 		if t.GetDesiredState() != api.TaskState_TASK_RUNNING {
 			continue
 		}
-		if l.GetCurrent() {
+		if l.GetCurrent() && !t.Absent() {
 			updated++
 		}
-		switch state := t.GetStatus().GetState(); state {
-		case api.TaskState_TASK_RUNNING:
+		switch state := t.GetStatus().GetState(); {
+		case state == api.TaskState_TASK_RUNNING && !t.Absent():
 			row.Running++
-		case api.TaskState_TASK_COMPLETE:
+		case state == api.TaskState_TASK_COMPLETE:
 			row.Done++
 		default:
-			waits[waitRow{State: state.Word(), Why: whyNotRunning(lines[i:])}]++
+			waits[waitRow{State: t.ShownState(), Why: whyNotRunning(lines[i:])}]++
 		}
 	}
 	for w, n := range waits {
@@ -97,6 +97,9 @@ func (s *scene) serviceRow(sv *api.Service) serviceRow {
 // task that replaces a failed task also gets the reason of that failure.
 func whyNotRunning(lines []*api.Line) string {
 	t := taskOf(lines[0])
+	if t.Absent() {
+		return t.Reason()
+	}
 	if t.GetStatus().GetState() == api.TaskState_TASK_RUNNING {
 		return ""
 	}

@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/storetest"
 )
 
 // full is a stream that has no room for another message: its node answers what it never reads.
@@ -29,7 +30,7 @@ func TestHeartbeatWithoutRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancelCause(t.Context())
 		defer end(nil)
-		s, start := &session{d: new(Dispatcher), ctx: ctx, end: end}, time.Now()
+		s, start := &session{d: &Dispatcher{cfg: Config{Store: storetest.New(t)}}, ctx: ctx, end: end}, time.Now()
 		stop := s.beat(full{ctx: ctx})
 		select {
 		case <-ctx.Done():

@@ -122,9 +122,11 @@ func (s *session) claim() *api.SessionClaim {
 // wake the manager together. With 1,000 sessions, evenly spread heartbeats cost twice as much.
 const beatGrid = 250 * time.Millisecond
 
-// nextBeat returns how long to wait for the next heartbeat, HeartbeatPeriod or a bit less.
-func nextBeat(now time.Time) time.Duration {
-	return now.Add(warden.HeartbeatPeriod).Truncate(beatGrid).Sub(now)
+// nextBeat returns how long to wait for the next heartbeat, the cluster's period or a bit less. A
+// period above HeartbeatPeriod makes only the leader more patient, because nodes give up a session
+// without frequent heartbeats.
+func (d *Dispatcher) nextBeat(now time.Time) time.Duration {
+	return now.Add(min(d.cfg.Store.View().Cluster().Heartbeat(), warden.HeartbeatPeriod)).Truncate(beatGrid).Sub(now)
 }
 
 // redialSpread returns the time over which this manager's nodes should spread their next dials. It
@@ -140,7 +142,7 @@ func (s *session) waits() time.Time {
 	return s.asked
 }
 
-// beat sends a heartbeat every HeartbeatPeriod until stop is called, with at most one heartbeat
+// beat sends a heartbeat in each period until stop is called, with at most one heartbeat
 // unanswered. It ends the session if the node does not answer for HeartbeatMissed.
 //
 // Send never blocks for an honest node, because the stream has room for one heartbeat. A node that
@@ -157,7 +159,7 @@ func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.Wat
 	late.Stop()
 	mu.Lock()
 	defer mu.Unlock()
-	timer = time.AfterFunc(nextBeat(time.Now()), func() {
+	timer = time.AfterFunc(s.d.nextBeat(time.Now()), func() {
 		mu.Lock()
 		defer mu.Unlock()
 		if stopped {
@@ -185,7 +187,7 @@ func (s *session) beat(stream grpc.BidiStreamingClient[api.WatchRequest, api.Wat
 			s.repeat()
 			repeated = now
 		}
-		next := nextBeat(now)
+		next := s.d.nextBeat(now)
 		if !waits.IsZero() {
 			next = min(next, waits.Add(warden.HeartbeatMissed).Sub(now))
 		}

@@ -47,6 +47,7 @@ type feeder struct {
 // feed sends the network state to the node until the session ends. It retries after an error, which
 // does not affect the session or its tasks.
 func (s *session) feed(ctx context.Context) error {
+	s.awaitRoutes(ctx)
 	for backoff := networkBackoffMin; ctx.Err() == nil; backoff = min(2*backoff, networkBackoffMax) {
 		start := time.Now()
 		err := s.feedOnce(ctx)

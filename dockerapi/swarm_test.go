@@ -29,18 +29,22 @@ func TestSwarmUpdate(t *testing.T) {
 	update, index := swarmUpdate(w.client, ""), w.store.View().Index()
 	ask[any](w.client, update, first.Spec)
 	ask[any](w.client, update, "{}")
-	w.fails(update, `{"Dispatcher":{"HeartbeatPeriod":5000000000},"CAConfig":{"NodeCertExpiry":7200000000000,"SigningCAKey":"k"}}`, 400,
-		"Dispatcher.HeartbeatPeriod: ", "CAConfig.SigningCAKey: ", "wardenctl swarm ca --rotate")
+	w.fails(update, `{"Raft":{"ElectionTick":5},"CAConfig":{"NodeCertExpiry":7200000000000,"SigningCAKey":"k"}}`, 400,
+		"Raft.ElectionTick: ", "CAConfig.SigningCAKey: ", "wardenctl swarm ca --rotate")
 	if w.store.View().Index() != index {
 		t.Errorf("a spec that was posted back, empty or refused has changed the state")
 	}
 
-	first.Spec.CAConfig.NodeCertExpiry = 48 * time.Hour
+	w.fails(update, `{"Dispatcher":{"HeartbeatPeriod":5000}}`, 400, "heartbeat period of 5µs is out of range")
+	first.Spec.CAConfig.NodeCertExpiry, first.Spec.Dispatcher.HeartbeatPeriod = 48*time.Hour, 5*time.Second
 	w.operator("vic").fails(update, first.Spec, 403, "vic may not")
 	w.reader("task").fails("GET /swarm", nil, 403, "read-only")
 	ask[any](w.client, update, first.Spec)
 	if got := time.Duration(w.store.View().Cluster().LeafTtlNs); got != 48*time.Hour {
 		t.Errorf("the lifetime of certificates = %s, want 48h", got)
+	}
+	if got := ask[swarm.Swarm](w.client, "GET /swarm", nil).Spec.Dispatcher.HeartbeatPeriod; got != 5*time.Second {
+		t.Errorf("the period of the heartbeat = %s, want 5s", got)
 	}
 	w.fails(update, first.Spec, 500, "update out of sequence")
 	w.fails("POST /swarm/update", first.Spec, 400, "invalid swarm version")

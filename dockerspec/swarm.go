@@ -41,7 +41,7 @@ func FormatSwarmSpec(c *api.Cluster) swarm.Spec {
 			// The leader sends ten heartbeats within an election timeout.
 			ElectionTick: 10, HeartbeatTick: 1,
 		},
-		Dispatcher:       swarm.DispatcherConfig{HeartbeatPeriod: warden.HeartbeatPeriod},
+		Dispatcher:       swarm.DispatcherConfig{HeartbeatPeriod: c.Heartbeat()},
 		CAConfig:         swarm.CAConfig{NodeCertExpiry: time.Duration(c.GetLeafTtlNs()), ForceRotate: uint64(len(c.GetOldRootKeys()) / sha256.Size)},
 		EncryptionConfig: swarm.EncryptionConfig{AutoLockManagers: c.GetAutolock()},
 	}
@@ -68,7 +68,10 @@ func ParseSwarm(spec *SwarmSpec, c *api.Cluster) (update *api.UpdateClusterReque
 	if lock := spec.EncryptionConfig.AutoLockManagers; lock != nil && *lock != c.GetAutolock() {
 		update.Autolock = lock
 	}
-	if update.LeafTtlNs == 0 && update.Autolock == nil {
+	if period := spec.Dispatcher.HeartbeatPeriod; period != shown.Dispatcher.HeartbeatPeriod {
+		update.HeartbeatNs = int64(period)
+	}
+	if update.LeafTtlNs == 0 && update.Autolock == nil && update.HeartbeatNs == 0 {
 		update = nil
 	}
 	if spec.CAConfig.ForceRotate > shown.CAConfig.ForceRotate {
@@ -104,8 +107,6 @@ func (f *refusedFields) fixedSettings(prefix string, spec *swarm.Spec) {
 			fmt.Sprintf("managers always keep %d entries for slow followers", fixed.Raft.LogEntriesForSlowFollowers), leaveOut},
 		{"Raft.ElectionTick", changesFixed(raft.ElectionTick, fixed.Raft.ElectionTick), "the timing of elections is fixed", leaveOut},
 		{"Raft.HeartbeatTick", changesFixed(raft.HeartbeatTick, fixed.Raft.HeartbeatTick), "the timing of elections is fixed", leaveOut},
-		{"Dispatcher.HeartbeatPeriod", changesFixed(spec.Dispatcher.HeartbeatPeriod, warden.HeartbeatPeriod),
-			fmt.Sprintf("the period is fixed at %s, because the time after which a node counts as down depends on it", warden.HeartbeatPeriod), leaveOut},
 		{"CAConfig.ExternalCAs", len(spec.CAConfig.ExternalCAs) > 0,
 			"managers call no signing server", "put the cluster under your own CA with `wardenctl swarm ca csr`"},
 		{"CAConfig.SigningCAKey", spec.CAConfig.SigningCAKey != "",
@@ -139,6 +140,7 @@ func ParseInit(r *swarm.InitRequest) (*api.InitRequest, Findings) {
 	request := &api.InitRequest{
 		Advertise: r.AdvertiseAddr, Listen: askedListenAddr(r.ListenAddr), Availability: refused.availability(r.Availability), DataPathPort: r.DataPathPort,
 		Autolock: r.AutoLockManagers || r.Spec.EncryptionConfig.AutoLockManagers, LeafTtlNs: int64(r.Spec.CAConfig.NodeCertExpiry),
+		HeartbeatNs: int64(r.Spec.Dispatcher.HeartbeatPeriod),
 	}
 	for i, pool := range r.DefaultAddrPool {
 		if !pool.IsValid() {

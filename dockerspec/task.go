@@ -77,6 +77,12 @@ func taskStatus(t *api.Task, service *api.Service) swarm.TaskStatus {
 	switch state := st.GetState(); {
 	case state == api.TaskState_TASK_FAILED && st.GetExitCode() != 0 && (shown.Err == "" || shown.Err == "exit code "+strconv.Itoa(int(st.GetExitCode()))):
 		shown.Err = nonZeroExit(st.GetExitCode())
+	case t.Absent():
+		shown.Err = t.Reason()
+		// Proxies send traffic to every task in the state running, and Swarm has no state unknown.
+		if t.GetBypassed() && state == api.TaskState_TASK_RUNNING {
+			shown.State = swarm.TaskStateStarting
+		}
 	case shown.Err != "":
 	case state == api.TaskState_TASK_PENDING && st.GetReasonClass() != "":
 		shown.Message, shown.Err = "pending task scheduling", shown.Message

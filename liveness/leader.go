@@ -173,10 +173,12 @@ func (l *Leader) reachable(id string) bool {
 
 // Describe adds the leader's knowledge of a node to s. The caller has already set s.Raft.
 func (l *Leader) Describe(s *api.NodeState) {
-	s.Liveness = l.Liveness(s.NodeId)
+	if s.Liveness = l.Liveness(s.NodeId); s.Liveness == api.Liveness_LIVENESS_DOWN {
+		s.Absence = l.Absence(s.NodeId)
+	}
 	if c, ok := l.Claim(s.NodeId); ok {
 		s.SessionManager, s.SeenNs, s.RenewError = c.Manager, c.Seen.UnixNano(), c.RenewError
-		// The tasks of a node that is down are given up.
+		// A rotation does not wait for the tasks of a node that is down.
 		if s.Liveness != api.Liveness_LIVENESS_DOWN {
 			s.Identity = c.Identity
 		}

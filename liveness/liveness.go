@@ -28,7 +28,11 @@ import (
 // Table is the leader's in-memory record of which manager has each node's session, and of the
 // managers' last reports. Safe for concurrent use.
 type Table struct {
-	mu        sync.Mutex           // guards all below
+	mu        sync.Mutex    // guards all below
+	begun     time.Time     // the start of the term
+	downAfter time.Duration // see api.Cluster.DownAfter
+	brake     brake
+	offline   map[string]bool      // see pastOfflineLimit
 	unclaimed patience             // deadlines for nodes without a claim
 	heard     map[string]time.Time // when each manager last reported its sessions
 	claims    map[string]Claim
@@ -94,17 +98,18 @@ type Report struct {
 
 // newTable returns a table for a manager that does not lead yet.
 func newTable() *Table {
-	t := &Table{change: make(chan struct{}, 1)}
+	t := &Table{change: make(chan struct{}, 1), downAfter: warden.NodeDownAfter}
 	t.Begin(time.Time{})
 	return t
 }
 
 // Begin resets the table for a new term. Every node is unknown until a manager claims its session
-// or NodeDownAfter has passed. managers are the IDs of the managers that are expected to report.
+// or its deadline has passed. managers are the IDs of the managers that are expected to report.
 func (t *Table) Begin(now time.Time, managers ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.unclaimed, t.heard = patience{due: now.Add(warden.NodeDownAfter)}, map[string]time.Time{}
+	t.begun, t.brake, t.offline = now, brake{}, nil
+	t.unclaimed, t.heard = patience{due: now.Add(t.firstPatience())}, map[string]time.Time{}
 	for _, id := range managers {
 		t.heard[id] = now
 	}
@@ -186,7 +191,7 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 			}
 			old = Claim{Manager: from, session: c.SessionId, ip: c.Ip, patience: patience{due: t.unclaimed.due}}
 			// The time that awaitOthers adds is only for nodes that are still missing.
-			if most := now.Add(warden.NodeDownAfter); old.due.After(most) {
+			if most := now.Add(t.downAfter); old.due.After(most) {
 				old.due = most
 			}
 			// A manager that wakes from a hang reports sessions from before the hang. The node
@@ -198,7 +203,7 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		age := time.Duration(max(0, req.TimeNs-c.SeenNs))
 		old.Seen, old.Skew, old.RenewError = now.Add(-age), time.Duration(c.SkewNs), c.RenewError
 		old.leaving, old.left, old.Identity = c.Leaving, c.SeenNs == 0, c.Identity
-		old.due = later(old.due, old.Seen.Add(warden.NodeDownAfter))
+		old.due = later(old.due, old.Seen.Add(t.downAfter))
 		t.claims[c.NodeId] = old
 		t.notice(c.NodeId, now)
 	}
@@ -289,6 +294,9 @@ func (t *Table) Facts(nodes []*api.Node, now time.Time) *api.LeaderFacts {
 			f.IdentityExpiresNs = clusterhealth.Earlier(f.IdentityExpiresNs, t.claims[n.Id].Identity.GetExpiresNs())
 		case api.Liveness_LIVENESS_DOWN:
 			f.NodesDown++
+			if c := t.brake.caught[n.Id]; c.hasTasks && c.absence.Held() && !t.offline[n.Id] {
+				f.NodesBraked++
+			}
 		default:
 			f.NodesUnknown++
 		}

@@ -21,11 +21,37 @@ const (
 	queuePatience = 10 * time.Millisecond
 )
 
+// firstPatience returns how long a node has for its first session in a term. A short heartbeat does
+// not make a node dial faster. t.mu is held.
+func (t *Table) firstPatience() time.Duration { return max(t.downAfter, warden.NodeDownAfter) }
+
+// setHeartbeat follows the cluster's setting. The deadlines that have not passed move by the
+// difference. t.mu is held.
+func (t *Table) setHeartbeat(c *api.Cluster, now time.Time) {
+	by, before := c.DownAfter()-t.downAfter, t.firstPatience()
+	if by == 0 {
+		return
+	}
+	t.downAfter = c.DownAfter()
+	// Under a shorter period, a node still gets the time for one answer.
+	move := func(p patience, by time.Duration) patience {
+		if p.due.After(now) {
+			p.due = later(p.due.Add(by), now.Add(min(p.due.Sub(now), 2*warden.HeartbeatPeriod)))
+		}
+		return p
+	}
+	t.unclaimed = move(t.unclaimed, t.firstPatience()-before)
+	for id, c := range t.claims {
+		c.patience = move(c.patience, by)
+		t.claims[id] = c
+	}
+}
+
 // awaitOthers is called for the first session of a node in this term. It extends the deadline of
 // the nodes that have none yet, because thousands of nodes cannot all dial within NodeDownAfter.
 // Each node adds time only once, and a deadline that has passed stays. t.mu is held.
 func (t *Table) awaitOthers(now time.Time) {
-	if left := t.unclaimed.due.Sub(now); left > 0 && left < warden.NodeDownAfter+movePatience && len(t.claims) >= crowd {
+	if left := t.unclaimed.due.Sub(now); left > 0 && left < t.firstPatience()+movePatience && len(t.claims) >= crowd {
 		t.unclaimed.due = t.unclaimed.due.Add(queuePatience)
 	}
 }
@@ -34,7 +60,7 @@ func (t *Table) awaitOthers(now time.Time) {
 // that has just joined is unknown instead of down. t.mu is held.
 func (t *Table) of(nodeID string, n *api.Node, now time.Time) api.Liveness {
 	s := t.at(nodeID, now)
-	if s == api.Liveness_LIVENESS_DOWN && !t.claims[nodeID].left && now.Sub(time.Unix(0, n.GetMeta().GetCreatedNs())) < warden.NodeDownAfter {
+	if s == api.Liveness_LIVENESS_DOWN && !t.claims[nodeID].left && now.Sub(time.Unix(0, n.GetMeta().GetCreatedNs())) < t.firstPatience() {
 		return api.Liveness_LIVENESS_UNKNOWN
 	}
 	return s
@@ -45,7 +71,7 @@ func (t *Table) of(nodeID string, n *api.Node, now time.Time) api.Liveness {
 func (t *Table) at(nodeID string, now time.Time) api.Liveness {
 	switch c := t.claims[nodeID]; {
 	case c.left:
-	case now.Sub(c.Seen) < warden.NodeDownAfter && !c.leaving:
+	case now.Sub(c.Seen) < min(t.downAfter, warden.NodeDownAfter) && !c.leaving:
 		return api.Liveness_LIVENESS_READY
 	case now.Before(t.deadline(nodeID, now)):
 		return api.Liveness_LIVENESS_UNKNOWN
@@ -147,18 +173,23 @@ func (t *Table) notice(nodeID string, now time.Time) {
 // Changed returns a channel that receives when the liveness of some node has changed.
 func (t *Table) Changed() <-chan struct{} { return t.change }
 
-// Run periodically checks for nodes that have stopped answering, until ctx ends.
+// Run periodically checks for nodes that have stopped answering, until ctx ends. Leader.Run
+// does that too, and also works the brake.
 func (t *Table) Run(ctx context.Context) {
 	for warden.Sleep(ctx, warden.ReportPeriod) {
 		t.mu.Lock()
-		now := time.Now()
-		for id := range t.claims {
-			t.notice(id, now)
-		}
-		for id := range t.heard {
-			t.notice(id, now)
-		}
-		t.notice("any worker without a claim", now)
+		t.noticeAll(time.Now())
 		t.mu.Unlock()
 	}
+}
+
+// noticeAll calls notice for every node. t.mu is held.
+func (t *Table) noticeAll(now time.Time) {
+	for id := range t.claims {
+		t.notice(id, now)
+	}
+	for id := range t.heard {
+		t.notice(id, now)
+	}
+	t.notice("any worker without a claim", now)
 }

@@ -507,7 +507,7 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 
 func (m *Manager) newOrchestrator() *orchestrator.Orchestrator {
 	return orchestrator.New(orchestrator.Config{
-		Store: m.store, Liveness: m.leader.Liveness, LivenessChanged: m.leader.Changed, NodeID: m.cfg.NodeID,
+		Store: m.store, Liveness: m.leader.Liveness, Absence: m.leader.Absence, LivenessChanged: m.leader.Changed, NodeID: m.cfg.NodeID,
 		Counts: &m.counts.rounds, Logger: m.logger.With("part", "orchestrator"),
 	})
 }

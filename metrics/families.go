@@ -180,6 +180,8 @@ var families = []family{
 				set(float64(l.NodesUnknown), "unknown")
 			}
 		}},
+	{name: "warden_leader_braked_nodes", help: "Nodes that are down, and whose tasks the brake keeps from being replaced.", kind: gauge,
+		read: leader(func(l *api.LeaderFacts) float64 { return float64(l.NodesBraked) })},
 	{name: "warden_leader_reachable_managers", help: "Managers with a vote that report to the leader, including the leader.", kind: gauge, read: leader(func(l *api.LeaderFacts) float64 { return float64(l.ManagersReachable) })},
 	{name: "warden_leader_alarms", help: "Nodes and operators' keys about which any manager has raised an alarm.", kind: gauge, read: leader(func(l *api.LeaderFacts) float64 { return float64(l.Alarms) })},
 	{name: "warden_leader_svid_not_after_timestamp_seconds", help: "Earliest expiry among the SVIDs that nodes have reported; no series if there is none.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetLeader().GetIdentityExpiresNs() })},

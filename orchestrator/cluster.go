@@ -17,7 +17,7 @@ type cluster struct {
 	// record returns the node, or nil if the node does not exist or was evicted.
 	record func(nodeID string) *api.Node
 	ids    func() []string // returns all node IDs, sorted
-	live   func(nodeID string) api.Liveness
+	live   func(nodeID string) contact
 	secret func(id string) *api.Secret
 	// exists reports whether the secret has the version. If exists is nil, every version exists.
 	exists func(secretID string, version uint64) bool
@@ -56,13 +56,30 @@ type cluster struct {
 	slots []slot
 }
 
+// contact is what the leader knows about its contact with a node.
+type contact struct {
+	liveness api.Liveness
+	absence  api.Absence // set only if the node is down
+}
+
+// contacts combines the two functions. absence may be nil.
+func contacts(liveness func(string) api.Liveness, absence func(string) api.Absence) func(nodeID string) contact {
+	return func(id string) contact {
+		c := contact{liveness: liveness(id)}
+		if c.liveness == api.Liveness_LIVENESS_DOWN && absence != nil {
+			c.absence = absence(id)
+		}
+		return c
+	}
+}
+
 type host struct {
 	scheduler.Node
-	// of, zone and alive are the inputs that the host was built from. take compares them with the
+	// of, zone and contact are the inputs that the host was built from. take compares them with the
 	// current values.
-	of            *api.Node
-	zone          *api.Zone
-	alive         api.Liveness
+	of   *api.Node
+	zone *api.Zone
+	contact
 	down, drained bool
 	leaves        bool // the node is about to move to another zone
 	unplaced      bool // the node could connect tasks, but has no address of its own
@@ -116,7 +133,7 @@ func newCluster(in Input) *cluster {
 	ids := func() []string { return slices.Sorted(maps.Keys(nodes)) }
 	return &cluster{ids: ids, volumes: func(name string) []*api.Volume { return volumes[name] }, tasks: func(id string) []*api.Task { return byNode[id] }, addresses: in.Addresses, zone: func(name string) *api.Zone { return zones[name] }, strategy: in.Strategy, services: func() []*api.Service { return in.Services }, service: func(id string) *api.Service { return services[id] }, opens: in.Opens,
 		named: func(name string) *api.Service { return names[name] },
-		live:  in.Liveness, record: func(id string) *api.Node { return nodes[id] }, secret: func(id string) *api.Secret { return secrets[id] },
+		live:  contacts(in.Liveness, in.Absence), record: func(id string) *api.Node { return nodes[id] }, secret: func(id string) *api.Secret { return secrets[id] },
 		exists: in.Versions, present: func() []*api.Task { return in.Tasks }, version: in.ApplyVersion}
 }
 
@@ -129,9 +146,10 @@ func (c *cluster) host(id string) *host {
 	if n == nil {
 		return nil
 	}
-	d, alive := n.GetDescription(), c.live(id)
+	d, known := n.GetDescription(), c.live(id)
+	alive := known.liveness
 	h := &host{
-		of: n, alive: alive,
+		of: n, contact: known,
 		Node: scheduler.Node{
 			ID: n.GetId(), Hostname: n.GetHostname(), Role: n.EffectiveRole().Word(), Zone: n.GetZone(), IP: n.GetIp(),
 			OS: d.GetOs(), Arch: d.GetArch(), Variant: variant(d), Labels: n.GetLabels(), EngineLabels: d.GetEngineLabels(),
@@ -172,7 +190,7 @@ func (c *cluster) zoneOf(h *host) *api.Zone {
 // take reuses the hosts of an earlier pass whose record, liveness and zone have not changed.
 func (c *cluster) take(hosts map[string]*host) {
 	for id, h := range hosts {
-		if c.record(id) != h.of || c.live(id) != h.alive || c.zoneOf(h) != h.zone {
+		if c.record(id) != h.of || c.live(id) != h.contact || c.zoneOf(h) != h.zone {
 			delete(hosts, id)
 		}
 	}
@@ -352,8 +370,6 @@ func (h *host) gone() string {
 }
 
 // moves returns why t must leave its node n. It returns "" if t can stay, has no node or has ended.
-// A task can stay on a node that violates the task's own constraints, as long as the node meets the
-// service's current constraints.
 func (c *cluster) moves(w *want, t *api.Task, n *host) string {
 	if !t.Holds() {
 		return ""
@@ -361,6 +377,13 @@ func (c *cluster) moves(w *want, t *api.Task, n *host) string {
 	if lost := n.gone(); lost != "" {
 		return lost
 	}
+	return c.misplaced(w, t, n)
+}
+
+// misplaced returns why t would have to leave its node n even if n were ready, or "". A task can
+// stay on a node that violates the task's own constraints, as long as the node meets the service's
+// current constraints.
+func (c *cluster) misplaced(w *want, t *api.Task, n *host) string {
 	g := c.group(t)
 	if n.drained {
 		return "its node is drained"

@@ -30,6 +30,7 @@ func (r *reconciler) container(s *api.Service, tasks []*api.Task) {
 	defer clear(slots)
 	if len(slots) > 0 {
 		x = &slots[0]
+		r.setAside(w, x)
 		r.pair(w, x)
 		r.inUse(w, slots)
 	}
@@ -46,6 +47,10 @@ func (r *reconciler) container(s *api.Service, tasks []*api.Task) {
 	case ran && s.RunsOnce():
 		if over = last.GetStatus().GetState().Ended(); x.moves != "" || waiting(x.current) {
 			r.halt(w, x, x.moves)
+		}
+	case x.vacated():
+		if r.needsStandIn(x) {
+			r.standIn(w, x)
 		}
 	case x.current == nil:
 		x.current = r.task(w, 1)
@@ -66,6 +71,7 @@ func (r *reconciler) container(s *api.Service, tasks []*api.Task) {
 	default:
 		r.keep(w, x)
 	}
+	r.noteAbsent(w, slots)
 	if !over {
 		r.refresh(w, x.current)
 		if !ran {

@@ -52,7 +52,7 @@ func TestContainerRunsOnce(t *testing.T) {
 		}, "1:running!@a"},
 		"lost node": {func(b *bed, _ string, task *api.Task, _ *api.Secret) {
 			b.live[task.NodeId] = api.Liveness_LIVENESS_DOWN
-		}, "1:orphaned@a"},
+		}, "1:running?@a"},
 		"eviction": {func(b *bed, _ string, task *api.Task, _ *api.Secret) { b.evict(task.NodeId) }, "1:orphaned@gone"},
 		"failure":  {func(b *bed, _ string, task *api.Task, _ *api.Secret) { b.report(task, api.TaskState_TASK_FAILED) }, "1:failed@a"},
 		"offline limit": {func(b *bed, _ string, task *api.Task, _ *api.Secret) {

@@ -12,14 +12,15 @@ import (
 
 // Forecast says what happens to the tasks when the orchestrator starts on a state that was restored
 // from a backup. ready holds the IDs of the ready nodes. live holds the tasks that really run, for
-// each node that has listed them. unchanged counts the running tasks without an effect. Pure.
+// each node that has listed them. unchanged counts the running tasks without an effect. Forecast
+// assumes that the other nodes never return. Pure.
 func Forecast(v *store.View, ready map[string]bool, live map[string][]*api.LiveTask, now time.Time) (effects []*api.TaskEffect, unchanged uint32) {
 	o := New(Config{Now: func() time.Time { return now }, Liveness: func(id string) api.Liveness {
 		if ready[id] {
 			return api.Liveness_LIVENESS_READY
 		}
 		return api.Liveness_LIVENESS_DOWN
-	}})
+	}, Absence: func(string) api.Absence { return api.Absence_ABSENCE_FINAL }})
 	o.reread(v)
 	f := forecaster{
 		view: v, ready: ready, live: live, reconciler: &reconciler{cluster: o.clusterOf(v)},

@@ -21,7 +21,7 @@ import (
 // have ended for good. Each task has its own slot and is on a node where it is allowed.
 //
 // A slot may also have an old task during a start-first update or a handover. In a handover, the
-// old task is on a node that it has to leave.
+// old task is on a node that it has to leave. Absent tasks come on top.
 func TestReconcileLaws(t *testing.T) {
 	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -68,6 +68,7 @@ func TestReconcileLaws(t *testing.T) {
 			case 5:
 				if n := pick(t, workers(view)); n != nil {
 					b.live[n.Id] = rapid.SampledFrom([]api.Liveness{0, 1, 2}).Draw(t, "liveness")
+					b.absent[n.Id] = api.Absence(rapid.Int32Range(0, 3).Draw(t, "absence"))
 				}
 			case 6:
 				if n := pick(t, workers(view)); n != nil {
@@ -139,6 +140,13 @@ func check(t *rapid.T, b *bed) {
 		slots, done := map[uint64]int{}, 0
 		for _, x := range view.TasksByService(s.Id) {
 			if x.DesiredState != api.TaskState_TASK_RUNNING {
+				continue
+			}
+			if x.Absent() {
+				if b.live[x.NodeId] == api.Liveness_LIVENESS_READY || view.Node(x.NodeId) == nil {
+					t.Fatalf("task %v is absent, but its node is ready or removed", x)
+				}
+				slots[x.Slot] += 0 // The slot is in use, even without a stand-in.
 				continue
 			}
 			if slots[x.Slot]++; slots[x.Slot] > 2 || slots[x.Slot] == 2 && !startsFirst(s.Policy()) && !startsFirst(s.Spec.Update) {

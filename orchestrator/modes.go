@@ -8,10 +8,19 @@ import (
 )
 
 // perNode matches the slots of a global service with nodes. It returns the slots to keep, and the
-// IDs of the suitable nodes that have no slot yet. It empties all other slots.
-func (r *reconciler) perNode(w *want, used []*slot) (keep []*slot, missing []string) {
+// IDs of the suitable nodes that have no slot yet. It empties all other used slots. A node with an
+// absent task keeps its slot, but does not count until it is ready.
+func (r *reconciler) perNode(w *want, slots []slot, used []*slot) (keep []*slot, missing []string) {
 	r.global[w.service.GetId()] = true
-	has := make(map[string]bool, len(used))
+	has, back := make(map[string]bool, len(used)), 0
+	for i := range slots {
+		if x := &slots[i]; x.vacated() {
+			has[x.absent[0].GetOnlyNode()] = true
+			if r.returned(x.absent[0]) {
+				back++
+			}
+		}
+	}
 	for _, x := range used {
 		t := x.current
 		n := r.cluster.host(t.GetOnlyNode())
@@ -34,7 +43,7 @@ func (r *reconciler) perNode(w *want, used []*slot) (keep []*slot, missing []str
 			missing = append(missing, id)
 		}
 	}
-	if n := uint64(len(keep) + len(missing)); n != w.service.GetNodes() {
+	if n := uint64(len(keep) + len(missing) + back); n != w.service.GetNodes() {
 		r.starts = append(r.starts, Step{{Of: &api.Operation_CountNodes{CountNodes: &api.CountNodes{ServiceId: w.service.GetId(), Nodes: n}}}})
 	}
 	return keep, missing
@@ -65,12 +74,13 @@ func (w *want) over(t *api.Task) bool {
 }
 
 // limit sets w.free to the number of tasks that a job may start in addition to its unfinished ones.
-func (w *want) limit(used []*slot) {
+// The task of a vacated slot may still run, so it counts.
+func (w *want) limit(used []*slot, vacated int) {
 	spec := w.service.GetSpec()
 	if w.free = -1; spec.GetMaxConcurrent() == 0 {
 		return
 	}
-	w.free = int(spec.GetMaxConcurrent())
+	w.free = max(0, int(spec.GetMaxConcurrent())-vacated)
 	for _, x := range used {
 		if !x.current.GetStatus().GetState().Ended() || !x.changed && !w.over(x.current) {
 			w.free = max(0, w.free-1)

@@ -11,6 +11,7 @@
 //
 // Invariants:
 //   - A task is never restarted. It is replaced by a new task.
+//   - The silence of a node never ends a task before another task has taken over.
 //   - Each task that should run has a slot, and a service never uses more slots than it has
 //     replicas.
 //   - The store refuses a decision that rests on a stale view of versions, zones, availability or
@@ -46,11 +47,12 @@ type Config struct {
 		Propose(ctx context.Context, cmd *api.Command) (*api.Result, error)
 	}
 	// Liveness returns what the leader knows about a node's session. UNKNOWN means that a new
-	// leader has not heard from the node yet: the node keeps its tasks but gets no new ones. The
-	// tasks of a DOWN node are orphaned and replaced.
+	// leader has not heard from the node yet: the node keeps its tasks but gets no new ones.
 	Liveness func(nodeID string) api.Liveness
-	// LivenessChanged returns a channel that receives a signal whenever a result of Liveness may
-	// have changed. Run calls it once.
+	// Absence returns what happens to the tasks of a DOWN node. If Absence is nil, they are replaced.
+	Absence func(nodeID string) api.Absence
+	// LivenessChanged returns a channel that receives a signal whenever a result of Liveness or
+	// Absence may have changed. Run calls it once.
 	LivenessChanged func() <-chan struct{}
 	NodeID          string // this manager's ID, recorded as the author of commands
 	Logger          *slog.Logger
@@ -62,17 +64,18 @@ type Config struct {
 // New. Only Run uses the fields other than cfg.
 type Orchestrator struct {
 	cfg      Config
+	contact  func(nodeID string) contact
 	failures failures
-	nodes    map[string]*api.Node    // all nodes except evicted ones, by ID
-	live     map[string]api.Liveness // cached liveness, by node ID
-	looked   time.Time               // when live was last refreshed in full
-	waiting  map[string]uint64       // tasks that wait for a node: the last version seen, by ID
-	rolling  map[string]bool         // IDs of services whose old tasks are being replaced
-	global   map[string]bool         // IDs of services that run a task on each node
-	short    map[string]bool         // IDs of services whose update has tasks without a node
-	wakes    map[string]int64        // by service ID: the command time at which to reconcile again
-	starts   int64                   // the command time at which the next backoff ends, or 0
-	refusals int                     // number of consecutive passes in which a step was refused
+	nodes    map[string]*api.Node // all nodes except evicted ones, by ID
+	live     map[string]contact   // cached results of contact, by node ID
+	looked   time.Time            // when live was last refreshed in full
+	waiting  map[string]uint64    // tasks that wait for a node: the last version seen, by ID
+	rolling  map[string]bool      // IDs of services with old or absent tasks to replace
+	global   map[string]bool      // IDs of services that run a task on each node
+	short    map[string]bool      // IDs of services whose update has tasks without a node
+	wakes    map[string]int64     // by service ID: the command time at which to reconcile again
+	starts   int64                // the command time at which the next backoff ends, or 0
+	refusals int                  // number of consecutive passes in which a step was refused
 	// unsure is true while a proposal whose outcome is unknown may still be applied.
 	unsure bool
 	hosts  map[string]*host // hosts of the last pass, for reuse
@@ -87,7 +90,8 @@ func New(cfg Config) *Orchestrator {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Orchestrator{cfg: cfg, failures: make(failures), nodes: make(map[string]*api.Node), live: make(map[string]api.Liveness),
+	return &Orchestrator{cfg: cfg, contact: contacts(cfg.Liveness, cfg.Absence),
+		failures: make(failures), nodes: make(map[string]*api.Node), live: make(map[string]contact),
 		waiting: make(map[string]uint64), rolling: make(map[string]bool), global: make(map[string]bool), short: make(map[string]bool), wakes: make(map[string]int64)}
 }
 
@@ -297,7 +301,7 @@ func (o *Orchestrator) noteNode(v *store.View, id string, todo *work) {
 		return
 	}
 	if old == nil {
-		o.live[id] = o.cfg.Liveness(id)
+		o.live[id] = o.contact(id)
 	}
 	o.concern(v, id, todo)
 }
@@ -319,14 +323,14 @@ func (o *Orchestrator) concern(v *store.View, nodeID string, todo *work) {
 func (o *Orchestrator) look(todo *work) {
 	o.looked = o.cfg.Now()
 	v := o.cfg.Store.View()
-	// Without waiting tasks and updates, it matters only whether a node is down.
+	// Without waiting tasks, absent tasks and updates, it matters only whether a node is down.
 	steady := sync.OnceValue(func() bool {
 		return len(o.waiting)+len(o.rolling) == 0 && !slices.ContainsFunc(v.Services(), func(s *api.Service) bool { return s.GetUpdateStatus().GetState().Ongoing() })
 	})
 	for id := range o.nodes {
-		if was, is := o.live[id], o.cfg.Liveness(id); is != was {
+		if was, is := o.live[id], o.contact(id); is != was {
 			o.live[id] = is
-			if was == api.Liveness_LIVENESS_DOWN || is == api.Liveness_LIVENESS_DOWN || !steady() {
+			if was.liveness == api.Liveness_LIVENESS_DOWN || is.liveness == api.Liveness_LIVENESS_DOWN || !steady() {
 				o.concern(v, id, todo)
 			}
 		}
@@ -435,7 +439,7 @@ func (o *Orchestrator) reread(v *store.View) {
 	}
 	clear(o.live)
 	for id := range o.nodes {
-		o.live[id] = o.cfg.Liveness(id)
+		o.live[id] = o.contact(id)
 	}
 	o.looked = o.cfg.Now()
 	clear(o.rolling)
@@ -462,7 +466,7 @@ func (o *Orchestrator) record(v *store.View, id string) *api.Node {
 
 // clusterOf returns the facts that decisions about the view need.
 func (o *Orchestrator) clusterOf(v *store.View) *cluster {
-	return &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) }, record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) api.Liveness { return o.live[id] },
+	return &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) }, record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) contact { return o.live[id] },
 		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services, strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName, slot: v.TasksBySlot,
 		named: v.ServiceByName, present: sync.OnceValue(v.PresentTasks), addresses: addresses(v), version: v.ApplyVersion()}
 }

@@ -163,7 +163,7 @@ func (r *rig) quiet() {
 }
 
 // count calls quiet, and then counts the service's tasks by "state@host". A "!" marks tasks that
-// were told to stop.
+// were told to stop, and a "?" absent tasks.
 func (r *rig) count(service string) map[string]int {
 	r.quiet()
 	out := map[string]int{}
@@ -172,6 +172,8 @@ func (r *rig) count(service string) map[string]int {
 		s := t.Status.State.Word()
 		if t.DesiredState == api.TaskState_TASK_SHUTDOWN && !t.Status.State.Ended() {
 			s += "!"
+		} else if t.Absent() {
+			s += "?"
 		}
 		if n := v.Node(t.NodeId); n != nil {
 			s += "@" + n.Hostname
@@ -228,9 +230,11 @@ func TestRunFollowsServicesAndNodes(t *testing.T) {
 		r.alive(a, api.Liveness_LIVENESS_UNKNOWN) // as after a change of leader
 		r.want(web, "running@a:1 running@b:1")
 		r.alive(a, api.Liveness_LIVENESS_DOWN)
-		r.want(web, "assigned@b:1 orphaned@a:1 running@b:1")
-		r.alive(a, api.Liveness_LIVENESS_READY)
+		r.want(web, "assigned@b:1 running?@a:1 running@b:1")
 		r.report(web, assigned, running)
+		time.Sleep(warden.UpdateMonitor)
+		r.want(web, "orphaned@a:1 running@b:2")
+		r.alive(a, api.Liveness_LIVENESS_READY)
 		r.changeNode(b, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_DRAIN })
 		r.want(web, "assigned@a:2 orphaned@a:1 running!@b:2")
 		r.report(web, running, stopped)
@@ -443,7 +447,7 @@ func TestRunRetriesConflicts(t *testing.T) {
 			}
 		})
 		r.alive(a, api.Liveness_LIVENESS_DOWN)
-		r.want(web, "orphaned@a:8 pending:8")
+		r.want(web, "assigned?@a:7 pending:8 running?@a:1")
 		if r.store.refused[warden.CodeConflict] == 0 {
 			t.Fatalf("nothing was refused: %v", r.store.refused)
 		}
@@ -514,8 +518,8 @@ func TestRunLeavesOutOvertakenSteps(t *testing.T) {
 				r.propose(reports...)
 			})
 		})
-		r.alive(a, api.Liveness_LIVENESS_DOWN)
-		r.want(web, "orphaned@a:600 pending:600")
+		r.changeNode(a, drained)
+		r.want(web, "assigned!@a:500 pending:600 running!@a:100")
 		if n := len(r.store.refused); n > 1 || r.store.refused[warden.CodeConflict] > 3 {
 			t.Errorf("refused: %v", r.store.refused)
 		}

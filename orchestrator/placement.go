@@ -76,7 +76,7 @@ func (c *cluster) keepCompany(n *scheduler.Node, t *api.Task) {
 		if n.Has == nil {
 			n.Has = make(map[scheduler.Affinity]bool)
 		}
-		n.Has[a] = n.Has[a] || t.GetDesiredState() < api.TaskState_TASK_SHUTDOWN
+		n.Has[a] = n.Has[a] || t.GetDesiredState() < api.TaskState_TASK_SHUTDOWN && !t.Absent()
 	}
 	if k := c.affinities(); len(k.bars) > 0 {
 		for _, a := range k.bars[t.GetServiceId()] {

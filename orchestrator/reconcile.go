@@ -31,9 +31,10 @@ type Input struct {
 	// is no limit.
 	Addresses func(nodeID string) int
 	Liveness  func(nodeID string) api.Liveness
-	Strategy  api.PlacementStrategy // default for services that set no strategy
-	Now       int64                 // command time, in Unix nanoseconds
-	NewID     func() string         // returns the ID for a new task
+	Absence   func(nodeID string) api.Absence // see Config.Absence; may be nil
+	Strategy  api.PlacementStrategy           // default for services that set no strategy
+	Now       int64                           // command time, in Unix nanoseconds
+	NewID     func() string                   // returns the ID for a new task
 
 	ApplyVersion uint32 // the cluster's apply version
 }
@@ -88,7 +89,9 @@ type Step []*api.Operation
 //     up to RestartDelayMax. A task that ran for longer than RestartDelayMax resets the count.
 //     After restart_attempts_max consecutive restarts, the slot gets no new task. A task that its
 //     node stopped at the offline limit is always replaced.
-//   - A task is orphaned if its node is removed or down. A task is told to stop if its node is
+//   - A task whose node is down stays until a stand-in has taken over (see setAside). Below
+//     warden.SilenceVersion, the node counts as removed.
+//   - A task is orphaned if its node is removed. A task is told to stop if its node is
 //     drained, is in or moves to another zone, violates a constraint, is in a zone that one of the
 //     task's secrets may not enter, or has another task with the same host port. In both cases the
 //     task is replaced at once, regardless of the restart condition. With the order start-first, a
@@ -166,10 +169,11 @@ type reconciler struct {
 	cluster *cluster
 	ends    []Step // steps that end tasks, including their replacements
 	starts  []Step
+	marks   []Step // steps that only record the absence of tasks
 	deletes []Step
 	wakes   map[string]int64 // by service ID: when to reconcile the service again
-	// rolling holds the IDs of services that still run old tasks. Such a service is reconciled
-	// again whenever one of its tasks starts running.
+	// rolling holds the IDs of services that still run old tasks or have absent ones. Such a
+	// service is reconciled again whenever one of its tasks starts running.
 	rolling map[string]bool
 	// global holds the IDs of global services, which are reconciled again whenever a node changes.
 	global map[string]bool
@@ -178,7 +182,7 @@ type reconciler struct {
 	short map[string]bool
 }
 
-func (r *reconciler) steps() []Step { return slices.Concat(r.ends, r.starts, r.deletes) }
+func (r *reconciler) steps() []Step { return slices.Concat(r.ends, r.marks, r.starts, r.deletes) }
 
 // wake requests that the service be reconciled again at the given time, or earlier.
 func (r *reconciler) wake(s *api.Service, at int64) {
@@ -270,6 +274,7 @@ type slot struct {
 	number  uint64
 	current *api.Task   // the slot's task, which may have ended; nil if the slot is unused
 	others  []*api.Task // further tasks with desired state running; pair sorts them out
+	absent  []*api.Task // tasks whose node is down; they are in none of the other fields
 	older   *api.Task   // a task that keeps running until current takes over
 	fails   *api.Task   // a failed task that the update created
 	moves   string      // why current must leave its node; empty if it can stay
@@ -289,19 +294,23 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	var nodes []string // for a global service, the nodes that still need a task
 	slots := r.cluster.slotsOf(tasks)
 	defer clear(slots) // the next service reuses the buffer
+	for i := range slots {
+		r.setAside(w, &slots[i])
+	}
 	r.findVacancies(w, slots)
 	r.judge(w, slots)
 	for i := range slots {
 		r.pair(w, &slots[i])
 	}
-	used := r.inUse(w, slots)
+	used, vacated := r.inUse(w, slots), 0
 	if s.GetSpec().GetMode().Global() {
-		used, nodes = r.perNode(w, used)
+		used, nodes = r.perNode(w, slots, used)
 		replicas = len(used) + len(nodes)
 	} else {
 		used = r.scaleDown(w, used, replicas)
+		used, vacated = r.reserve(w, slots, used, replicas-len(used))
 	}
-	w.limit(used)
+	w.limit(used, vacated)
 	for _, x := range used {
 		r.keep(w, x)
 	}
@@ -311,9 +320,10 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 		r.refresh(w, x.current)
 		r.refresh(w, x.older)
 	}
+	r.noteAbsent(w, slots)
 	free, number := slots, uint64(1) // fill the lowest free slots first
-	for n := len(used); n < replicas && w.begins(); n++ {
-		for len(free) > 0 && (free[0].number < number || free[0].number == number && free[0].current != nil) {
+	for n := len(used) + vacated; n < replicas && w.begins(); n++ {
+		for len(free) > 0 && (free[0].number < number || free[0].number == number && (free[0].current != nil || free[0].vacated())) {
 			number = free[0].number + 1
 			free = free[1:]
 		}
@@ -382,6 +392,8 @@ func (r *reconciler) inUse(w *want, slots []slot) []*slot {
 	return used
 }
 
+const scaledDown = "the service was scaled down"
+
 // scaleDown empties the surplus slots and returns the remaining ones, ordered by number.
 func (r *reconciler) scaleDown(w *want, used []*slot, replicas int) []*slot {
 	if len(used) <= replicas {
@@ -398,7 +410,7 @@ func (r *reconciler) scaleDown(w *want, used []*slot, replicas int) []*slot {
 		return cmp.Or(cmp.Compare(a.class(), b.class()), cmp.Compare(a.copies, b.copies))
 	})
 	for _, x := range used[replicas:] {
-		r.empty(w, x, "the service was scaled down")
+		r.empty(w, x, scaledDown)
 	}
 	used = used[:replicas]
 	slices.SortFunc(used, byNumber)
@@ -407,12 +419,8 @@ func (r *reconciler) scaleDown(w *want, used []*slot, replicas int) []*slot {
 
 // empty ends the tasks of a slot without replacing them.
 func (r *reconciler) empty(w *want, x *slot, why string) {
-	for _, t := range []*api.Task{x.current, x.older} {
-		if t != nil {
-			r.drop(w, t, why)
-		}
-	}
-	x.current, x.older = nil, nil
+	r.dropBut(w, append(x.absent, x.current, x.older), nil, why)
+	x.current, x.older, x.absent = nil, nil, nil
 }
 
 // class ranks the slot for scaleDown, which empties slots of higher classes first. The class is 0
@@ -561,7 +569,7 @@ func (r *reconciler) tidy(w *want, x *slot) {
 	}
 	keep := warden.TaskHistoryPerSlot
 	switch {
-	case x.current == nil:
+	case x.current == nil && !x.vacated():
 		keep = 0
 	case x.current.GetStatus().GetState().Ended():
 		keep--

@@ -24,20 +24,21 @@ type fataler interface {
 
 // bed is a cluster state that applies commands with the store's real rules, and has its own clock.
 type bed struct {
-	t     fataler
-	s     *store.State
-	index uint64
-	now   time.Time
-	live  map[string]api.Liveness // by node ID; a node without an entry is ready
-	token *api.Token
-	pci   *api.Token
+	t      fataler
+	s      *store.State
+	index  uint64
+	now    time.Time
+	live   map[string]api.Liveness // by node ID; a node without an entry is ready
+	absent map[string]api.Absence  // by node ID
+	token  *api.Token
+	pci    *api.Token
 }
 
 func newBed(t fataler) *bed { return newBedOf(t, warden.ApplyVersion) }
 
 // newBedOf returns a bed whose cluster has the given apply version.
 func newBedOf(t fataler, version uint32) *bed {
-	b := &bed{t: t, s: store.NewState(), now: time.Now(), live: map[string]api.Liveness{},
+	b := &bed{t: t, s: store.NewState(), now: time.Now(), live: map[string]api.Liveness{}, absent: map[string]api.Absence{},
 		token: storetest.Token(api.Role_ROLE_WORKER), pci: storetest.Token(api.Role_ROLE_WORKER)}
 	b.pci.Zone = "pci"
 	b.token.ExpiresNs, b.pci.ExpiresNs = b.now.Add(20*24*time.Hour).UnixNano(), b.now.Add(20*24*time.Hour).UnixNano()
@@ -108,12 +109,14 @@ func (b *bed) evict(id string) {
 }
 
 func (b *bed) input() orchestrator.Input {
-	return orchestrator.Read(b.s.View(), func(id string) api.Liveness {
+	in := orchestrator.Read(b.s.View(), func(id string) api.Liveness {
 		if l, ok := b.live[id]; ok {
 			return l
 		}
 		return api.Liveness_LIVENESS_READY
 	}, b.now)
+	in.Absence = func(id string) api.Absence { return b.absent[id] }
+	return in
 }
 
 // reconcile calls Reconcile and applies each step as a separate command, until no steps are left.
@@ -156,11 +159,11 @@ func (b *bed) report(t *api.Task, state api.TaskState) {
 	b.apply(storetest.Report(t, state))
 }
 
-// wanted returns the service's tasks that should run and have not ended, ordered by slot.
+// wanted returns the service's tasks that should run and are neither ended nor absent, ordered by slot.
 func (b *bed) wanted(service string) []*api.Task {
 	var out []*api.Task
 	for _, t := range b.s.View().TasksByService(service) {
-		if t.DesiredState == api.TaskState_TASK_RUNNING && !t.Status.State.Ended() {
+		if t.DesiredState == api.TaskState_TASK_RUNNING && !t.Status.State.Ended() && !t.Absent() {
 			out = append(out, t)
 		}
 	}
@@ -179,7 +182,7 @@ func (b *bed) runAll(service string) {
 }
 
 // picture formats the tasks of a service by slot, newest first, as in "1:running@a 1:failed@b". A
-// "!" marks a task that was told to stop.
+// "!" marks a task that was told to stop, and a "?" an absent task.
 func (b *bed) picture(service string) string {
 	tasks := b.s.View().TasksByService(service)
 	slices.SortFunc(tasks, func(a, b *api.Task) int {
@@ -193,6 +196,8 @@ func (b *bed) picture(service string) string {
 		s := fmt.Sprintf("%d:%s", t.Slot, t.Status.State.Word())
 		if t.DesiredState == api.TaskState_TASK_SHUTDOWN && !t.Status.State.Ended() {
 			s += "!"
+		} else if t.Absent() {
+			s += "?"
 		}
 		if n := b.s.View().Node(t.NodeId); n != nil {
 			s += "@" + n.Hostname
@@ -286,7 +291,7 @@ func TestTasksLeaveNodes(t *testing.T) {
 		want    string
 		message string
 	}{
-		{"down", func(b *bed, n *api.Node) { b.live[n.Id] = api.Liveness_LIVENESS_DOWN }, "1:assigned@b 1:orphaned@a", "its node is down"},
+		{"down", func(b *bed, n *api.Node) { b.live[n.Id] = api.Liveness_LIVENESS_DOWN }, "1:assigned@b 1:running?@a", ""},
 		{"unknown", func(b *bed, n *api.Node) { b.live[n.Id] = api.Liveness_LIVENESS_UNKNOWN }, "1:running@a", ""},
 		{"evicted", func(b *bed, n *api.Node) { b.evict(n.Id) }, "1:assigned@b 1:orphaned@gone", "its node was removed"},
 		{"drained", func(b *bed, n *api.Node) {
@@ -356,11 +361,11 @@ func TestStoppingTaskOfLostNode(t *testing.T) {
 	b.live[n.Id] = api.Liveness_LIVENESS_DOWN
 	b.now = b.now.Add(time.Second)
 	b.settle()
-	b.want(web, "1:pending 1:orphaned@a")
-	// When the node returns, the old task stays orphaned and the new task may be placed there.
+	b.want(web, "1:pending 1:running?@a")
+	// When the node returns, it keeps the task that was not stopping.
 	b.live[n.Id] = api.Liveness_LIVENESS_READY
 	b.settle()
-	b.want(web, "1:assigned@a 1:orphaned@a")
+	b.want(web, "1:running@a")
 
 	b.apply(store.Delete(b.s.View().Service(web)))
 	b.evict(n.Id)

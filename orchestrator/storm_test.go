@@ -315,10 +315,10 @@ func storm(t *testing.T, random *rand.Rand) {
 			slots := map[uint64]bool{}
 			for _, x := range v.TasksByService(sv.Id) {
 				if x.DesiredState == api.TaskState_TASK_RUNNING {
-					if slots[x.Slot] {
+					if slots[x.Slot] && !x.Absent() {
 						t.Fatalf("twice slot %d", x.Slot)
 					}
-					slots[x.Slot] = true
+					slots[x.Slot] = slots[x.Slot] || !x.Absent()
 					if n := v.Node(x.NodeId); x.Holds() && (n == nil || n.Zone != x.Spec.Zone) {
 						t.Fatalf("zone: %v on %v", x, n)
 					}

@@ -565,10 +565,10 @@ func TestRolloutLaws(t *testing.T) {
 			slots := map[uint64]bool{}
 			for _, x := range b.s.View().TasksByService(web) {
 				if x.DesiredState == api.TaskState_TASK_RUNNING {
-					if slots[x.Slot] {
+					if slots[x.Slot] && !x.Absent() {
 						t.Fatalf("two tasks in slot %d", x.Slot)
 					}
-					slots[x.Slot] = true
+					slots[x.Slot] = slots[x.Slot] || !x.Absent()
 				}
 			}
 			if got, want := len(slots), int(b.s.View().Service(web).Spec.Replicas); got != want {
@@ -641,7 +641,7 @@ func lawfulRound(t *rapid.T, b *bed, service string) {
 	want := api.Resolve(s.Spec.Task, func(id string) uint64 { return v.Secret(id).GetCurrentVersion() })
 	down := int(s.Spec.Replicas)
 	for _, x := range v.TasksByService(service) {
-		if x.DesiredState != api.TaskState_TASK_RUNNING {
+		if x.DesiredState != api.TaskState_TASK_RUNNING || x.Absent() {
 			continue
 		}
 		// A task that waits for its next run after a successful one does not count as down.

@@ -81,7 +81,7 @@ func TestTasksComeBackToTheirVolumes(t *testing.T) {
 	b.live[nodes["b"].Id] = api.Liveness_LIVENESS_DOWN
 	b.changeNode(nodes["a"].Id, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_DRAIN })
 	b.later()
-	b.want(db, "1:pending 1:running!@a 2:pending 2:orphaned@b")
+	b.want(db, "1:pending 1:running!@a 2:pending 2:running?@b")
 	for i, want := range []struct{ class, text string }{
 		{scheduler.ClassInactive, "no suitable node (volume \"data\" is on node a; 1 node paused or drained): activate that node, or give the data up with `wardenctl volume rm --force --node a data`"},
 		{scheduler.ClassDown, "no suitable node (volume \"data\" is on node b; 1 node down): start that node, or give the data up with `wardenctl volume rm --force --node b data`"},
@@ -93,14 +93,14 @@ func TestTasksComeBackToTheirVolumes(t *testing.T) {
 	b.live[nodes["b"].Id] = api.Liveness_LIVENESS_READY
 	b.endAll()
 	b.later()
-	b.want(db, "1:pending 1:shutdown@a 2:assigned@b 2:orphaned@b")
+	b.want(db, "1:pending 1:shutdown@a 2:running@b")
 
 	gone := api.Clone(b.s.View().Volume(nodes["a"].Id, "data"))
 	gone.Removing = true
 	b.apply(store.Put(gone, gone.Meta.Version))
 	b.later()
 	// db.1 waits until the volume is deleted
-	b.want(db, "1:pending 1:shutdown@a 2:assigned@b 2:orphaned@b")
+	b.want(db, "1:pending 1:shutdown@a 2:running@b")
 	b.apply(store.Delete(b.s.View().Volume(nodes["a"].Id, "data")))
 	b.later()
 	if at := b.wanted(db)[0].NodeId; at == "" || at == nodes["a"].Id {

@@ -96,12 +96,12 @@ func TaskSpec(s *api.TaskSpec) *api.TaskSpec { return shown(s, "") }
 // Task returns a task as a view shows it. spec is a result of TaskSpec, which many tasks can share.
 //
 // Proxies send traffic to every task in the state running. A task that does not accept connections
-// is therefore shown as starting.
+// or is bypassed is therefore shown as starting.
 func Task(t *api.Task, spec *api.TaskSpec) *api.Task {
 	out := shown(t, "spec")
 	out.Spec = spec
 	if status := out.Status; status != nil {
-		if status.State == api.TaskState_TASK_RUNNING && t.GetDesiredState() == api.TaskState_TASK_RUNNING && !t.Serves() {
+		if status.State == api.TaskState_TASK_RUNNING && t.GetDesiredState() == api.TaskState_TASK_RUNNING && !t.Routed() {
 			status.State = api.TaskState_TASK_STARTING
 		}
 		status.Message = status.State.Word()

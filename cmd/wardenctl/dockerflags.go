@@ -43,8 +43,6 @@ var (
 		{"oom-score-adj", "", []string{"0"}, dockerspec.WhyNoOOMScore, "protect tasks from each other with --limit-memory and --reserve-memory"},
 	}
 	dockerClusterFlags = []dockerFlag{
-		{"dispatcher-heartbeat", "", []string{warden.HeartbeatPeriod.String()},
-			fmt.Sprintf("the heartbeat is fixed at %s, because the time after which a node counts as down depends on it", warden.HeartbeatPeriod), leaveOut},
 		{"external-ca", "", nil, "managers sign the certificates of nodes themselves, and call no signing server",
 			"keep the root key in an HSM with --root-kms, or put the cluster under your own CA: see `wardenctl swarm ca --help`"},
 		{"max-snapshots", "", nil, "managers decide which snapshots they keep, so that none outlives the rotation of its key", leaveOut + "; for a backup, copy the state directory of a stopped manager"},

@@ -202,11 +202,11 @@ func (ch taskChoice) find(ctx context.Context, c *cli, d *daemon, ref string) (s
 	return t.GetId(), nil
 }
 
-// compareForExec puts tasks that stay before tasks that must stop, then running tasks before
-// starting tasks, and then low slots first. Pure.
+// compareForExec puts absent tasks last. It puts tasks that stay before tasks that must stop, then
+// running tasks before starting tasks, and then low slots first. Pure.
 func compareForExec(a, b *api.Task) int {
-	return cmp.Or(cmp.Compare(a.GetDesiredState(), b.GetDesiredState()), cmp.Compare(b.GetStatus().GetState(), a.GetStatus().GetState()),
-		cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(b.GetMeta().GetCreatedNs(), a.GetMeta().GetCreatedNs()))
+	return cmp.Or(cmp.Compare(a.GetAbsentSinceNs(), b.GetAbsentSinceNs()), cmp.Compare(a.GetDesiredState(), b.GetDesiredState()),
+		cmp.Compare(b.GetStatus().GetState(), a.GetStatus().GetState()), cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(b.GetMeta().GetCreatedNs(), a.GetMeta().GetCreatedNs()))
 }
 
 // execFlag declares a zone's flag --exec, which sets forbidden only if it is given.

@@ -15,7 +15,8 @@ import (
 func swarmCommand(c *cli) *cobra.Command {
 	return group("swarm", "Manage the cluster", "  wardenctl swarm init --advertise-addr 192.0.2.1:2377\n  wardenctl swarm join-token worker",
 		swarmInitCommand(c), swarmJoinCommand(c), joinTokenCommand(c), tokenCommand(c), swarmUnlockCommand(c), unlockKeyCommand(c), swarmUpdateCommand(c),
-		rotateDEKCommand(c), caCommand(c), swarmReconnectCommand(c), swarmGuardCommand(c), resetTimeCommand(c), resumeCommand(c), swarmLeaveCommand(c), statusCommand(c))
+		rotateDEKCommand(c), caCommand(c), swarmReconnectCommand(c), swarmGuardCommand(c), resetTimeCommand(c), resumeCommand(c),
+		releaseBrakeCommand(c), swarmLeaveCommand(c), statusCommand(c))
 }
 
 func swarmUpdateCommand(c *cli) *cobra.Command {
@@ -30,6 +31,7 @@ func swarmUpdateCommand(c *cli) *cobra.Command {
 		keep   time.Duration
 		domain string
 		ttl    time.Duration
+		beat   time.Duration
 	)
 	cmd := &cobra.Command{
 		Use:   "update",
@@ -59,6 +61,8 @@ or task has an identity, and the change discards the workload CA.
 
 --identity-ttl sets the lifetime of the tasks' SVIDs, from 10m to 30d. An SVID is renewed after a third of its lifetime, so tasks can do without
 managers for the other two thirds.
+
+--dispatcher-heartbeat says how fast a silent node counts as down: after four periods, which is 12s in a new cluster. The period is from 1s to 1h.
 
 --placement-strategy says which node gets a task where several fit, for services that choose no strategy themselves: "spread" takes the one with the
 fewest tasks of the service, "binpack" the one with the most tasks, so that others stay empty, and "random" any. Tasks that run stay where they are.`,
@@ -106,11 +110,18 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 						return err
 					}
 				}
+				// Every version has the default period, so that value needs no upgrade.
+				if request.HeartbeatNs = int64(beat); beat != 0 && beat != warden.HeartbeatPeriod {
+					if err := d.needs(ctx, warden.SilenceVersion, "--dispatcher-heartbeat"); err != nil {
+						return err
+					}
+				}
 				if cmd.Flags().Changed("autolock") {
 					return updateAutolock(c, ctx, d, request, lock, &split)
 				}
-				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 && auto == nil && domain == "" && ttl == 0 {
-					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port, --placement-strategy, --trust-domain or --identity-ttl")
+				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 && auto == nil && domain == "" && ttl == 0 && beat == 0 {
+					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port, "+
+						"--dispatcher-heartbeat, --placement-strategy, --trust-domain or --identity-ttl")
 				}
 				reply, err := d.control.UpdateCluster(ctx, request)
 				if err != nil {
@@ -132,6 +143,7 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 	flagOf(cmd.Flags(), &ttl, "identity-ttl", "duration", "lifetime of the tasks' SVIDs, such as 7d (a new cluster has 72h)", parseDuration)
 	split.Add(cmd.Flags())
 	dataPathFlag(cmd.Flags(), &port, "")
+	heartbeatFlag(cmd.Flags(), &beat, "a new cluster has 3s")
 	flagOf(cmd.Flags(), &auto, "auto-unlock", "allow|forbid", "whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)", parseAutoUnlock)
 	flagOf(cmd.Flags(), &place, "placement-strategy", "spread|binpack|random", "which of the nodes that fit gets a task", parseStrategy)
 	cmd.Flags().StringArrayVar(&pools, "addr-pool-add", nil, "`PREFIX` for more addresses of tasks and virtual IPs, such as 10.64.0.0/12 (repeatable)")

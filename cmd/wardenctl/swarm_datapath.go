@@ -30,10 +30,15 @@ func (d *daemon) knowsDataPath(ctx context.Context, port uint32) error {
 	if api.DataPathOf(port) == warden.TunnelPort {
 		return nil
 	}
+	return d.knows(ctx, warden.DataPathVersion, "--data-path-port")
+}
+
+// knows refuses a flag that the daemon would ignore, because it is older than the apply version.
+func (d *daemon) knows(ctx context.Context, version uint32, flag string) error {
 	info, err := d.local.Info(ctx, &api.InfoRequest{})
-	if err != nil || info.GetApplyVersion() >= warden.DataPathVersion {
+	if err != nil || info.GetApplyVersion() >= version {
 		return err
 	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon runs a version that does not know --data-path-port"),
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon runs a version that does not know %s", flag),
 		"restart the daemon with the version of this wardenctl")
 }

@@ -19,6 +19,7 @@ func swarmInitCommand(c *cli) *cobra.Command {
 		request api.InitRequest
 		split   keyio.Flags
 		expiry  time.Duration
+		beat    time.Duration
 		root    = keyFiles{c: c}
 	)
 	takesTasks := func() bool { return request.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE }
@@ -61,6 +62,11 @@ The traffic between nodes uses two UDP ports: --data-path-port and the next one.
 			if err := d.knowsDataPath(ctx, request.DataPathPort); err != nil {
 				return err
 			}
+			if request.HeartbeatNs = int64(beat); beat != 0 && beat != warden.HeartbeatPeriod {
+				if err := d.knows(ctx, warden.SilenceVersion, "--dispatcher-heartbeat"); err != nil {
+					return err
+				}
+			}
 			if err := d.knowsListen(ctx, request.Listen); err != nil {
 				return err
 			}
@@ -102,6 +108,7 @@ The traffic between nodes uses two UDP ports: --data-path-port and the next one.
 	flags.StringArrayVar(&request.AddressPools, "default-addr-pool", nil, "`PREFIX` for the addresses of tasks and virtual IPs, such as 10.192.0.0/12 (repeatable; default: detected)")
 	flags.Uint32Var(&request.AddressMaskLength, "default-addr-pool-mask-length", 0, "prefix `LENGTH` of the blocks that nodes and networks get from the pool (default 26)")
 	dataPathFlag(flags, &request.DataPathPort, " (default 51820)")
+	heartbeatFlag(flags, &beat, "default 3s")
 	split.Add(flags)
 	root.add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("root-out", "root-kms")

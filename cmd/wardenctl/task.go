@@ -100,7 +100,10 @@ func taskListing(tasks *lines, flags *listFlags, now time.Time) listing {
 // currentState returns the state and its age: "Running 5 minutes ago". Pure.
 func currentState(t *api.Task, now time.Time) string {
 	since := cmp.Or(t.GetStatus().GetTimeNs(), t.GetMeta().GetUpdatedNs())
-	state := title(t.GetStatus().GetState().Word())
+	if t.Absent() {
+		since = t.GetAbsentSinceNs()
+	}
+	state := title(t.ShownState())
 	if since == 0 {
 		return state
 	}

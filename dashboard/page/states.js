@@ -37,7 +37,7 @@ export function taskState(task) {
   if (task.state === 'running') return state('good', 'Running');
   if (task.state === 'complete') return state('idle', 'Complete');
   if (['failed', 'rejected', 'orphaned'].includes(task.state)) return state('bad', capital(task.state));
-  return state(task.node ? 'busy' : 'warn', capital(task.state));
+  return state(task.node && task.state !== 'unknown' ? 'busy' : 'warn', capital(task.state));
 }
 
 export function serviceState({ update, waits, mode, wanted = 0, running = 0, done = 0 }) {

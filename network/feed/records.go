@@ -74,8 +74,7 @@ func taskOf(t *api.Task) *api.TaskEndpoint {
 	if t.GetAddress() == "" || !t.Holds() {
 		return nil
 	}
-	e := &api.TaskEndpoint{TaskId: t.GetId(), ServiceId: t.GetServiceId(), Address: t.GetAddress(),
-		Ready: t.Serves() && t.GetDesiredState() == api.TaskState_TASK_RUNNING}
+	e := &api.TaskEndpoint{TaskId: t.GetId(), ServiceId: t.GetServiceId(), Address: t.GetAddress(), Ready: t.Routed()}
 	if status := t.GetStatus(); e.Ready && len(status.GetSilent()) > 0 {
 		e.Silent, e.Checked = status.GetSilent(), status.GetHealth() != api.Health_HEALTH_UNSPECIFIED
 	}

@@ -310,6 +310,9 @@ func (f *facts) cluster(c *api.Cluster) {
 		f.seconds("identity_ttl_seconds", c.GetIdentityTtlNs())
 		f.workloadCA(c.GetWorkloadCa())
 	}
+	if c.GetApplyVersion() >= warden.SilenceVersion {
+		f.seconds("heartbeat_seconds", c.GetHeartbeatNs())
+	}
 }
 
 func (f *facts) workloadCA(w *api.WorkloadCA) {

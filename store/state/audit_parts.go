@@ -20,7 +20,8 @@ var (
 		unlock_recipient keyset apply_version rotated_index distrusted_issuers lock_generation dek_generation recovered_generation address_pools
 		address_mask_length tunnel_epoch data_path_port placement_strategy old_issuers root_place root_kms sealed_root_kms sealed_next_key
 		issuing_csr issuing_exposed cross_cert distrusted_keys old_roots old_root_keys root_rotation root_chain root_crl cross_crl
-		audit_retention_ns sealed_audit_key audit_keys audit_epoch api_ca_cert sealed_api_ca_key trust_domain identity_ttl_ns workload_ca`)
+		audit_retention_ns sealed_audit_key audit_keys audit_epoch api_ca_cert sealed_api_ca_key trust_domain identity_ttl_ns workload_ca
+		heartbeat_ns brake_released_ns`)
 	nodeParts = partsOf(&api.Node{}, `hostname role desired_role zone next_zone availability labels description address ip added_ips key_hash
 		next_key_hash leaf issued network was_manager approved_ns`)
 	containerParts = partsOf(&api.Container{}, `confinement read_only user groups capability_add capability_drop hostname workdir entrypoint tty
@@ -63,6 +64,7 @@ func (list parts) changed(names []string, old, next proto.Message) []string {
 // the first version of the audit log lacks.
 var partVersions = map[string]uint32{
 	"trust_domain": warden.IdentityVersion, "identity_ttl": warden.IdentityVersion, "workload_ca": warden.IdentityVersion,
+	"heartbeat": warden.SilenceVersion, "brake_released": warden.SilenceVersion,
 	"recipe":        warden.GenerateVersion,
 	"guarded":       warden.GuardVersion,
 	"auto_unlock":   warden.AutoUnlockVersion,

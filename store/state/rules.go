@@ -132,6 +132,11 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 	if next.GetApplyVersion() >= warden.ContainersVersion && !next.GetPlacementStrategy().Known() {
 		return invalid("the placement strategy is unknown")
 	}
+	if next.GetApplyVersion() >= warden.SilenceVersion {
+		if err := api.CheckHeartbeat(next.GetHeartbeatNs()); err != nil {
+			return err
+		}
+	}
 	if next.GetApplyVersion() >= warden.SharesVersion {
 		if err := next.GetUnlockShares().Check(next.GetUnlockKeyId()); err != nil {
 			return err

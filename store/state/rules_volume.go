@@ -12,6 +12,7 @@ func VolumeID(nodeID, name string) string { return nodeID + "/" + name }
 func ruleVolume(x *tx, old, next *api.Volume) error {
 	if old != nil {
 		if next.GetRemoving() && !old.GetRemoving() {
+			orphanAbsentUsers(x, old.GetId())
 			if err := inUse(volumeUsers(x, old.GetId())); err != nil {
 				return err
 			}

@@ -167,6 +167,9 @@ func ruleTask(x *tx, old, next *api.Task) error {
 			if x.version() >= warden.StateTimesVersion {
 				c.States = old.GetStates()
 			}
+			if x.version() >= warden.SilenceVersion {
+				c.AbsentSinceNs, c.Bypassed = old.GetAbsentSinceNs(), old.GetBypassed()
+			}
 			// A task that is told to stop may take the current grace period of its service.
 			if c.GetSpec() != nil && stops {
 				c.Spec.StopGraceNs = old.GetSpec().GetStopGraceNs()

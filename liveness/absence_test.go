@@ -1,0 +1,111 @@
+package liveness
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+// watched is a table that judges three workers of a real store, under a fake clock.
+type watched struct {
+	*Table
+	t       *testing.T
+	store   *store.Store
+	workers []string
+}
+
+func newWatched(t *testing.T) *watched {
+	w := &watched{Table: newTable(), t: t, store: storetest.New(t)}
+	token := storetest.Token(api.Role_ROLE_WORKER)
+	storetest.Propose(t, w.store, storetest.Genesis(warden.NewID(), warden.NewID())...)
+	storetest.Propose(t, w.store, store.Put(token, 0))
+	for _, name := range []string{"a", "b", "c"} {
+		n := storetest.Node(name, token)
+		storetest.Propose(t, w.store, storetest.Join(n)...)
+		w.workers = append(w.workers, n.Id)
+	}
+	w.Begin(time.Now())
+	w.run(time.Minute, 3)
+	return w
+}
+
+// run lets time pass, in which the first few workers answer every second.
+func (w *watched) run(d time.Duration, answering int) {
+	for range d / time.Second {
+		time.Sleep(time.Second)
+		req := &api.ReportRequest{TimeNs: time.Now().UnixNano(), LockState: "unlocked"}
+		for _, id := range w.workers[:answering] {
+			req.Claims = append(req.Claims, &api.SessionClaim{NodeId: id, SessionId: id, SeenNs: req.TimeNs})
+		}
+		w.Take("m", req, time.Now())
+		w.judge(w.store.View())
+	}
+}
+
+// want checks the verdict on the last worker.
+func (w *watched) want(liveness api.Liveness, absence api.Absence) {
+	w.t.Helper()
+	id := w.workers[2]
+	if got := w.at(id, time.Now()); got != liveness {
+		w.t.Fatalf("the worker is %s, want %s", got, liveness)
+	}
+	if got := w.absence(w.store.View(), id); liveness == api.Liveness_LIVENESS_DOWN && got != absence {
+		w.t.Fatalf("the worker has %s, want %s", got, absence)
+	}
+}
+
+func (w *watched) change(f func(*api.Cluster)) {
+	c := api.Clone(w.store.View().Cluster())
+	f(c)
+	storetest.Propose(w.t, w.store, store.Put(c, c.Meta.Version))
+}
+
+func TestWorkerIsDownAfterFourPeriods(t *testing.T) {
+	for _, period := range []time.Duration{0, time.Second, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWatched(t)
+			w.change(func(c *api.Cluster) { c.HeartbeatNs = int64(time.Hour) })
+			w.run(time.Second, 3)
+			w.change(func(c *api.Cluster) { c.HeartbeatNs = int64(period) })
+			w.run(time.Minute, 3)
+			before := api.Liveness_LIVENESS_READY
+			if period == time.Minute {
+				before = api.Liveness_LIVENESS_UNKNOWN
+			}
+			w.run(4*w.store.View().Cluster().Heartbeat()-time.Second, 2)
+			w.want(before, 0)
+			w.run(time.Second, 2)
+			w.want(api.Liveness_LIVENESS_DOWN, api.Absence_ABSENCE_UNSPECIFIED)
+		})
+	}
+}
+
+func TestReleaseEndsTheBrake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWatched(t)
+		w.run(time.Hour, 0)
+		w.want(api.Liveness_LIVENESS_DOWN, api.Absence_ABSENCE_BRAKED)
+		w.change(func(c *api.Cluster) { c.BrakeReleasedNs = time.Now().UnixNano() })
+		w.run(time.Second, 0)
+		w.want(api.Liveness_LIVENESS_DOWN, api.Absence_ABSENCE_UNSPECIFIED)
+	})
+}
+
+// A node that has passed the offline limit has stopped its tasks, so the brake protects nothing.
+func TestOfflineLimitEndsTheBrake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWatched(t)
+		zone := api.Clone(w.store.View().Zone(warden.DefaultZone))
+		zone.OfflineLimitNs = int64(10 * time.Minute)
+		storetest.Propose(t, w.store, store.Put(zone, zone.Meta.Version))
+		w.run(10*time.Minute+warden.LeaseHold, 0)
+		w.want(api.Liveness_LIVENESS_DOWN, api.Absence_ABSENCE_BRAKED)
+		w.run(time.Second, 0)
+		w.want(api.Liveness_LIVENESS_DOWN, api.Absence_ABSENCE_FINAL)
+	})
+}
