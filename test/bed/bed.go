@@ -1,8 +1,8 @@
 // Package bed is a network of hosts for tests, on one machine: each host is a network, mount and
 // process namespace of its own, in which a real daemon runs; a bridge in one more namespace is the
 // network between them. Hosts can be cut off from each other, one way too, lose packets, be slow or
-// far, run out of disk, have a clock that is out; daemons can be killed and paused. Clients call
-// from another network, behind a router.
+// far, run out of disk, have a clock that is out; daemons can be killed and paused, and hosts
+// rebooted. Clients call from another network, behind a router.
 //
 // Nothing of the machine's own network changes, and no namespace has a name: all of a host ends
 // with the process that is process 1 of it, and that ends when it loses the test process, however
@@ -61,6 +61,8 @@ type Bed struct {
 	// Rand draws the random choices of a test; SeedVar repeats them. Only the test's own goroutine
 	// uses it.
 	Rand *rand.Rand
+	// Seed is the seed of Rand.
+	Seed uint64
 
 	t      testing.TB
 	bin    string
@@ -111,7 +113,7 @@ func New(t testing.TB) *Bed {
 			t.Fatalf("%s = %q: %v", SeedVar, s, err)
 		}
 	}
-	b.Rand = rand.New(rand.NewPCG(seed, 0))
+	b.Seed, b.Rand = seed, rand.New(rand.NewPCG(seed, 0))
 	t.Logf("bed in %s, %s=%d", b.Dir, SeedVar, seed)
 	b.note("seed %d", seed)
 
@@ -188,8 +190,8 @@ func (b *Bed) collect() {
 			fmt.Fprintf(&s, "# wardenctl status --json (exit %d)\n%s%s\n", code, out, stderr)
 		}
 		err := os.WriteFile(filepath.Join(h.dir, "host"), []byte(s.String()), 0o600)
-		if h.hasOwnDisk {
-			err = errors.Join(err, os.CopyFS(h.state, os.DirFS(h.State())))
+		if h.diskSize > 0 {
+			err = errors.Join(err, copyTree(h.State(), h.state))
 		}
 		if err != nil {
 			b.t.Logf("collecting from %s: %v", h.Name, err)
@@ -245,7 +247,12 @@ func (b *Bed) Networks() (ids []string) {
 // each controller and state directory, whose hash is in its name (executor/process), for their
 // tunnels (network/tunnel), and those of its engines.
 func Cgroups(dir string) (all []string) {
-	states, _ := filepath.Glob(filepath.Join(dir, "*", "state"))
+	return cgroupsOf(filepath.Join(dir, "*"))
+}
+
+// cgroupsOf is Cgroups for the hosts whose folders match a pattern.
+func cgroupsOf(hosts string) (all []string) {
+	states, _ := filepath.Glob(filepath.Join(hosts, "state"))
 	for _, state := range states {
 		for folder, rest := range map[string]string{"tasks": "", "network": "-*"} {
 			sum := sha256.Sum256([]byte(filepath.Join(state, folder)))
@@ -253,7 +260,7 @@ func Cgroups(dir string) (all []string) {
 			all = append(all, found...)
 		}
 	}
-	engines, _ := filepath.Glob(filepath.Join(dir, "*", engineDir))
+	engines, _ := filepath.Glob(filepath.Join(hosts, engineDir))
 	for _, e := range engines {
 		for _, pattern := range []string{"/sys/fs/cgroup/*/", "/sys/fs/cgroup/"} {
 			found, _ := filepath.Glob(pattern + engineCgroup(e))
@@ -265,13 +272,16 @@ func Cgroups(dir string) (all []string) {
 
 // removeCgroups removes the cgroups of a bed whose processes have ended: the kernel may take a
 // moment to notice.
-func removeCgroups(dir string) error {
+func removeCgroups(dir string) error { return removeCgroupsOf(filepath.Join(dir, "*")) }
+
+// removeCgroupsOf is removeCgroups for the hosts whose folders match a pattern.
+func removeCgroupsOf(hosts string) error {
 	deadline := time.After(time.Minute)
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for {
 		var failed error
-		for _, group := range Cgroups(dir) {
+		for _, group := range cgroupsOf(hosts) {
 			tasks, _ := filepath.Glob(filepath.Join(group, "*", "cgroup.procs"))
 			for _, task := range tasks {
 				failed = errors.Join(failed, rmdir(filepath.Dir(task)))

@@ -33,6 +33,31 @@ func (b *Bed) Cut(from, to []*Host) {
 	b.change(from, to, func(f *fault) { f.cut = true })
 }
 
+// CutOnly cuts the paths for which isCut returns true, and mends all other cuts. Other faults stay.
+// The hosts change side by side, so that a large cut begins and ends at nearly one moment.
+func (b *Bed) CutOnly(isCut func(from, to *Host) bool) {
+	b.t.Helper()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var changed []*Host
+	for _, to := range b.all {
+		var from []*Host
+		isChanged := false
+		for _, h := range b.all {
+			f, cut := b.faults[path{h, to}], h != to && isCut(h, to)
+			isChanged, f.cut = isChanged || f.cut != cut, cut
+			if b.faults[path{h, to}] = f; cut {
+				from = append(from, h)
+			}
+		}
+		if isChanged {
+			b.note("cut only [%s] > %s", names(from), to.Name)
+			changed = append(changed, to)
+		}
+	}
+	b.apply(changed)
+}
+
 // Partition cuts each of the sets off from the others, both ways. Hosts in no set reach all.
 func (b *Bed) Partition(sets ...[]*Host) {
 	b.t.Helper()
@@ -117,7 +142,8 @@ func (b *Bed) change(from, to []*Host, change func(*fault)) {
 // they are dropped, as on a real network. b.mu is held.
 func (b *Bed) apply(hosts []*Host) {
 	b.t.Helper()
-	for _, h := range hosts {
+	b.parallel(len(hosts), func(i int) error {
+		h := hosts[i]
 		var rules []string
 		for _, from := range b.all {
 			f := b.faults[path{from, h}]
@@ -138,9 +164,10 @@ func (b *Bed) apply(hosts []*Host) {
 			}
 		}
 		if _, err := h.ns.run(table(rules), "nft", "-f", "-"); err != nil {
-			b.t.Fatalf("changing the rules of %s: %v", h.Name, err)
+			return fmt.Errorf("changing the rules of %s: %w", h.Name, err)
 		}
-	}
+		return nil
+	})
 }
 
 func dropLost(from string, percent int) string {
@@ -208,7 +235,7 @@ const ballast = "ballast"
 // Fill fills the disk of a host WithDisk to its last byte.
 func (h *Host) Fill() {
 	h.b.t.Helper()
-	if !h.hasOwnDisk {
+	if h.diskSize == 0 {
 		h.b.t.Fatalf("%s has no disk of its own", h.Name)
 	}
 	h.b.note("fill %s", h.Name)

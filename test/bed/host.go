@@ -28,12 +28,13 @@ type Host struct {
 
 	b                *Bed
 	ns               *namespace
+	bootMu           sync.Mutex // held while Boot replaces ns, and by pid
 	dir, state, sock string
 	clock            *clock
 	tool             *testcluster.Tool
-	port             string // of the bridge, where the host is; guarded by b.mu, as is what follows
-	isRelayed        bool   // it is not at the bridge itself, but at a relay
-	hasOwnDisk       bool
+	port             string   // of the bridge, where the host is; guarded by b.mu, as is what follows
+	isRelayed        bool     // it is not at the bridge itself, but at a relay
+	diskSize         int      // in bytes; 0 without a disk of its own
 	args, env        []string // of the daemon
 	callerEnv        []string // the environment of callers
 	daemon           program
@@ -52,7 +53,7 @@ type Option func(*Host) error
 // WithDisk puts the daemon's state on a disk of its own, of so many bytes, which Fill can fill.
 func WithDisk(size int) Option {
 	return func(h *Host) error {
-		h.hasOwnDisk = true
+		h.diskSize = size
 		return h.ns.client.Call("Holder.Mount", Disk{Path: h.state, Bytes: size}, nil)
 	}
 }
@@ -97,7 +98,7 @@ func (b *Bed) newHost(name string, options []Option) (*Host, error) {
 		return nil, err
 	}
 	h.tool = testcluster.NewTool(b.t, h.clock.env())
-	if h.ns, err = newNamespace(unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWUTS); err != nil {
+	if h.ns, err = newNamespace(hostNamespaces); err != nil {
 		return nil, err
 	}
 	b.mu.Lock()
@@ -109,12 +110,7 @@ func (b *Bed) newHost(name string, options []Option) (*Host, error) {
 	}
 	h.IP = fmt.Sprintf("10.66.0.%d", n)
 	h.port = fmt.Sprintf("port%d", n)
-	// The other end is born in the host: no moment in which it could be seen elsewhere.
-	if _, err := b.wire.run(fmt.Sprintf("link add %s type veth peer name eth0 netns %d\nlink set %s master bridge0 up\n", h.port, h.ns.holder.Process.Pid, h.port),
-		"ip", "-batch", "-"); err != nil {
-		return nil, err
-	}
-	if _, err := h.ns.run(fmt.Sprintf("link set lo up\nlink set eth0 addrgenmode none\naddr add %s/24 dev eth0\nlink set eth0 up\n", h.IP), "ip", "-batch", "-"); err != nil {
+	if err := h.plugIn(); err != nil {
 		return nil, err
 	}
 	for _, o := range options {
@@ -129,6 +125,22 @@ func (b *Bed) newHost(name string, options []Option) (*Host, error) {
 	}
 	b.note("host %s is %s %s", name, h.IP, h.IP6)
 	return h, nil
+}
+
+const hostNamespaces = unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWUTS
+
+// plugIn connects the host to the bridge. The MAC address follows from the IP address, so that a
+// reboot keeps it.
+func (h *Host) plugIn() error {
+	mac := append(net.HardwareAddr{2, 0}, net.ParseIP(h.IP).To4()...)
+	// The other end is born in the host: no moment in which it could be seen elsewhere.
+	wire := fmt.Sprintf("link add %s type veth peer name eth0 address %s netns %d\nlink set %[1]s master bridge0 up\n", h.port, mac, h.pid())
+	if _, err := h.b.wire.run(wire, "ip", "-batch", "-"); err != nil {
+		return err
+	}
+	own := fmt.Sprintf("link set lo up\nlink set eth0 addrgenmode none\naddr add %s/24 dev eth0\nlink set eth0 up\n", h.IP)
+	_, err := h.ns.run(own, "ip", "-batch", "-")
+	return err
 }
 
 // Hosts makes hosts with the same options and starts their daemons, all at once.
@@ -353,7 +365,14 @@ func (h *Host) Shell(dir, line string) (string, error) {
 
 // Root returns the path, from outside, of the host's root directory: its disk and its /proc show
 // nowhere else.
-func (h *Host) Root() string { return fmt.Sprintf("/proc/%d/root", h.ns.holder.Process.Pid) }
+func (h *Host) Root() string { return fmt.Sprintf("/proc/%d/root", h.pid()) }
+
+// pid returns the ID, outside of the host, of its process 1. Any goroutine may call it.
+func (h *Host) pid() int {
+	h.bootMu.Lock()
+	defer h.bootMu.Unlock()
+	return h.ns.holder.Process.Pid
+}
 
 // State returns the path, from outside, of the daemon's state directory.
 func (h *Host) State() string { return filepath.Join(h.Root(), h.state) }
@@ -370,7 +389,7 @@ func (h *Host) Ctl(args ...string) string {
 // CtlFor is Ctl for a command that may take so long.
 func (h *Host) CtlFor(limit time.Duration, args ...string) string {
 	h.b.t.Helper()
-	out, stderr, code := h.tryFor(limit, args...)
+	out, stderr, code := h.tryFor(limit, "", args...)
 	if code != 0 {
 		h.b.t.Fatalf("%s: wardenctl %s = exit %d\n%s%s", h.Name, strings.Join(args, " "), code, out, stderr)
 	}
@@ -379,13 +398,18 @@ func (h *Host) CtlFor(limit time.Duration, args ...string) string {
 
 // Try runs wardenctl against the daemon and returns all of it. Any goroutine may call it.
 func (h *Host) Try(args ...string) (stdout, stderr string, code int) {
-	return h.tryFor(ctlTime, args...)
+	return h.tryFor(ctlTime, "", args...)
 }
 
-func (h *Host) tryFor(limit time.Duration, args ...string) (stdout, stderr string, code int) {
+// TryIn is Try with standard input.
+func (h *Host) TryIn(stdin string, args ...string) (stdout, stderr string, code int) {
+	return h.tryFor(ctlTime, stdin, args...)
+}
+
+func (h *Host) tryFor(limit time.Duration, stdin string, args ...string) (stdout, stderr string, code int) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	return h.tool.Run(ctx, h.Programs, "", append([]string{"--host", "unix://" + h.sock}, args...)...)
+	return h.tool.Run(ctx, h.Programs, stdin, append([]string{"--host", "unix://" + h.sock}, args...)...)
 }
 
 // Token mints a join token.
