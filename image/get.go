@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"warden"
+	"warden/internal/backoff"
 	"warden/internal/sensitive"
 )
 
@@ -19,6 +20,9 @@ func (s *Store) UseMirrors(m Mirrors) { s.mirrors = m }
 // it asks the registry with a HEAD request, which Docker Hub does not count as a pull. If the
 // registry cannot be reached or does not give out the image, Get returns the node's copy and sets
 // Image.Unconfirmed. Concurrent calls share their downloads. The caller must close the image.
+//
+// After a failure of the registry, Get waits for a pause of a few seconds, and fails at once during
+// a longer one. If the disk lacks room, Get removes images that nothing holds.
 //
 // A folder that a layer only implies keeps the mode and the owner that a lower layer gave it.
 func (s *Store) Get(ctx context.Context, ref string, c sensitive.Login) (*Image, error) {
@@ -47,10 +51,13 @@ func (s *Store) GetPlain(ctx context.Context, ref string, c sensitive.Login) (*I
 		return old, warden.Wrap(op, err)
 	}
 	var img *Image
-	err = s.look(ctx, r, c, old, func(f *found) (err error) {
+	fetch := func(f *found) (err error) {
 		img, err = s.fetch(ctx, r, f)
 		return err
-	})
+	}
+	if err = s.look(ctx, r, c, old, fetch); isFull(err) && s.evictAll() {
+		err = s.look(ctx, r, c, old, fetch)
+	}
 	switch {
 	case old == nil:
 	case img == nil && (err == nil || r.remote != nil && ctx.Err() == nil && isWithheld(err)):
@@ -139,21 +146,27 @@ func (s *Store) look(ctx context.Context, r reference, c sensitive.Login, old *I
 		}
 		return use(f)
 	}
+	patience := backoff.Patience
+	if old != nil {
+		patience = 0 // The task can start with the node's copy.
+	}
 	return s.mirrors.ask(ctx, r, c, func(g *registry) error {
-		if old != nil {
-			if digest, err := g.head(ctx); err != nil || s.leadsTo(digest, old) {
-				return err
+		return s.pauses.Do(ctx, g.pull(r.String(), patience), func() error {
+			if old != nil {
+				if digest, err := g.head(ctx); err != nil || s.leadsTo(digest, old) {
+					return err
+				}
 			}
-		}
-		raw, digest, err := g.top(ctx, g.named)
-		if err != nil {
+			k := &keeping{registry: g, kept: &s.manifests}
+			f, err := k.find(ctx)
+			if err == nil {
+				err = use(f)
+			}
+			if err == nil {
+				s.manifests.drop(k.used)
+			}
 			return err
-		}
-		f, err := find(ctx, raw, digest, false, g)
-		if err != nil {
-			return err
-		}
-		return use(f)
+		})
 	})
 }
 

@@ -33,7 +33,7 @@ func LogIn(ctx context.Context, registry string, c sensitive.Login) error {
 	}
 	defer a.Body.Close()
 	if a.StatusCode != http.StatusOK {
-		return wrongLogin(registry, refused(registry, a.StatusCode))
+		return wrongLogin(registry, refused(asking(registry), registry, a.StatusCode))
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func TestMain(m *testing.M) {
 }
 
 // children are what this program does in the place of tests.
-var children = map[string]func(){"get": childGet, "hold": childHold, "full": childFull, "proxied": childProxied}
+var children = map[string]func(){"get": childGet, "hold": childHold, "full": childFull, "room": childRoom, "proxied": childProxied}
 
 func check(err error) {
 	if err != nil {

@@ -103,16 +103,5 @@ func (m Mirrors) ask(ctx context.Context, r reference, c sensitive.Login, try fu
 
 // Resolve is like the function Resolve, but asks the mirrors first.
 func (m Mirrors) Resolve(ctx context.Context, ref string, c sensitive.Login) (pinned string, platforms []string, err error) {
-	r, err := parse(ref)
-	if err != nil || r.digest != "" {
-		return ref, nil, err
-	}
-	if r.remote == nil {
-		return "", nil, warden.Errorf(warden.CodeUnsupported, "looking for image "+short(ref), "each node has a file of its own")
-	}
-	err = m.ask(ctx, r, c, func(g *registry) (err error) {
-		pinned, platforms, err = g.resolve(ctx, r)
-		return err
-	})
-	return pinned, platforms, err
+	return (&Client{Mirrors: m}).Resolve(ctx, ref, c)
 }

@@ -106,11 +106,6 @@ func (s *Store) Prune(keep func(Info) bool) (removed []Info, freed int64, err er
 	}
 	before := len(s.names)
 	maps.DeleteFunc(s.names, func(_, digest string) bool { return s.images[digest] == nil })
-	if len(s.names) != before {
-		if err := s.writeNames(); err != nil {
-			return removed, freed, warden.Wrap("removing images", err)
-		}
-	}
 	needed := map[string]bool{}
 	for _, r := range s.images {
 		for _, id := range r.Layers {
@@ -130,7 +125,14 @@ func (s *Store) Prune(keep func(Info) bool) (removed []Info, freed int64, err er
 	for _, id := range unused {
 		delete(s.layers, id)
 	}
-	return removed, freed, nil
+	// The names come last, because a full disk has no room for them until the layers are gone.
+	if len(s.names) != before {
+		if err = s.writeNames(); isFull(err) {
+			s.awaitSweeps()
+			err = s.writeNames()
+		}
+	}
+	return removed, freed, warden.Wrap("removing images", err)
 }
 
 // Is reports whether ref refers to this image. Prune's keep function can use it to keep the images

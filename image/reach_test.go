@@ -82,6 +82,8 @@ func TestTagsAreAskedWithHEAD(t *testing.T) {
 		}
 	}
 	onAll.Store(0)
+	s.Close()
+	s = reopen(t, dir) // ends the pause after the status 429
 	if img, err := s.Get(t.Context(), ref, sensitive.Login{}); err != nil || warden.CodeOf(img.Unconfirmed) != warden.CodeDenied || img.Close() != nil {
 		t.Errorf("Get after a logout = %+v, %v, want the copy", img, err)
 	}

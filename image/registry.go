@@ -2,7 +2,6 @@ package image
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,8 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
@@ -21,6 +18,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
 	"warden"
+	"warden/internal/backoff"
 	"warden/internal/sensitive"
 )
 
@@ -55,8 +53,9 @@ type registry struct {
 	repository name.Repository
 	named      name.Reference // the tag or digest that the caller asks for
 	auth       authn.Authenticator
+	user       string // of the login, if there is one
 	puller     *remote.Puller
-	patience   time.Duration // the limit for a request for a manifest; 0 means no limit
+	patience   time.Duration // a mirror's time for a manifest; 0 for the registry itself
 }
 
 // dial prepares the requests to server for the image that r names.
@@ -67,7 +66,9 @@ func dial(server name.Registry, r reference, c sensitive.Login) (*registry, erro
 	case c.User == "" || c.Password.Len() == 0:
 		return nil, warden.Errorf(warden.CodeInvalid, "", "the credentials for registry %s lack the user or the password", server.Name())
 	}
-	return dialAs(server, r, (*authenticator)(&c))
+	g, err := dialAs(server, r, (*authenticator)(&c))
+	g.user = c.User
+	return g, err
 }
 
 // dialAs is like dial for credentials of any kind.
@@ -76,8 +77,23 @@ func dialAs(server name.Registry, r reference, auth authn.Authenticator) (g *reg
 	if g.named = g.repository.Tag(r.remote.Identifier()); r.digest != "" {
 		g.named = g.repository.Digest(r.digest)
 	}
-	g.puller, err = remote.NewPuller(remote.WithAuth(g.auth), remote.WithTransport(transports), remote.WithUserAgent(userAgent), remote.WithJobs(2*unpacking))
-	return g, err
+	return g, g.open()
+}
+
+// open sets g.puller.
+func (g *registry) open(options ...remote.Option) (err error) {
+	options = append(options, remote.WithAuth(g.auth), remote.WithTransport(transports), remote.WithUserAgent(userAgent))
+	g.puller, err = remote.NewPuller(append(options, remote.WithJobs(2*unpacking))...)
+	return err
+}
+
+// pull describes a pull from this server. Nobody waits for a mirror, because another source
+// follows.
+func (g *registry) pull(image string, patience time.Duration) backoff.Pull {
+	if g.patience != 0 {
+		patience = 0
+	}
+	return backoff.Pull{Registry: g.repository.RegistryStr(), User: g.user, Image: image, Patience: patience}
 }
 
 const userAgent = "warden"
@@ -94,7 +110,7 @@ func (g *registry) request(ctx context.Context, f func(context.Context) error) e
 	case err == nil:
 		return nil
 	case limited.Err() != nil && ctx.Err() == nil:
-		return warden.Errorf(warden.CodeUnavailable, asking(g.repository.RegistryStr()), "it does not answer in time")
+		return &backoff.Failure{Err: warden.Errorf(warden.CodeUnavailable, asking(g.repository.RegistryStr()), "it does not answer in time")}
 	default:
 		return explain(ctx, g.repository.RegistryStr(), err)
 	}
@@ -110,7 +126,7 @@ func (g *registry) head(ctx context.Context) (digest string, err error) {
 			return nil
 		}
 		if t, ok := errors.AsType[*transport.Error](err); ok {
-			busy := t.StatusCode == http.StatusTooManyRequests || t.StatusCode >= 500 && t.StatusCode != http.StatusNotImplemented
+			busy := t.StatusCode >= 500 && t.StatusCode != http.StatusNotImplemented
 			if busy || t.Request == nil || t.Request.Method != http.MethodHead {
 				return err
 			}
@@ -138,14 +154,9 @@ func (g *registry) top(ctx context.Context, ref name.Reference) ([]byte, v1.Hash
 	// A web server in the place of a mirror may answer every path with a page. Its digest must not
 	// end up in a service.
 	if !json.Valid(d.Manifest) {
-		return nil, v1.Hash{}, senseless(g.repository.RegistryStr())
+		return nil, v1.Hash{}, senseless(asking(g.repository.RegistryStr()), g.repository.RegistryStr())
 	}
 	return d.Manifest, d.Digest, nil
-}
-
-func (g *registry) manifest(ctx context.Context, digest v1.Hash) ([]byte, error) {
-	raw, _, err := g.top(ctx, g.repository.Digest(digest.String()))
-	return raw, err
 }
 
 func (g *registry) blob(ctx context.Context, digest v1.Hash) (io.ReadCloser, error) {
@@ -155,7 +166,7 @@ func (g *registry) blob(ctx context.Context, digest v1.Hash) (io.ReadCloser, err
 	}
 	r, err := l.Compressed()
 	if err != nil {
-		return nil, explain(ctx, g.repository.RegistryStr(), err)
+		return nil, explainDownload(ctx, g.repository.RegistryStr(), err)
 	}
 	return &answer{r, ctx, g.repository.RegistryStr()}, nil
 }
@@ -182,106 +193,8 @@ func (a *answer) Read(b []byte) (int, error) {
 func isNetwork(err error) bool {
 	_, op := errors.AsType[*net.OpError](err)
 	_, cut := errors.AsType[*brokenOff](err)
-	return op || cut || errors.Is(err, io.ErrUnexpectedEOF)
-}
-
-// refusals maps the error codes of registries to HTTP statuses. Warden's errors use nothing else
-// from a registry's answer, because the answer may echo the request and its credentials.
-var refusals = map[transport.ErrorCode]int{
-	transport.UnauthorizedErrorCode:    http.StatusUnauthorized,
-	transport.DeniedErrorCode:          http.StatusForbidden,
-	transport.ManifestUnknownErrorCode: http.StatusNotFound,
-	transport.NameUnknownErrorCode:     http.StatusNotFound,
-	transport.BlobUnknownErrorCode:     http.StatusNotFound,
-	transport.TooManyRequestsErrorCode: http.StatusTooManyRequests,
-	transport.UnavailableErrorCode:     http.StatusServiceUnavailable,
-}
-
-// privateAddress matches the errors with which the library refuses to log in at, or follow a
-// redirect to, a private address other than the registry's own. These errors have no type, so their
-// text is matched.
-var privateAddress = regexp.MustCompile(`private(/| or )link-local`)
-
-// explain converts the error of a registry request into an error with a code. The result contains
-// no text from the registry, and no URL, because a URL may carry credentials.
-func explain(ctx context.Context, host string, err error) error {
-	if _, known := errors.AsType[*warden.Error](err); known {
-		return err
-	}
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	op := asking(host)
-	if why := explainProxy(op, err); why != nil {
-		return why
-	}
-	if t, ok := errors.AsType[*transport.Error](err); ok {
-		status := t.StatusCode
-		for _, d := range t.Errors {
-			if s, known := refusals[d.Code]; known {
-				status = s
-			}
-		}
-		return refused(host, status)
-	}
-	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return warden.Hint(warden.Errorf(warden.CodeUnauthentic, op, "this node does not trust it: %w", cert.Err),
-			"add the registry's CA to the node's trust store (Debian: /usr/local/share/ca-certificates, then update-ca-certificates), and restart Warden")
-	}
-	if plain, ok := errors.AsType[*plainHTTP](err); ok {
-		// The library tries HTTPS before plain HTTP. If both attempts failed, the HTTPS error comes
-		// first in err, and is the one to report.
-		if u, ok := errors.AsType[*url.Error](err); !ok || errors.Is(u.Err, plain) {
-			return warden.Hint(warden.Errorf(warden.CodeDenied, op, "%w", plain), "give the registry a certificate")
-		}
-	}
-	if strings.Contains(err.Error(), "does not match requested digest") {
-		return warden.Errorf(warden.CodeCorrupt, op, "the manifest that it sent has another digest")
-	}
-	if privateAddress.MatchString(err.Error()) {
-		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "it refers to another server by a private IP address, which Warden does not follow"),
-			"have the registry name its login server and its storage by their host names")
-	}
-	if errors.Is(err, http.ErrSchemeMismatch) {
-		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "%w", &plainHTTP{host}), "give the registry a certificate")
-	}
-	if dns, ok := errors.AsType[*net.DNSError](err); ok {
-		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "its host name does not resolve: %s", dns.Err), "check the part of the image's name before the first '/', and the node's DNS")
-	}
-	if n, ok := errors.AsType[*net.OpError](err); ok {
-		return warden.Errorf(warden.CodeUnavailable, op, "it cannot be reached: %w", n)
-	}
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return warden.Errorf(warden.CodeUnavailable, op, "it closed the connection")
-	}
-	if cut, ok := errors.AsType[*brokenOff](err); ok {
-		return warden.Errorf(warden.CodeUnavailable, op, "%w", cut)
-	}
-	if u, ok := errors.AsType[*url.Error](err); ok && u.Timeout() {
-		return warden.Errorf(warden.CodeUnavailable, op, "it does not answer in time")
-	}
-	return senseless(host)
-}
-
-func asking(host string) string { return "asking registry " + host }
-
-func senseless(host string) error {
-	return warden.Hint(warden.Errorf(warden.CodeUnavailable, asking(host), "its answer makes no sense"), "check that a registry answers at "+host)
-}
-
-func refused(host string, status int) error {
-	op := asking(host)
-	switch {
-	case status == http.StatusUnauthorized, status == http.StatusForbidden:
-		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "it does not have the image, or wants other credentials"), "check the name of the image; or log in, on a manager: `wardenctl registry login --username USER "+host+"`")
-	case status == http.StatusNotFound:
-		return warden.Hint(warden.Errorf(warden.CodeNotFound, op, "it does not have the image"), "check the name and the tag")
-	case status == http.StatusTooManyRequests:
-		return warden.Errorf(warden.CodeUnavailable, op, "it limits the number of pulls")
-	case status >= 500:
-		return warden.Errorf(warden.CodeUnavailable, op, "it has an internal error (HTTP status %d)", status)
-	}
-	return warden.Errorf(warden.CodeUnavailable, op, "it answers with HTTP status %d", status)
+	_, limited := errors.AsType[*limit](err)
+	return op || cut || limited || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // plainHTTP is the error for a request that was not sent because it would have used plain HTTP.
@@ -304,8 +217,8 @@ var transports = &carrier{inner: &http.Transport{
 	DisableCompression:     true, // digests cover the bytes as they are stored
 }, patience: time.Minute, pause: 500 * time.Millisecond}
 
-// carrier is an http.RoundTripper that allows plain HTTP only to loopback addresses, and resumes
-// interrupted downloads.
+// carrier is an http.RoundTripper that allows plain HTTP only to loopback addresses, resumes
+// interrupted downloads, and turns a request to slow down into a limit.
 type carrier struct {
 	inner    http.RoundTripper
 	patience time.Duration // how long a response body may stall
@@ -323,6 +236,11 @@ func (c *carrier) RoundTrip(q *http.Request) (*http.Response, error) {
 	if err != nil {
 		cancel()
 		return nil, err
+	}
+	if l := limitOf(a); l != nil {
+		a.Body.Close()
+		cancel()
+		return nil, l
 	}
 	b := &body{carrier: c, ctx: q.Context(), request: q, origin: originOf(q), now: a.Body, cancel: cancel}
 	// A request with a range belongs to a body that resumes the download itself.

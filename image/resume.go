@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
 	"warden"
+	"warden/internal/backoff"
 )
 
 // A download is resumed at most tries times. The count is reset once the download has advanced by
@@ -58,7 +60,14 @@ func (b *body) Read(p []byte) (int, error) {
 			b.failures, b.mark = 0, b.at
 		}
 		for err != nil {
-			if b.failures++; b.failures > tries || !warden.Sleep(b.ctx, b.pause<<(b.failures-1)) {
+			pause := b.pause << b.failures
+			if l, ok := errors.AsType[*limit](err); ok {
+				// A short wait is cheaper than a new download.
+				if pause = max(pause, l.after); pause > backoff.Patience || b.failures >= tries {
+					return 0, err
+				}
+			}
+			if b.failures++; b.failures > tries || !warden.Sleep(b.ctx, pause) {
 				return 0, &brokenOff{err}
 			}
 			err = b.again()
@@ -83,6 +92,12 @@ func (b *body) again() error {
 	q := b.request.Clone(ctx)
 	q.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", b.at, b.size-1))
 	a, err := b.inner.RoundTrip(q)
+	if err == nil {
+		if l := limitOf(a); l != nil {
+			a.Body.Close()
+			err = &url.Error{Op: q.Method, URL: "//" + q.URL.Host, Err: l}
+		}
+	}
 	// The signed URL or the token of the request may have expired. Only the registry has new ones.
 	if err == nil && b.origin != nil && a.StatusCode != http.StatusOK && a.StatusCode != http.StatusPartialContent {
 		a.Body.Close()

@@ -9,12 +9,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -22,6 +24,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/backoff"
 	"warden/internal/durable"
 )
 
@@ -51,7 +54,15 @@ type Store struct {
 	most  bounds
 	turns chan struct{} // semaphore that limits how many layers are unpacked at once
 
-	mirrors Mirrors
+	mirrors   Mirrors
+	pauses    backoff.Registries
+	manifests kept
+	logger    *slog.Logger
+
+	// held while images are removed to make room; taken before mu
+	freeing sync.Mutex
+	// closed when the latest sweep and all before it have ended
+	swept atomic.Pointer[chan struct{}]
 
 	mu     sync.Mutex // guards the fields below, and the names in imagesDir and layersDir
 	images map[string]*record
@@ -112,7 +123,7 @@ func Open(dir string) (*Store, error) {
 		return nil, warden.Wrap(op, err)
 	}
 	s := &Store{dir: dir, boot: strings.TrimSpace(string(boot)), lock: lock, most: usual, turns: make(chan struct{}, unpacking),
-		images: map[string]*record{}, names: map[string]string{}, layers: map[string]int64{},
+		logger: slog.New(slog.DiscardHandler), images: map[string]*record{}, names: map[string]string{}, layers: map[string]int64{},
 		busy: map[string]chan struct{}{}, pulling: map[string]chan struct{}{}, pins: map[string]int{}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -269,27 +280,20 @@ func (s *Store) whole(r *record) bool {
 }
 
 // discard durably moves the named layers or records out of dir, and deletes them in the background.
+// It creates no file or folder, so it works on a full disk.
 func (s *Store) discard(dir string, names ...string) error {
 	if len(names) == 0 {
 		return nil
 	}
-	temp, err := os.MkdirTemp(s.path(workDir), "gone-")
-	if err != nil {
-		return failed("removing "+names[0], err)
-	}
 	for _, name := range names {
-		if err := os.Rename(s.path(dir, name), filepath.Join(temp, name)); err != nil {
+		gone := "gone-" + warden.NewID()
+		if err := os.Rename(s.path(dir, name), s.path(workDir, gone)); err != nil {
 			return failed("removing "+name, err)
 		}
+		defer s.sweep(gone)
 	}
-	defer s.sweep(filepath.Base(temp))
 	return durable.SyncDir(s.path(dir))
 }
-
-// sweep removes an entry of workDir in the background. The next Open removes any leftovers.
-func (s *Store) sweep(name string) { go os.RemoveAll(s.path(workDir, name)) }
-
-func (s *Store) room(size int64) error { return roomIn(s.dir, size) }
 
 // roomIn fails if the file system of dir has less than size bytes available. It reserves 5% of the
 // file system, but at most 1 GiB, for the node's other data.

@@ -227,7 +227,7 @@ func Start(cfg Config) (*Manager, error) {
 	m.images = &peers.Images{Peers: m.peers, Own: m.dispatcher.Images, Claim: claim}
 	m.control = control.New(control.Config{
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.peers.Propose, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
-		Resolve: cfg.Mirrors.Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
+		Resolve: (&image.Client{Mirrors: cfg.Mirrors}).Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
 		Obstacle: cfg.Obstacle, WithholdVote: m.members.WithholdVote, KeepsHistory: m.members.KeepsHistory, OpenExec: (&peers.Execs{Peers: m.peers, Own: m.dispatcher.OpenExec}).Open,
 		Attest:   (&peers.Statements{Peers: m.peers, Own: m.dispatcher.Attest, Claim: claim}).Attest,
 		Forecast: m.forecast, Reconcile: func(ctx context.Context) error { return m.newOrchestrator().Once(ctx) },

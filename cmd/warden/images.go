@@ -59,6 +59,7 @@ func newProcess(dir string, node mounts.Node, logger *slog.Logger, mirrors ...st
 		return process.New(dir, helper, logger, process.WithNode(node), process.WithoutImages(why))
 	}
 	store.UseMirrors(mirrors)
+	store.UseLogger(logger)
 	e, err := process.New(dir, helper, logger, process.WithNode(node), process.WithImages(images{store, logger}))
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
