@@ -19,7 +19,10 @@ func (s *session) Images(ctx context.Context, req *api.ImagesRequest) (*api.Imag
 	found, err := []executor.Image(nil), error(nil)
 	if req.GetPrune() {
 		found, reply.FreedBytes, err = images.PruneImages(ctx, req.GetKeep())
-		s.a.cfg.Logger.Info("removed unused images", "manager_id", s.manager, "images", len(found), "bytes", reply.FreedBytes)
+		// While a disk is short, the leader asks every minute.
+		if len(found) > 0 || reply.FreedBytes > 0 {
+			s.a.cfg.Logger.Info("removed unused images", "manager_id", s.manager, "images", len(found), "bytes", reply.FreedBytes)
+		}
 	} else {
 		found, err = images.ListImages(ctx)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"warden"
 	"warden/api"
 	"warden/control"
 )
@@ -19,7 +20,8 @@ const imagesKept = 7 * 24 * time.Hour
 const tidyAtOnce = 8
 
 // tidyImages makes nodes remove unused images while this manager leads. Each node is visited once
-// an hour, in a minute that is derived from its ID. Nodes without a session are skipped.
+// an hour, in a minute that is derived from its ID. A node with a short disk is visited every
+// minute. Nodes without a session are skipped.
 func (m *Manager) tidyImages(ctx context.Context) {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
@@ -34,7 +36,7 @@ func (m *Manager) tidyImages(ctx context.Context) {
 		var g errgroup.Group
 		g.SetLimit(tidyAtOnce)
 		for _, n := range m.store.View().Nodes() {
-			if c, _ := m.leader.Claim(n.Id); c.Manager == "" || crc32.ChecksumIEEE([]byte(n.Id))%60 != minute {
+			if c, _ := m.leader.Claim(n.Id); c.Manager == "" || crc32.ChecksumIEEE([]byte(n.Id))%60 != minute && !lacksSpace(n) {
 				continue
 			}
 			g.Go(func() error {
@@ -48,10 +50,20 @@ func (m *Manager) tidyImages(ctx context.Context) {
 	}
 }
 
+func lacksSpace(n *api.Node) bool { return len(n.GetDescription().GetShortDisks()) > 0 }
+
 // tidyNode makes a node remove the images that have been unused for imagesKept, except for those
 // that `wardenctl image prune` would keep. The images of a Docker Engine stay, because the engine
-// does not record when they were used.
+// does not record when they were used. A node with a short disk removes at once all that
+// `wardenctl image prune` would remove.
 func (m *Manager) tidyNode(ctx context.Context, n *api.Node, now time.Time) error {
+	if lacksSpace(n) {
+		_, err := m.images.NodeImages(ctx, n.Id, &api.ImagesRequest{Prune: true, Keep: control.NeededImages(m.store.View(), n)})
+		if warden.CodeOf(err) == warden.CodeUnsupported { // The node runs no images.
+			return nil
+		}
+		return err
+	}
 	has, err := m.images.NodeImages(ctx, n.Id, &api.ImagesRequest{})
 	if err != nil {
 		return err

@@ -56,4 +56,18 @@ func TestTidyImages(t *testing.T) {
 			t.Errorf("tidyNode() = %v and keeps %q of %v, want %q", err, kept, x.has, x.want)
 		}
 	}
+
+	// With a short disk, the node keeps only what services need.
+	short := api.Clone(m.store.View().Node(c.first.id))
+	short.Description = &api.NodeDescription{ShortDisks: []*api.ShortDisk{{Path: "/var/lib/warden"}}}
+	var kept []string
+	m.images.Own = func(_ context.Context, _ string, r *api.ImagesRequest) (*api.ImagesReply, error) {
+		if r.Prune {
+			kept = r.Keep
+		}
+		return &api.ImagesReply{Images: young}, nil
+	}
+	if err := m.tidyNode(t.Context(), short, now); err != nil || !slices.Equal(kept, []string{"web:1", "web:2"}) {
+		t.Errorf("tidyNode() with a short disk = %v and keeps %q, want only the images of web", err, kept)
+	}
 }
