@@ -72,6 +72,7 @@ type Executor struct {
 	dir, mark string // mark is the value of labelState on this executor's containers
 	mounts    string
 	engine    *engine
+	pulls     pulls
 	gate      gateCopy
 	node      mounts.Node
 	shares    *mounts.Shares
@@ -184,7 +185,8 @@ func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	img, err := e.engine.image(ctx, spec.Image, spec.Login)
+	img, unwant, err := e.image(ctx, spec.Image, spec.Login)
+	defer unwant()
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}

@@ -160,7 +160,7 @@ type image struct {
 	ID, user                          string
 	entrypoint, command, env, volumes []string
 	tags, digests                     []string // "nginx:1.27", "nginx@sha256:…"
-	pulled                            bool     // whether engine.image just pulled it
+	pulled                            bool     // whether Executor.image just pulled it
 	health                            taskspec.Health
 	shell                             []string // runs a health check in shell form
 }

@@ -73,10 +73,24 @@ func (e *Executor) brought(img image) {
 	}
 }
 
-// PruneImages removes the images that were pulled for tasks, unless keep lists them, a container
-// uses them, or they have been given another name since. It always reports 0 freed bytes, because
-// the engine does not provide that number.
+// makeRoom removes all images that PruneImages may remove. It does not stop earlier, because the
+// engine does not say how much space a pull needs.
+func (e *Executor) makeRoom(ctx context.Context) {
+	removed, _, err := e.PruneImages(ctx, nil)
+	if err != nil {
+		e.logger.Warn("could not remove unused images", "error", err)
+	}
+	for _, i := range removed {
+		e.logger.Info("removed an unused image, because a pull lacks space", "digest", i.ID, "names", i.Names)
+	}
+}
+
+// PruneImages removes the images that were pulled for tasks, unless keep lists them, a container or
+// a starting task uses them, or they have been given another name since. It always reports 0 freed
+// bytes, because the engine does not provide that number.
 func (e *Executor) PruneImages(ctx context.Context, keep []string) (removed []executor.Image, _ int64, err error) {
+	e.pulls.pruning.Lock()
+	defer e.pulls.pruning.Unlock()
 	dir := filepath.Join(e.dir, broughtDir)
 	notes, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -92,7 +106,7 @@ func (e *Executor) PruneImages(ctx context.Context, keep []string) (removed []ex
 			return removed, 0, warden.Recode(warden.CodeInternal, "removing images", err)
 		}
 		_, digest, _ := strings.Cut(string(name), "@")
-		if slices.ContainsFunc(keep, func(k string) bool { return strings.HasSuffix(k, "@"+digest) }) {
+		if e.pulls.wants(digest) || slices.ContainsFunc(keep, func(k string) bool { return strings.HasSuffix(k, "@"+digest) }) {
 			continue
 		}
 		img, err := e.engine.lookUp(ctx, id)
@@ -104,6 +118,7 @@ func (e *Executor) PruneImages(ctx context.Context, keep []string) (removed []ex
 			}
 			if err == nil {
 				removed = append(removed, executor.Image{ID: id, Names: img.digests})
+				e.pulls.pauses.Forget(errDiskFull)
 			}
 		}
 		if err != nil && warden.CodeOf(err) != warden.CodeNotFound {

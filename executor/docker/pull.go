@@ -2,7 +2,10 @@ package docker
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/moby/moby/api/pkg/authconfig"
@@ -11,69 +14,243 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"warden"
+	registries "warden/image"
+	"warden/internal/backoff"
 	"warden/internal/cpulevel"
 	"warden/internal/sensitive"
+	"warden/taskspec"
 )
 
-// A pull that fails with a transient error is retried with exponential backoff.
 const (
-	pullPause = 500 * time.Millisecond
-	pullTries = 5
+	// probeTime is how long Warden's own request to a registry may take.
+	probeTime = 10 * time.Second
+	// blockedFor is how long the engine is not asked to pull while Warden's own downloads from the
+	// registry fail. The engine gets another chance then, because it may have a proxy of its own.
+	blockedFor = 30 * time.Minute
 )
 
-// image returns the image named ref, and pulls it if the engine does not have it. Errors:
-// CodeInvalid if the image cannot be obtained; CodeUnavailable if its registry fails temporarily.
-func (e *engine) image(ctx context.Context, ref string, login sensitive.Login) (image, error) {
-	img, err := e.lookUp(ctx, ref)
-	if warden.CodeOf(err) != warden.CodeNotFound {
-		return img, err
+// errDiskFull is part of the error of a pull for which the engine lacked space.
+var errDiskFull = errors.New("the node's disk is full")
+
+// pulls is what an executor remembers about its pulls. The zero value is ready.
+type pulls struct {
+	pauses backoff.Registries
+	probe  registries.Client
+
+	pruning sync.Mutex // held by PruneImages; taken before mu
+
+	mu     sync.Mutex         // guards the fields below
+	wanted map[string]*wanted // the images of the tasks that are being started
+	// blocked has the registries from which neither the engine nor Warden could download, and when
+	// the engine tried last.
+	blocked map[string]time.Time
+}
+
+type wanted struct {
+	tasks int
+	turn  chan struct{} // a lock that is held during a pull, so that many replicas cost one pull
+}
+
+// want keeps an image from being pruned until done is called.
+func (p *pulls) want(ref string) (turn chan struct{}, done func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.wanted == nil {
+		p.wanted = map[string]*wanted{}
 	}
-	for try, wait := 1, pullPause; ; try, wait = try+1, 2*wait {
-		err := e.pull(ctx, ref, login)
-		if err == nil {
-			img, err = e.lookUp(ctx, ref)
-			img.pulled = err == nil
-			return img, err
-		}
-		if warden.CodeOf(err) != warden.CodeUnavailable || try == pullTries || !warden.Sleep(ctx, wait) {
-			return image{}, err
+	w := p.wanted[ref]
+	if w == nil {
+		w = &wanted{turn: make(chan struct{}, 1)}
+		p.wanted[ref] = w
+	}
+	w.tasks++
+	return w.turn, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if w.tasks--; w.tasks == 0 {
+			delete(p.wanted, ref)
 		}
 	}
 }
 
+// wants reports whether a task that is being started names the image with this digest.
+func (p *pulls) wants(digest string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for ref := range p.wanted {
+		if strings.HasSuffix(ref, "@"+digest) {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *pulls) isBlocked(host string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.blocked, func(_ string, at time.Time) bool { return time.Since(at) > blockedFor })
+	_, is := p.blocked[host]
+	return is
+}
+
+func (p *pulls) setBlocked(host string, is bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.blocked == nil {
+		p.blocked = map[string]time.Time{}
+	}
+	if p.blocked[host] = time.Now(); !is {
+		delete(p.blocked, host)
+	}
+}
+
+// ask has Warden itself ask the registry for an image. It returns nil if that works, and also if
+// the answer says nothing about a limit or a failed download.
+func (p *pulls) ask(ctx context.Context, ref string, login sensitive.Login) *backoff.Failure {
+	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	defer cancel()
+	f, _ := errors.AsType[*backoff.Failure](p.probe.Probe(ctx, ref, login))
+	if f == nil || !f.Limit && !errors.Is(f, registries.ErrDownload) {
+		return nil
+	}
+	return f
+}
+
+// image returns the image named ref, and pulls it if the engine does not have it. If the engine
+// lacks space, image removes the unused images that Warden has pulled, and pulls again. The image
+// is not pruned until the caller calls done, which the caller must do after an error too.
+//
+// Errors: CodeInvalid if the image cannot be obtained; CodeUnavailable if its registry fails
+// temporarily.
+func (e *Executor) image(ctx context.Context, ref string, login sensitive.Login) (img image, done func(), err error) {
+	turn, done := e.pulls.want(ref)
+	if img, err = e.engine.lookUp(ctx, ref); warden.CodeOf(err) != warden.CodeNotFound {
+		return img, done, err
+	}
+	try := func() (err error) {
+		if img, err = e.engine.lookUp(ctx, ref); warden.CodeOf(err) != warden.CodeNotFound {
+			return err // Another task or a person has got the image meanwhile.
+		}
+		if err := e.pull(ctx, ref, login); err != nil {
+			return err
+		}
+		img, err = e.engine.lookUp(ctx, ref)
+		img.pulled = err == nil
+		return err
+	}
+	began := time.Now()
+	select {
+	case turn <- struct{}{}:
+		defer func() { <-turn }()
+	case <-ctx.Done():
+		return img, done, ctx.Err()
+	}
+	p := backoff.Pull{Registry: taskspec.Registry(ref), User: login.User, Image: ref, Patience: max(0, backoff.Patience-time.Since(began))}
+	if err = e.pulls.pauses.Do(ctx, p, try); errors.Is(err, errDiskFull) {
+		e.makeRoom(ctx) // ends the pause if it frees anything
+		err = e.pulls.pauses.Do(ctx, p, try)
+	}
+	return img, done, err
+}
+
 // pull makes the engine download an image from its registry. The engine does not store the login.
-// The errors are the same as for engine.image.
-func (e *engine) pull(ctx context.Context, ref string, login sensitive.Login) error {
+// The error is a backoff.Failure unless it is only about the image's name or the login.
+//
+// An engine reports neither Retry-After nor the host that has refused a download, and each of its
+// attempts counts against the registry's quota. After such failures, Warden asks the registry too.
+func (e *Executor) pull(ctx context.Context, ref string, login sensitive.Login) error {
+	const op = "looking for the image"
+	host := taskspec.Registry(ref)
+	probed := func(f *backoff.Failure) error {
+		why := warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the engine does not have it: %w", f.Err), warden.HintOf(f))
+		return &backoff.Failure{Err: why, Limit: f.Limit, After: f.After}
+	}
+	if e.pulls.isBlocked(host) {
+		if f := e.pulls.ask(ctx, ref, login); f != nil {
+			return probed(f)
+		}
+		e.pulls.setBlocked(host, false)
+	}
+	refusal, downloading, err := e.engine.pull(ctx, ref, login)
+	if refusal == nil || ctx.Err() != nil {
+		return err
+	}
+	why := registryError(refusal.Error())
+	f := &backoff.Failure{Limit: why.text == rateLimited}
+	cause := errors.New(why.text)
+	switch {
+	case why.text == errDiskFull.Error():
+		cause, f.Costly = errDiskFull, true
+	case why.code == warden.CodeCorrupt:
+		f.Costly = true
+	case f.Limit || why.text == internalError && !downloading:
+		if asked := e.pulls.ask(ctx, ref, login); asked != nil && asked.Limit {
+			f.Limit, f.After = true, asked.After
+		}
+		f.Retry = true
+	case downloading && why.text != otherArchitectures:
+		if asked := e.pulls.ask(ctx, ref, login); asked != nil {
+			e.pulls.setBlocked(host, !asked.Limit)
+			return probed(asked)
+		}
+		why.code, why.hint = warden.CodeUnavailable, "check the engine's log, and the firewall and the proxy that the engine uses"
+		cause, f.Costly = errors.New("its registry has the image, but the engine could not download or unpack it"), true
+	case why.code == warden.CodeUnavailable:
+		f.Retry = true
+	default:
+		f = nil
+	}
+	err = warden.Hint(warden.Errorf(why.code, op, "the engine does not have it, and %w", cause), why.hint)
+	if f != nil {
+		f.Err, err = err, f
+	}
+	// Omit the registry's message, because some registries echo the credentials.
+	if login.Password.Len() > 0 {
+		return err
+	}
+	return warden.Hint(warden.Errorf(why.code, "", "%w: %w", err, refusal), why.hint)
+}
+
+// pull asks the engine for an image once. If the engine says why it has failed, refusal is its
+// answer, and downloading reports whether the engine already had the image's manifest.
+func (e *engine) pull(ctx context.Context, ref string, login sensitive.Login) (refusal error, downloading bool, err error) {
 	op, answered := "pulling image "+ref, false
 	auth, err := authOf(login)
 	if err != nil {
-		return warden.Wrap(op, err)
+		return nil, false, warden.Wrap(op, err)
 	}
-	err = e.call(ctx, pullTime, op, func(ctx context.Context, cli *client.Client) error {
-		err := pullAnyLevel(ctx, cli, ref, auth)
+	err = e.call(ctx, pullTime, op, func(ctx context.Context, cli *client.Client) (err error) {
+		downloading, err = pullAnyLevel(ctx, cli, ref, auth)
 		answered = err != nil && said(err)
 		return err
 	})
-	if !answered || ctx.Err() != nil {
-		return err
+	if answered {
+		refusal = err
 	}
-	why := registryError(err.Error())
-	// Omit the registry's message, because some registries echo the credentials.
-	if login.Password.Len() > 0 {
-		return warden.Hint(warden.Errorf(why.code, "looking for the image", "the engine does not have it, and %s", why.text), why.hint)
-	}
-	return warden.Hint(warden.Errorf(why.code, "looking for the image", "the engine does not have it, and %s: %w", why.text, err), why.hint)
+	return refusal, downloading, err
 }
 
 // pullAnyLevel pulls an image. If the engine finds none for its platform, pullAnyLevel asks for
 // each level of amd64 that the processor supports, because some engines look only for the baseline.
-func pullAnyLevel(ctx context.Context, cli *client.Client, ref, auth string) error {
+// downloading reports whether the engine has come as far as the layers or the configuration.
+func pullAnyLevel(ctx context.Context, cli *client.Client, ref, auth string) (downloading bool, _ error) {
 	pull := func(platforms ...ocispec.Platform) error {
 		r, err := cli.ImagePull(ctx, ref, client.ImagePullOptions{RegistryAuth: auth, Platforms: platforms})
 		if err != nil {
 			return err
 		}
-		return r.Wait(ctx)
+		for m, err := range r.JSONMessages(ctx) {
+			if err != nil {
+				return err
+			}
+			if m.Error != nil {
+				text := m.Error.Message
+				downloading = downloading || strings.Contains(text, "pulling image configuration") || strings.Contains(text, "/blobs/sha256:")
+				return m.Error
+			}
+			downloading = downloading || m.Status == "Pulling fs layer"
+		}
+		return nil
 	}
 	unmatched := func(err error) bool { return err != nil && registryError(err.Error()).text == otherArchitectures }
 	first := pull()
@@ -82,10 +259,10 @@ func pullAnyLevel(ctx context.Context, cli *client.Client, ref, auth string) err
 			break
 		}
 		if err := pull(ocispec.Platform{OS: "linux", Architecture: "amd64", Variant: variant}); !unmatched(err) {
-			return err
+			return downloading, err
 		}
 	}
-	return first
+	return downloading, first
 }
 
 // authOf encodes a login for the engine's API. It returns "" if there is no login.
@@ -109,19 +286,25 @@ type refusalOf struct {
 	text, hint string
 }
 
-const otherArchitectures = "its registry has the image for other architectures only"
+// The texts of the refusals that need more than a message.
+const (
+	otherArchitectures = "its registry has the image for other architectures only"
+	rateLimited        = "its registry limits the number of pulls"
+	internalError      = "its registry has an internal error"
+)
 
 // refusals is searched in order. The order matters because, for example, the message about a rate
 // limit also mentions logging in.
 var refusals = []refusalOf{
+	{[]string{"no space left", "disk quota exceeded"}, warden.CodeUnavailable, errDiskFull.Error(), "free disk space on the node: see docker system df"},
 	{[]string{"verification failed for digest", "unexpected commit digest", "invalid tar header", "gzip: invalid", "don't match image configuration"}, warden.CodeCorrupt,
 		"the data from its registry is damaged", "Warden tries again; if that does not help, push the image again"},
 	{[]string{"proxy authentication required"}, warden.CodeInvalid, "the engine's proxy requires a login, or does not accept it", "check the user and the password in the engine's HTTPS_PROXY"},
 	{[]string{`": forbidden`}, warden.CodeInvalid, "the engine's proxy forbids the connection", "allow the registry's hosts on the proxy, or add them to the engine's NO_PROXY"},
 	{[]string{"proxyconnect tcp"}, warden.CodeUnavailable, "the engine's proxy cannot be reached", "Warden tries again; check the engine's HTTPS_PROXY"},
-	{[]string{"toomanyrequests: ", "too many requests", " rate limit", "http 429", "status: 429"}, warden.CodeUnavailable, "its registry limits the number of pulls",
+	{[]string{"toomanyrequests: ", "too many requests", " rate limit", "http 429", "status: 429"}, warden.CodeUnavailable, rateLimited,
 		"Warden tries again; you can also load the image on the node (docker load)"},
-	{[]string{"internal server error", "service unavailable", "bad gateway", "gateway time", "http 50", "status: 50"}, warden.CodeUnavailable, "its registry has an internal error",
+	{[]string{"internal server error", "service unavailable", "bad gateway", "gateway time", "http 50", "status: 50"}, warden.CodeUnavailable, internalError,
 		"Warden tries again; check the registry"},
 	{[]string{"no such host", "server misbehaving", "failure in name resolution"}, warden.CodeUnavailable, "the host name of its registry does not resolve",
 		"check the part of the image's name before the first '/', and the node's DNS"},
@@ -135,7 +318,6 @@ var refusals = []refusalOf{
 	{[]string{"no matching manifest", "no match for platform", "cannot be used on this platform"}, warden.CodeInvalid, otherArchitectures, "build the image for this node's architecture"},
 	{[]string{"x509: ", "http response to https client"}, warden.CodeInvalid, "the engine does not trust its registry",
 		"install the registry's CA in /etc/docker/certs.d, or list the registry under insecure-registries"},
-	{[]string{"no space left"}, warden.CodeUnavailable, "the node's disk is full", "free disk space on the node: see docker system df"},
 }
 
 // registryError classifies the engine's message about a failed pull. It does no I/O.

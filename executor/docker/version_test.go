@@ -42,6 +42,7 @@ type fakeEngine struct {
 	warnings []string // returned for every container that is created
 	tags     []string // the RepoTags of the pulled image
 	removed  bool     // whether the pulled image was removed
+	lacks    string   // if set, the engine does not find an image with this word in its name
 }
 
 // pulledByDigest is the name of the image that the fake engine pulls.
@@ -124,7 +125,7 @@ func (f *fakeEngine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/images/sha256:1" && r.Method == http.MethodDelete:
 		f.removed = true
 		fmt.Fprintln(w, "[]")
-	case strings.HasPrefix(path, "/images/") && f.pulled > 0:
+	case strings.HasPrefix(path, "/images/") && f.pulled > 0 && (f.lacks == "" || !strings.Contains(path, f.lacks)):
 		<-time.After(f.lookTime)
 		_ = json.NewEncoder(w).Encode(map[string]any{"Id": "sha256:1", "RepoTags": f.tags, "RepoDigests": []string{pulledByDigest}, "Config": map[string]any{"Cmd": []string{"run"}}})
 	case path == "/containers/create":
