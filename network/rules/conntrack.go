@@ -10,6 +10,8 @@ import (
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"warden"
 )
 
 // partTime is how long a task that was just removed from load balancing has to answer pending
@@ -20,15 +22,19 @@ const partTime = 300 * time.Millisecond
 // cutter deletes the conntrack entries of tasks that are gone. Otherwise UDP flows would keep going
 // to such a task for minutes, and TCP clients would wait for an answer. A pass over the table costs
 // the same for one task as for thousands, so each pass handles all requests that arrived during the
-// previous pass.
+// previous pass. The work of a failed pass is kept until a later pass succeeds.
 type cutter struct {
 	netns   string
 	isStale func(f connection, host map[uint32]bool) bool // Host.isStale
 	mu      sync.Mutex                                    // guards the fields below
 	next    *sweep                                        // the pending requests, or nil
+	// the work that the last pass may have left undone
+	failed  sweep
 	isAtIt  bool
 	passes  sync.WaitGroup
-	lastErr error
+	lastErr error // of the last pass
+	// failures counts the passes that have failed in a row.
+	failures int
 }
 
 // sweep describes the work of one pass over the conntrack table.
@@ -54,14 +60,19 @@ func (c *cutter) cut(p sweep) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.next == nil {
-		c.next = &sweep{gone: map[uint32]bool{}, parting: map[uint32]bool{}, overdue: map[string]bool{}, isRepetition: true}
-	}
+	c.start()
 	maps.Copy(c.next.gone, p.gone)
 	maps.Copy(c.next.parting, p.parting)
 	maps.Copy(c.next.overdue, p.overdue)
 	if p.udp {
 		c.next.udp, c.next.isRepetition = true, c.next.isRepetition && p.isRepetition
+	}
+}
+
+// start makes sure that c.next exists and that a pass will take it. The caller holds c.mu.
+func (c *cutter) start() {
+	if c.next == nil {
+		c.next = &sweep{gone: map[uint32]bool{}, parting: map[uint32]bool{}, overdue: map[string]bool{}, isRepetition: true}
 	}
 	if !c.isAtIt {
 		c.isAtIt = true
@@ -69,9 +80,39 @@ func (c *cutter) cut(p sweep) {
 	}
 }
 
-// cutNow deletes the connections of an address before it returns. The caller may hold Host.mu.
+// repeat schedules the work of failed passes again. It returns an error if a repetition has failed
+// too.
+func (c *cutter) repeat() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.failures > 0 {
+		c.start()
+	}
+	if c.failures < 2 {
+		return nil
+	}
+	return warden.Wrap("ending the connections of tasks that are gone", c.lastErr)
+}
+
+// owes reports whether a failed pass may have left connections of the address.
+func (c *cutter) owes(address uint32) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.failed.gone[address]
+}
+
+// cutNow deletes the connections of an address before it returns. If that fails, a later pass
+// deletes them. The caller may hold Host.mu.
 func (c *cutter) cutNow(address uint32) error {
-	return inside(c.netns, func() error { return c.pass(sweep{gone: map[uint32]bool{address: true}}) })
+	p := sweep{gone: map[uint32]bool{address: true}}
+	if err := inside(c.netns, func() error { return c.pass(p) }); err != nil {
+		c.cut(p)
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.failed.gone, address) // A repetition would hit the address's next task.
+	return nil
 }
 
 // run performs passes until no request is pending.
@@ -84,10 +125,21 @@ func (c *cutter) run() {
 			c.mu.Unlock()
 			return
 		}
+		// Unanswered connections are not kept, because their clients give up by themselves.
+		fresh := maps.Clone(p.gone)
+		maps.Copy(p.gone, c.failed.gone)
+		if c.failed.udp {
+			p.udp, p.isRepetition = true, false
+		}
 		c.mu.Unlock()
 		err := inside(c.netns, func() error { return c.pass(*p) })
 		c.mu.Lock()
-		c.lastErr = err
+		if c.lastErr = err; err == nil {
+			c.failed, c.failures = sweep{}, 0
+		} else {
+			maps.Copy(fresh, c.failed.gone) // cutNow may have settled an address meanwhile.
+			c.failed, c.failures = sweep{gone: fresh, udp: p.udp}, c.failures+1
+		}
 		c.mu.Unlock()
 	}
 }
@@ -108,7 +160,6 @@ func (c *cutter) pass(p sweep) error {
 	}
 	cuts, waiting, err := p.read()
 	err = errors.Join(unlisted, err, send(cuts))
-	later.udp = later.udp || p.udp && err != nil && !p.isRepetition
 	if later.overdue = waiting; len(waiting) > 0 || later.udp {
 		c.passes.Go(func() { // ends after partTime
 			time.Sleep(partTime)

@@ -253,7 +253,7 @@ func (h *Host) connect(l Local, netns string) error {
 		return err
 	}
 	// The earlier task's connections must end before the new task has a route.
-	if isReused {
+	if isReused || h.cutter.owes(address) {
 		if err := h.cutter.cutNow(address); err != nil && h.cfg.Signed {
 			return fmt.Errorf("ending the connections of an earlier task: %w", err)
 		}

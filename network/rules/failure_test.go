@@ -2,6 +2,7 @@ package rules
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"warden/api"
@@ -126,4 +127,53 @@ func TestATaskInheritsNoConnectionWithAnAddress(t *testing.T) {
 			return err
 		})
 	}
+}
+
+func TestAFailedCutIsRepeated(t *testing.T) {
+	l := newLab(t, Config{unwatched: true})
+	h, task := l.hosts["a"], labTasks[0].Local
+	address, _ := parse4(task.Address)
+	wantOpen := func(when string, want int) {
+		t.Helper()
+		h.cutter.wait()
+		within(t, l.at["a"], func() error {
+			open, err := Openers()
+			if got := open[to4(address)]; got != want {
+				t.Errorf("%s, the address has %d connections, want %d", when, got, want)
+			}
+			return err
+		})
+	}
+	mend := func() error {
+		_, err := h.Mend(t.Context())
+		h.cutter.wait()
+		return err
+	}
+	// detachBadly detaches the task while the cutter cannot reach the kernel's table.
+	detachBadly := func() {
+		l.try("a1", "udp", "10.99.0.100:7000", "client sees 10.99.0.1")
+		h.cutter.wait()
+		h.cutter.netns = "/nowhere"
+		must(t, h.Detach(task.TaskID))
+		wantOpen("after a failed cut", 1)
+		_ = mend()
+		if err := mend(); err == nil || !strings.Contains(err.Error(), "ending the connections") {
+			t.Errorf("Mend() after two failed cuts = %v, want that trouble", err)
+		}
+		h.cutter.netns = l.at["a"]
+	}
+
+	detachBadly()
+	_ = mend()
+	wantOpen("after the next check", 0)
+	must(t, mend())
+
+	must(t, h.Attach(task, l.at["a1"]))
+	detachBadly()
+	task.TaskID = "next"
+	must(t, h.Attach(task, l.at["a1"]))
+	wantOpen("when the next task has it", 0)
+	l.try("a1", "udp", "10.99.0.100:7000", "client sees 10.99.0.1")
+	_ = mend()
+	wantOpen("when the next task has called", 1)
 }

@@ -16,12 +16,13 @@ import (
 
 // Mend compares the host's network with its desired state and repairs the differences. It returns
 // the problems that only an operator can solve. It reads the elements of the packet filter only if
-// somebody has changed the filter since the last call.
+// somebody has changed the filter since the last call. It also repeats failed cuts of connections.
 func (h *Host) Mend(ctx context.Context) ([]*api.NetworkFinding, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	uncut := h.cutter.repeat()
 	if h.own.address == 0 {
-		return nil, nil
+		return nil, uncut
 	}
 	err := firstError(
 		func() error { return h.mendDevices(ctx) },
@@ -35,7 +36,8 @@ func (h *Host) Mend(ctx context.Context) ([]*api.NetworkFinding, error) {
 		return nil, warden.Wrap("repairing the host's network", errors.Join(err, ctx.Err()))
 	}
 	h.isLoaded = true
-	return h.findings()
+	findings, err := h.findings()
+	return findings, errors.Join(err, uncut)
 }
 
 // findings returns the problems that only an operator can fix.
