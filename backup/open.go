@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/x509"
 	"io"
@@ -37,6 +38,7 @@ type File struct {
 // Open reads a backup to its end with one of the keys. It checks that the file is whole, that every
 // secret and every key of the cluster opens, that the file has the key of an issuing CA under its
 // root, and that the audit records match the state's audit tree. Records needs r again.
+// The memory that Open takes is proportional to the size of the state, even for a forged file.
 //
 // Errors: CodeInvalid if the file is not a backup; CodeWrongKey; CodeCorrupt if the file is cut
 // short, changed or inconsistent; CodeUnsupported for a newer format; CodeUnavailable if r fails.
@@ -82,8 +84,11 @@ func (f *File) begin() (frames *frameReader, manifest []byte, err error) {
 
 func readState(frames *frameReader) (*state.State, error) {
 	stream := &stateReader{frames: frames}
-	s, err := state.Read(stream)
+	metered := &meter{from: bufio.NewReader(stream)}
+	s, err := state.Read(metered)
 	switch {
+	case metered.exceeded != nil:
+		return nil, metered.exceeded
 	case stream.err != nil && stream.err != io.EOF:
 		return nil, stream.err
 	case warden.CodeOf(err) == warden.CodeUnsupported:

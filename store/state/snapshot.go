@@ -24,6 +24,9 @@ const snapshotFormat = 1
 // spec.
 const recordMax = 2*warden.CommandBytes + 64<<10
 
+// mountsReadMax is far more mounts than the rules let a task have.
+const mountsReadMax = 1024
+
 // WriteSnapshot writes a snapshot at index 1 that holds the objects, without applying any rules to
 // them. Tests use it to seed a store. It returns CodeCorrupt for an object that is empty or listed
 // twice, or the error of w.
@@ -221,8 +224,8 @@ func newRestorer(s *State) *restorer {
 	return &restorer{s: s, txn: s.db.edit(), moments: moments{}}
 }
 
-// object inserts one record. It returns CodeCorrupt if the record has no ID or was already
-// inserted.
+// object inserts one record. It returns CodeCorrupt if the record has no ID, was already
+// inserted, or is a task that no rule would accept for its size.
 func (r *restorer) object(o *api.Object) error {
 	const op = "restoring an object"
 	kind, rec := Unwrap(o)
@@ -237,6 +240,11 @@ func (r *restorer) object(o *api.Object) error {
 		setMeta(rec, &api.Meta{Version: 1, Index: 1})
 	}
 	if t, ok := rec.(*api.Task); ok {
+		// The index of volumes repeats the two names for each mount, so a forged task could take
+		// memory out of all proportion to its size.
+		if max(len(t.NodeId), len(t.ServiceName)) > warden.NameMax || len(t.GetSpec().GetMounts()) > mountsReadMax {
+			return warden.Errorf(warden.CodeCorrupt, op, "task %s is too large", warden.Clip(t.Id))
+		}
 		r.s.specs.share(nil, t)
 		r.moments.share(t)
 	}
