@@ -16,8 +16,8 @@ const (
 	// lingerMax limits how long an old CA stays for programs that look at their files only now and
 	// then. A shorter overlap shortens this time too.
 	lingerMax = 10 * time.Minute
-	// compromisedPatience is how long each step waits for late nodes after a compromise. A new
-	// leader waits at least this long for late nodes in any rotation.
+	// compromisedPatience is how long each step waits for late nodes after a compromise. In any
+	// rotation, late nodes get at least this much time with a leader.
 	compromisedPatience = time.Minute
 	// ageOverlap is long, because no operator expects the rotation that a CA's age starts.
 	ageOverlap = 30 * 24 * time.Hour
@@ -50,7 +50,7 @@ func Rotate(c *api.Cluster, r *api.IdentityRotation, index uint64, now time.Time
 		return Create(c, index, now)
 	case len(w.NextCert) > 0 && !r.GetCompromised():
 		if !w.Rotation.Compromised {
-			w.Rotation.StepNs, w.Rotation.OverlapNs = now.UnixNano(), r.GetOverlapNs()
+			w.Rotation.StepNs, w.Rotation.OverlapNs, w.Rotation.OvertimeNs = now.UnixNano(), r.GetOverlapNs(), 0
 		}
 		return nil
 	case !r.GetCompromised() && overlap < min(time.Duration(w.Rotation.GetOverlapNs()), lingerMax):
@@ -145,8 +145,9 @@ func StepTimes(c *api.Cluster) (earliest, latest time.Time) {
 }
 
 // MayStep reports whether the rotation that is under way takes its next step now. settled is how
-// long ago all nodes had confirmed the present step, or 0 if they have not. led is how long this
-// leader has led: after an outage, the nodes need time to return before they count as late.
+// long ago all nodes had confirmed the present step, or 0 if they have not. led is how long the
+// cluster has had a leader: after an outage, the nodes need time to return before they count as
+// late.
 func MayStep(c *api.Cluster, settled, led time.Duration, now time.Time) bool {
 	earliest, latest := StepTimes(c)
 	return !now.Before(earliest) && settled >= reloadTime || !now.Before(latest) && led >= compromisedPatience
@@ -162,6 +163,6 @@ func Step(w *api.WorkloadCA, now time.Time) (action string) {
 	}
 	w.OldCerts = append(w.OldCerts, w.Cert)
 	w.Cert, w.SealedKey, w.NextCert, w.SealedNextKey = w.NextCert, w.SealedNextKey, nil, nil
-	w.Rotation.StepNs = now.UnixNano()
+	w.Rotation.StepNs, w.Rotation.OvertimeNs = now.UnixNano(), 0
 	return "switch workload CA"
 }

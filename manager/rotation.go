@@ -15,20 +15,20 @@ import (
 const (
 	rotationLook = 200 * time.Millisecond // polling interval during a root rotation
 	// rotationGrace is how long after its deadline a rotation waits for nodes that are not down.
-	// The period starts again with each new leader, because the cluster may have been off.
+	// Only the time with a leader counts: see overtime.
 	rotationGrace = time.Minute
 )
 
 // endRotations runs while this manager leads. It ends each root rotation when all nodes have a leaf
 // under the new root, or at the rotation's deadline. The dispatcher's sessions renew the leaves.
 func (m *Manager) endRotations(ctx context.Context) {
-	leads := time.Now()
+	over := &overtime{since: time.Now()}
 	w := m.store.Watch(api.Kind_KIND_CLUSTER)
 	defer w.Close()
 	for {
 		for pause := rotationLook; m.store.View().Cluster().GetRootRotation().UnderWay() && warden.Sleep(ctx, pause); {
 			pause = rotationLook
-			if err := m.endRotation(ctx, leads); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict {
+			if err := m.endRotation(ctx, over, time.Now()); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict {
 				m.logger.Warn("failed to end the root rotation", "error", err)
 				pause = warden.HeartbeatPeriod
 			}
@@ -39,15 +39,21 @@ func (m *Manager) endRotations(ctx context.Context) {
 	}
 }
 
-// endRotation ends the root rotation if it need not wait any longer. leads is when this manager
-// became the leader.
-func (m *Manager) endRotation(ctx context.Context, leads time.Time) error {
-	v, now := m.store.View(), time.Now()
+// endRotation ends the root rotation if it need not wait any longer.
+func (m *Manager) endRotation(ctx context.Context, over *overtime, now time.Time) error {
+	v := m.store.View()
 	r := v.Cluster().GetRootRotation()
 	late := slices.DeleteFunc(v.Nodes(), r.Reached)
 	mayCome := func(n *api.Node) bool { return m.leader.Liveness(n.Id) != api.Liveness_LIVENESS_DOWN }
-	if !r.UnderWay() || len(late) > 0 && waits(r, slices.ContainsFunc(late, mayCome), leads, now) {
+	if !r.UnderWay() {
 		return nil
+	}
+	if len(late) > 0 && waits(r, slices.ContainsFunc(late, mayCome), over, now) {
+		if r.OnDeadline == api.OnDeadline_ON_DEADLINE_WAIT {
+			return nil
+		}
+		sum := func(c *api.Cluster) *int64 { return &c.RootRotation.OvertimeNs }
+		return m.commitOvertime(ctx, over, v.Cluster(), time.Unix(0, r.DeadlineNs), now, sum)
 	}
 	if r.OnDeadline == api.OnDeadline_ON_DEADLINE_EXPEL {
 		if err := m.expel(ctx, r, late); err != nil {
@@ -66,9 +72,10 @@ func (m *Manager) endRotation(ctx context.Context, leads time.Time) error {
 
 // waits reports whether a rotation should keep waiting for the nodes that it has not reached.
 // mayCome is set if one of these nodes is not down. Pure.
-func waits(r *api.RootRotation, mayCome bool, leads, now time.Time) bool {
+func waits(r *api.RootRotation, mayCome bool, over *overtime, now time.Time) bool {
 	deadline := time.Unix(0, r.GetDeadlineNs())
-	return r.GetOnDeadline() == api.OnDeadline_ON_DEADLINE_WAIT || now.Before(deadline) || mayCome && min(now.Sub(deadline), now.Sub(leads)) < rotationGrace
+	return r.GetOnDeadline() == api.OnDeadline_ON_DEADLINE_WAIT || now.Before(deadline) ||
+		mayCome && time.Duration(r.GetOvertimeNs())+over.uncommitted(deadline, now) < rotationGrace
 }
 
 // expel removes the late nodes. It acts as the system, because the operator who requested the

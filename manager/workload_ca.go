@@ -52,13 +52,14 @@ func (m *Manager) tendWorkloadCA(ctx context.Context) {
 // what their nodes have confirmed.
 func (m *Manager) stepWorkloadCA(ctx context.Context) {
 	leads := time.Now()
+	over := &overtime{since: leads}
 	w := m.store.Watch(api.Kind_KIND_CLUSTER)
 	defer w.Close()
 	var step confirmations
 	for {
 		for pause := rotationLook; m.store.View().Cluster().GetWorkloadCa().GetRotation() != nil && warden.Sleep(ctx, pause); {
 			pause = rotationLook
-			if err := m.takeStep(ctx, &step, time.Since(leads)); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict {
+			if err := m.takeStep(ctx, &step, over, leads, time.Now()); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict {
 				m.logger.Warn("failed to go on with the rotation of the workload CA", "error", err)
 				pause = warden.HeartbeatPeriod
 			}
@@ -69,9 +70,10 @@ func (m *Manager) stepWorkloadCA(ctx context.Context) {
 	}
 }
 
-// takeStep commits the next step of the rotation if that step need not wait any longer.
-func (m *Manager) takeStep(ctx context.Context, step *confirmations, led time.Duration) error {
-	v, now := m.store.View(), time.Now()
+// takeStep commits the next step of the rotation if that step need not wait any longer. leads is
+// when this manager became the leader.
+func (m *Manager) takeStep(ctx context.Context, step *confirmations, over *overtime, leads, now time.Time) error {
+	v := m.store.View()
 	c := v.Cluster()
 	if c.GetWorkloadCa().GetRotation() == nil {
 		return nil
@@ -80,8 +82,10 @@ func (m *Manager) takeStep(ctx context.Context, step *confirmations, led time.Du
 		claim, _ := m.leader.Claim(nodeID)
 		return claim.Identity.GetSequence()
 	})
+	_, due := identity.StepTimes(c)
+	led := max(now.Sub(leads), time.Duration(c.WorkloadCa.Rotation.OvertimeNs)+over.uncommitted(due, now))
 	if !identity.MayStep(c, settled, led, now) {
-		return nil
+		return m.commitOvertime(ctx, over, c, due, now, func(c *api.Cluster) *int64 { return &c.WorkloadCa.Rotation.OvertimeNs })
 	}
 	next := api.Clone(c)
 	action := identity.Step(next.WorkloadCa, now)
