@@ -71,6 +71,9 @@ func (c *Cluster) RootKeyPlace() string {
 
 // HowToRotateIssuing returns a hint with the commands that replace the issuing CA.
 func (c *Cluster) HowToRotateIssuing() string {
+	if c.Distrusted()-int(c.GetRootRotation().GetLeavingIssuers()) >= DistrustedOrdinaryMax {
+		return "too many issuing CAs are distrusted, and " + HowToEmptyDistrusted
+	}
 	switch c.GetRootPlace() {
 	case RootPlace_ROOT_PLACE_FILE:
 		return "run `wardenctl swarm ca --rotate --root-in FILE`"

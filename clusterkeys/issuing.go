@@ -2,7 +2,6 @@ package clusterkeys
 
 import (
 	"context"
-	"crypto/sha256"
 	"crypto/x509"
 	"time"
 
@@ -12,9 +11,13 @@ import (
 	"warden/secrets"
 )
 
-// issuersMax is the number of distrusted issuing CAs at which ordinary rotations are refused. The
-// store's own limit is higher, which leaves room for evictions of managers and for new roots.
-const issuersMax = 768
+const (
+	// issuersMax is the number of distrusted issuing CAs at which ordinary rotations are refused.
+	issuersMax = api.DistrustedOrdinaryMax
+	// evictedIssuersMax is the number at which even an eviction or a restore keeps the issuing CA.
+	// The store allows 1,024. The last places are for new roots, because only those empty the list.
+	evictedIssuersMax = 1024 - warden.HandoversMax
+)
 
 // NextIssuing puts a new issuing CA into the record. Errors: CodeUnsupported if the root key is not
 // available; CodeTooLarge if issuersMax issuing CAs are already distrusted.
@@ -31,15 +34,18 @@ func (k *Keys) NextIssuing(ctx context.Context, c *api.Cluster) error {
 }
 
 func roomForIssuer(c *api.Cluster) error {
-	if n := len(c.DistrustedIssuers) / sha256.Size; n >= issuersMax {
+	if n := c.Distrusted(); n >= issuersMax {
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "%d issuing CAs are distrusted already; the rest of the list is reserved for evictions of managers", n),
-			"a root with a new key empties the list: see `wardenctl swarm ca --help`")
+			api.HowToEmptyDistrusted)
 	}
 	return nil
 }
 
 // nextIssuing creates the next generation of the issuing CA. On error the record is unchanged.
 func nextIssuing(ctx context.Context, c *api.Cluster, now time.Time) error {
+	if c.Distrusted() >= evictedIssuersMax {
+		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the list of distrusted issuing CAs is full"), api.HowToEmptyDistrusted)
+	}
 	ks, err := secrets.ParseKeyset(c.Keyset)
 	if err != nil {
 		return err

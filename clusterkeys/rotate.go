@@ -62,7 +62,9 @@ func (k *Keys) RotateKeys(ctx context.Context, actor *api.Actor, since uint64) (
 			return done, todo, err
 		}
 	}
-	if c := k.cfg.Store.View().Cluster(); c.IssuingExposed {
+	if c := k.cfg.Store.View().Cluster(); c.IssuingExposed && c.Distrusted() >= evictedIssuersMax {
+		todo = append(todo, "replace the issuing CA, whose key the removed manager knows: "+c.HowToRotateIssuing())
+	} else if c.IssuingExposed {
 		todo = append(todo, "replace the issuing CA, whose key the removed manager knows. The root key is "+c.RootKeyPlace()+" and was not at hand: "+c.HowToRotateIssuing())
 	} else {
 		done = append(done, "rotated the issuing CA; every node renews its certificate by itself")
@@ -113,9 +115,10 @@ func (k *Keys) changeCluster(ctx context.Context, actor *api.Actor, action strin
 	}
 }
 
-// rotateIssuing replaces the issuing CA after the eviction of a manager. If the root cannot sign,
-// it sets IssuingExposed in the record instead. In both cases it discards the pending key of the
-// next issuing CA, because the evicted manager knew that key.
+// rotateIssuing replaces the issuing CA after the eviction of a manager. If the root cannot sign
+// or the list of distrusted CAs is full, it sets IssuingExposed in the record instead. In both
+// cases it discards the pending key of the next issuing CA, because the evicted manager knew that
+// key.
 func (k *Keys) rotateIssuing(ctx context.Context, actor *api.Actor) error {
 	return warden.Wrap("rotating the issuing CA", k.changeCluster(ctx, actor, "rotate issuing CA", func(c *api.Cluster) error {
 		c.SealedNextKey, c.IssuingCsr = nil, nil

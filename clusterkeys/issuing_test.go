@@ -1,0 +1,30 @@
+package clusterkeys
+
+import (
+	"strings"
+	"testing"
+
+	"warden/api"
+)
+
+// However many managers were removed before, an eviction replaces the keyset, and a new root can
+// empty the list of distrusted issuing CAs.
+func TestEvictionsLeaveRoomForANewRoot(t *testing.T) {
+	c := newCluster(t)
+	c.change(func(r *api.Cluster) error { r.DistrustedIssuers = make([]byte, 32*1010); return nil })
+	var todo []string
+	for i := range 20 {
+		before := c.record().KeysetGeneration
+		var err error
+		if _, todo, err = c.keys.RotateKeys(t.Context(), tester, 0); err != nil || c.record().KeysetGeneration == before {
+			t.Fatalf("RotateKeys() after eviction %d = %v, want a new keyset", i+1, err)
+		}
+	}
+	if !c.record().IssuingExposed || !strings.Contains(todo[0], "a root with a new key") {
+		t.Errorf("RotateKeys() with a full list leaves %q to do, want a new root", todo)
+	}
+	c.rotate(&api.RotateCARequest{}, "")
+	if c.end(); c.record().IssuingExposed || c.record().Distrusted() != 0 {
+		t.Errorf("after a new root, %d issuing CAs are distrusted, want none", c.record().Distrusted())
+	}
+}
