@@ -35,6 +35,8 @@ type change struct {
 	name    string
 	already *api.Meta // there is nothing to do: the object is as the caller wants it
 	create  bool      // the change creates the object with this ID
+	// pruned is the unused version of a secret or config that the change removes to make room.
+	pruned *api.SecretVersion
 	// check, if not nil, reports whether the state contains the result of these operations.
 	check func(v *store.View) bool
 }
@@ -106,7 +108,8 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 		res, err := s.cfg.Store.Propose(ctx, &api.Command{Actor: s.actor, RequestId: s.request.attempt(attempt), Action: cmp.Or(c.audited, c.action), Operations: c.ops})
 		planned := v.Index()
 		v = s.view()
-		if warden.CodeOf(err) == warden.CodeConflict {
+		// A task or a service may have begun to use the pruned version since the plan was made.
+		if code := warden.CodeOf(err); code == warden.CodeConflict || code == warden.CodeInUse && c.pruned != nil {
 			continue
 		}
 		if err != nil {

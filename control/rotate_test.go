@@ -164,7 +164,7 @@ func TestRotationRepeatedAtTheBound(t *testing.T) {
 	for n := range uint64(warden.SecretVersionsMax - 1) {
 		records = append(records, storetest.SecretVersion(db, n+1))
 	}
-	w := newWorld(t, records...)
+	w := newWorldOf(t, warden.PruneVersionsVersion-1, records...)
 	ctx := withRequest(t.Context(), "the-last")
 	for range 2 {
 		reply, err := call(ctx, w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "db", Data: []byte("x")})
@@ -223,7 +223,7 @@ func TestRotationThatAServiceCannotBear(t *testing.T) {
 	for n := range uint64(warden.SecretVersionsMax) {
 		records = append(records, storetest.SecretVersion(many, n+1))
 	}
-	w := newWorld(t, append(records, full, pins, stray)...)
+	w := newWorldOf(t, warden.PruneVersionsVersion-1, append(records, full, pins, stray)...)
 	room := warden.TaskSecretsMax - 8*warden.SecretBytesMax
 	index := w.store.View().Index()
 	rotate := func(name string, size int) error {

@@ -153,6 +153,7 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 		return nil, err
 	}
 	full := "" // the secret's ID, if it has reached the limit of versions
+	var pruned *api.SecretVersion
 	done, err := s.alter(ctx, func(v *store.View) (change, error) {
 		c := change{kind: kind, action: "rotate " + store.Noun(kind), name: r.Reference}
 		id, err := v.Resolve(kind, r.Reference)
@@ -172,14 +173,13 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 		if err := s.guardValue(v, next, r.GuardedVersion, r.Data, "rotate"); err != nil {
 			return c, warden.Wrap(op, err)
 		}
-		version, err := nextVersion(v, op, next, r.Data, r.Generate)
-		if err != nil {
+		if err := s.addVersion(&c, v, op, next, r.Data, r.Generate); err != nil {
 			if len(v.SecretVersions(id)) >= warden.SecretVersionsMax {
 				full = id
 			}
 			return c, err
 		}
-		c.ops = []*api.Operation{store.Put(next, now.Meta.Version), version}
+		pruned = c.pruned
 		return c, nil
 	})
 	// An earlier run of this call may have created the last version, and its reply was lost.
@@ -196,30 +196,40 @@ func (s *call) rotateFile(ctx context.Context, kind api.Kind, r *api.RotateSecre
 	if version == 0 {
 		return nil, doneBefore(done.Index, nil)
 	}
-	return rotation(v, done.Id, version, done.Index), nil
+	reply := rotation(v, done.Id, version, done.Index)
+	reply.PrunedVersion = removedVersion(v, pruned)
+	return reply, nil
 }
 
-// nextVersion checks data as the value of next's current version, which does not exist yet, and
-// returns the operation that stores the version. If asked is set, it generates the value instead.
-// It sets or clears next.Recipe.
-func nextVersion(v *store.View, op string, next *api.Secret, data []byte, asked *api.SecretRecipe) (*api.Operation, error) {
+// addVersion checks data as the value of next's current version, which does not exist yet. It gives
+// c the operations that store next and the version, and that make room for the version. If asked is
+// set, it generates the value instead. It sets or clears next.Recipe.
+func (s *call) addVersion(c *change, v *store.View, op string, next *api.Secret, data []byte, asked *api.SecretRecipe) error {
 	data, err := newValue(v, op, next, data, asked)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer clear(data)
 	now := v.File(next.Id)
+	if c.pruned, err = s.versionToPrune(v, op, now); err != nil {
+		return err
+	}
 	if err := mayRotate(v, op, now, uint64(len(data))); err != nil {
-		return nil, err
+		return err
 	}
 	if err := checkNextVersion(v, op, now, data); err != nil {
-		return nil, err
+		return err
 	}
 	version, err := seal(v, next, next.CurrentVersion, data)
 	if err != nil {
-		return nil, warden.Wrap(op, err)
+		return warden.Wrap(op, err)
 	}
-	return store.Put(version, 0), nil
+	c.ops = []*api.Operation{store.Put(next, now.Meta.Version)}
+	if c.pruned != nil {
+		c.ops = append(c.ops, store.Delete(c.pruned))
+	}
+	c.ops = append(c.ops, store.Put(version, 0))
+	return nil
 }
 
 // rotation describes a new version of a secret or config, with the services that get it.
@@ -258,17 +268,12 @@ func rotatedAt(v *store.View, secretID string, index uint64) uint64 {
 	return 0
 }
 
-// mayRotate refuses a rotation if there would be too many versions. It also refuses if a service
-// that follows the secret or config could not receive the new value, because of its zone or the
-// size limit.
+// mayRotate refuses a rotation if a service that follows the secret or config could not receive the
+// new value, because of its zone or the size limit.
 func mayRotate(v *store.View, op string, secret *api.Secret, size uint64) error {
 	noun, bytesMax := nounOf(secret), uint64(warden.TaskSecretsMax)
 	if secret.Config {
 		bytesMax = warden.TaskConfigsMax
-	}
-	if versions := v.SecretVersions(secret.Id); len(versions) >= warden.SecretVersionsMax {
-		return warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "it has %d versions, and cannot have more", len(versions)),
-			fmt.Sprintf("remove old versions that nothing uses: `wardenctl %[1]s inspect %[2]s` shows them, `wardenctl %[1]s rm %[2]s@N` removes one", noun, secret.Name))
 	}
 	for _, sv := range v.Services() {
 		if !follows(sv, secret.Id) {

@@ -34,6 +34,7 @@ func (s *call) updateFile(ctx context.Context, kind api.Kind, r *api.UpdateSecre
 	}
 	reply := &api.UpdateSecretReply{Id: id}
 	var version uint64 // the new version, or 0
+	var pruned *api.SecretVersion
 	repeated := false
 	done, err := s.alter(ctx, func(v *store.View) (change, error) {
 		now := v.File(id)
@@ -49,20 +50,21 @@ func (s *call) updateFile(ctx context.Context, kind api.Kind, r *api.UpdateSecre
 		}
 		next := api.Clone(now)
 		next.Labels = r.Labels
-		ops := []*api.Operation{store.Put(next, now.Meta.Version)}
+		c.ops = []*api.Operation{store.Put(next, now.Meta.Version)}
 		reply.LabelsChanged, version = !maps.Equal(now.Labels, r.Labels), 0
 		if differs, err := valueDiffers(v, now, r.Data); err != nil {
 			return c, warden.Wrap(op, err)
 		} else if differs {
 			next.CurrentVersion++
-			put, err := nextVersion(v, op, next, r.Data, nil)
-			if err != nil {
+			if err := s.addVersion(&c, v, op, next, r.Data, nil); err != nil {
 				return c, err
 			}
-			ops, version, c.action = append(ops, put), next.CurrentVersion, "rotate "+noun
+			pruned, version, c.action = c.pruned, next.CurrentVersion, "rotate "+noun
 		}
 		if !r.DryRun && (reply.LabelsChanged || version != 0) {
-			c.ops, c.already = ops, nil
+			c.already = nil
+		} else {
+			c.ops = nil
 		}
 		return c, nil
 	})
@@ -76,6 +78,9 @@ func (s *call) updateFile(ctx context.Context, kind api.Kind, r *api.UpdateSecre
 	}
 	if version != 0 {
 		reply.Rotation = rotation(v, id, version, done.Index)
+		if reply.Rotation.PrunedVersion = removedVersion(v, pruned); r.DryRun {
+			reply.Rotation.PrunedVersion = pruned.GetVersion()
+		}
 	}
 	return reply, nil
 }

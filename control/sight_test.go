@@ -50,6 +50,7 @@ var wholeViews = map[string]string{
 	"removeTask":      "keeps a visible task that its service needs, even if the service has moved",
 	"afterIdentities": "reads the tombstone that the caller has made, and the public overlap of the rotation",
 	"newValue":        "says that a removed manager still knows the keyset",
+	"versionToPrune":  "keeps the versions that hidden services need, and names none of those",
 	"namesHidden":     "looks for hidden names in order to remove them",
 	"shownEvent":      "says that a record which the caller saw has left",
 }

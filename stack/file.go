@@ -26,6 +26,7 @@ type fileChange struct {
 	request    *api.CreateSecretRequest
 	stored     *api.Secret // nil if the file is new
 	rotates    bool        // The value differs from the current version.
+	prunes     uint64      // the unused version that the rotation removes, or 0
 	// update is nil if the managers are too old for the call. Only the value can change then.
 	// In a guarded zone, update changes only the labels, and is nil if they stay.
 	update *api.UpdateSecretRequest
@@ -131,7 +132,7 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 	reply, err := ofKind(f.Kind, p.client.UpdateSecret, p.client.UpdateConfig)(ctx, dry)
 	switch {
 	case err == nil:
-		f.update, f.rotates = update, reply.Rotation != nil
+		f.update, f.rotates, f.prunes = update, reply.Rotation != nil, reply.Rotation.GetPrunedVersion()
 		if reply.LabelsChanged {
 			f.Fields = mapFields("labels", f.stored.Labels, update.Labels)
 		}
@@ -163,6 +164,9 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 	p.compareRecipe(f)
 	if f.rotates {
 		f.Fields = append([]Field{{"value", fmt.Sprintf("changes, and becomes version %d", f.nextVersion())}}, f.Fields...)
+	}
+	if f.prunes != 0 {
+		f.Fields = append(f.Fields, Field{fmt.Sprintf("version %d", f.prunes), "is unused, and is removed to make room"})
 	}
 	if len(f.Fields) > 0 {
 		f.Action = Update
