@@ -236,7 +236,7 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 		reply.AllSecrets = true
 		reply.Exposures, reply.OlderExposures = fitting(allSecrets(s.view(), t.Id), exposuresBytesMax)
 	} else if r.Compromised {
-		reply.Exposures, reply.OlderExposures = fitting(exposures(e.seen, s.view().ExposuresByNode(t.Id)), exposuresBytesMax)
+		listExposures(reply, s.view(), exposures(e.seen, s.view().ExposuresByNode(t.Id)))
 		reply.Todo = append(reply.Todo, changeLogins(reply.Exposures)...)
 		if slices.ContainsFunc(reply.Exposures, func(e *api.Exposure) bool { return e.Registry == "" }) {
 			reply.SecretsTodo = "rotate each listed secret with `wardenctl secret rotate`: the node may have seen its current value"

@@ -3,6 +3,7 @@ package control_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"warden"
@@ -28,6 +29,10 @@ func pinning(name string, of *api.Secret, version uint64) *api.Service {
 	r := storetest.Reference(of)
 	r.Version = version
 	return storetest.Service(name, "default", r)
+}
+
+func (w *world) notes(t *testing.T) string {
+	return strings.Join(do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{}).Notes, "\n")
 }
 
 func TestTheOldestUnusedVersionMakesRoom(t *testing.T) {
@@ -61,6 +66,9 @@ func TestTheOldestUnusedVersionMakesRoom(t *testing.T) {
 	if len(got) != warden.SecretVersionsMax || !slices.Equal(got[:4], []uint64{1, 2, 3, 7}) {
 		t.Errorf("the versions are %v, want 1, 2, 3 and 7 to 103", got)
 	}
+	if notes := w.notes(t); strings.Contains(notes, "secret db") {
+		t.Errorf("Status has the notes %q, want none about a secret that makes room by itself", notes)
+	}
 }
 
 func TestVersionsInUseStayAndStatusWarns(t *testing.T) {
@@ -73,6 +81,11 @@ func TestVersionsInUseStayAndStatusWarns(t *testing.T) {
 	}
 	w := newWorld(t, records...)
 	w.refuses(t, "RotateSecret", rotate, "all of them are in use")
+	for _, w := range []*world{old, w} {
+		if notes := w.notes(t); !strings.Contains(notes, "secret db has 100 versions that no rotation removes") {
+			t.Errorf("Status has the notes %q, want a warning about secret db", notes)
+		}
+	}
 }
 
 // A node that had a pruned version still counts as having had it.

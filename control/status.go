@@ -113,6 +113,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	}
 	report{r}.authority(v, now)
 	report{r}.earlyCA(v, now)
+	r.Notes = append(r.Notes, nearLimits(v, now)...)
 	report{r}.outsideHosts(c.GetWorkloadCa(), now)
 	if r.Managers > 0 && r.Managers%2 == 0 {
 		r.Notes = append(r.Notes, fmt.Sprintf("%d managers tolerate no more failures than %d: use an odd number", r.Managers, r.Managers-1))

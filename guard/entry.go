@@ -82,8 +82,8 @@ func (c *Charter) parse(signed *api.SignedEntry) (*api.CharterEntry, error) {
 	switch size := proto.Size(signed); {
 	case size > EntryBytesMax:
 		return nil, tooLarge("the entry has %d bytes; the limit is %d", size, EntryBytesMax)
-	case c.chainBytes+size > chainBytesMax:
-		return nil, tooLarge("the chain would exceed its limit of %d MiB", chainBytesMax>>20)
+	case c.chainBytes+size > ChainBytesMax:
+		return nil, tooLarge("the chain would exceed its limit of %d MiB", ChainBytesMax>>20)
 	case len(signed.ProtoReflect().GetUnknown()) > 0, proto.Unmarshal(signed.GetBody(), entry) != nil, len(entry.Previous) != len(Hash{}):
 		return nil, invalid("the entry is malformed")
 	case entry.Zone != c.zone:

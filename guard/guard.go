@@ -25,10 +25,11 @@ const (
 	EntryBytesMax = 768 << 10
 	// SpecBytesMax bounds the encoded spec of one order.
 	SpecBytesMax = 768 << 10
+	// ChainBytesMax bounds all entries of a chain together.
+	ChainBytesMax = 256 << 20
 	// PartBytes is the size at which a sender ends an api.CharterPart. The last item may exceed it.
 	PartBytes = 1 << 20
 
-	chainBytesMax = 256 << 20
 	specsBytesMax = 256 << 20 // the specs of all listed orders
 	signersMax    = 64        // owners; deployers have the same limit
 	ordersMax     = 100       // listed orders of one service
