@@ -36,6 +36,7 @@ type host struct {
 	mu      sync.Mutex // guards the fields below
 	dials   []time.Time
 	silent  []string // the argument silent of each dial
+	far     net.Conn // the manager's end of the last connection
 	evicted []*api.EvictRequest
 }
 
@@ -73,6 +74,9 @@ func (h *host) dial(_ context.Context, silent string) (net.Conn, string, error) 
 		return nil, "", errors.New("refused")
 	}
 	near, far := net.Pipe()
+	h.mu.Lock()
+	h.far = far
+	h.mu.Unlock()
 	once := make(chan net.Conn, 1)
 	once <- far
 	cc, err := grpc.NewClient("passthrough:///node", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithIdleTimeout(0),
@@ -165,6 +169,25 @@ func TestSilentManager(t *testing.T) {
 			t.Errorf("the dials named %q as silent, want %q", h.silent, want)
 		}
 	})
+}
+
+// If the kernel ends a connection while heartbeats are overdue, the path is lost. A dial of the
+// same manager would use up the time in which the node must find another.
+func TestLostPathCountsAsSilence(t *testing.T) {
+	for after, want := range map[time.Duration]string{warden.HeartbeatPeriod: "", 7 * time.Second: "manager"} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHost(t)
+			h.start()
+			if _, err := (<-h.clients).Describe(t.Context(), &api.DescribeRequest{}, grpc.WaitForReady(true)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(after)
+			h.far.Close()
+			if <-h.clients; h.silent[1] != want {
+				t.Errorf("after %s without a heartbeat, the dial named %q as silent, want %q", after, h.silent[1], want)
+			}
+		})
+	}
 }
 
 // The delay between failing dials grows from 100 ms to 5 s, with jitter.
