@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -189,6 +190,8 @@ func (t *task) begin(ctx context.Context) {
 	case ctx.Err() != nil:
 	case t.told():
 		t.set(api.TaskState_TASK_SHUTDOWN, "stopped while it was started", "")
+	case errors.Is(err, executor.ErrInterrupted) && !t.runsOnce():
+		t.interrupted(executor.Exit{Error: err.Error()})
 	case warden.CodeOf(err) == warden.CodeInvalid, warden.CodeOf(err) == warden.CodeTooLarge:
 		t.setExit(api.TaskState_TASK_REJECTED, "rejected", err.Error(), refusedExit(err))
 	default:
@@ -328,11 +331,11 @@ func (t *task) attend(ctx context.Context) {
 		return
 	}
 	t.awaitTails(ctx)
-	if isIll {
+	if isIll && !end.exit.Interrupted { // a task that the host is stopping may fail its checks
 		t.setExit(api.TaskState_TASK_FAILED, "failed", t.illness(), end.exit)
 		return
 	}
-	if hadEnded {
+	if hadEnded || isIll {
 		t.finish(end.exit, end.err)
 		return
 	}
@@ -347,6 +350,8 @@ func (t *task) finish(exit executor.Exit, err error) {
 		t.set(api.TaskState_TASK_FAILED, "lost", err.Error())
 	case t.endedByCut(exit):
 		t.setExit(api.TaskState_TASK_SHUTDOWN, "stopped", "", exit)
+	case exit.Interrupted && !t.stoppedByOperator():
+		t.interrupted(exit)
 	case exit.Error != "":
 		t.setExit(api.TaskState_TASK_FAILED, "failed", exit.Error, exit)
 	case exit.OutOfMemory && (exit.Signal != "" || exit.Code != 0):

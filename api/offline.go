@@ -16,9 +16,9 @@ func CheckOfflineLimit(ns int64) error {
 	return nil
 }
 
-// CutOff reports whether the task's node stopped the task because the node reached its zone's
-// offline limit. This is the only case in which a node reports TASK_SHUTDOWN together with an
-// error.
+// CutOff reports whether the task's node ended the task through no fault of the task: the node
+// reached its zone's offline limit, its host shut down or lost power, or its Docker Engine stopped.
+// Only in these cases does a node report TASK_SHUTDOWN together with an error.
 func (t *Task) CutOff() bool {
 	return t.GetStatus().GetState() == TaskState_TASK_SHUTDOWN && t.GetStatus().GetError() != ""
 }

@@ -74,6 +74,10 @@ type Exit struct {
 	Error       string    // why the program never ran or was ended from outside, or ""
 	OutOfMemory bool      // whether a process was killed because of the memory limit
 	At          time.Time // in UTC
+
+	// Interrupted is true if the host ended the task: by a shutdown, a loss of power, or a stop of
+	// the Docker Engine. Error then says how, and Code says nothing about the task's work.
+	Interrupted bool `json:",omitempty"`
 }
 
 // Ability describes how an executor runs one kind of image (warden.KindHost or warden.KindImage).

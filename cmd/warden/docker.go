@@ -15,7 +15,6 @@ import (
 	"warden"
 	"warden/daemon"
 	"warden/dockertls"
-	"warden/executor/docker"
 )
 
 // dockerPort is the port on which Docker's clients expect TLS.
@@ -84,7 +83,7 @@ func (o dockerOptions) guarded() (paths []string) {
 
 // engineSocket returns the path at which the docker executor expects the Docker Engine.
 func engineSocket() string {
-	return strings.TrimPrefix(cmp.Or(os.Getenv("DOCKER_HOST"), docker.DefaultHost), "unix://")
+	return strings.TrimPrefix(cmp.Or(os.Getenv("DOCKER_HOST"), defaultEngine), "unix://")
 }
 
 // placeOf returns the absolute path of a file that may not exist yet. The symlinks among the

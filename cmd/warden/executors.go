@@ -24,6 +24,9 @@ import (
 // capabilities. An engine that answers later is still detected.
 const answerTime = 2 * time.Second
 
+// defaultEngine is the address of the Docker Engine if DOCKER_HOST is not set. Tests change it.
+var defaultEngine = docker.DefaultHost
+
 // dockerDir is the docker executor's subfolder of the tasks folder.
 const dockerDir = "docker"
 
@@ -49,7 +52,7 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 			if !strings.HasPrefix(gate, "/proc/self/") {
 				gate = "/proc/self/exe"
 			}
-			e, err := docker.New(filepath.Join(dir, dockerDir), gate, cmp.Or(os.Getenv("DOCKER_HOST"), docker.DefaultHost), logger, options...)
+			e, err := docker.New(filepath.Join(dir, dockerDir), gate, cmp.Or(os.Getenv("DOCKER_HOST"), defaultEngine), logger, options...)
 			if err != nil {
 				return nil, err
 			}
@@ -129,24 +132,29 @@ type both struct {
 
 // starter returns the executor that starts tasks of this kind of image.
 func (b both) starter(kind string) executor.Executor {
-	if b.chosen == "docker" || b.chosen == "auto" && kind == warden.KindImage && hasEngine() {
+	if b.chosen == "docker" || b.chosen == "auto" && kind == warden.KindImage && b.hasEngine() {
 		return b.docker
 	}
 	return b.process
 }
 
-// hasEngine reports whether a Docker Engine is installed or DOCKER_HOST names one. The engine need
-// not be running. Tasks with images wait for an engine that is down, because it may have their
-// images and the registry logins.
-func hasEngine() bool {
-	_, err := os.Stat(strings.TrimPrefix(docker.DefaultHost, "unix://"))
-	return err == nil || os.Getenv("DOCKER_HOST") != ""
+// hasEngine reports whether the node has had a Docker Engine, has its socket, or DOCKER_HOST names
+// one. The engine need not be running. Tasks with images wait for an engine that is down, because
+// the same name may stand for another image without it.
+func (b both) hasEngine() bool {
+	_, err := os.Stat(engineSocket())
+	return err == nil || os.Getenv("DOCKER_HOST") != "" || b.remembersEngine()
 }
 
-// Name returns the name of the chosen executor. With "auto", that is "docker" while an engine
-// answers, and "process" otherwise.
+func (b both) remembersEngine() bool {
+	e, able := b.docker.(interface{ HasEngine() bool })
+	return able && e.HasEngine()
+}
+
+// Name returns the name of the chosen executor. With "auto", that is "docker" once an engine
+// has answered, and "process" before.
 func (b both) Name() string {
-	if a, _ := b.docker.Ability(warden.KindImage); b.chosen == "auto" && a.Trouble != "" {
+	if a, _ := b.docker.Ability(warden.KindImage); b.chosen == "auto" && a.Trouble != "" && !b.remembersEngine() {
 		return b.process.Name()
 	}
 	return b.starter(warden.KindImage).Name()
@@ -164,6 +172,9 @@ func (b both) Ability(kind string) (executor.Ability, bool) {
 		if a.LacksFiles = false; b.triedFiles.Load() {
 			own, runs := b.process.Ability(kind)
 			a.LacksFiles = !runs || own.LacksFiles
+		}
+		if _, err := os.Stat(engineSocket()); err != nil && a.Trouble != "" && os.Getenv("DOCKER_HOST") == "" {
+			a.Trouble += "; start it, or run `warden forget-engine` on the node if it is gone for good"
 		}
 	}
 	return a, able

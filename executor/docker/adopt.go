@@ -46,6 +46,7 @@ func (e *Executor) Adopt(ctx context.Context) ([]executor.Task, error) {
 			unfinished = true
 		}
 	}
+	e.noteDockerd()
 	bounded, cancel := context.WithTimeout(ctx, adoptTime)
 	defer cancel()
 	if err := e.sweep(bounded); ctx.Err() != nil {

@@ -51,6 +51,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"warden"
@@ -78,6 +79,7 @@ type Executor struct {
 	shares    *mounts.Shares
 	foreign   []confine.Range
 	logger    *slog.Logger
+	hasEngine atomic.Bool // see HasEngine
 
 	mu         sync.Mutex // guards the fields below; never held across a blocking call
 	tasks      map[string]*task
@@ -123,6 +125,7 @@ func New(stateDir, self, host string, logger *slog.Logger, options ...Option) (*
 		e.node.Volumes = filepath.Join(dir, ".volumes")
 	}
 	e.shares = &mounts.Shares{Node: e.node, Foreign: e.foreign, Logger: logger, Running: e.servicesWith}
+	e.hasEngine.Store(e.recall())
 	if !e.gate.late {
 		err = e.placeGate()
 	}
@@ -155,7 +158,8 @@ func (e *Executor) SecretMounts() string { return e.mounts }
 //   - CodeTooLarge if a secret is too large.
 //   - CodeExists if the task already exists.
 //   - CodeUnsupported if the engine or the kernel cannot enforce the spec.
-//   - CodeUnavailable or CodeTimeout if the engine does not respond.
+//   - CodeUnavailable or CodeTimeout if the engine does not respond. If the engine has stopped, the
+//     error also wraps executor.ErrInterrupted.
 func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
 	op := "starting task " + spec.TaskID
 	plan, err := check(spec)
@@ -340,6 +344,11 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	}
 	t.record = record{Container: id, Service: spec.ServiceName, PID: g.pid, Boot: bootID(), StartedAt: c.State.StartedAt, UID: g.uid, StopSignal: c.Config.StopSignal, HostNetwork: c.HostConfig.NetworkMode.IsHost(), TTY: c.Config.Tty, Setuid: spec.RunsSetuid(), StopGrace: spec.StopGrace,
 		Stdin: c.Config.OpenStdin, StdinOnce: c.Config.StdinOnce}
+	can, err := e.engine.facts(ctx) // the engine may have restarted during the pull
+	if err != nil {
+		return err
+	}
+	t.record.Engine = can.process
 	if t.record.Ticks, err = startTicks(g.pid); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}

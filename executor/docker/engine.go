@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/executor"
 	"warden/executor/health"
 	"warden/executor/internal/gate"
 	"warden/taskspec"
@@ -106,7 +107,7 @@ func (e *engine) call(ctx context.Context, limit time.Duration, op string, f fun
 		e.drop(cli, err)
 		return err
 	case unreachable(err):
-		err = warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the Docker Engine at %s is not reachable", e.host),
+		err = warden.Hint(warden.Recode(warden.CodeUnavailable, op, notReachable(e.host)),
 			"start the engine (systemctl start docker), or run the daemon with --executor process")
 		e.drop(cli, err)
 		return err
@@ -117,6 +118,15 @@ func (e *engine) call(ctx context.Context, limit time.Duration, op string, f fun
 	}
 	return warden.Recode(codeOf(err), op, err)
 }
+
+// notReachable is the error for an engine at this address that has stopped.
+type notReachable string
+
+func (n notReachable) Error() string {
+	return "the Docker Engine at " + string(n) + " is not reachable"
+}
+
+func (notReachable) Is(target error) bool { return target == executor.ErrInterrupted }
 
 // said reports whether err is a response from the engine. In that case the engine is reachable,
 // even if the text describes a failed connection to another server.

@@ -60,12 +60,13 @@ type record struct {
 	Setuid      bool          `json:",omitempty"` // whether set-uid programs gain their privileges
 	StopSignal  string        // the container's stop signal, or ""
 	StopGrace   time.Duration `json:",omitempty"` // for executor.OwnGrace; 0 means the default
+	Engine      dockerd       `json:",omitzero"`
 	StopBy      time.Time
 	Exit        *executor.Exit `json:",omitempty"`
 }
 
-// task implements executor.Task. The fields e and id, and all fields of record except StopBy and
-// Exit, are set before the task is shared and never change.
+// task implements executor.Task. The fields e and id, and all fields of record except Engine,
+// StopBy and Exit, are set before the task is shared and never change.
 type task struct {
 	e  *Executor
 	id string
@@ -77,8 +78,8 @@ type task struct {
 	done    chan struct{} // closed when the exit status is known
 	exit    executor.Exit // valid once done is closed
 
-	// mu guards record.StopBy, record.Exit and the fields below. It is held while the record is
-	// written.
+	// mu guards record.Engine, record.StopBy, record.Exit and the fields below. It is held while
+	// the record is written.
 	mu      sync.Mutex
 	record  record
 	killer  *time.Timer // set by the first stop request
@@ -144,7 +145,7 @@ func startTicks(pid int) (ticks uint64, err error) {
 }
 
 // findProcess returns a pidfd for the container's process 1, or nil if that process has exited.
-func (r record) findProcess() (*os.File, error) {
+func (r *record) findProcess() (*os.File, error) {
 	if r.Boot != bootID() {
 		return nil, nil
 	}
@@ -226,6 +227,9 @@ func (t *task) settle() executor.Exit {
 	if t.record.Exit != nil {
 		return *t.record.Exit
 	}
+	if why := t.interruption(); why != "" {
+		return t.interrupted(why)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), settleTime)
 	defer cancel()
 	gone := func(why string) executor.Exit {
@@ -241,6 +245,8 @@ func (t *task) settle() executor.Exit {
 				t.e.logger.Error("a container was restarted outside of Warden and could not be killed", "task_id", t.id, "error", err)
 			}
 			return gone("the container was restarted outside of Warden")
+		case err == nil && !c.State.Running && c.State.ExitCode == exitUnknown && t.engineProcess().gone():
+			return t.interrupted(engineStopped) // live-restore did not find the container
 		case err == nil && !c.State.Running:
 			return exitOf(c.State)
 		}

@@ -35,6 +35,7 @@ type facts struct {
 	remapped          bool   // whether root in a container is an unprivileged uid of the host
 	idMax             uint32 // the highest uid or gid in a container; 0 if unknown
 	unfit             error  // why no task can start on this engine, or nil
+	process           dockerd
 }
 
 // facts returns the cached features of the engine, and queries the engine if none are cached.
@@ -42,7 +43,7 @@ func (e *engine) facts(ctx context.Context) (facts, error) {
 	e.mu.Lock()
 	known := e.info
 	e.mu.Unlock()
-	if known != nil {
+	if known != nil && !known.process.gone() {
 		return *known, nil
 	}
 	return e.learn(ctx)
@@ -66,6 +67,7 @@ func (e *engine) learn(ctx context.Context) (f facts, err error) {
 		}
 		f = facts{version: v.Version, memory: i.Info.MemoryLimit, cpu: i.Info.CPUCfsQuota && i.Info.CPUCfsPeriod, pids: i.Info.PidsLimit, swap: i.Info.SwapLimit, cpus: i.Info.NCPU}
 		f.readSecurity(i.Info, os.DirFS("/"))
+		f.process = e.findDockerd(ctx, i.Info.LiveRestoreEnabled)
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if e.cli == cli {
@@ -121,6 +123,8 @@ func (e *Executor) Look(ctx context.Context) error {
 	if _, err := e.engine.learn(ctx); err != nil {
 		return err
 	}
+	e.remember()
+	e.noteDockerd()
 	return e.placeGate()
 }
 

@@ -454,7 +454,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		t.end()
 	}()
 	if e.scoped {
-		if err := j.Cgroup.enterScope(ctx, t.pid, "Warden task "+j.TaskID+" "+j.Service); err != nil {
+		if err := j.Cgroup.enterScope(ctx, t.pid, "Warden task "+j.TaskID+" "+j.Service, j.StopGrace); err != nil {
 			jobW.Close()
 			_ = cmd.Process.Kill()
 			<-t.done
@@ -622,7 +622,7 @@ func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 	if r.Cgroup != nil {
 		t.cgroup = *r.Cgroup
 	}
-	if err := t.find(); err != nil {
+	if err := t.find(r); err != nil {
 		return nil, warden.Recode(warden.CodeInternal, "adopting task "+id, err)
 	}
 	if r.Probe {

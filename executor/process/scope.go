@@ -34,9 +34,14 @@ func (c cgroup) scoped() bool { return strings.HasSuffix(c.Parent, scopeSuffix) 
 // enterScope asks systemd to create the task's scope and to move the process pid into it. The
 // scope has no limit on processes, because the task's cgroup has one. systemd's default for scopes
 // may be lower than the task's limit.
-func (c cgroup) enterScope(ctx context.Context, pid int, description string) error {
+//
+// At a shutdown, systemd waits for the task's grace period, however long its own default is. It
+// stops the daemon first, so that no task starts meanwhile, and keeps the network and the local
+// file systems until the task has ended.
+func (c cgroup) enterScope(ctx context.Context, pid int, description string, grace time.Duration) error {
 	return systemd.Enter(ctx, c.Parent, description, pid, map[string]any{"Slice": systemd.Slice, "Delegate": true, "KillSignal": int32(scopeSignal),
-		"TasksMax": uint64(math.MaxUint64)})
+		"TasksMax": uint64(math.MaxUint64), "TimeoutStopUSec": uint64(stopTime(grace).Microseconds()),
+		"Before": []string{"warden.service"}, "After": []string{"network.target", "local-fs.target"}})
 }
 
 // awaitScope waits until systemd has removed the scope of a task that has ended. Warden must not

@@ -63,7 +63,8 @@ func supervise() int {
 	}
 	s := &supervisor{job: j, daemon: daemon, answers: jobs}
 	if err == nil {
-		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase, Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup, StopGrace: j.StopGrace, Exposed: j.Exposed})
+		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase, Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup, StopGrace: j.StopGrace, Exposed: j.Exposed,
+			Interruptible: true})
 	}
 	if err == nil {
 		err = s.openConsole()
@@ -326,14 +327,19 @@ func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 	}()
 	var kill <-chan time.Time
 	var killAt time.Time
-	asked := false
+	asked, interrupted := false, false
+	// The daemon writes stopFile before it sends a signal. Any other signal comes from the host.
+	readOrder := func() stopOrder {
+		o := stopOrder{Grace: cmp.Or(s.job.StopGrace, warden.StopGraceDefault)}
+		if readJSON(s.job.Dir, stopFile, &o) != nil {
+			interrupted = true
+		}
+		return o
+	}
 	for {
 		select {
 		case <-orders:
-			// The default applies if a signal arrives without a stopFile, as during a system
-			// shutdown.
-			o := stopOrder{Grace: warden.StopGraceDefault}
-			_ = readJSON(s.job.Dir, stopFile, &o)
+			o := readOrder()
 			if o.Grace > 0 && !asked {
 				s.askToStop()
 				asked = true
@@ -345,7 +351,14 @@ func (s *supervisor) attend(orders <-chan os.Signal) executor.Exit {
 			_ = s.init.Process.Kill() // kills every process in the PID namespace
 		case r := <-end:
 			s.drain()
-			return s.exit(r)
+			if len(orders) > 0 { // a host may signal the program and the supervisor at once
+				readOrder()
+			}
+			exit := s.exit(r)
+			if interrupted {
+				exit.Error, exit.Interrupted = executor.HostStopped, true
+			}
+			return exit
 		}
 	}
 }

@@ -65,7 +65,7 @@ func (t *task) Netns() string {
 }
 
 // find locates the supervisor of a task that an earlier daemon started, and watches for its exit.
-func (t *task) find() error {
+func (t *task) find(r record) error {
 	process, err := os.FindProcess(t.pid) // opens a pidfd
 	if err != nil {
 		return err
@@ -77,12 +77,13 @@ func (t *task) find() error {
 		if err == nil {
 			unix.Close(fd)
 		}
-		t.end()
+		t.endUnseen(r)
 		return nil
 	case err != nil:
 		return os.NewSyscallError("pidfd_open", err)
 	}
 	t.process = process
+	r.leaveGrace(t.dir)
 	// Waiting on this file blocks in the runtime's poller, not in a thread.
 	file := os.NewFile(uintptr(fd), "pidfd")
 	conn, err := file.SyscallConn()
@@ -106,17 +107,22 @@ func (t *task) find() error {
 // supervisor must have exited.
 func (t *task) end() {
 	if err := readJSON(t.dir, exitFile, &t.exit); err != nil {
-		_ = t.cgroup.remove() // kills any process that outlived the supervisor
-		t.exit = executor.Exit{Code: 128 + int(unix.SIGKILL), Signal: unix.SignalName(unix.SIGKILL), Error: "supervisor died", At: time.Now().UTC()}
-		// Save the status so that a restarted daemon reports the same time. The write fails if the
-		// directory has been removed.
-		_ = writeJSON(t.dir, exitFile, t.exit)
+		t.died("supervisor died", false)
 	}
 	// No command reads the files of an ended task. If this fails, Remove tries again.
 	if err := os.RemoveAll(filepath.Join(t.dir, layerFile)); err != nil {
 		t.e.logger.Warn("could not delete the writable layer of an ended task", "task_id", t.id, "error", err)
 	}
 	close(t.done)
+}
+
+// died sets the exit status of a task whose supervisor has not recorded one.
+func (t *task) died(why string, interrupted bool) {
+	_ = t.cgroup.remove() // kills any process that outlived the supervisor
+	t.exit = executor.Exit{Code: 128 + int(unix.SIGKILL), Signal: unix.SignalName(unix.SIGKILL), Error: why, Interrupted: interrupted, At: time.Now().UTC()}
+	// Save the status so that a restarted daemon reports the same time. The write fails if the
+	// directory has been removed.
+	_ = writeJSON(t.dir, exitFile, t.exit)
 }
 
 // Wait blocks until the task has ended and returns its exit status.
@@ -140,7 +146,7 @@ func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 	op, slack := "stopping task "+t.id, killSlack
 	if err := writeJSON(t.dir, stopFile, stopOrder{Grace: grace}); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		// A full disk must not keep a task and its secrets alive. Without the file, the supervisor
-		// uses the default grace period, so this daemon enforces the requested one itself.
+		// uses the task's own grace period, so this daemon enforces the requested one itself.
 		t.e.logger.Warn("could not record the order to stop a task", "task_id", t.id, "error", err)
 		slack = 0
 	}

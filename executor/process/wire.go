@@ -289,6 +289,10 @@ type record struct {
 	StopGrace time.Duration `json:",omitempty"` // 0 means the default
 	Service   string        `json:",omitempty"` // "" in records of older daemons
 	Exposed   []string      `json:",omitempty"` // nil in records of older daemons
+
+	// Interruptible is false for an older supervisor, which neither keeps StopGrace nor sets
+	// Exit.Interrupted when the host stops it.
+	Interruptible bool `json:",omitempty"`
 }
 
 // stopOrder tells the supervisor how long the program may take to exit after SIGTERM.

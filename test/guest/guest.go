@@ -47,6 +47,8 @@ type Guest struct {
 	Systemd bool
 	Own     bool  // on this machine's kernel, in namespaces
 	Jobs    []Job // run in this order, also after one that failed
+	// ShutDown makes systemd stop all units after the jobs. Otherwise the guest loses power.
+	ShutDown bool
 }
 
 // Job is a program to run. Its output goes to NAME.out in the shared folder, as it comes.

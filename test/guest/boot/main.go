@@ -289,6 +289,9 @@ func work() error {
 			return err
 		}
 	}
+	if g.ShutDown {
+		return syscall.Exec("/bin/systemctl", []string{"systemctl", "start", "--no-block", "--job-mode=replace-irreversibly", "poweroff.target"}, environment)
+	}
 	return errors.New("the jobs are done")
 }
 

@@ -1,0 +1,54 @@
+// Package host has the helpers for a shutdown and a boot of this machine that the agent and both
+// executors share.
+package host
+
+import (
+	"context"
+	"errors"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// BootTime returns when this machine started, by the clock as it is set at the moment.
+func BootTime() time.Time {
+	var up unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &up); err != nil {
+		return time.Time{}
+	}
+	return time.Now().Add(-time.Duration(up.Nano()))
+}
+
+// killTime is how long KillAt waits for a process that it has killed. A frozen process, or one that
+// waits for a dead disk, must not hold up a shutdown.
+const killTime = 15 * time.Second
+
+// KillAt waits until a process has exited, and kills it if it still runs at the given time. pidfd
+// must have been opened with PIDFD_NONBLOCK. If ctx ends first, the process keeps running.
+func KillAt(ctx context.Context, pidfd *os.File, at time.Time) error {
+	conn, err := pidfd.SyscallConn()
+	if err != nil {
+		return err
+	}
+	kill := time.AfterFunc(time.Until(at), func() {
+		_ = conn.Control(func(fd uintptr) { _ = unix.PidfdSendSignal(int(fd), unix.SIGKILL, nil, 0) })
+		_ = pidfd.SetReadDeadline(time.Now().Add(killTime))
+	})
+	defer kill.Stop()
+	defer context.AfterFunc(ctx, func() { _ = pidfd.SetReadDeadline(time.Now()) })()
+	err = conn.Read(func(fd uintptr) bool {
+		for {
+			if n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0); !errors.Is(err, unix.EINTR) {
+				return n > 0 || err != nil
+			}
+		}
+	})
+	switch {
+	case !errors.Is(err, os.ErrDeadlineExceeded):
+		return err
+	case ctx.Err() != nil:
+		return ctx.Err()
+	}
+	return errors.New("the process did not end when it was killed")
+}
