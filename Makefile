@@ -34,7 +34,7 @@ install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,
 		install -m 755 $(BIN)/warden $(BIN)/wardenctl $(TO)/bin/; \
 		if [ -e $(BIN)/warden-kms ]; then install -m 755 $(BIN)/warden-kms $(TO)/bin/; fi; \
 		install -D -m 755 dist/unlock-tpm2 $(TO)/lib/warden/unlock-tpm2; \
-		sed 's|/usr/bin/|$(PREFIX)/bin/|' dist/warden.service >$(TO)/lib/systemd/system/warden.service; \
+		for u in warden warden-tasks; do sed 's|/usr/bin/|$(PREFIX)/bin/|' dist/$$u.service >$(TO)/lib/systemd/system/$$u.service; done; \
 		for p in warden wardenctl; do \
 			$(BIN)/$$p man --dir $(TO)/share/man/man1; \
 			$(BIN)/$$p completion bash >$(TO)/share/bash-completion/completions/$$p; \

@@ -52,6 +52,8 @@ func (e *fakeExecutor) Start(ctx context.Context, s executor.Spec) (executor.Tas
 		return nil, warden.Errorf(warden.CodeInvalid, "starting", "no such program")
 	case "broken":
 		return nil, errors.New("the machine is broken")
+	case "no-engine":
+		return nil, warden.Wrap("starting", executor.ErrInterrupted)
 	case "slow":
 		select {
 		case <-e.hold:

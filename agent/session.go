@@ -374,8 +374,7 @@ func (a *Agent) put(record *api.Task) {
 		} else if record.GetDesiredState() == api.TaskState_TASK_RUNNING && record.GetStatus().GetState() >= api.TaskState_TASK_STARTING {
 			// The task may have run here until the machine or the executor lost it, so it must not
 			// start again.
-			t.status = &api.TaskStatus{State: api.TaskState_TASK_FAILED, Message: "lost", Error: "the task is not on this node any more",
-				TimeNs: time.Now().UnixNano()}
+			t.status = lost(record)
 			a.tell(t)
 		}
 	}

@@ -105,6 +105,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	r.Notes = append(r.Notes, tunnelNotes(c, v.Nodes())...)
 	report{r}.volumes(v)
 	report{r}.identities(v, now)
+	report{r}.engines(v)
 	if !v.SeesAllZones() {
 		return r, nil
 	}

@@ -475,7 +475,7 @@ func (r *reconciler) keep(w *want, x *slot) {
 		}
 		r.replace(w, x, why)
 	default:
-		x.up = !x.changed && (rests(old) || old.Serves() && r.in.Now >= steadyAt(w.spec, old))
+		x.up = !x.changed && (x.rests() || old.Serves() && r.in.Now >= steadyAt(w.spec, old))
 	}
 }
 

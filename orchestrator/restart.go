@@ -1,6 +1,7 @@
 package orchestrator
 
 import (
+	"slices"
 	"time"
 
 	"warden"
@@ -17,7 +18,7 @@ type again struct {
 
 // restart returns whether and how the ended task is replaced. spec is the service's current spec.
 func restart(spec *api.TaskSpec, t *api.Task) (next again, ok bool) {
-	// A task that was stopped at the offline limit is not at fault, just as if its node had been
+	// A task that its node ended, as in a reboot, is not at fault, just as if the node had been
 	// down. The delay limits how fast a node that keeps reporting this can grow the log.
 	if t.CutOff() {
 		return again{after: t.GetMeta().GetUpdatedNs() + int64(warden.UpdateMonitor), row: t.GetRestarts(), attempts: t.GetAttempts(), since: t.GetAttemptsSinceNs()}, true
@@ -89,5 +90,11 @@ func worked(spec *api.TaskSpec, t *api.Task) bool {
 }
 
 // rests reports whether the task is waiting out the restart delay after a predecessor that did its
-// work.
+// work, or that its node ended.
 func rests(t *api.Task) bool { return waiting(t) && t.GetStartAfterNs() > 0 && t.GetRestarts() == 0 }
+
+// rests reports whether the slot is between two runs of a periodic job, and so counts as up. A slot
+// whose last task was ended by its node is down, and proves nothing about an update.
+func (x *slot) rests() bool {
+	return rests(x.current) && (len(x.past) == 0 || !slices.MinFunc(x.past, newest).CutOff())
+}

@@ -1,0 +1,51 @@
+package control
+
+import (
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/clusterhealth"
+	"warden/scheduler"
+	"warden/store"
+	"warden/taskspec"
+)
+
+// engines names the nodes that cannot use their Docker Engine. That is only a note while the tasks
+// run elsewhere or count as missing. A global service wants no task on such a node, so nothing else
+// would show that it is down there.
+func (r report) engines(v *store.View) {
+	var notes, unwell []string
+	for _, n := range v.Nodes() {
+		for _, a := range n.GetDescription().GetAbilities() {
+			if a.GetExecutor() != "docker" || a.GetTrouble() == "" || n.Availability != api.Availability_AVAILABILITY_ACTIVE {
+				continue
+			}
+			if names := globalOnEngine(v, n); len(names) > 0 {
+				unwell = append(unwell, clusterhealth.AboutNode(n)+": cannot start the global service "+some(names)+": "+a.Trouble)
+			} else {
+				notes = append(notes, clusterhealth.AboutNode(n)+": starts no task with an image from a registry: "+a.Trouble)
+			}
+		}
+	}
+	r.Notes, r.Unwell = append(r.Notes, atMost(notes)...), append(r.Unwell, atMost(unwell)...)
+}
+
+// globalOnEngine returns the names of the global services that belong on the node's Docker Engine.
+func globalOnEngine(v *store.View, n *api.Node) (names []string) {
+	d := n.GetDescription()
+	node := scheduler.Node{ID: n.Id, Hostname: n.Hostname, Role: n.EffectiveRole().Word(), Zone: n.Zone, IP: n.Ip, OS: d.GetOs(), Arch: d.GetArch(),
+		Labels: n.Labels, EngineLabels: d.GetEngineLabels()}
+	excludes := func(text string) bool {
+		c, err := scheduler.ParseConstraint(text)
+		return err != nil || !c.Matches(node)
+	}
+	for _, s := range v.Services() {
+		mode, t := s.GetSpec().GetMode(), s.GetSpec().GetTask()
+		if mode.Global() && !mode.Job() && t.GetZone() == n.Zone && warden.KindOf(t.GetImage()) == warden.KindImage &&
+			!taskspec.IsFile(t.GetImage()) && !slices.ContainsFunc(t.GetConstraints(), excludes) {
+			names = append(names, s.Spec.Name)
+		}
+	}
+	return names
+}
