@@ -134,8 +134,6 @@ const (
 	SilenceVersion = 13
 	// DisksVersion lets a node report that its disk is short of space.
 	DisksVersion = 13
-	// InterruptedVersion lets a task's status say that the host ended the task.
-	InterruptedVersion = 13
 	// LostVolumesVersion records that a task has lost its volume, and lets nodes name the volumes
 	// that they have.
 	LostVolumesVersion = 13

@@ -57,7 +57,7 @@ var fieldRules = map[protoreflect.Name]map[rule]string{
 	"Task": {signed: "spec only_node", checked: "service_name address node_id", obeyed: "id meta service_id slot desired_state status refreshes login expected_volumes",
 		ignored: "spec_version start_after_ns restarts running_ns attempts attempts_since_ns states moving_since_ns node await_client of_run absent_since_ns bypassed"},
 	"Meta":       {obeyed: "index", ignored: "version created_ns updated_ns"},
-	"TaskStatus": {obeyed: "state ready", ignored: "message error exit_code time_ns reason_class refreshes health silent missing_volume exposed interrupted"},
+	"TaskStatus": {obeyed: "state ready", ignored: "message error exit_code time_ns reason_class refreshes health silent missing_volume exposed"},
 
 	// Nodes do not place, count, restart or replace tasks, so they ignore the settings for that.
 	"ServiceSpec":  {signed: "name task ports endpoint_mode mode placement update rollback", ignored: "labels replicas max_concurrent docker_fields run"},

@@ -638,7 +638,7 @@ func edit(t *api.Task) *api.Task {
 		Address: t.GetAddress(), Refreshes: t.GetRefreshes(), Login: t.GetLogin(), States: t.GetStates(), Node: t.GetNode(), ExpectedVolumes: t.GetExpectedVolumes(),
 		AwaitClient: t.GetAwaitClient(), OfRun: t.GetOfRun(), AbsentSinceNs: t.GetAbsentSinceNs(), Bypassed: t.GetBypassed(),
 		Status: &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(), TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(), Health: s.GetHealth(), Silent: s.GetSilent(), Exposed: s.GetExposed(),
-			Interrupted: s.GetInterrupted(), MissingVolume: s.GetMissingVolume()},
+			MissingVolume: s.GetMissingVolume()},
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())
 	out.Status.ProtoReflect().SetUnknown(s.ProtoReflect().GetUnknown())

@@ -38,7 +38,7 @@ var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 
 	"Task": {"id meta service_id service_name slot node_id desired_state status spec spec_version running_ns address only_node states",
 		"start_after_ns restarts attempts attempts_since_ns refreshes login moving_since_ns node expected_volumes await_client of_run absent_since_ns bypassed"},
-	"TaskStatus": {"state exit_code time_ns ready health", "message error reason_class refreshes silent missing_volume exposed interrupted"},
+	"TaskStatus": {"state exit_code time_ns ready health", "message error reason_class refreshes silent missing_volume exposed"},
 	"StateTime":  {shown: "state time_ns"},
 
 	"Node": {"id meta hostname role desired_role zone availability labels description address ip",
