@@ -48,7 +48,7 @@ func (r *restorer) listLosses() {
 		case !known && f.Kind == api.Kind_KIND_NODE:
 			lose("joined: run `wardenctl swarm leave --force` on it, and join it again")
 		case !known && f.Kind == api.Kind_KIND_VOLUME:
-			lose("was created on node %s: its data is still there, but tasks do not follow it until you create the volume again", f.value("hostname"))
+			lose("was created on node %s: its data is still there, but tasks do not follow it until you run `wardenctl volume confirm`", f.value("hostname"))
 		case !known && slices.ContainsFunc(v.Candidates(f.Kind, f.name), func(id string) bool { return r.Later.of(f.Kind, id) != nil }):
 			lose("was removed and created again: the cluster has the older one")
 		case !known:
