@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// namedBytesMax bounds the names of volumes in a description, which a manager takes up to 128 KiB.
+	// namedBytesMax bounds the names of volumes in a description, which a manager takes up to 128
+	// KiB.
 	namedBytesMax = 64 << 10
 	// listPeriod is how long a session keeps its list of the node's volumes.
 	listPeriod = 10 * time.Second

@@ -69,9 +69,8 @@ func (s *call) createService(ctx context.Context, r *api.CreateServiceRequest) (
 		service.VolumesHeld = r.Recreated && holdsRecreated(v, service)
 		return c, nil
 	})
-	if err == nil && s.view().Service(id).GetVolumesHeld() {
-		reply.Warnings = append(reply.Warnings, "service "+r.Spec.Name+" waits, because nodes may have its data: let the nodes join, and confirm their volumes "+
-			"as `wardenctl status` says. To start with empty volumes, run "+api.AcceptEmptyCommand(r.Spec.Name))
+	if err == nil {
+		reply.Warnings = append(reply.Warnings, newVolumeWarnings(s.view(), id)...)
 	}
 	return reply, err
 }

@@ -118,8 +118,8 @@ func firstLines(lines []string) []string {
 	return append(lines[:problemsMax], fmt.Sprintf("and %d more lines about volumes, which appear when you have dealt with those above", len(lines)-problemsMax))
 }
 
-// confirmCommand names the node by its ID if its host name is ambiguous. A host that has joined again
-// has the name of its former record.
+// confirmCommand names the node by its ID if its host name is ambiguous. A host that has joined
+// again has the name of its former record.
 func confirmCommand(v *store.View, n *api.Node, volume string) string {
 	ref := n.Id
 	if id, _ := v.Resolve(api.Kind_KIND_NODE, n.Hostname); id == n.Id && warden.CheckNameAnyCase("node", n.Hostname) == nil {
@@ -196,6 +196,18 @@ func holdsRecreated(v *store.View, s *api.Service) bool {
 	zone := s.Spec.Task.Zone
 	return v.ApplyVersion() >= warden.LostVolumesVersion && s.Spec.Task.KeepsVolumes() &&
 		(!slices.ContainsFunc(v.Nodes(), func(n *api.Node) bool { return n.Zone == zone }) || wantsClaim(v, s, claimants(v)[zone]))
+}
+
+// newVolumeWarnings warns if a new service is held, or will not get a volume that a node claims.
+func newVolumeWarnings(v *store.View, serviceID string) []string {
+	switch s := v.Service(serviceID); {
+	case s.GetVolumesHeld():
+		return []string{"service " + s.Spec.Name + " waits, because nodes may have its data: let the nodes join, and confirm their volumes " +
+			"as `wardenctl status` says. To start with empty volumes, run " + api.AcceptEmptyCommand(s.Spec.Name)}
+	case s.GetSpec().GetTask().KeepsVolumes() && wantsClaim(v, s, claimants(v)[s.Spec.Task.Zone]):
+		return []string{"a node claims to have a volume of service " + s.Spec.Name + ", but tasks do not follow claims: see `wardenctl volume ls`"}
+	}
+	return nil
 }
 
 // claimedServices returns the services of a restored cluster that would create a volume, although a

@@ -165,6 +165,10 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 		}
 	}
 	reply := &api.LeaveReply{Warnings: afterLeaving(i, kf, m, told)}
+	if i != nil {
+		id, _ := i.now()
+		reply.Warnings = append(reply.Warnings, d.volumesLeft(id.ClusterID)...)
+	}
 	d.halt()
 	d.endNetwork(true)
 	d.set(func() { d.state, d.message, d.identity, d.locked = StateUninitialized, "", nil, nil })

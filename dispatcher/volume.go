@@ -34,8 +34,8 @@ func (d *Dispatcher) DeleteVolume(ctx context.Context, nodeID, name string) erro
 	return warden.Wrap(op, api.FromError(err))
 }
 
-// claimsOnly returns d with only those of the named volumes that are valid claims and have no record.
-// The node's record therefore does not change with each volume that a task creates.
+// claimsOnly returns d with only those of the named volumes that are valid claims and have no
+// record. The node's record therefore does not change with each volume that a task creates.
 func (s *session) claimsOnly(d *api.NodeDescription, named []*api.ClaimedVolume) *api.NodeDescription {
 	if len(named) == 0 {
 		return d

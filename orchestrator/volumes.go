@@ -15,7 +15,8 @@ import (
 type volumes struct {
 	needs map[string][]scheduler.Volume             // by task ID
 	on    map[string]map[string]scheduler.VolumeUse // by node ID, then by the volume's name
-	waits map[string]warden.Reason                  // by task ID: why the task waits for an operator
+	// by task ID: why the task waits for an operator
+	waits map[string]warden.Reason
 }
 
 // findVolumes locates the volumes of all waiting tasks. It includes tasks in backoff, so that their

@@ -120,7 +120,8 @@ func TestEachLossIsRecorded(t *testing.T) {
 				} else {
 					b.wantHosts(db, c.to)
 					b.runAll(db)
-					b.changeService(db, func(s *api.Service) { s.LostVolumes = nil }) // Only the store sets the field.
+					// Only the store sets the field.
+					b.changeService(db, func(s *api.Service) { s.LostVolumes = nil })
 					b.wantLosses(db, "1:data@a>"+c.to)
 				}
 				b.acceptEmpty(db)

@@ -222,6 +222,10 @@ func (x *tx) facts(r Record) facts {
 			f.flag("identity", id != nil)
 			f.add("identity_dns", id.GetDnsNames()...)
 		}
+		if x.version() >= warden.LostVolumesVersion {
+			f.number("lost_volumes", uint64(len(r.GetLostVolumes())))
+			f.flag("volumes_held", r.GetVolumesHeld())
+		}
 		if x.stopped(r) {
 			f.add("container", "stopped")
 		} else if x.isContainer(r) {

@@ -46,8 +46,8 @@ func slotsOn(db source, node *api.Node, version uint32) map[string][]*api.Task {
 	return users
 }
 
-// returnsTo reports whether v has the newest data of t's slot. A slot can own an older volume of the
-// same name on a node that has been in another zone for a while.
+// returnsTo reports whether v has the newest data of t's slot. A slot can own an older volume of
+// the same name on a node that has been in another zone for a while.
 func returnsTo(db source, t *api.Task, v *api.Volume) bool {
 	var last *api.Task
 	for o := range selected[*api.Task](db, prefixed(api.Kind_KIND_TASK, byService, slotKey(t.ServiceId, t.Slot))) {

@@ -116,7 +116,9 @@ func TestNoVolumeIsLostWithoutAWord(t *testing.T) {
 	awaitStatus(t, m, true, "")
 
 	// The first host returns with the first data, after the second one has gone.
-	w2.Ctl("swarm", "leave")
+	if _, stderr, code := w2.Try("swarm", "leave"); code != 0 || !strings.Contains(stderr, "until you remove the node: data") {
+		t.Fatalf("swarm leave = %d, %s; want a warning that names the volume", code, stderr)
+	}
 	if out, err := typed(t, m, "y", "node", "rm", "--force", "w2"); err != nil || !strings.Contains(out, "service db loses volume data, and waits") {
 		t.Fatalf("node rm with the answer yes = %v, %s", err, out)
 	}
@@ -160,8 +162,8 @@ func TestARebuiltZoneFindsItsVolumes(t *testing.T) {
 	awaitStatus(t, m2, true, "")
 }
 
-// TestAVolumeThatIsNewerThanTheBackup: the service is created again after the restore, and waits for
-// the operator instead of starting empty on the node that sorts first.
+// TestAVolumeThatIsNewerThanTheBackup: the service is created again after the restore, and waits
+// for the operator instead of starting empty on the node that sorts first.
 func TestAVolumeThatIsNewerThanTheBackup(t *testing.T) {
 	t.Parallel()
 	c, dir := testcluster.New(t), t.TempDir()
