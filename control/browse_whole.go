@@ -65,7 +65,7 @@ func withSpec(t *api.Task, spec *api.TaskSpec) *api.Task {
 		StartAfterNs: t.StartAfterNs, Restarts: t.Restarts, RunningNs: t.RunningNs, Address: t.Address, OnlyNode: t.OnlyNode,
 		Attempts: t.Attempts, AttemptsSinceNs: t.AttemptsSinceNs, Refreshes: t.Refreshes, Login: t.Login,
 		ExpectedVolumes: t.ExpectedVolumes, AbsentSinceNs: t.AbsentSinceNs, Bypassed: t.Bypassed,
-		States:          t.States, MovingSinceNs: t.MovingSinceNs, Node: t.Node, AwaitClient: t.AwaitClient, OfRun: t.OfRun,
+		States: t.States, MovingSinceNs: t.MovingSinceNs, Node: t.Node, AwaitClient: t.AwaitClient, OfRun: t.OfRun,
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())
 	return out
