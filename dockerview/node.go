@@ -43,7 +43,7 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 		Member{"Role", n.EffectiveRole().Word()},
 		Member{"RaftRole", n.GetRole().Word()},
 		Member{"Hostname", n.GetHostname()},
-		Member{"Description", Object{
+		Member{"Description", append(Object{
 			{"Hostname", d.GetHostname()},
 			{"Platform", nodePlatform(d)},
 			{"Resources", Object{{"NanoCPUs", d.GetNanoCpus()}, {"MemoryBytes", d.GetMemoryBytes()}, {"GenericResources", generic(d.GetGenericResources())}}},
@@ -54,7 +54,7 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 			{"Advertise", d.GetAdvertise()},
 			{"Abilities", abilityViews(d.GetAbilities())},
 			{"ApplyVersion", d.GetApplyVersion()},
-		}},
+		}, append(shortDisks(d), claimedVolumes(d)...)...)},
 		Member{"Status", Object{
 			{"State", st.GetLiveness().Word()},
 			{"Message", st.GetMessage()},
@@ -67,6 +67,18 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 		Member{"Certificate", certificateView(n)},
 		Member{"TokenID", n.GetTokenId()},
 	)
+}
+
+// shortDisks returns the member that shows a node's short disks, if it has any.
+func shortDisks(d *api.NodeDescription) []Member {
+	var all []Object
+	for _, s := range d.GetShortDisks() {
+		all = append(all, Object{{"Path", s.GetPath()}, {"FreeBytes", s.GetFreeBytes()}, {"SizeBytes", s.GetSizeBytes()}})
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	return []Member{{"ShortDisks", all}}
 }
 
 // zoneMove shows the progress of a node's move to another zone, or nil if the node is not moving.

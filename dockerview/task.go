@@ -55,6 +55,12 @@ func Task(t *api.Task) Object {
 	if len(st.GetExposed()) > 0 {
 		view = append(view, Member{"ExposedPorts", portTexts(st.GetExposed())})
 	}
+	if len(t.GetExpectedVolumes()) > 0 || st.GetMissingVolume() != "" {
+		view = append(view, Member{"Volumes", Object{{"Expected", List(t.GetExpectedVolumes())}, {"Missing", st.GetMissingVolume()}}})
+	}
+	if at := t.GetAbsentSinceNs(); at != 0 {
+		view = append(view, Member{"AbsentSince", Stamp(at)})
+	}
 	if t.GetOfRun() {
 		view = append(view, Member{"Run", Object{{"AwaitClient", t.GetAwaitClient()}}})
 	}

@@ -44,7 +44,8 @@ func LostVolume(z *api.Zone) string {
 func lostVolumes(s *api.Service) (members []Member) {
 	var all []Object
 	for _, l := range s.GetLostVolumes() {
-		all = append(all, Object{{"Slot", l.GetSlot()}, {"Name", l.GetName()}, {"Node", l.GetHostname()}, {"Reason", l.Text()}, {"ReplacedOn", l.GetReplacedOn()}})
+		all = append(all, Object{{"Slot", l.GetSlot()}, {"Name", l.GetName()}, {"Source", l.GetSource()},
+			{"Node", Object{{"ID", l.GetNodeId()}, {"Hostname", l.GetHostname()}}}, {"Zone", l.GetZone()}, {"Reason", l.Text()}, {"ReplacedOn", l.GetReplacedOn()}})
 	}
 	if len(all) > 0 {
 		members = append(members, Member{"LostVolumes", all})
@@ -53,4 +54,16 @@ func lostVolumes(s *api.Service) (members []Member) {
 		members = append(members, Member{"VolumesHeld", true})
 	}
 	return members
+}
+
+// claimedVolumes returns the member that shows a node's claims, if it has any.
+func claimedVolumes(d *api.NodeDescription) []Member {
+	var all []Object
+	for _, c := range d.GetVolumes() {
+		all = append(all, Object{{"Name", c.GetName()}, {"Zone", c.GetZone()}})
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	return []Member{{"ClaimedVolumes", all}}
 }

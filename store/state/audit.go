@@ -78,7 +78,9 @@ func (x *tx) changeRecords() []*api.AuditRecord {
 			tasks++
 		case api.Kind_KIND_ADDRESS_BLOCK, api.Kind_KIND_CHARTER_ITEM:
 		default:
-			keys = append(keys, k)
+			if k.Kind != api.Kind_KIND_VOLUME || !x.quiet[k] { // The end of Volume.Fresh gets no record.
+				keys = append(keys, k)
+			}
 		}
 	}
 	slices.SortFunc(keys, Key.Compare)
