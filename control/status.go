@@ -76,6 +76,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 		}
 		report{r}.node(n, state, now)
 		report{r}.guard(v, n, now)
+		report{r}.disks(v, n)
 		switch manager := n.EffectiveRole() == api.Role_ROLE_MANAGER; {
 		case manager && !state.Reachable:
 			silent = append(silent, n.Hostname)

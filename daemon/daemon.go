@@ -131,6 +131,7 @@ type Daemon struct {
 	logger *slog.Logger
 	ctx    context.Context // the context of Run
 	failed chan error      // receives the error that ends the daemon
+	disks  disks
 	counts counts
 
 	attempts attempts // results of recent attempts to open a session
@@ -577,9 +578,10 @@ func (d *Daemon) describe() *api.NodeDescription {
 			LimitsCpu: a.LimitsCPU, LimitsMemory: a.LimitsMemory, SharesRoot: a.SharesRoot, GrantsAny: a.GrantsAny,
 			IdMax: a.IDMax, LacksFiles: a.LacksFiles, LacksBridge: a.LacksBridge})
 	}
+	short, _ := d.lookAtDisks()
 	return &api.NodeDescription{
 		Hostname: d.cfg.hostname(), Os: runtime.GOOS, Arch: runtime.GOARCH, ArchVariant: cpulevel.Highest(), NanoCpus: int64(runtime.NumCPU()) * 1e9, MemoryBytes: memory,
 		EngineLabels: d.cfg.EngineLabels, GenericResources: d.cfg.GenericResources, Version: d.cfg.Version, Executor: d.cfg.Executor.Name(), SecretMounts: d.cfg.Executor.SecretMounts(),
-		Advertise: d.addresses.reported(i), ApplyVersion: warden.ApplyVersion, Abilities: abilities,
+		Advertise: d.addresses.reported(i), ApplyVersion: warden.ApplyVersion, Abilities: abilities, ShortDisks: short,
 	}
 }

@@ -34,6 +34,8 @@ func (d *Daemon) facts() *api.Facts {
 		n.Role, n.LeafNotBeforeNs, n.LeafNotAfterNs = id.Role, leaf.NotBefore.UnixNano(), leaf.NotAfter.UnixNano()
 		n.AutoUnlock = id.HostKey != nil
 	}
+	_, disk := d.lookAtDisks()
+	n.DiskFreeBytes, n.DiskSizeBytes = uint64(disk.free), uint64(disk.size)
 	_, failure := d.program.get()
 	n.UnlockProgramFailing = failure != nil && n.Role == ca.RoleManager
 	for _, p := range d.counts.installs.Read() {

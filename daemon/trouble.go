@@ -63,6 +63,10 @@ func (d *Daemon) troubles() []error {
 	if cannotWrite == nil {
 		disk = d.dir.unwritable()
 	}
+	// On a manager, the status of the cluster names the short disks.
+	if disk == nil && m == nil {
+		disk = d.shortDisk()
+	}
 	all := append([]error{cannotWrite, connection, search, expired, disk, lock, docker, charter, d.registered.get()}, d.dir.auditTroubles(m)...)
 	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }

@@ -89,6 +89,8 @@ func (s *scene) findingOf(line string, order int) findingRow {
 		case strings.HasSuffix(st.GetMessage(), remedy): // The node's address may be the thief's.
 			row.Text = strings.TrimSuffix(row.Text, remedy)
 			row.Steps = []step{s.removeStolen(n, "Remove the node, and give its secrets new values")}
+		case strings.HasSuffix(line, clusterhealth.DiskFullEffect), strings.HasSuffix(line, clusterhealth.DiskShortEffect):
+			row.Steps = []step{s.onNode(n, "Remove the node's unused images", "image prune --node %s")}
 		case st.GetWaitsAt() != "":
 			row.Steps = []step{s.onNode(n, "If you have started the node at "+st.GetWaitsAt()+", approve it", "node approve %s")}
 		default:

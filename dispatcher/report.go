@@ -202,6 +202,11 @@ func checkDescription(d *api.NodeDescription) error {
 			return bad("an ability")
 		}
 	}
+	if disks := d.GetShortDisks(); len(disks) > api.ShortDisksMax || slices.ContainsFunc(disks, func(s *api.ShortDisk) bool {
+		return !isText(s.GetPath(), warden.LabelKeyMax) || s.GetFreeBytes() < 0 || s.GetSizeBytes() < 0
+	}) {
+		return bad("the list of short disks")
+	}
 	if g := d.GetGuard(); len(g.GetPin()) > 0 || !isText(g.GetTrouble(), warden.LabelValueMax) || !isText(g.GetRefusal(), warden.LabelValueMax) {
 		return bad("the report of its guard")
 	}

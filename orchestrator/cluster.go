@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"warden"
 	"warden/api"
 	"warden/scheduler"
@@ -163,6 +165,7 @@ func (c *cluster) host(id string) *host {
 	if h.CharterTrouble = d.GetGuard().GetTrouble(); h.CharterTrouble == "" {
 		h.Can |= scheduler.FollowCharter
 	}
+	h.ShortDisk, h.DiskFull = c.shortDisk(d)
 	h.zone = c.zoneOf(h)
 	if !h.zone.GetHostNetworkForbidden() {
 		h.Can |= scheduler.ShareHost
@@ -187,10 +190,11 @@ func (c *cluster) zoneOf(h *host) *api.Zone {
 	return zone
 }
 
-// take reuses the hosts of an earlier pass whose record, liveness and zone have not changed.
+// take reuses the hosts of an earlier pass whose record, liveness and zone have not changed. A
+// host with a short disk is not reused, because it also depends on the apply version.
 func (c *cluster) take(hosts map[string]*host) {
 	for id, h := range hosts {
-		if c.record(id) != h.of || c.live(id) != h.contact || c.zoneOf(h) != h.zone {
+		if c.record(id) != h.of || c.live(id) != h.contact || c.zoneOf(h) != h.zone || h.of.GetDescription().WorstDisk() != nil {
 			delete(hosts, id)
 		}
 	}
@@ -209,7 +213,7 @@ func sameNode(a, b *api.Node) bool {
 		d.GetOs() == e.GetOs() && d.GetArch() == e.GetArch() && variant(d) == variant(e) && maps.Equal(d.GetEngineLabels(), e.GetEngineLabels()) &&
 		d.GetNanoCpus() == e.GetNanoCpus() && d.GetMemoryBytes() == e.GetMemoryBytes() && maps.Equal(d.GetGenericResources(), e.GetGenericResources()) &&
 		abilities(d) == abilities(e) && reach(d) == reach(e) && trouble(d) == trouble(e) && connects(a) == connects(b) && d.GetNetwork().GetTrouble() == e.GetNetwork().GetTrouble() &&
-		d.GetApplyVersion() == e.GetApplyVersion() && d.GetGuard().GetTrouble() == e.GetGuard().GetTrouble()
+		d.GetApplyVersion() == e.GetApplyVersion() && d.GetGuard().GetTrouble() == e.GetGuard().GetTrouble() && proto.Equal(d.WorstDisk(), e.WorstDisk())
 }
 
 // group returns the requirements that the task places on a node. The group is broken, and fits no

@@ -12,9 +12,10 @@ import (
 
 // refused describes the nodes that one filter rejected.
 type refused struct {
-	by    filter
-	at    int    // the index into Constraints, With or Generic of the group, or into needs
-	say   string // for unable, one node's problem; for elsewhere, the volume's location
+	by filter
+	at int // the index into Constraints, With or Generic of the group, or into needs
+	// for unable and diskFull, one node's problem; for elsewhere, the volume's location
+	say   string
 	zone  string // for otherZone and secretZone, the zone of the nodes
 	nodes int
 	free  int64 // for noCPU, noMemory and noGeneric, the largest free amount on any node
@@ -59,7 +60,7 @@ func (p *placer) explain(g *Group) warden.Reason {
 }
 
 var classes = [...]string{otherZone: ClassZone, secretZone: ClassSecretZone, elsewhere: ClassVolume, moving: ClassInactive, inactive: ClassInactive, down: ClassDown,
-	constraint: ClassConstraint, platform: ClassPlatform, lonely: ClassAffinity, barred: ClassAffinity, enough: ClassMaxPerNode, portTaken: ClassPort, full: ClassFull, noAddress: ClassAddress, noCPU: ClassCPU, noMemory: ClassMemory, noGeneric: ClassGeneric}
+	constraint: ClassConstraint, platform: ClassPlatform, lonely: ClassAffinity, barred: ClassAffinity, enough: ClassMaxPerNode, diskFull: ClassDisk, portTaken: ClassPort, full: ClassFull, noAddress: ClassAddress, noCPU: ClassCPU, noMemory: ClassMemory, noGeneric: ClassGeneric}
 
 func (r refused) class() string {
 	if r.by == unable {
@@ -148,6 +149,11 @@ func (p *placer) refusals(g *Group, left set, all []refused) []refused {
 	count(barred, 0)
 	p.service(g.ServiceID).dropFull(left, g)
 	count(enough, 0)
+	disk := p.trouble(left, p.writable, func(n *Node) string { return n.ShortDisk })
+	left.keep(p.writable)
+	if count(diskFull, 0); disk != "" {
+		all[len(all)-1].say = disk
+	}
 	rooms := []refused{{by: portTaken}, {by: full}, {by: noAddress}, {by: noCPU}, {by: noMemory}}
 	for i := range g.Generic {
 		rooms = append(rooms, refused{by: noGeneric, at: i})
@@ -243,6 +249,8 @@ func (r refused) fault(g *Group) string {
 		return "with a task that an anti-affinity forbids on the same node"
 	case enough:
 		return fmt.Sprintf("with %d of the service's tasks, which is the limit per node", g.MaxPerNode)
+	case diskFull:
+		return "without disk space: " + r.say
 	case portTaken:
 		return "where another task uses " + ports(g.Ports)
 	case full:

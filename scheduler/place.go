@@ -22,8 +22,9 @@ import (
 //   - the total number of tasks,
 //   - the node ID.
 //
-// Nodes that are unfit for the service (see Node.Unfit) come last. Other failures do not override
-// Spread, because they are more likely the fault of the service than of the node.
+// Nodes with a short disk come after all others, whatever the labels and the strategy say. Among
+// the others, nodes that are unfit for the service (see Node.Unfit) come last. Other failures do
+// not override Spread, because they are more likely the fault of the service than of the node.
 //
 // Sets of nodes are bitmaps. With n nodes, a group costs n/64 operations for each constraint and
 // for each distinct number of tasks per node. A task costs little more. If all nodes that fit
@@ -75,6 +76,8 @@ type placer struct {
 	ready   set
 	active  set
 	staying set // the nodes that are not moving to another zone
+	// writable holds the nodes whose disks are not full, and short those with a short disk.
+	writable, short set
 	// levels groups the nodes by their number of tasks. Nodes with warden.AssignTasksMax tasks or
 	// more share the last level.
 	levels   []level
@@ -134,6 +137,7 @@ type share struct{ node, tasks int32 }
 func newPlacer(nodes []Node) *placer {
 	p := &placer{nodes: make([]host, len(nodes)), zones: make(map[string]set), services: make(map[string]*service), values: make(map[string]map[string][]int32), meet: make(map[Constraint]set), able: make(map[Needs]set), runs: make(map[string]set), partitions: make(map[string]*partition), has: make(map[Affinity]*company), bars: make(map[Affinity]set), volumes: make(map[string]*volume),
 		ready: newSet(len(nodes)), active: newSet(len(nodes)), staying: newSet(len(nodes)), fit: newSet(len(nodes)), known: newSet(len(nodes)), open: newSet(len(nodes)), best: newSet(len(nodes)), free: newSet(len(nodes)), copies: make([]int, len(nodes))}
+	p.writable, p.short = newSet(len(nodes)), newSet(len(nodes))
 	for i := range nodes {
 		n := &nodes[i]
 		p.nodes[i] = host{Node: n, cpu: max(0, n.NanoCPUs-n.UsedNanoCPUs), memory: max(0, n.MemoryBytes-n.UsedMemoryBytes), tasks: n.Tasks, addresses: n.UsedAddresses}
@@ -153,6 +157,12 @@ func newPlacer(nodes []Node) *placer {
 		}
 		if !n.Moving {
 			p.staying.add(i)
+		}
+		if !n.DiskFull {
+			p.writable.add(i)
+		}
+		if n.ShortDisk != "" {
+			p.short.add(i)
 		}
 		p.put(i, n.tasks, 1)
 		for a, stays := range n.Has {
@@ -235,6 +245,7 @@ func (p *placer) group(g *Group, ids []string, placed *[]Placement) int {
 	p.fit.keep(p.ready)
 	p.fit.keep(p.active)
 	p.fit.keep(p.staying)
+	p.fit.keep(p.writable)
 	p.fit.keep(p.ableTo(g.Needs))
 	for i := range g.Constraints {
 		p.restrict(p.fit, &g.Constraints[i])
@@ -253,18 +264,34 @@ func (p *placer) group(g *Group, ids []string, placed *[]Placement) int {
 	p.apart(p.fit, g)
 	done := 0
 	if begins { // the first task's node determines where the others can go
-		if done = x.prefer(0, p.fit, ids[:1]); done > 0 {
+		if done = x.place(ids[:1]); done > 0 {
 			p.accompany(p.fit, g)
 		}
 	}
 	if done > 0 || !begins {
-		done += x.prefer(0, p.fit, ids[done:])
+		done += x.place(ids[done:])
 	}
 	if done < len(ids) {
 		p.keep(g)
 	}
 	x.end()
 	return done
+}
+
+// place places the tasks on the nodes that fit, and returns the number of tasks placed. Nodes with
+// a short disk get only the tasks for which the other nodes have no room.
+func (x *round) place(ids []string) (done int) {
+	if x.fit.meets(x.short) {
+		roomy := slices.Clone(x.fit)
+		roomy.without(x.short)
+		if len(ids) > 0 {
+			done = x.prefer(0, roomy, ids)
+		}
+		if done == len(ids) {
+			return done
+		}
+	}
+	return done + x.prefer(0, x.fit, ids[done:])
 }
 
 // take assigns one task of the group to node i, and subtracts the task's resources from the node.

@@ -117,6 +117,10 @@ type Node struct {
 	NetworkTrouble string
 	// CharterTrouble says why a guarded node starts no task at the moment.
 	CharterTrouble string
+	// ShortDisk describes a disk of the node that is short of space, or is empty. Such a node gets
+	// only the tasks that fit no other node. If DiskFull is true, it gets none.
+	ShortDisk string
+	DiskFull  bool
 	// NanoCPUs and MemoryBytes are the node's total capacity. 0 means unknown, and then only tasks
 	// without a reservation fit.
 	NanoCPUs, MemoryBytes int64
@@ -227,6 +231,7 @@ const (
 	// An affinity or anti-affinity of this task, or of another task, rules the node out.
 	ClassAffinity   = "affinity"
 	ClassMaxPerNode = "max-per-node"
+	ClassDisk       = "disk" // the node's disk is full
 	ClassPort       = "port"
 	ClassFull       = "full"
 	ClassAddress    = "address" // the cluster has no free addresses
@@ -239,7 +244,7 @@ const (
 )
 
 // Classes lists all classes, in roughly the order of the filters.
-var Classes = []string{ClassNoNodes, ClassZone, ClassSecretZone, ClassInactive, ClassDown, ClassVolume, ClassAbility, ClassNetwork, ClassConstraint, ClassPlatform, ClassAffinity, ClassMaxPerNode, ClassPort, ClassFull, ClassAddress, ClassCPU, ClassMemory, ClassGeneric, ClassRefused, ClassOther}
+var Classes = []string{ClassNoNodes, ClassZone, ClassSecretZone, ClassInactive, ClassDown, ClassVolume, ClassAbility, ClassNetwork, ClassConstraint, ClassPlatform, ClassAffinity, ClassMaxPerNode, ClassDisk, ClassPort, ClassFull, ClassAddress, ClassCPU, ClassMemory, ClassGeneric, ClassRefused, ClassOther}
 
 // FailuresMax is a threshold. Once a service has recently failed this often on a node, the
 // scheduler prefers other nodes for that service.

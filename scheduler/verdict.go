@@ -12,7 +12,7 @@ type Verdict struct {
 	NodeID string
 	Fits   bool
 	// Why describes the first filter that rejects the node. Its text is a phrase about the node,
-	// such as "paused or drained". Why is zero if the node fits.
+	// such as "paused or drained". If the node fits, Why is zero or names its short disk.
 	Why warden.Reason
 }
 
@@ -23,6 +23,7 @@ type judged struct {
 	// sharing is 1 if the task would have to share a volume on this node but not on some other
 	// node.
 	sharing int
+	short   int // 1 if the node has a short disk
 	// branches holds, for each label in Group.Spreads, the number of the service's tasks in this
 	// node's branch.
 	branches []int
@@ -56,6 +57,9 @@ func Explain(nodes []Node, g Group) []Verdict {
 		first := slices.IndexFunc(why, func(r refused) bool { return r.nodes > 0 })
 		if j.Fits = first < 0; j.Fits {
 			free.add(i)
+			if n.ShortDisk != "" {
+				j.short, j.Why = 1, warden.Reason{Class: ClassDisk, Text: "only if no other node fits: " + n.ShortDisk}
+			}
 			for _, part := range x.parts {
 				j.branches = append(j.branches, part.all[part.of[i]].tasks)
 			}
@@ -84,7 +88,7 @@ func Explain(nodes []Node, g Group) []Verdict {
 		case !a.Fits:
 			return cmp.Or(cmp.Compare(b.by, a.by), cmp.Compare(a.index, b.index))
 		}
-		return cmp.Or(cmp.Compare(a.sharing, b.sharing), slices.Compare(a.branches, b.branches), g.Strategy.compare(&a.rank, &b.rank))
+		return cmp.Or(cmp.Compare(a.sharing, b.sharing), cmp.Compare(a.short, b.short), slices.Compare(a.branches, b.branches), g.Strategy.compare(&a.rank, &b.rank))
 	})
 	verdicts := make([]Verdict, len(all))
 	for i := range all {

@@ -207,6 +207,8 @@ func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 		do = "activate that node"
 	case down:
 		do = "start that node"
+	case diskFull:
+		return ": make room on that disk"
 	case elsewhere:
 		if do = "the task's volumes must be on one node"; len(g.Volumes) == 1 {
 			do = "the volume is being removed"

@@ -72,7 +72,7 @@ func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.
 			return ctx.Err()
 		// The container has been removed or is being removed.
 		case warden.CodeOf(err) == warden.CodeNotFound, warden.CodeOf(err) == warden.CodeConflict:
-			return nil
+			return r.readSaved(o)
 		case err == nil && (!o.Follow || over), err != nil && !o.Follow, err != nil && over:
 			return warden.Wrap(op, err)
 		}
@@ -113,6 +113,10 @@ type logReader struct {
 	last  time.Time // the newest timestamp that was passed to f
 	count int       // how many lines with that timestamp were passed to f
 	skip  int       // how many of those lines the current stream has yet to repeat
+
+	// In a saved log, the reader itself selects the lines.
+	before int64     // how many lines come before the tail
+	since  time.Time // older lines are skipped
 }
 
 // read reads one stream to its end and returns the number of lines that it passed to f. With
@@ -161,7 +165,7 @@ func (r *logReader) frames(stream io.Reader) (lines int, err error) {
 		if r.idle != nil {
 			r.idle.Reset(workTime)
 		}
-		if r.had(at) {
+		if r.before--; r.before >= 0 || at.Before(r.since) || r.had(at) {
 			continue
 		}
 		lines++

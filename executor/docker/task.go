@@ -84,6 +84,8 @@ type task struct {
 	record  record
 	killer  *time.Timer // set by the first stop request
 	removed bool
+
+	shedding shedding
 }
 
 // ID returns the task's ID.
@@ -218,6 +220,7 @@ func (t *task) end(exit executor.Exit) {
 	if t.killer != nil {
 		t.killer.Stop()
 	}
+	t.shedLater()
 	close(t.done)
 }
 
@@ -477,6 +480,7 @@ func (t *task) Remove(ctx context.Context) error {
 	if err := t.Stop(ctx, 0); err != nil {
 		return err
 	}
+	t.shedding.stop()
 	op := "removing task " + t.id
 	if err := t.e.engine.remove(ctx, t.record.Container); err != nil {
 		return warden.Wrap(op, err)

@@ -32,6 +32,7 @@ type facts struct {
 	memory, cpu, pids bool // which limits the engine enforces
 	swap              bool // whether the engine can limit swap
 	cpus              int
+	root              string // the engine's data root
 	remapped          bool   // whether root in a container is an unprivileged uid of the host
 	idMax             uint32 // the highest uid or gid in a container; 0 if unknown
 	unfit             error  // why no task can start on this engine, or nil
@@ -66,6 +67,7 @@ func (e *engine) learn(ctx context.Context) (f facts, err error) {
 			return err
 		}
 		f = facts{version: v.Version, memory: i.Info.MemoryLimit, cpu: i.Info.CPUCfsQuota && i.Info.CPUCfsPeriod, pids: i.Info.PidsLimit, swap: i.Info.SwapLimit, cpus: i.Info.NCPU}
+		f.root = i.Info.DockerRootDir
 		f.readSecurity(i.Info, os.DirFS("/"))
 		f.process = e.findDockerd(ctx, i.Info.LiveRestoreEnabled)
 		e.mu.Lock()

@@ -20,8 +20,8 @@ import (
 // A task's writes to its image go to a separate file system, which is stored in a file in the
 // task's directory. This enforces a size limit on any kind of disk, and deleting the file deletes
 // the data. The file is sparse: space that is unused or freed again takes no room on disk. The file
-// system has no journal and never syncs, because no task survives a power loss. layerspace.go keeps it
-// within the room on the node's disk. The file is deleted when the task ends.
+// system has no journal and never syncs, because no task survives a power loss. layerspace.go keeps
+// it within the room on the node's disk. The file is deleted when the task ends.
 
 // LayerBytesMax is the default limit, in bytes, on a task's writes to its image.
 const LayerBytesMax = 10 << 30

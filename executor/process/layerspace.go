@@ -47,7 +47,8 @@ type layer struct {
 	overlay      *os.File // the task's root directory
 	knob         *os.File // reserved_clusters in sysfs; see ext4.rst in the kernel
 	blank        int64    // the bytes that the file takes beyond those in use, at the start
-	least, held  int64    // the blocks that ext4 withholds by default, and those withheld at present
+	// the blocks that ext4 withholds by default, and those withheld at present
+	least, held int64
 
 	unwatch func() // ends the goroutines of watch, and waits for them
 	failure error  // why watch killed the task; valid after unwatch
