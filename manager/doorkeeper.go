@@ -46,6 +46,9 @@ func (k *doorkeeper) judge(name string, id ca.Identity, live bool) error {
 		if err := k.holds(name); err != nil {
 			return err
 		}
+		if err := k.misdates(name, id); err != nil {
+			return err
+		}
 	}
 	err := judge(k.store.View(), name, id, live, k.lease.MayPush())
 	if code := warden.CodeOf(err); live || code != warden.CodeWrongKey && code != warden.CodeDenied {
@@ -101,6 +104,18 @@ func (k *doorkeeper) allow(name string, remote netip.Addr) error {
 func (k *doorkeeper) holds(name string) error {
 	if name == warden.DoorNode && k.lease.Age(time.Now()) > warden.LeaseHold {
 		return warden.Errorf(warden.CodeUnavailable, "opening "+name, "this manager has had no answer from a leader for %s", warden.LeaseHold)
+	}
+	return nil
+}
+
+// misdates refuses the node door to a leaf that is valid by the leader's clock, but not by this
+// manager's. This manager would keep the node in a session that only renews the leaf and gets no
+// tasks. After a refusal, the node dials another manager.
+func (k *doorkeeper) misdates(name string, id ca.Identity) error {
+	valid := func(t time.Time) bool { return !t.Before(id.NotBefore) && !t.After(id.NotAfter) }
+	own, leader := time.Now(), k.reporter.LeaderTime()
+	if skew := own.Sub(leader); name == warden.DoorNode && skew.Abs() > warden.SkewMax && valid(leader) && !valid(own) {
+		return warden.Errorf(warden.CodeUnavailable, "opening "+name, "this manager's clock is %s that of the leader", warden.FormatSkew(skew))
 	}
 	return nil
 }

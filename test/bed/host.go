@@ -32,13 +32,14 @@ type Host struct {
 	dir, state, sock string
 	clock            *clock
 	tool             *testcluster.Tool
-	port             string   // of the bridge, where the host is; guarded by b.mu, as is what follows
-	isRelayed        bool     // it is not at the bridge itself, but at a relay
-	diskSize         int      // in bytes; 0 without a disk of its own
-	args, env        []string // of the daemon
-	callerEnv        []string // the environment of callers
-	daemon           program
-	engine           *engine // nil without one
+	// of the bridge, where the host is; guarded by b.mu, as is what follows
+	port      string
+	isRelayed bool     // it is not at the bridge itself, but at a relay
+	diskSize  int      // in bytes; 0 without a disk of its own
+	args, env []string // of the daemon
+	callerEnv []string // the environment of callers
+	daemon    program
+	engine    *engine // nil without one
 }
 
 // program is one that a host runs, and starts again.
