@@ -92,12 +92,13 @@ bin/race/warden: FORCE
 	$(GO) build -race -overlay $(RACE_BIN)/.helper/overlay.json -ldflags '-s -w -X main.version=race' -o $(RACE_BIN)/ ./cmd/warden
 	CGO_ENABLED=0 $(GO) build -ldflags '-s -w -X main.version=race' -o $(RACE_BIN)/ ./cmd/wardenctl
 
-# The test build of a released commit, for test/upgrade. A release never changes, so it is built
-# once.
+# The test build of a released commit, for test/upgrade and test/life. A release never changes,
+# so it is built once. Two packages may ask for it at the same time, so the recipe holds a lock.
 bin/released/%/warden:
-	@rm -rf bin/released/$* bin/.released-$* && mkdir -p bin/released bin/.released-$* && git archive $* | tar -x -C bin/.released-$*
-	@$(MAKE) -C bin/.released-$* TEST_BIN=$(CURDIR)/bin/.released-$*/out TEST_VERSION=$* bin/test/warden \
-		&& mv bin/.released-$*/out bin/released/$* && rm -rf bin/.released-$*
+	@set -e; mkdir -p bin/released; exec 9>bin/released/.$*.lock; flock 9; [ ! -e $@ ] || exit 0; \
+		rm -rf bin/released/$* bin/.released-$*; mkdir bin/.released-$*; git archive $* | tar -x -C bin/.released-$*; \
+		$(MAKE) -C bin/.released-$* TEST_BIN=$(CURDIR)/bin/.released-$*/out TEST_VERSION=$* bin/test/warden; \
+		mv bin/.released-$*/out bin/released/$*; rm -rf bin/.released-$*
 
 # INSTALL installs the packages $(2) unless the program $(1) exists.
 INSTALL = command -v $(1) >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
@@ -168,7 +169,7 @@ containers: build
 .PHONY: containers
 
 # Every run of a commit meets the same cases in the same order. `make test SEED=2` meets others,
-# and `make laws` and `make soak` draw new ones each time.
+# and `make laws`, `make soak` and `make life` draw new ones each time.
 SEED ?= 1
 SEEDS = RAPID_SEED=$${RAPID_SEED:-$(SEED)} WARDEN_BED_SEED=$${WARDEN_BED_SEED:-$(SEED)}
 
@@ -188,7 +189,7 @@ REPORT = $(SEEDS) GORACE=$(RACE_OPTIONS) WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/
 
 # In these packages the product runs in other processes, so the race detector would see only the
 # harness. The harness runs under the race detector in test/bed. The slowest package comes first.
-STORIES := test/e2e test/upgrade test/dockerclients test/adversary test/history test/proxy test/dashboard
+STORIES := test/e2e test/upgrade test/life test/dockerclients test/adversary test/history test/proxy test/dashboard
 GUESTS  := test/guest test/vm
 # Each of these packages can fill the processors by itself, so they run one after the other.
 # test/powerloss stops its daemons at every system call, and each stop is slow on busy processors.
@@ -371,6 +372,16 @@ laws: setup ## every property test with CHECKS new cases
 SOAK ?= 30m
 soak: bin/test/warden ## random calls on clusters under faults, one run after the other, for SOAK
 	@WARDEN_SOAK=$(SOAK) WARDEN_BED_SEED=$${WARDEN_BED_SEED:-random} WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/history -race -count=1 -run TestSoak -v -timeout 0
+
+# `make life` tells one year of a cluster after the other, each with a new seed, until LIFE is over.
+# `make life EVENTS='full disk + wrong clock for 8s, remove a host for 0s'` names the episodes
+# instead.
+LIFE ?= 1h
+life: export WARDEN_LIFE_EVENTS = $(EVENTS)
+life: setup bin/test/warden ## a cluster with all features meets drawn events, for LIFE
+	@WARDEN_LIFE=$(LIFE) WARDEN_BED_SEED=$${WARDEN_BED_SEED:-random} WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/life -count=1 -run TestLife -v -timeout 0 \
+		-cpu 2 -exec "$(OWN_SESSION) env GOMAXPROCS=1"
+.PHONY: life
 
 # `make powerloss` tests a kill after every call that changes a file, and every possible power loss.
 # `make test` tries only a sample.

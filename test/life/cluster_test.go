@@ -1,0 +1,142 @@
+package life
+
+import (
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"warden/test/bed"
+	"warden/test/testcluster"
+)
+
+const (
+	lastRelease = "28744471"
+
+	shop  = "shop"  // the ordinary zone
+	vault = "vault" // the guarded zone
+
+	diskSize    = 256 << 20
+	metricsPort = "9377"
+)
+
+// service is one service of the cluster. All but the database run test/bed/echo.
+type service struct {
+	name, zone string
+	replicas   int    // 0 for a global service
+	port       string // published
+	hasVolume  bool
+	secrets    []string // their values are numbers that grow
+	flags      string   // of `service create`
+}
+
+// canMove says whether another node can take over a task.
+func (v *service) canMove() bool { return v.replicas > 0 && !v.hasVolume }
+
+var (
+	// Redis exits with 0 at SIGTERM, so on-failure must tell a reboot from a finished task.
+	db = &service{name: "db", zone: shop, replicas: 1, port: "6379", hasVolume: true,
+		flags: "--publish 6379:6379 --mount source=db-data,target=/data --secret password --restart-condition on-failure"}
+	web = &service{name: "web", zone: shop, replicas: 3, port: "8080", secrets: []string{"session", "daily"},
+		flags: "--publish 8080:80 --secret session --secret source=daily,on-change=none " + gentleUpdates}
+	// Each task of probe calls web by its name.
+	probe = &service{name: "probe", zone: shop, secrets: []string{"daily"},
+		flags: "--mode global --secret source=daily,on-change=none --env ECHO_TIMEOUT=" + callTime.String()}
+	pay = &service{name: "pay", zone: vault, replicas: 2, port: "8443", secrets: []string{"card"},
+		flags: "--publish 8443:80 --secret card " + gentleUpdates}
+
+	services = []*service{db, web, probe, pay}
+)
+
+const (
+	gentleUpdates = "--update-order start-first --update-parallelism 0 --update-monitor 1s"
+	dbPassword    = "open-sesame"
+	// Redis acknowledges a write only after fsync. It never forks, so each process is a task.
+	redis = `exec redis-server --dir /data --appendonly yes --appendfsync always --save "" --set-proc-title no ` +
+		`--auto-aof-rewrite-percentage 0 --requirepass "$(cat /run/secrets/password)"`
+)
+
+// build makes the cluster with the programs of the last release. Certificates live for minutes, so
+// that their renewals meet the events.
+func (s *story) build() {
+	s.t.Helper()
+	for _, program := range []string{"redis-server", "ssh-keygen"} {
+		if _, err := exec.LookPath(program); err != nil {
+			s.t.Skipf("needs %s: %v", program, err)
+		}
+	}
+	names := strings.Fields("m1 m2 m3 w1 w2 w3 g1 g2")
+	options := []bed.Option{bed.WithPrograms(testcluster.Released(s.t, lastRelease)), bed.WithDisk(diskSize), bed.WithArgs("--metrics", metricsPort)}
+	for _, h := range s.b.Hosts(names, options...) {
+		s.all = append(s.all, &machine{Host: h, zone: map[byte]string{'w': shop, 'g': vault}[h.Name[0]]})
+	}
+	s.managers, s.workers = s.all[:3], s.all[3:]
+	s.client = s.b.Client("client")
+	s.client.Programs = s.managers[0].Programs
+	s.b.Echo(hosts(s.workers)...)
+	s.b.Form(hosts(s.managers), nil)
+
+	m := s.managers[0]
+	settings := m.Ctl("swarm", "update", "--autolock=true", "--cert-expiry", "6m", "--identity-ttl", "6m")
+	s.unlockKey = regexp.MustCompile(`WDNKEY-1-[0-9a-z]+-[0-9a-z]+`).FindString(settings)
+	m.Ctl("zone", "create", shop)
+	s.must(s.login(admin, m.Ctl("operator", "invite", admin, "--role", "admin")))
+	s.must(s.login(deployer, m.Ctl("operator", "invite", deployer, "--role", "deployer", "--zone", shop)))
+	signKey, zoneKey := filepath.Join(s.dir, "signer"), filepath.Join(s.dir, "zone.key")
+	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", signKey).CombinedOutput(); err != nil {
+		s.t.Fatalf("ssh-keygen: %v\n%s", err, out)
+	}
+	s.must(s.as(admin, "zone", "guard", "--guard-dir", s.t.TempDir(), "--sign-key", signKey, "--key-out", zoneKey, vault))
+	pin := strings.TrimSpace(s.must(s.as(admin, "zone", "charter", "-q", vault)))
+	for _, w := range s.workers {
+		args := []string{"swarm", "join", "--token", m.Token("--zone", w.zone, "worker"), pick(s.b.Rand, s.managers).Address()}
+		if w.zone == vault {
+			args = append(args, "--guard", pin, "--guard-key", zoneKey)
+		}
+		w.Ctl(args...)
+	}
+	s.b.AwaitReady(m.Host, len(s.all))
+
+	s.must(s.as(deployer, "secret", "create", "--zone", shop, "password", s.file(dbPassword)))
+	for _, zone := range []string{shop, vault} {
+		s.must(s.as(operatorOf(zone), "network", "create", "--zone", zone, zone))
+	}
+	for _, v := range services {
+		for _, name := range v.secrets {
+			if _, exists := s.newest[name]; !exists {
+				s.newest[name] = 0
+				s.must(s.as(operatorOf(v.zone), "secret", "create", "--zone", v.zone, name, s.file("0")))
+			}
+		}
+		program := []string{"host", bed.EchoPath, "serve", v.name, "80"}
+		if v == db {
+			program = []string{"host", "sh", "-c", redis}
+		}
+		args := []string{"service", "create", "--detach", "--name", v.name, "--zone", v.zone, "--network", v.zone, "--identity"}
+		if v.replicas > 0 {
+			args = append(args, "--replicas", itoa(v.replicas))
+		}
+		s.must(s.as(operatorOf(v.zone), slices.Concat(args, strings.Fields(v.flags), program)...))
+	}
+}
+
+func (s *story) must(out string, err error) string {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return out
+}
+
+// members returns the workers that belong to a zone.
+func (s *story) members(zone string) []*machine {
+	return filter(s.workers, func(m *machine) bool { return m.zone == zone && !m.isRemoved })
+}
+
+func hosts(machines []*machine) (all []*bed.Host) {
+	for _, m := range machines {
+		all = append(all, m.Host)
+	}
+	return all
+}

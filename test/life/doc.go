@@ -1,0 +1,19 @@
+// Package life tells a year in a cluster's life: one cluster of real daemons (test/bed) has all
+// features on at once, meets drawn events, and is judged as its users would judge it.
+//
+// The cluster is built with the last release (cluster_test.go), and its first episode is the
+// upgrade. An episode has up to three overlapping events (events_test.go). When they are over, an
+// operator does what `status` and the manual say (operator_test.go). Once the cluster has settled,
+// the verdicts (verdicts_test.go) compare what users saw (watch_test.go) with what the events
+// explain (excuses_test.go).
+//
+// A new feature joins the story with a row in one of the tables services, events, advice or
+// verdicts.
+//
+// TestYear is the short run. `make life` runs one year after the other, each with a new seed. A
+// failure prints the seed and the timeline, and keeps the logs and disks of all hosts. The seed
+// repeats the events, their order and their lengths, but not the choices of the product, such as
+// the leader:
+//
+//	WARDEN_BED_SEED=N make life
+package life

@@ -1,0 +1,327 @@
+package life
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"warden/test/bed"
+	"warden/test/testcluster"
+)
+
+// event is something that happens to the cluster. begin returns what ends it, or nil if it is over.
+// Before an event does harm, it says in s.excuses what it explains.
+type event struct {
+	name  string
+	begin func(s *story, r *rand.Rand) (end func())
+}
+
+var events = []event{
+	{"cut the managers off", func(s *story, _ *rand.Rand) func() { return s.part(s.managers, s.workers) }},
+	{"cut a zone off", func(s *story, r *rand.Rand) func() {
+		return s.part(s.members(pick(r, []string{shop, vault})), s.managers)
+	}},
+	{"cut a worker off", func(s *story, r *rand.Rand) func() { return s.part(one(pick(r, s.workers)), s.managers) }},
+	{"cut a worker from its manager", func(s *story, r *rand.Rand) func() {
+		w := pick(r, s.workers)
+		return s.part(one(w), one(s.manager(r, w, "SessionManager")))
+	}},
+	{"split the managers", func(s *story, _ *rand.Rand) func() { return s.cut(s.managers, s.managers) }},
+	{"cut two hosts apart", func(s *story, r *rand.Rand) func() {
+		order := r.Perm(len(s.all))
+		return s.part(one(s.all[order[0]]), one(s.all[order[1]]))
+	}},
+	{"cut one way", func(s *story, r *rand.Rand) func() {
+		m := one(pick(r, s.all))
+		if r.IntN(2) == 0 {
+			return s.cut(m, s.all)
+		}
+		return s.cut(s.all, m)
+	}},
+	{"split the site", func(s *story, r *rand.Rand) func() {
+		left := filter(s.all, func(*machine) bool { return r.IntN(2) == 0 })
+		return s.part(left, filter(s.all, func(m *machine) bool { return !slices.Contains(left, m) }))
+	}},
+	{"unplug a worker", func(s *story, r *rand.Rand) func() { return s.part(one(pick(r, s.workers)), s.all) }},
+	{"unplug the database", func(s *story, _ *rand.Rand) func() { return s.part(one(s.seen.dbHost()), s.all) }},
+	{"unplug the leader", func(s *story, r *rand.Rand) func() {
+		return s.part(one(s.manager(r, pick(r, s.managers), "LeaderID")), s.all)
+	}},
+
+	{"reboot a worker", func(s *story, r *rand.Rand) func() { return s.reboot(r, pick(r, s.workers)) }},
+	{"reboot a manager", func(s *story, r *rand.Rand) func() { return s.reboot(r, pick(r, s.managers)) }},
+	{"reboot the database", func(s *story, r *rand.Rand) func() { return s.reboot(r, s.seen.dbHost()) }},
+	{"reboot all managers", func(s *story, r *rand.Rand) func() { return s.reboot(r, s.managers...) }},
+	{"reboot everything", func(s *story, r *rand.Rand) func() { return s.reboot(r, s.all...) }},
+	{"kill a daemon", killDaemon},
+	{"full disk", func(s *story, r *rand.Rand) func() { return s.fill(pick(r, s.all)) }},
+	{"full disk of the database", func(s *story, _ *rand.Rand) func() { return s.fill(s.seen.dbHost()) }},
+	{"wrong clock", wrongClock},
+
+	{"rotate secrets", rotateSecrets},
+	{"a hundred days", hundredDays},
+	{"remove a host", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.members(shop))) }},
+	{"remove the host of the database", func(s *story, r *rand.Rand) func() { return s.remove(r, s.seen.dbHost()) }},
+	{"remove an operator", removeOperator},
+}
+
+func one(m *machine) []*machine { return []*machine{m} }
+
+// manager returns the manager that a field of `status` on a host names, or else a drawn one.
+func (s *story) manager(r *rand.Rand, at *machine, field string) *machine {
+	drawn := pick(r, s.managers)
+	id, _, _ := at.Try("status", "--format", "{{."+field+"}}")
+	for _, m := range s.managers {
+		if own, _, _ := m.Try("swarm", "status", "--format", "{{.NodeID}}"); own == id && strings.TrimSpace(id) != "" {
+			return m
+		}
+	}
+	return drawn
+}
+
+// part cuts two sets of hosts apart, both ways.
+func (s *story) part(these, those []*machine) (end func()) {
+	// The product cannot tell one cut in many steps from many cuts, so the excuses change once.
+	return s.cutPaths(fmt.Sprintf("%v from %v", these, those), append(paths(these, those), paths(those, these)...))
+}
+
+// cut drops the packets from these hosts to those.
+func (s *story) cut(from, to []*machine) (end func()) {
+	return s.cutPaths(fmt.Sprintf("the way from %v to %v", from, to), paths(from, to))
+}
+
+func (s *story) cutPaths(what string, all []path) (end func()) {
+	change := func(verb string, by int) {
+		s.note("event: %s %s", verb, what)
+		for _, p := range all {
+			s.cuts[p] += by
+		}
+		s.excuse()
+		s.b.CutOnly(func(from, to *bed.Host) bool { return s.cuts[path{from, to}] > 0 })
+	}
+	change("cut", 1)
+	return func() { change("mend the cut of", -1) }
+}
+
+// take reserves the daemons of those machines that no other event of the episode has taken, and
+// counts them as absent.
+func (s *story) take(machines ...*machine) []*machine {
+	machines = filter(machines, func(m *machine) bool { return !m.isTaken })
+	for _, m := range machines {
+		m.isTaken, m.isAbsent = true, true
+	}
+	s.excuse()
+	return machines
+}
+
+// startDaemon starts a daemon as its unit would. A manager stays absent until the operator unlocks
+// it, and a daemon does not start on a full disk.
+func (s *story) startDaemon(m *machine) {
+	if s.excuses.full[m] {
+		m.StartOnly()
+		s.excuses.away[m] = true
+	} else {
+		m.Start()
+	}
+	m.isAbsent = m.zone == ""
+	s.excuse()
+}
+
+func (s *story) reboot(r *rand.Rand, machines ...*machine) (end func()) {
+	isOrderly := r.IntN(2) == 0
+	if machines = s.take(machines...); len(machines) == 0 {
+		return nil
+	}
+	s.note("event: %v go down; orderly: %t", machines, isOrderly)
+	for _, m := range machines {
+		s.excuses.lost[m] = true
+		if isOrderly {
+			m.Shutdown()
+		} else {
+			m.PowerOff()
+		}
+	}
+	return func() {
+		s.note("event: %v boot", machines)
+		for _, m := range machines {
+			m.Boot()
+			s.b.Echo(m.Host)
+			s.startDaemon(m)
+		}
+	}
+}
+
+func killDaemon(s *story, r *rand.Rand) (end func()) {
+	for _, m := range s.take(pick(r, s.all)) {
+		s.note("event: the daemon of %s is killed", m)
+		s.stopDaemon(m)
+		return func() {
+			s.note("event: the daemon of %s starts", m)
+			s.startDaemon(m)
+		}
+	}
+	return nil
+}
+
+// stopDaemon kills a daemon, unless a full disk has ended it.
+func (s *story) stopDaemon(m *machine) {
+	select {
+	case <-m.Ended():
+	default:
+		m.Kill()
+	}
+}
+
+func (s *story) fill(m *machine) (end func()) {
+	if m.isFull {
+		return nil
+	}
+	s.note("event: the disk of %s is full", m)
+	m.isFull = true
+	s.excuse()
+	m.Fill()
+	return func() {
+		s.note("event: the disk of %s has room", m)
+		m.Free()
+		m.isFull = false
+	}
+}
+
+func wrongClock(s *story, r *rand.Rand) (end func()) {
+	m := pick(r, s.all)
+	by := pick(r, []time.Duration{time.Minute, time.Hour, 400 * 24 * time.Hour}) * time.Duration(1-2*r.IntN(2))
+	if m.isSkewed {
+		return nil
+	}
+	s.note("event: the clock of %s is off by %s", m, by)
+	m.isSkewed = true
+	s.excuse()
+	m.Skew(by)
+	return func() {
+		s.note("event: the clock of %s is right", m)
+		m.Skew(0)
+		m.isSkewed = false
+	}
+}
+
+func rotateSecrets(s *story, _ *rand.Rand) (end func()) {
+	s.note("event: all secrets are rotated")
+	s.excuses.updated[web], s.excuses.updated[pay] = true, true
+	s.do(s.rotate(shop, "daily"), s.rotate(shop, "session"), s.rotate(vault, "card"))
+	return nil
+}
+
+// hundredDays is a daily job on a manager.
+func hundredDays(s *story, r *rand.Rand) (end func()) {
+	m := pick(r, s.managers)
+	s.note("event: %s rotates the daily secret 100 times", m)
+	day := s.rotateWith(func(args ...string) (string, error) { return result(m.Try(args...)) }, "daily")
+	s.do(slices.Repeat([]chore{day}, 100)...)
+	return nil
+}
+
+// remove removes a worker of the ordinary zone and rotates a secret that the worker had. If the
+// worker's daemon is stopped first, its tasks live on. The host comes back in a later episode.
+func (s *story) remove(r *rand.Rand, m *machine) (end func()) {
+	isStopped := r.IntN(2) == 0
+	if len(s.later) > 0 || len(s.take(m)) == 0 {
+		return nil
+	}
+	s.note("event: %s is removed; its daemon is stopped first: %t", m, isStopped)
+	s.excuses.lost[m], m.isRemoved = true, true
+	if isStopped {
+		s.stopDaemon(m)
+	}
+	hasDB := s.seen.dbHost() == m
+	s.seen.dismiss(m)
+	s.do(func() error {
+		out, err := s.as(admin, "node", "rm", "--force", m.Name)
+		if err != nil && !strings.Contains(out, "[not-found]") {
+			return err
+		}
+		s.note("operator: node rm says: %s", out)
+		// After [not-found], an event has swallowed the answer to an earlier try.
+		s.excuses.rows = strings.Contains(out, "service db loses volume") || err != nil && hasDB
+		s.seen.forbid(m, s.secretValue+1)
+		return nil
+	}, s.rotate(shop, "daily"))
+	s.later = append(s.later, event{"join " + m.Name + " again", func(s *story, _ *rand.Rand) func() { s.rejoin(m); return nil }})
+	return nil
+}
+
+// rejoin follows "Remove a node" in docs/operating.md.
+func (s *story) rejoin(m *machine) {
+	select {
+	case <-m.Ended():
+		m.Start()
+	default:
+	}
+	err := within(time.Minute, func() error {
+		if out, err := result(m.Try("status")); !strings.Contains(out, "removed from its cluster") {
+			return fmt.Errorf("status on %s does not say that the node was removed: %v", m, err)
+		}
+		if tasks := filter(s.seen.running(), func(t task) bool { return t.host == m }); len(tasks) > 0 {
+			return fmt.Errorf("%s knows of its removal, but still runs %v", m, tasks)
+		}
+		return nil
+	})
+	if err = errors.Join(err, s.seen.leaked()); err != nil {
+		s.t.Fatalf("verdict: %s\n%v", removedGetNothing, err)
+	}
+	s.excuses.joins[m] = true
+	s.seen.admit(m)
+	m.Join(s.managers[0].Token("--zone", m.zone, "worker"), hosts(s.managers)...)
+	m.isRemoved = false
+}
+
+// removeOperator invites an operator, who works once and is then removed.
+func removeOperator(s *story, _ *rand.Rand) (end func()) {
+	s.invited++
+	name := fmt.Sprintf("temp%d", s.invited)
+	s.note("event: the operator %s comes and goes", name)
+	var printed string
+	s.do(func() (err error) {
+		if printed, err = s.as(admin, "operator", "invite", name, "--role", "deployer", "--zone", shop); strings.Contains(printed, "[exists]") {
+			printed, err = s.as(admin, "operator", "invite", name)
+		}
+		return err
+	}, func() error {
+		_, err := s.login(name, printed)
+		return err
+	}, func() error {
+		_, err := s.as(name, "service", "ls")
+		return err
+	}, func() error {
+		if out, err := s.as(admin, "operator", "rm", name); err != nil && !strings.Contains(out, "[not-found]") {
+			return err
+		}
+		s.dismissed = append(s.dismissed, name)
+		return nil
+	})
+	return nil
+}
+
+// upgrade follows docs/upgrading.md. It explains no ended task and no failed call.
+var upgrade = event{"upgrade", func(s *story, r *rand.Rand) (end func()) {
+	programs := testcluster.Bin(s.t)
+	replace := func(m *machine) {
+		s.note("event: %s is upgraded", m)
+		m.Stop()
+		m.programsMu.Lock()
+		m.Programs = programs
+		m.programsMu.Unlock()
+		m.Start()
+	}
+	for _, i := range r.Perm(len(s.managers)) {
+		replace(s.managers[i])
+		s.must("", within(settleTime, s.tend))
+	}
+	for _, i := range r.Perm(len(s.workers)) {
+		replace(s.workers[i])
+	}
+	s.client.Programs = programs
+	return nil
+}}

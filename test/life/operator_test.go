@@ -1,0 +1,166 @@
+package life
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+const (
+	admin    = "ada" // also signs for the guarded zone
+	deployer = "dan" // of the ordinary zone
+)
+
+func operatorOf(zone string) string {
+	if zone == vault {
+		return admin
+	}
+	return deployer
+}
+
+// as runs wardenctl on the client, in the context of an operator. It returns both outputs.
+func (s *story) as(operator string, args ...string) (string, error) {
+	argv := []string{"env", "WARDEN_CONFIG=" + filepath.Join(s.dir, operator), "WARDEN_HOST=", "WARDEN_CONTEXT=",
+		filepath.Join(s.client.Programs, "wardenctl")}
+	out, err := s.client.Run(append(argv, args...)...)
+	if err != nil {
+		err = fmt.Errorf("%s: wardenctl %s: %s", operator, strings.Join(args, " "), strings.TrimSpace(out))
+	}
+	return out, err
+}
+
+// login runs the line that `operator invite` has printed.
+func (s *story) login(operator, printed string) (string, error) {
+	return s.as(operator, strings.Fields(regexp.MustCompile(`login --invitation .*`).FindString(printed))...)
+}
+
+// file returns the path of a file with this content. The next call overwrites the file.
+func (s *story) file(content string) string {
+	path := filepath.Join(s.dir, "value")
+	s.must("", os.WriteFile(path, []byte(content), 0o600))
+	return path
+}
+
+// chore is a piece of an operator's work. It may be repeated after an error.
+type chore func() error
+
+// do begins the chores, after all earlier ones. If an event makes one fail, the operator goes on
+// when the events are over. Without such an event, the command is a call that must not fail.
+func (s *story) do(chores ...chore) {
+	s.chores = append(s.chores, chores...)
+	if err := s.work(); err != nil && !s.excuses.managers {
+		s.t.Fatalf("verdict: %s\nno event has touched a manager, but a command failed: %v", nothingBreaks, err)
+	}
+}
+
+func (s *story) work() error {
+	for ; len(s.chores) > 0; s.chores = s.chores[1:] {
+		if err := s.chores[0](); err != nil {
+			s.note("operator: %v", err)
+			return err
+		}
+	}
+	return nil
+}
+
+// rotate returns the chore that gives a secret its next value.
+func (s *story) rotate(zone, secret string) chore {
+	return s.rotateWith(func(args ...string) (string, error) { return s.as(operatorOf(zone), args...) }, secret)
+}
+
+func (s *story) rotateWith(wardenctl func(args ...string) (string, error), secret string) chore {
+	return func() error {
+		s.secretValue++
+		_, err := wardenctl("secret", "rotate", secret, s.file(itoa(s.secretValue)))
+		if err == nil {
+			s.newest[secret] = s.secretValue
+		}
+		return err
+	}
+}
+
+// advice has all that the operator does about an unwell host: the words of `status` on that host,
+// and the step that `status` or docs/failures.md names for them. Everything else must heal by
+// itself.
+var advice = []struct {
+	words *regexp.Regexp
+	step  func(s *story, at *machine, found []string) error
+}{
+	{regexp.MustCompile("unlock it with `wardenctl swarm unlock`"), func(s *story, at *machine, _ []string) error {
+		_, err := result(at.TryIn(s.unlockKey+"\n", "swarm", "unlock"))
+		return err
+	}},
+	{regexp.MustCompile("Restore the data if you need it, and then run `wardenctl ([^`]+)`"), func(s *story, _ *machine, found []string) error {
+		_, err := s.as(admin, strings.Fields(found[1])...)
+		return err
+	}},
+	{regexp.MustCompile(`the update of (\w+).* is paused`), func(s *story, _ *machine, found []string) error {
+		_, err := s.as(admin, "service", "update", "--detach", found[1])
+		return err
+	}},
+}
+
+// tend is one round of the operator: it reads `status` on every host, follows the advice, and does
+// the chores. It returns nil if all is well.
+func (s *story) tend() error {
+	var unwell []error
+	members := filter(s.all, func(m *machine) bool { return !m.isRemoved })
+	answers := make([]error, len(members))
+	var asked sync.WaitGroup
+	for i, m := range members {
+		select {
+		case <-m.Ended(): // The unit has Restart=on-failure.
+			s.note("%s: the daemon has ended, and is started again", m)
+			if !s.excuses.full[m] {
+				s.t.Fatalf("verdict: %s\nthe daemon of %s ended without a reason", nothingBreaks, m)
+			}
+			m.Start()
+		default:
+		}
+		asked.Go(func() { answers[i] = status(m) })
+	}
+	asked.Wait()
+	for i, m := range members {
+		if answers[i] == nil {
+			m.isAbsent = false
+			continue
+		}
+		unwell = append(unwell, fmt.Errorf("status on %s: %w", m, answers[i]))
+		for _, a := range advice {
+			if found := a.words.FindStringSubmatch(answers[i].Error()); found != nil {
+				s.note("operator: %s says %q; following that: %v", m, found[0], a.step(s, m, found))
+			}
+		}
+	}
+	return errors.Join(errors.Join(unwell...), s.work())
+}
+
+// status returns nil if `status` is well on a host, and otherwise its findings and its hint.
+func status(m *machine) error {
+	m.programsMu.RLock()
+	defer m.programsMu.RUnlock()
+	out, stderr, code := m.Try("status", "--format", "{{range .Unwell}}{{.}}; {{end}}")
+	if code == 0 {
+		return nil
+	}
+	_, hint, _ := strings.Cut(stderr, "hint: ")
+	if hint, _, _ = strings.Cut(hint, "\n"); strings.TrimSpace(out) == "" {
+		return errors.New(strings.TrimSpace(stderr))
+	}
+	return errors.New(strings.TrimSpace(out) + " " + strings.TrimPrefix(hint, "see the reasons under Unwell"))
+}
+
+// result turns the exit code of a command into an error.
+func result(out, stderr string, code int) (string, error) {
+	if code != 0 {
+		return out + stderr, errors.New(strings.TrimSpace(out + stderr))
+	}
+	return out + stderr, nil
+}
+
+var itoa = strconv.Itoa

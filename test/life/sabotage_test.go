@@ -1,0 +1,80 @@
+package life
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// sabotages do the harm that a faulty product would do, without an event that explains it. Each
+// returns the error of its verdict, which must contain the words in want.
+var sabotages = []struct {
+	want string
+	harm func(s *story) error
+}{
+	{"1 of ", func(s *story) error {
+		rows := s.seen.acknowledged()
+		s.must("", s.query(s.members(shop)[0], "SREM rows "+itoa(rows[len(rows)-1]), func(string) error { return nil }))
+		return s.judgeRows(facts{})
+	}},
+	{"KiB on disk", func(s *story) error {
+		s.must("", os.WriteFile(filepath.Join(s.workers[0].State(), "litter"), make([]byte, 2*room["KiB on disk"]<<10), 0o600))
+		return s.hasNotGrown()
+	}},
+	{"removed operator " + deployer, func(s *story) error {
+		s.dismissed = append(s.dismissed, deployer)
+		return s.judgeRemoved(facts{})
+	}},
+	{"reaches the task", func(s *story) error {
+		// One of them lacks a task of web.
+		return errors.Join(reachesOthers(s.workers[0]), reachesOthers(s.workers[1]))
+	}},
+	{"newer than the host's removal", func(s *story) error {
+		m := s.members(shop)[0]
+		s.seen.forbid(m, s.newest["daily"])
+		defer s.seen.admit(m)
+		return soon(s.seen.leaked)
+	}},
+	{"has ended", func(s *story) error {
+		s.signal(probe, "KILL")
+		return soon(func() error { return s.judgeHarm(facts{ended: locked(&s.seen, &s.seen.ended)}) })
+	}},
+	// A stopped database takes connections and answers none, and no health check tells Warden.
+	{"db has not answered", func(s *story) error {
+		s.signal(db, "STOP")
+		s.seen.change(func() { s.seen.notice = callTime })
+		return soon(s.seen.statusLied)
+	}},
+	{"calls of db", func(s *story) error { return s.judgeHarm(s.seen.take()) }},
+}
+
+// sabotage shows that each verdict can fail. It ruins the cluster.
+func (s *story) sabotage() {
+	s.note("== sabotage")
+	s.excuses = newExcuses()
+	for i, c := range sabotages {
+		if err := c.harm(s); err == nil || !strings.Contains(err.Error(), c.want) {
+			s.t.Errorf("the verdict after sabotage %d = %v, want an error with %q", i, err, c.want)
+		}
+	}
+}
+
+// signal sends a signal to one task of a service.
+func (s *story) signal(v *service, name string) {
+	running := s.seen.running()
+	t := running[slices.IndexFunc(running, func(t task) bool { return t.service == v })]
+	s.must(t.host.Run("kill", "-"+name, filepath.Base(t.proc)))
+}
+
+// soon returns the first error of a verdict, or nil after a minute.
+func soon(verdict func() error) error {
+	for began := time.Now(); time.Since(began) < time.Minute; <-time.After(100 * time.Millisecond) {
+		if err := verdict(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,236 @@
+package life
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"warden/test/bed"
+)
+
+// settleTime is how long the cluster may take to be well again. It is twice the longest delay
+// before a failed task is restarted.
+const settleTime = 4 * time.Minute
+
+// story is one cluster and all that is known about it. Its methods belong to the test's goroutine,
+// unless they say otherwise.
+type story struct {
+	t      *testing.T
+	b      *bed.Bed
+	began  time.Time
+	client *bed.Host // the machine of users and operators
+	dir    string    // the operators' files
+
+	all, managers, workers []*machine
+	unlockKey              string
+
+	cuts    map[path]int // how many events cut each path
+	excuses excuses      // of this episode
+	chores  []chore      // commands that have not succeeded yet
+	later   []event      // what follows this episode, as episodes of their own
+
+	secretValue int            // the last value that any secret was given
+	newest      map[string]int // the last value that the cluster confirmed, for each secret
+	dismissed   []string       // removed operators
+	invited     int
+	lostRows    int // a command said that so many of the first rows are lost
+	firstSizes  map[*machine]map[string]int
+	eventCount  int
+
+	seen seen
+
+	logMu    sync.Mutex // guards timeline
+	timeline []string
+}
+
+// machine is a host, and what the events have done to it.
+type machine struct {
+	*bed.Host
+	zone string // empty for a manager
+	// programsMu guards Programs, which the upgrade changes while other goroutines read `status`.
+	programsMu sync.RWMutex
+
+	isAbsent  bool // its daemon is off or locked
+	isFull    bool
+	isSkewed  bool
+	isTaken   bool // an event of this episode starts and stops its daemon
+	isRemoved bool
+}
+
+func (m *machine) String() string { return m.Name }
+
+func newStory(t *testing.T) *story {
+	s := &story{t: t, b: bed.New(t), began: time.Now(), dir: t.TempDir(), cuts: map[path]int{}, newest: map[string]int{}}
+	t.Cleanup(s.report)
+	s.excuses = newExcuses()
+	s.build()
+	s.watch()
+	s.settle()
+	s.seen.take() // Services that were starting did not have to answer.
+	s.episode(0, upgrade)
+	return s
+}
+
+// note adds a line to the timeline. Any goroutine may call it.
+func (s *story) note(format string, args ...any) {
+	text := strings.Join(strings.Fields(fmt.Sprintf(format, args...)), " ")
+	line := fmt.Sprintf("%s %.400s", time.Now().UTC().Format(clock), text)
+	s.logMu.Lock()
+	defer s.logMu.Unlock()
+	s.timeline = append(s.timeline, line)
+	// The file lets a person follow a run. The report does not depend on it.
+	if f, err := os.OpenFile(filepath.Join(s.b.Dir, "timeline"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err == nil {
+		fmt.Fprintln(f, line)
+		f.Close()
+	}
+}
+
+// clock is the format of times in the timeline. The logs of the hosts use UTC, too.
+const clock = "15:04:05.0"
+
+// report prints the length of the story. After a failure, it also prints the names of all episodes
+// and every line of the last two.
+func (s *story) report() {
+	s.t.Logf("%s=%d: %d events, %d calls and %d rows in %s", bed.SeedVar, s.b.Seed, s.eventCount, s.seen.calls, len(s.seen.rows),
+		time.Since(s.began).Round(time.Second))
+	if !s.t.Failed() {
+		return
+	}
+	var shown []string
+	for i, episodes := len(s.timeline)-1, 0; i >= 0; i-- {
+		isHeading := strings.Contains(s.timeline[i], " == ")
+		if isHeading || episodes < 2 {
+			shown = append([]string{s.timeline[i]}, shown...)
+		}
+		if isHeading {
+			episodes++
+		}
+	}
+	s.t.Logf("timeline (all of it is in %s):\n%s", filepath.Join(s.b.Dir, "timeline"), strings.Join(shown, "\n"))
+}
+
+// episode begins the events one after the other, lets them last together for hold, and ends them in
+// a drawn order. It then waits until the cluster has settled, and asks for the verdicts.
+func (s *story) episode(hold time.Duration, overlapping ...event) {
+	s.t.Helper()
+	var names []string
+	for _, e := range overlapping {
+		names = append(names, e.name)
+	}
+	title := fmt.Sprintf("%s for %s", strings.Join(names, " + "), hold)
+	s.note("== %s", title)
+	began := time.Now()
+	s.excuses = newExcuses()
+	// Each episode and event has its own generator, so that no draw depends on the product.
+	r := fork(s.b.Rand)
+	gap := func() time.Duration { return time.Duration(r.Int64N(int64(hold/4) + 1)) }
+	var ends []func()
+	for i, e := range overlapping {
+		if i > 0 {
+			<-time.After(gap())
+		}
+		s.eventCount++
+		if end := e.begin(s, fork(r)); end != nil {
+			ends = append(ends, end)
+		}
+	}
+	if len(ends) > 0 {
+		<-time.After(hold)
+	}
+	for i, n := range r.Perm(len(ends)) {
+		if i > 0 {
+			<-time.After(gap())
+		}
+		ends[n]()
+	}
+	s.settle()
+	s.judge()
+	s.t.Logf("%s: took %s", title, time.Since(began).Round(time.Second))
+	for _, m := range s.all {
+		m.isTaken = false
+	}
+	for len(s.later) > 0 {
+		next := s.later[0]
+		s.later = s.later[1:]
+		s.episode(0, next)
+	}
+}
+
+// settle lets the operator work until `status` is well on every host and every service works. If
+// that takes too long, the verdict on `status` has failed.
+func (s *story) settle() {
+	s.t.Helper()
+	began, said := time.Now(), ""
+	var since time.Time // when the tasks were complete
+	for ; ; <-time.After(500 * time.Millisecond) {
+		asked := time.Now()
+		err := errors.Join(s.tend(), s.tasksAreComplete())
+		if err != nil || s.seen.lastChange().After(since) {
+			since = time.Now()
+		}
+		if err == nil {
+			err = s.seen.allAnswered(since)
+		}
+		if err == nil {
+			s.note("settled after %s", time.Since(began).Round(time.Second))
+			return
+		}
+		if time.Since(began) > 20*time.Second && differ(err.Error(), said) {
+			said = err.Error()
+			s.note("waiting: %s", said)
+		}
+		if asked.Sub(began) > settleTime || s.seen.statusLied() != nil {
+			err = fmt.Errorf("%s after the events: %w", time.Since(began).Round(time.Second), err)
+			s.t.Fatalf("verdict: %s\n%v", statusIsTrue, errors.Join(s.seen.statusLied(), err))
+		}
+	}
+}
+
+func (s *story) judge() {
+	s.t.Helper()
+	facts := s.seen.take()
+	for _, v := range verdicts {
+		if err := v.judge(s, facts); err != nil {
+			s.t.Errorf("verdict: %s\n%v", v.name, err)
+		}
+	}
+	if s.t.Failed() {
+		s.t.FailNow()
+	}
+}
+
+// times matches the dates and durations in a text.
+var times = regexp.MustCompile(`[\d-]+T[\d:]+Z|\b[\dhm.]+s\b`)
+
+// differ says whether two messages differ in more than their times.
+func differ(a, b string) bool { return times.ReplaceAllString(a, "") != times.ReplaceAllString(b, "") }
+
+// within repeats ask until it returns nil, and returns its last error after limit.
+func within(limit time.Duration, ask func() error) error {
+	for began := time.Now(); ; <-time.After(500 * time.Millisecond) {
+		isLast := time.Since(began) >= limit
+		if err := ask(); err == nil || isLast {
+			return err
+		}
+	}
+}
+
+func fork(r *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(r.Uint64(), 0)) }
+
+func pick[T any](r *rand.Rand, from []T) T { return from[r.IntN(len(from))] }
+
+func filter[T any](all []T, keep func(T) bool) (kept []T) {
+	for _, v := range all {
+		if keep(v) {
+			kept = append(kept, v)
+		}
+	}
+	return kept
+}

@@ -1,0 +1,162 @@
+package life
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"warden/test/bed"
+)
+
+const (
+	rowsStay          = "no row that the database acknowledged is missing, unless a command said so"
+	nothingBreaks     = "no healthy task is killed, and no call fails that the events do not explain"
+	statusIsTrue      = "status is never well while a service is down, and it becomes well again"
+	removedGetNothing = "a removed host or operator gets nothing more"
+	nothingGrows      = "disk and memory do not grow with the number of events"
+)
+
+// verdicts are asked after each episode, when the cluster has settled. Each has a row in sabotages
+// that shows that it can fail.
+var verdicts = []struct {
+	name  string
+	judge func(*story, facts) error
+}{
+	{rowsStay, (*story).judgeRows},
+	{nothingBreaks, (*story).judgeHarm},
+	// settle judges the rest
+	{statusIsTrue, func(s *story, _ facts) error { return s.seen.statusLied() }},
+	{removedGetNothing, (*story).judgeRemoved},
+	{nothingGrows, (*story).judgeGrowth},
+}
+
+func (s *story) judgeRows(facts) error {
+	want, has := s.seen.acknowledged(), map[int]bool{}
+	err := s.query(s.members(shop)[0], "SMEMBERS rows", func(line string) error {
+		if n, err := strconv.Atoi(line); err == nil {
+			has[n] = true
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	missing := filter(want[s.lostRows:], func(n int) bool { return !has[n] })
+	switch {
+	case len(missing) == 0:
+		return nil
+	case s.excuses.rows:
+		s.note("%d rows are lost, as the command said", len(missing))
+		s.lostRows = len(want)
+		return nil
+	}
+	return fmt.Errorf("%d of %d rows are missing, from %d to %d", len(missing), len(want)-s.lostRows, missing[0], missing[len(missing)-1])
+}
+
+func (s *story) judgeHarm(f facts) error {
+	var harm []error
+	for _, t := range f.ended {
+		if !s.explainsEnd(t, f) {
+			harm = append(harm, fmt.Errorf("%s has ended", t))
+		}
+	}
+	for r, failures := range f.failed {
+		if !s.explainsFailure(r, f) {
+			harm = append(harm, fmt.Errorf("%d calls of %s failed, first at %s", len(failures), r, failures[0]))
+		}
+	}
+	return errors.Join(harm...)
+}
+
+func (s *story) judgeRemoved(facts) error {
+	got := []error{s.seen.leaked()}
+	// Each try costs a process, so only the first and the last removed operator try again.
+	for i, name := range s.dismissed {
+		if i > 0 && i < len(s.dismissed)-1 {
+			continue
+		}
+		if out, err := s.as(name, "service", "ls"); err == nil || !strings.Contains(out, "[denied]") {
+			got = append(got, fmt.Errorf("service ls of the removed operator %s = %q, want [denied]", name, out))
+		}
+	}
+	// The tasks of a removed host live on while its daemon is stopped. They call every address that
+	// they know for web, and only their own host may answer.
+	for _, m := range filter(s.workers, func(m *machine) bool { return m.isRemoved }) {
+		got = append(got, reachesOthers(m))
+	}
+	return errors.Join(got...)
+}
+
+// reachesOthers returns an error if the task of probe on m gets an answer from a task of web on
+// another host.
+func reachesOthers(m *machine) error {
+	own := m.Servers(web.name)
+	for _, from := range m.Servers(probe.name) {
+		known, _ := from.Ask("look tasks." + web.name)
+		addresses := strings.Fields(known)
+		answers := make(chan bed.Answer, len(addresses))
+		for _, address := range addresses {
+			go func() { // ends after callTime
+				a, _ := from.Call("tcp", address+":80")
+				answers <- a
+			}()
+		}
+		var err error
+		for range addresses {
+			if a := <-answers; a.Task != "" && !slices.ContainsFunc(own, func(v *bed.Server) bool { return v.Task == a.Task }) {
+				err = fmt.Errorf("a task of the removed host %s reaches the task %s of web", m, a.Task)
+			}
+		}
+		return err
+	}
+	return nil
+}
+
+// tasksAreComplete returns an error unless each service has as many tasks as it asks for, and each
+// task has the newest secrets and a valid identity.
+func (s *story) tasksAreComplete() error {
+	running := filter(s.seen.running(), func(t task) bool { return !t.host.isRemoved })
+	for _, v := range services {
+		tasks, want := filter(running, func(t task) bool { return t.service == v }), v.replicas
+		if want == 0 {
+			want = len(s.members(v.zone))
+		}
+		if len(tasks) != want {
+			return fmt.Errorf("%s has the tasks %v, want %d", v.name, tasks, want)
+		}
+	}
+	for _, t := range running {
+		for _, name := range t.service.secrets {
+			if got := t.secret(name); got < s.newest[name] {
+				return fmt.Errorf("%s has the value %d of the secret %s, want %d", t, got, name, s.newest[name])
+			}
+		}
+		if err := identityIsValid(t, running[0]); err != nil {
+			return fmt.Errorf("the identity of %s: %w", t, err)
+		}
+	}
+	return nil
+}
+
+// identityIsValid checks a task's key and certificate as a peer would, with the peer's bundle.
+func identityIsValid(t, peer task) error {
+	const folder = "root/run/identity/current"
+	pair, err := tls.LoadX509KeyPair(filepath.Join(t.proc, folder, "svid.pem"), filepath.Join(t.proc, folder, "key.pem"))
+	if err != nil {
+		return err
+	}
+	bundle, err := os.ReadFile(filepath.Join(peer.proc, folder, "bundle.pem"))
+	if err != nil {
+		return err
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(bundle)
+	_, err = pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: t.service.name})
+	return err
+}
