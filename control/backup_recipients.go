@@ -61,6 +61,11 @@ func (s *call) removeBackupRecipient(ctx context.Context, r *api.ReferenceReques
 		last = len(c.BackupRecipients) == 0
 		return true, nil
 	})
+	if warden.CodeOf(err) == warden.CodeNotFound { // This call may be a repetition.
+		if done := s.request.effect(s.view()); done != nil {
+			return &api.ChangeReply{Id: s.cfg.ClusterID, Index: done.Index}, nil
+		}
+	}
 	if err == nil && last {
 		reply.Warnings = append(reply.Warnings, "no recipient is left, so no backup can be made until you run `wardenctl backup key`")
 	}
