@@ -46,6 +46,9 @@ func (k *Keys) Rotated() (*Keys, error) {
 	return k.with(seed)
 }
 
+// Room returns how many more keys a file can hold.
+func (k *Keys) Room() int { return keysMax - len(k.all) }
+
 // with returns the keys together with the key of the seed, and takes the seed over.
 func (k *Keys) with(seed []byte) (*Keys, error) {
 	if len(k.all) >= keysMax {

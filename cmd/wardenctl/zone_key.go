@@ -38,12 +38,19 @@ If no copy of the file is left, --new writes a file with only a new key. A node 
 			}
 			fmt.Fprintln(c.stdout, guard.KeyID(keys.Public()))
 			fmt.Fprintf(c.stderr, rotatedSteps, keys.Zone(), clean(args[0]))
+			if room := keys.Room(); room <= keyRoomLow {
+				fmt.Fprintf(c.stderr, "wardenctl: warning: the file has room for %s: delete the lines of the oldest keys, if no secret needs them\n",
+					plural(room, "more key", "more keys"))
+			}
 			return nil
 		},
 	}
 	cmd.Flags().StringVar(&fresh, "new", "", "write a new file for `ZONE`, whose key file is lost")
 	return cmd
 }
+
+// keyRoomLow is the room in a key file from which a rotation warns.
+const keyRoomLow = 6
 
 const rotatedSteps = `%[2]s has a new key, which zone %[1]s does not use yet. Next steps:
   1. Copy the file to each node, but never through a manager, and run there: wardenctl swarm guard --key FILE
