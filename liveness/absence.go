@@ -66,7 +66,8 @@ func (t *Table) workers(nodes []*api.Node, now time.Time) []worker {
 	for _, n := range nodes {
 		if c := t.claims[n.Id]; countsForBrake(n) && !c.left && !c.leaving {
 			heard := t.lastHeard(n, now)
-			all = append(all, worker{id: n.Id, zone: n.Zone, heard: heard, silent: now.Sub(heard) > late})
+			silent := now.Sub(heard) > late
+			all = append(all, worker{id: n.Id, zone: n.Zone, heard: heard, silent: silent, down: silent && t.of(n.Id, n, now) == api.Liveness_LIVENESS_DOWN})
 		}
 	}
 	return all

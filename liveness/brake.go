@@ -33,6 +33,7 @@ type worker struct {
 	id, zone string
 	heard    time.Time // the last answer, or the start of the term
 	silent   bool      // the worker has missed heartbeats, although it may not be down yet
+	down     bool
 }
 
 // catch describes a worker that the brake has caught.
@@ -46,6 +47,7 @@ type catch struct {
 // I/O. The zero value is ready to use.
 type brake struct {
 	silent  map[string]bool      // the workers that were silent at the last call, by ID
+	down    map[string]bool      // the same for the workers that were down
 	caught  map[string]catch     // by ID
 	awaited time.Time            // until when the caught workers are awaited
 	stepped map[string]time.Time // by zone: when the brake last let workers go
@@ -93,8 +95,11 @@ func (b *brake) judge(workers []worker, history func(worker) catch, released, no
 			c.recent++
 		}
 	})
-	caught := map[string]catch{}
+	caught, down := map[string]catch{}, map[string]bool{}
 	for _, w := range workers {
+		if w.down {
+			down[w.id] = true
+		}
 		old, was := b.caught[w.id]
 		switch zone := zones[w.zone]; {
 		case was && !w.silent:
@@ -103,7 +108,9 @@ func (b *brake) judge(workers []worker, history func(worker) catch, released, no
 			caught[w.id] = old
 		case zone.fellWith(w) && zone.outnumber(zone.recent), all.fellWith(w) && all.answering == 0 && all.outnumber(all.recent):
 			c := history(w)
-			c.absence = api.Absence_ABSENCE_BRAKED
+			if !b.down[w.id] { // A replacement that has begun goes on.
+				c.absence = api.Absence_ABSENCE_BRAKED
+			}
 			caught[w.id] = c
 		}
 	}
@@ -115,7 +122,7 @@ func (b *brake) judge(workers []worker, history func(worker) catch, released, no
 	})
 	b.decide(workers, caught, all, zones, now)
 	changed = !maps.Equal(b.caught, caught) || !maps.Equal(b.silent, silent)
-	b.silent, b.caught = silent, caught
+	b.silent, b.down, b.caught = silent, down, caught
 	return changed
 }
 

@@ -41,7 +41,8 @@ func (f *fleet) run(d time.Duration) {
 			if !f.cut[name] {
 				f.heard[name] = f.now
 			}
-			workers = append(workers, worker{id: name, zone: name[:1], heard: f.heard[name], silent: f.now.Sub(f.heard[name]) > 7500*time.Millisecond})
+			age := f.now.Sub(f.heard[name])
+			workers = append(workers, worker{id: name, zone: name[:1], heard: f.heard[name], silent: age > 7500*time.Millisecond, down: age >= 12*time.Second})
 		}
 		f.judge(workers, func(w worker) catch {
 			if at, known := f.before[w.id]; known {
@@ -99,6 +100,16 @@ func TestWorkersThatDiedLongAgoDoNotBrake(t *testing.T) {
 	f.run(time.Hour)
 	f.set("a2", true)
 	f.wantReplaced(t, 12*time.Second, "a1 a2")
+}
+
+func TestLateWorkerDoesNotHoldUpADeadOne(t *testing.T) {
+	f := newFleet("a1 a2 a3")
+	f.set("a1", true)
+	f.wantReplaced(t, 12*time.Second, "a1")
+	f.set("a2", true)
+	f.wantReplaced(t, 20*time.Second, "a1")
+	f.set("a2", false)
+	f.wantReplaced(t, time.Second, "a1")
 }
 
 func TestBrakeLetsWorkersGoInSteps(t *testing.T) {

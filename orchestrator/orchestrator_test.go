@@ -504,9 +504,10 @@ func TestRunLeavesOutOvertakenSteps(t *testing.T) {
 		web := r.service("web", 600)
 		r.want(web, "assigned@a:600")
 		var once sync.Once
+		var reports []*api.Operation
 		r.store.hook(func(cmd *api.Command) {
 			once.Do(func() {
-				in, reports := map[string]bool{}, []*api.Operation(nil)
+				in := map[string]bool{}
 				for _, op := range cmd.Operations {
 					in[op.GetPut().GetObject().GetTask().GetId()] = true
 				}
@@ -519,7 +520,8 @@ func TestRunLeavesOutOvertakenSteps(t *testing.T) {
 			})
 		})
 		r.changeNode(a, drained)
-		r.want(web, "assigned!@a:500 pending:600 running!@a:100")
+		r.quiet()
+		r.want(web, fmt.Sprintf("assigned!@a:%d pending:600 running!@a:%d", 600-len(reports), len(reports)))
 		if n := len(r.store.refused); n > 1 || r.store.refused[warden.CodeConflict] > 3 {
 			t.Errorf("refused: %v", r.store.refused)
 		}

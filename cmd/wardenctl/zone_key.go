@@ -39,8 +39,7 @@ If no copy of the file is left, --new writes a file with only a new key. A node 
 			fmt.Fprintln(c.stdout, guard.KeyID(keys.Public()))
 			fmt.Fprintf(c.stderr, rotatedSteps, keys.Zone(), clean(args[0]))
 			if room := keys.Room(); room <= keyRoomLow {
-				fmt.Fprintf(c.stderr, "wardenctl: warning: the file has room for %s: delete the lines of the oldest keys, if no secret needs them\n",
-					plural(room, "more key", "more keys"))
+				c.warn("the file has room for %s: delete the lines of the oldest keys, if no secret needs them", plural(room, "more key", "more keys"))
 			}
 			return nil
 		},
