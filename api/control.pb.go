@@ -3542,7 +3542,7 @@ type NodeVerdict struct {
 	// The number of the service's tasks that the node already has.
 	Tasks uint32 `protobuf:"varint,4,opt,name=tasks,proto3" json:"tasks,omitempty"`
 	Fits  bool   `protobuf:"varint,5,opt,name=fits,proto3" json:"fits,omitempty"`
-	// The reason why the node does not fit.
+	// The reason why the node does not fit, or why it is chosen last.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The reason as one word; see TaskStatus.reason_class.
 	ReasonClass   string `protobuf:"bytes,7,opt,name=reason_class,json=reasonClass,proto3" json:"reason_class,omitempty"`

@@ -2793,7 +2793,8 @@ type ShortDisk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A folder on the file system, such as the node's state directory.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// The free space, rounded down coarsely, because each new value is a change of the node's record.
+	// The free space is below this bound. The bound is coarse, because each new value is a change of
+	// the node's record. 0 means that the disk is so full that no task can start.
 	FreeBytes int64 `protobuf:"varint,2,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
 	SizeBytes int64 `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// True if the file system is short of inodes.
@@ -6749,9 +6750,6 @@ type TaskStatus struct {
 	// The ports that the task's image declares with EXPOSE. Nodes report them for a task whose
 	// container has report_exposed. Requires apply version 9.
 	Exposed []*HostPort `protobuf:"bytes,11,rep,name=exposed,proto3" json:"exposed,omitempty"`
-	// True if the task's host ended the task, for example at a shutdown. The exit code then says
-	// nothing about the task's work. Requires apply version 13.
-	Interrupted bool `protobuf:"varint,12,opt,name=interrupted,proto3" json:"interrupted,omitempty"`
 	// One of the task's expected_volumes that the node does not have. Requires apply version 13.
 	MissingVolume string `protobuf:"bytes,20,opt,name=missing_volume,json=missingVolume,proto3" json:"missing_volume,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -6863,13 +6861,6 @@ func (x *TaskStatus) GetExposed() []*HostPort {
 		return x.Exposed
 	}
 	return nil
-}
-
-func (x *TaskStatus) GetInterrupted() bool {
-	if x != nil {
-		return x.Interrupted
-	}
-	return false
 }
 
 func (x *TaskStatus) GetMissingVolume() string {
@@ -8969,7 +8960,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xc5\x03\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xa3\x03\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -8983,8 +8974,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x06health\x18\t \x01(\x0e2\x11.warden.v1.HealthR\x06health\x12+\n" +
 	"\x06silent\x18\n" +
 	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12-\n" +
-	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\x12 \n" +
-	"\vinterrupted\x18\f \x01(\bR\vinterrupted\x12%\n" +
+	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\x12%\n" +
 	"\x0emissing_volume\x18\x14 \x01(\tR\rmissingVolume\"\xb8\a\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +

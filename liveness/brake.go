@@ -69,9 +69,9 @@ func (c *census) fellWith(w worker) bool {
 // outnumber reports whether so many silent workers are a reason to brake.
 func (c *census) outnumber(silent int) bool { return silent >= 2 && silent > c.answering }
 
-// judge updates the verdicts, and reports whether one may have changed. released is the time of the last
-// release by an admin. history returns a catch without a verdict for a worker. The cost is linear
-// in the number of workers.
+// judge updates the verdicts, and reports whether one may have changed. released is the time of the
+// last release by an admin. history returns a catch without a verdict for a worker. The cost is
+// linear in the number of workers.
 func (b *brake) judge(workers []worker, history func(worker) catch, released, now time.Time) (changed bool) {
 	all, zones, silent := &census{}, map[string]*census{}, map[string]bool{}
 	count := func(f func(worker, *census)) {

@@ -12,8 +12,8 @@ import (
 // absent task is orphaned only when the stand-in takes over. If the node returns before that, the
 // stand-in goes. The other rules of this package see only the stand-in.
 
-// keepsAway reports whether t belongs among the absent tasks of its slot. That includes a task whose
-// node has just returned. A task that would have to end even on a ready node is not kept.
+// keepsAway reports whether t belongs among the absent tasks of its slot. That includes a task
+// whose node has just returned. A task that would have to end even on a ready node is not kept.
 func (r *reconciler) keepsAway(w *want, t *api.Task) bool {
 	n := r.cluster.host(t.GetNodeId())
 	switch s := w.service; {

@@ -49,7 +49,8 @@ type Config struct {
 	// Liveness returns what the leader knows about a node's session. UNKNOWN means that a new
 	// leader has not heard from the node yet: the node keeps its tasks but gets no new ones.
 	Liveness func(nodeID string) api.Liveness
-	// Absence returns what happens to the tasks of a DOWN node. If Absence is nil, they are replaced.
+	// Absence returns what happens to the tasks of a DOWN node. If Absence is nil, they are
+	// replaced.
 	Absence func(nodeID string) api.Absence
 	// LivenessChanged returns a channel that receives a signal whenever a result of Liveness or
 	// Absence may have changed. Run calls it once.

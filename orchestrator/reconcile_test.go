@@ -159,7 +159,8 @@ func (b *bed) report(t *api.Task, state api.TaskState) {
 	b.apply(storetest.Report(t, state))
 }
 
-// wanted returns the service's tasks that should run and are neither ended nor absent, ordered by slot.
+// wanted returns the service's tasks that should run and are neither ended nor absent, ordered by
+// slot.
 func (b *bed) wanted(service string) []*api.Task {
 	var out []*api.Task
 	for _, t := range b.s.View().TasksByService(service) {

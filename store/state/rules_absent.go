@@ -5,8 +5,8 @@ import (
 	"warden/api"
 )
 
-// orphanAbsentUsers gives up the absent tasks that use a volume which an operator is removing. Their
-// node is down, so it cannot stop them first.
+// orphanAbsentUsers gives up the absent tasks that use a volume which an operator is removing.
+// Their node is down, so it cannot stop them first.
 func orphanAbsentUsers(x *tx, volumeID string) {
 	if x.version() < warden.SilenceVersion {
 		return
