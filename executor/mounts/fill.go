@@ -64,9 +64,9 @@ func fill(volume, image *os.Root, owner Owner, lasts bool) error {
 			return err
 		}
 		uid, gid := owner(int(st.Uid), int(st.Gid))
-		// EINVAL means that the owner is not mapped in the task's user namespace. The copy then
-		// stays owned by the task.
-		if err := volume.Lchown(path, uid, gid); err != nil && !errors.Is(err, unix.EINVAL) {
+		// EINVAL means that the owner is not mapped in the task's user namespace, and EOVERFLOW
+		// that it is not mapped in the volume's mount. The copy then stays owned by the task.
+		if err := volume.Lchown(path, uid, gid); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EOVERFLOW) {
 			return err
 		}
 		if info.Mode()&fs.ModeSymlink != 0 {
