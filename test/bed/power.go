@@ -144,5 +144,10 @@ func (h *Holder) KillAll(s syscall.Signal, _ *int) error {
 
 // SetBootID makes the host read its boot ID from a file.
 func (h *Holder) SetBootID(path string, _ *int) error {
+	// The kernel lets a user namespace mount a /proc only if one without covered files exists.
+	whole := filepath.Join(filepath.Dir(path), "proc")
+	if err := errors.Join(os.MkdirAll(whole, 0o700), unix.Mount("proc", whole, "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "")); err != nil {
+		return err
+	}
 	return os.NewSyscallError("mount", unix.Mount(path, "/proc/sys/kernel/random/boot_id", "", unix.MS_BIND, ""))
 }

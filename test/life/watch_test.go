@@ -22,6 +22,8 @@ const (
 	// noticeTime is how long `status` may take to notice that a service is down. A lost worker is
 	// down after 32 s if its manager is lost, too.
 	noticeTime = 45 * time.Second
+	// execTime is how long the shell of a running task may take to become the service's program.
+	execTime = 5 * time.Second
 )
 
 // task is the process of a service's program. The story looks at the hosts, and does not ask the
@@ -66,8 +68,9 @@ type route struct {
 	via      *machine
 	isInside bool
 
-	failing  time.Time            // since when all calls have failed
-	answered map[string]time.Time // when the last call began that each task answered
+	failing    time.Time            // since when all calls have failed
+	lastFailed time.Time            // when the last failed call began
+	answered   map[string]time.Time // when the last call began that each task answered
 }
 
 func (r *route) String() string {
@@ -100,6 +103,7 @@ type seen struct {
 	facts
 	tasks   []task
 	changed time.Time // when tasks last changed
+	looked  time.Time // when the last look at the hosts began
 	lastDB  *machine
 	routes  []*route
 	calls   int
@@ -141,13 +145,13 @@ func (s *story) watch() {
 		every(callPace, func() { s.call(r) })
 	}
 	for _, m := range s.managers {
-		said := ""
-		every(2*time.Second, func() { said = s.readStatus(m, said) })
+		every(2*time.Second, s.statusReader(m))
 	}
 }
 
 func (s *story) lookAtTasks() {
 	var now []task
+	began := time.Now()
 	for _, m := range s.workers {
 		now = append(now, tasksOn(m)...)
 	}
@@ -178,7 +182,7 @@ func (s *story) lookAtTasks() {
 			}
 		}
 	}
-	w.tasks = now
+	w.tasks, w.looked = now, began
 	for _, v := range services {
 		if count[v] >= max(1, v.replicas) {
 			delete(w.short, v)
@@ -211,6 +215,7 @@ func (s *story) call(r *route) {
 		if r.failing.IsZero() {
 			r.failing = began
 		}
+		r.lastFailed = began
 		w.failed[r] = append(w.failed[r], fmt.Sprintf("%s: %v", began.UTC().Format(clock), err))
 		return
 	}
@@ -275,37 +280,44 @@ func (s *story) query(via *machine, command string, each func(line string) error
 	return nil
 }
 
-// readStatus compares `status` on a manager with the services, and returns what it said.
-func (s *story) readStatus(m *machine, before string) (said string) {
+// statusReader returns a function that compares `status` on a manager with the services.
+func (s *story) statusReader(m *machine) func() {
 	w := &s.seen
-	wasDown := w.down()
-	unwell := status(m)
-	if said = "well"; unwell != nil {
-		said = unwell.Error()
+	var before string
+	var wellSince time.Time // zero while `status` is unwell
+	return func() {
+		down, unwell, said := w.down(wellSince), status(m), "well"
+		switch {
+		case unwell != nil:
+			wellSince, said = time.Time{}, unwell.Error()
+		case wellSince.IsZero():
+			wellSince = time.Now()
+		case down != nil:
+			w.change(func() {
+				w.lie = fmt.Errorf("status on %s is well at %s, but %w", m, time.Now().UTC().Format(clock), down)
+			})
+		}
+		if differ(said, before) {
+			s.note("status on %s: %s", m, said)
+		}
+		before = said
 	}
-	if differ(said, before) {
-		s.note("status on %s: %s", m, said)
-	}
-	if unwell == nil && wasDown != nil && w.down() != nil {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.lie = fmt.Errorf("status on %s is well at %s, but %w", m, time.Now().UTC().Format(clock), wasDown)
-	}
-	return said
 }
 
 // down returns an error if a service has lacked tasks, or has answered on no route, for so long
-// that `status` must know.
-func (w *seen) down() error {
+// that `status` must know. Only a look or a call that began after the moment well counts, because
+// `status` may learn of a recovery before the story does.
+func (w *seen) down(well time.Time) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	isLong := func(since time.Time) bool { return !since.IsZero() && time.Since(since) > w.notice }
+	mayWork := func(r *route) bool { return !isLong(r.failing) || r.lastFailed.Before(well) }
 	for _, v := range services {
 		routes := filter(w.routes, func(r *route) bool { return r.service == v && w.isInside(r.via) })
-		if isLong(w.short[v]) {
+		if isLong(w.short[v]) && w.looked.After(well.Add(execTime)) {
 			return fmt.Errorf("%s has had too few tasks since %s", v.name, w.short[v].UTC().Format(clock))
 		}
-		if len(routes) > 0 && !slices.ContainsFunc(routes, func(r *route) bool { return !isLong(r.failing) }) {
+		if len(routes) > 0 && !slices.ContainsFunc(routes, mayWork) {
 			return fmt.Errorf("%s has not answered since %s", v.name, routes[0].failing.UTC().Format(clock))
 		}
 	}
