@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// namedBytesMax bounds the names of volumes in a description, which a manager takes up to 128
-	// KiB.
+	// namedBytesMax bounds the names of volumes in a description. A manager accepts a description
+	// of up to 128 KiB.
 	namedBytesMax = 64 << 10
 	// listPeriod is how long a session keeps its list of the node's volumes.
 	listPeriod = 10 * time.Second
@@ -60,9 +60,9 @@ func (a *Agent) namedVolumes() (named []*api.ClaimedVolume) {
 	return named
 }
 
-// awaitExpected waits while a volume is missing that earlier tasks have used on this node, and
-// reports that volume. The wait ends when the directory is back, or when the managers have recorded
-// the loss and expect the volume no more. It returns false if the task is told to stop or ctx ends.
+// awaitExpected waits while the node lacks a volume that earlier tasks have used here, and reports
+// that volume. The wait ends when the directory is back, or when the managers have recorded the
+// loss and stop expecting the volume. It returns false if the task is told to stop or ctx ends.
 func (t *task) awaitExpected(ctx context.Context) bool {
 	lister, able := t.a.cfg.Executor.(executor.VolumeLister)
 	for able {

@@ -11,9 +11,9 @@ import (
 	"warden/taskspec"
 )
 
-// engines names the nodes that cannot use their Docker Engine. That is only a note while the tasks
-// run elsewhere or count as missing. A global service wants no task on such a node, so nothing else
-// would show that it is down there.
+// engines names the nodes that cannot use their Docker Engine. That is usually only a note, because
+// the node's tasks run elsewhere or count as missing. It makes the cluster unwell if a global
+// service belongs on the node: such a service wants no task there, so no task counts as missing.
 func (r report) engines(v *store.View) {
 	var notes, unwell []string
 	for _, n := range v.Nodes() {

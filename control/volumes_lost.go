@@ -205,7 +205,7 @@ func newVolumeWarnings(v *store.View, serviceID string) []string {
 		return []string{"service " + s.Spec.Name + " waits, because nodes may have its data: let the nodes join, and confirm their volumes " +
 			"as `wardenctl status` says. To start with empty volumes, run " + api.AcceptEmptyCommand(s.Spec.Name)}
 	case s.GetSpec().GetTask().KeepsVolumes() && wantsClaim(v, s, claimants(v)[s.Spec.Task.Zone]):
-		return []string{"a node claims to have a volume of service " + s.Spec.Name + ", but tasks do not follow claims: see `wardenctl volume ls`"}
+		return []string{"a node claims to have a volume of service " + s.Spec.Name + ", but no task gets that volume until you confirm the claim: see `wardenctl volume ls`"}
 	}
 	return nil
 }

@@ -14,8 +14,9 @@ import (
 	"warden/executor"
 )
 
-// A disk is short of space below a tenth of its size, but a large disk only below shortBytesMax,
-// and a small one already below shortBytesMin or a quarter of its size. docs/disks.md has a table.
+// A disk is short of space if less than a tenth of it is free. For a large disk, the limit is
+// shortBytesMax instead. For a small disk, it is shortBytesMin, but at most a quarter of the disk.
+// docs/disks.md has a table.
 const (
 	shortBytesMin  = 64 << 20
 	shortBytesMax  = 4 << 30
@@ -34,8 +35,8 @@ type space struct{ size, free, inodes, freeInodes int64 }
 
 // judge returns the report on a disk, or nil if the disk has enough room. before is the last report
 // on that disk. Each new report changes the node's record, so a disk leaves a state only when it
-// has a quarter more room than it needs to stay out of that state. Only a vital disk can be full,
-// because each task needs it to start. Pure.
+// has a quarter more room than that state's limit. vital is true for the disk of the state
+// directory. Only that disk can be full, because each task needs it to start. Pure.
 func (s space) judge(path string, vital bool, before *api.ShortDisk) *api.ShortDisk {
 	limit := func(n int64, was bool) int64 {
 		if was {

@@ -123,8 +123,8 @@ func (s *session) claim() *api.SessionClaim {
 const beatGrid = 250 * time.Millisecond
 
 // nextBeat returns how long to wait for the next heartbeat, the cluster's period or a bit less. A
-// period above HeartbeatPeriod makes only the leader more patient, because nodes give up a session
-// without frequent heartbeats.
+// period above HeartbeatPeriod does not lengthen this wait, because a node closes a session that
+// has no frequent heartbeats. Such a period only makes the leader wait longer for a silent node.
 func (d *Dispatcher) nextBeat(now time.Time) time.Duration {
 	return now.Add(min(d.cfg.Store.View().Cluster().Heartbeat(), warden.HeartbeatPeriod)).Truncate(beatGrid).Sub(now)
 }

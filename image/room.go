@@ -55,7 +55,7 @@ func (s *Store) evictAll() bool {
 }
 
 // unused returns the images that nothing holds, in the order of their last use. It also returns the
-// size of the layers that only these images need, or none.
+// size of the layers that no held image needs.
 func (s *Store) unused() (images []Info, bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

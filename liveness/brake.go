@@ -11,9 +11,9 @@ import (
 // hosts. Replacing their tasks would end healthy tasks, and crowd the few nodes that still answer.
 // The brake slows that down:
 //
-//   - The brake catches the silent workers of a zone if at least two have fallen silent within
-//     together, and they outnumber the workers that answer. It also catches the workers of all
-//     zones if none of them answers.
+//   - The brake catches the silent workers of a zone if at least two have fallen silent within a
+//     minute (see together), and they outnumber the workers that answer. It also catches the
+//     workers of all zones if none of them answers.
 //   - It holds the tasks of a caught worker for brakeTime, and then lets a few workers go in each
 //     brakeStep. While no worker of the zone answers, it lets none go.
 //   - When a caught worker returns, the others are awaited for returnTime, because they do not all
@@ -24,7 +24,7 @@ const (
 	together   = time.Minute
 	brakeTime  = 5 * time.Minute
 	brakeStep  = 10 * time.Second
-	brakeShare = 100 // one in so many caught workers goes in each step, and at least one
+	brakeShare = 100 // each step lets one in this many caught workers go, and at least one
 	returnTime = 30 * time.Second
 )
 
@@ -56,7 +56,7 @@ type brake struct {
 // census counts the workers of a zone, or of the cluster.
 type census struct {
 	answering int
-	newest    time.Time // the latest last answer among the workers that have just fallen silent
+	newest    time.Time // when the last of the newly silent workers last answered
 	recent    int       // silent workers that fell silent together with that worker
 	caught    int
 }

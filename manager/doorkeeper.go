@@ -109,8 +109,8 @@ func (k *doorkeeper) holds(name string) error {
 }
 
 // misdates refuses the node door to a leaf that is valid by the leader's clock, but not by this
-// manager's. This manager would keep the node in a session that only renews the leaf and gets no
-// tasks. After a refusal, the node dials another manager.
+// manager's. Without the refusal, the node would stay in a session that only renews the leaf and
+// gets no tasks. After the refusal, the node dials another manager.
 func (k *doorkeeper) misdates(name string, id ca.Identity) error {
 	valid := func(t time.Time) bool { return !t.Before(id.NotBefore) && !t.After(id.NotAfter) }
 	own, leader := time.Now(), k.reporter.LeaderTime()

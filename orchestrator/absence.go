@@ -109,9 +109,9 @@ func (r *reconciler) standIn(w *want, x *slot) {
 	r.starts = append(r.starts, Step{put(x.current)})
 }
 
-// reserve handles the vacated slots of a service that is not global and has room for that many more
-// slots. It empties the surplus ones and gives stand-ins where it may. It returns the slots in use,
-// by number, and how many slots stay vacated.
+// reserve handles the vacated slots of a service that is not global. It keeps as many of them as
+// the service has room for, and empties the others. A kept slot gets a stand-in if its tasks may be
+// replaced. reserve returns the slots in use, by number, and how many slots stay vacated.
 func (r *reconciler) reserve(w *want, slots []slot, used []*slot, room int) (_ []*slot, vacated int) {
 	before := len(used)
 	for i := range slots {

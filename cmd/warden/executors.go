@@ -138,9 +138,9 @@ func (b both) starter(kind string) executor.Executor {
 	return b.process
 }
 
-// hasEngine reports whether the node has had a Docker Engine, has its socket, or DOCKER_HOST names
-// one. The engine need not be running. Tasks with images wait for an engine that is down, because
-// the same name may stand for another image without it.
+// hasEngine reports whether the node remembers a Docker Engine, the engine's socket exists, or
+// DOCKER_HOST is set. The engine need not be running. Tasks with images wait for an engine that is
+// down, because a name may stand for one image in the engine and for another in the registry.
 func (b both) hasEngine() bool {
 	_, err := os.Stat(engineSocket())
 	return err == nil || os.Getenv("DOCKER_HOST") != "" || b.remembersEngine()

@@ -21,7 +21,7 @@ const engineFile = "engine"
 func (e *Executor) HasEngine() bool { return e.hasEngine.Load() }
 
 // recall reads whether the node has had an engine. Older daemons did not write engineFile, but they
-// copied the gate. That counts if the node still has tasks of the engine, or the program dockerd.
+// copied the gate. That copy counts if the node still has tasks of the engine or has dockerd.
 func (e *Executor) recall() bool {
 	if host, err := os.ReadFile(filepath.Join(e.dir, engineFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err != nil || string(host) == e.engine.host

@@ -29,9 +29,9 @@ const (
 	// savedLogFile, in a task's directory, holds the engine's log stream of a container that was
 	// shed.
 	savedLogFile = "log"
-	// shedPause is the time between a task's end and the shedding. Many tasks are removed before.
+	// shedPause is the time from a task's end to the shedding. Many tasks are removed sooner.
 	shedPause = 3 * time.Second
-	// shedBytes is the size of a layer from which the shedding is worth its cost.
+	// shedBytes is the size of the smallest layer that is worth shedding.
 	shedBytes = 1 << 20
 	// shedLogMax is the size of the largest log that is moved. The log passes through memory.
 	shedLogMax = 64 << 20

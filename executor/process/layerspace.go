@@ -46,7 +46,7 @@ type layer struct {
 	top          *os.File // the top directory of the file system
 	overlay      *os.File // the task's root directory
 	knob         *os.File // reserved_clusters in sysfs; see ext4.rst in the kernel
-	blank        int64    // the bytes that the file takes beyond those in use, at the start
+	blank        int64    // the file's size on disk at the start, less the bytes then in use
 	// the blocks that ext4 withholds by default, and those withheld at present
 	least, held int64
 

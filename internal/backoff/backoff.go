@@ -128,7 +128,7 @@ func (r *Registries) admit(p Pull) (wait time.Duration, failures int, why error)
 		i.asked = now
 		pause := g.pause(i.costly)
 		// Images take turns, so that a broken image with many tasks cannot take every attempt. The
-		// others leave the next image time until its task is restarted.
+		// other images wait until the task of the next image has had time to restart.
 		if !g.isNext(i, now) {
 			pause += min(2*pause, warden.RestartDelayMax)
 		}

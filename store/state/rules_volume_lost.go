@@ -249,8 +249,9 @@ func setFresh(x *tx, nodeID, name string, fresh bool) {
 }
 
 // confirmVolume gives a new record of a claimed volume to a slot that has lost a volume of this
-// name in the node's zone and has no replacement yet. If several slots qualify, only the one that
-// had its volume under the node's host name does. The cost is linear in the number of services.
+// name in the node's zone and has no replacement yet. If several slots qualify, it takes only the
+// slot whose lost volume was on a node with this host name. The cost is linear in the number of
+// services.
 func confirmVolume(x *tx, node *api.Node, v *api.Volume) {
 	if x.version() < warden.LostVolumesVersion || !node.ClaimsVolume(v.GetName()) {
 		return

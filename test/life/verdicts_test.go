@@ -113,7 +113,9 @@ func reachesOthers(m *machine) error {
 				err = fmt.Errorf("a task of the removed host %s reaches the task %s of web", m, a.Task)
 			}
 		}
-		return err
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
