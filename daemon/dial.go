@@ -60,7 +60,7 @@ func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, err
 		// After a reset of the cluster's time, a manager may have to renew its leaf at a manager
 		// whose own leaf is not valid yet.
 		want.AnyTime = m != nil
-		conn, err := door.Dial(ctx, info.Address, warden.DoorNode, i.certificate(), want)
+		conn, err := door.DialCurrent(ctx, info.Address, warden.DoorNode, i.certificate, want)
 		if err == nil {
 			door.WatchPath(conn)
 		}

@@ -38,6 +38,15 @@ type Expect struct {
 // CodeUnavailable, CodeTimeout, CodeUnauthentic, CodeWrongKey, CodeWrongRole, CodeExpired,
 // CodeClock.
 func Dial(ctx context.Context, addr, door string, cert *tls.Certificate, want Expect) (*tls.Conn, error) {
+	if cert == nil {
+		return DialCurrent(ctx, addr, door, nil, want)
+	}
+	return DialCurrent(ctx, addr, door, func() *tls.Certificate { return cert }, want)
+}
+
+// DialCurrent is like Dial, but calls current for the certificate at the end of the handshake. A
+// dial can take seconds, and a key that was replaced meanwhile would raise an alarm.
+func DialCurrent(ctx context.Context, addr, door string, current func() *tls.Certificate, want Expect) (*tls.Conn, error) {
 	op := "dialling " + addr
 	ctx, cancel := context.WithTimeout(ctx, warden.HandshakeTimeout)
 	defer cancel()
@@ -71,9 +80,12 @@ func Dial(ctx context.Context, addr, door string, cert *tls.Certificate, want Ex
 	if want.Root != nil {
 		cfg.ServerName = ca.RootName(sha256.Sum256(want.Root.Raw))
 	}
-	if cert != nil { // crypto/tls calls GetClientCertificate after VerifyConnection has set shown
+	if current != nil { // crypto/tls calls GetClientCertificate after VerifyConnection has set shown
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			return want.present(*cert, shown.Root), nil
+			if cert := current(); cert != nil {
+				return want.present(*cert, shown.Root), nil
+			}
+			return &tls.Certificate{}, nil
 		}
 	}
 	conn := tls.Client(raw, cfg)

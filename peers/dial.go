@@ -104,7 +104,7 @@ const nextPlace = time.Second
 func (p *Peers) reach(ctx context.Context, i *api.ManagerInfo, through string, want door.Expect) (net.Conn, error) {
 	places := p.places(i)
 	if len(places) == 1 {
-		c, err := door.Dial(ctx, places[0], through, p.self.Certificate(), want)
+		c, err := door.DialCurrent(ctx, places[0], through, p.self.Certificate, want)
 		if err != nil {
 			return nil, err
 		}
@@ -118,7 +118,7 @@ func (p *Peers) reach(ctx context.Context, i *api.ManagerInfo, through string, w
 	}
 	answers := make(chan answer, len(places))
 	dial := func(at string) {
-		c, err := door.Dial(ctx, at, through, p.self.Certificate(), want)
+		c, err := door.DialCurrent(ctx, at, through, p.self.Certificate, want)
 		answers <- answer{c, err}
 	}
 	var errs []error

@@ -71,7 +71,7 @@ func AskLock(ctx context.Context, self Self, stale bool, logger *slog.Logger) *a
 func askLock(ctx context.Context, self Self, i *api.ManagerInfo, want door.Expect) (*api.LockState, error) {
 	cc, err := grpc.NewClient("passthrough:///"+i.NodeId, grpc.WithTransportCredentials(door.Credentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return door.Dial(ctx, i.Address, warden.DoorPeer, self.Certificate(), want)
+			return door.DialCurrent(ctx, i.Address, warden.DoorPeer, self.Certificate, want)
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(4<<10)))
 	if err != nil {
