@@ -79,6 +79,10 @@ func (m *Manager) takeStep(ctx context.Context, step *confirmations, over *overt
 		return nil
 	}
 	settled := step.update(v, now, func(nodeID string) uint64 {
+		// A node that is down holds up no step, unless the brake suspects the network.
+		if m.leader.Liveness(nodeID) == api.Liveness_LIVENESS_DOWN && !m.leader.Absence(nodeID).Held() {
+			return c.WorkloadCa.Sequence
+		}
 		claim, _ := m.leader.Claim(nodeID)
 		return claim.Identity.GetSequence()
 	})
@@ -106,8 +110,7 @@ type confirmations struct {
 }
 
 // update returns how long ago the last node confirmed the present step, or 0 if a node is late.
-// confirmed returns the sequence that a node has confirmed. A node that is down stops being late
-// when the orchestrator gives its tasks up.
+// confirmed returns the sequence that a node has confirmed.
 func (c *confirmations) update(v *store.View, now time.Time, confirmed func(nodeID string) uint64) time.Duration {
 	if sequence := v.Cluster().GetWorkloadCa().GetSequence(); sequence != c.sequence {
 		*c = confirmations{sequence: sequence, late: identity.Holders(v.Tasks())}
