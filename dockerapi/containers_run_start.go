@@ -75,7 +75,7 @@ func (r *request) finishStart(c *container, version uint64) error {
 		return r.publishExposed(now, task)
 	}
 	// If only the client has gone, a task that has a node goes on, as in Docker.
-	if now != nil && !task.Holds() {
+	if now != nil && (!task.Holds() || task.Absent()) {
 		r.undoStart(now, now.service.Spec.Task.Force)
 	}
 	return err
@@ -109,6 +109,8 @@ func (r *request) awaitStart(c *container, version uint64) (now *container, task
 			return now, task, nil
 		case status.GetState().Ended():
 			return now, task, startError(c, cmp.Or(status.GetError(), status.GetMessage(), "its task has ended"), status.GetExitCode())
+		case task.Absent():
+			return now, task, startError(c, task.Reason(), 0)
 		case h.removed, h.run().Stopped:
 			return nil, nil, dockerError(http.StatusConflict, "container %s was stopped or removed while it was being started", c.name())
 		case status.GetReasonClass() != "" && unplaced == nil:

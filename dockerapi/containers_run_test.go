@@ -24,7 +24,7 @@ import (
 
 // runWorld is a world with the real orchestrator and one worker, whose part it plays. The first
 // word of a task's command says what its program does: "exit" with a code, "missing", "unpulled",
-// or "serve" until it is stopped.
+// or "serve" until it is stopped. With "unplug", the node falls silent before it starts the task.
 type runWorld struct {
 	*world
 	signals sync.Map // from a service's name to the last *api.SignalRequest for one of its tasks
@@ -53,7 +53,11 @@ func newRunWorld(t *testing.T) *runWorld {
 		defer watch.Close()
 		for ctx.Err() == nil {
 			for _, task := range w.store.View().Tasks() {
-				if status := nextStatus(task); status != nil {
+				if task.Holds() && task.Spec.Command[0] == "unplug" {
+					if !w.nodesDown.Swap(true) {
+						w.nodesChanged <- struct{}{}
+					}
+				} else if status := nextStatus(task); status != nil {
 					w.report(ctx, task, status)
 				}
 			}
@@ -345,6 +349,13 @@ type afterRemoval struct {
 func (c afterRemoval) RemoveService(ctx context.Context, r *api.ReferenceRequest, _ ...grpc.CallOption) (*api.ChangeReply, error) {
 	defer c.do()
 	return c.ControlClient.RemoveService(ctx, r)
+}
+
+func TestStartFailsIfItsNodeGoesDown(t *testing.T) {
+	w := newRunWorld(t)
+	runClient{w.client}.create("job", runBody("unplug", ""))
+	w.fails("POST /containers/job/start", nil, 500, "its node is down")
+	w.await("the task is given up", func(v *store.View) bool { return !slices.ContainsFunc(v.Tasks(), (*api.Task).Holds) })
 }
 
 func TestPruneSparesWhatStartsMeanwhile(t *testing.T) {

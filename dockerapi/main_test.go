@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -49,6 +50,9 @@ type world struct {
 	conn    *inproc.Conn
 	control *control.Server
 	server  *Server
+
+	nodesDown    atomic.Bool   // makes the orchestrator take all nodes for down
+	nodesChanged chan struct{} // tells the orchestrator of a change of nodesDown
 
 	mu      sync.Mutex         // guards callers
 	callers map[string]*Caller // by the path of their socket
@@ -165,9 +169,15 @@ func (w *world) background(f func(context.Context) error) {
 
 // orchestrate starts the real orchestrator, for which all nodes are ready.
 func (w *world) orchestrate() {
+	w.nodesChanged = make(chan struct{}, 1)
 	w.background(orchestrator.New(orchestrator.Config{Store: w.store, NodeID: w.self, Logger: w.config.Logger,
-		Liveness:        func(string) api.Liveness { return api.Liveness_LIVENESS_READY },
-		LivenessChanged: func() <-chan struct{} { return nil }}).Run)
+		Liveness: func(string) api.Liveness {
+			if w.nodesDown.Load() {
+				return api.Liveness_LIVENESS_DOWN
+			}
+			return api.Liveness_LIVENESS_READY
+		},
+		LivenessChanged: func() <-chan struct{} { return w.nodesChanged }}).Run)
 }
 
 // await waits until the state satisfies holds.
