@@ -71,7 +71,8 @@ func TestRecover(t *testing.T) {
 	away.Kill()
 	w.Join(worker, m[0])
 	m[0].CtlIn(canary, "secret", "create", "kept", "-")
-	m[0].Ctl("service", "create", "--name", "app", "--secret", "kept", "host", "sh", "-c", "test -s /run/secrets/kept && exec sleep 1000")
+	m[0].Ctl("service", "create", "--name", "app", "--secret", "kept", "--constraint", "node.hostname==w1",
+		"host", "sh", "-c", "test -s /run/secrets/kept && exec sleep 1000")
 	testcluster.AwaitRunning(t, m[0], "app", 1)
 	task := m[0].Line("service", "ps", "app", "--filter", "desired-state=running", "-q")
 
