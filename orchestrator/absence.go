@@ -54,7 +54,11 @@ func (r *reconciler) setAside(w *want, x *slot) {
 			x.movingSince = movingSince(t)
 		}
 	}
-	tookOver := func(t *api.Task) bool { return r.cluster.lost(t) == "" && r.takesOver(w, t) }
+	// A stand-in with a newer spec must prove itself first, as in an update.
+	sameSpec := !slices.ContainsFunc(x.absent, func(t *api.Task) bool { return w.changed(t, nil) })
+	tookOver := func(t *api.Task) bool {
+		return r.cluster.lost(t) == "" && (sameSpec && t.Serves() || r.takesOver(w, t))
+	}
 	if i := slices.IndexFunc(present, w.finishedAway); i >= 0 {
 		r.dropBut(w, all, present[i], "the task that it stood in for has finished")
 		x.absent, present = nil, present[i:i+1]

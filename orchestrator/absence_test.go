@@ -60,6 +60,20 @@ func TestAbsentTaskStaysUntilItsStandInServes(t *testing.T) {
 	b.want(web, "1:running@b 1:orphaned@a")
 }
 
+func TestStandInWithANewSpecMustProveItself(t *testing.T) {
+	b, web, a := silence(t)
+	b.becomes(a, nodeDown)
+	b.changeService(web, func(s *api.Service) { s.Spec.Task.Force++ })
+	b.pass(time.Second)
+	b.stopAll(web)
+	b.settle()
+	b.runAll(web)
+	b.pass(time.Second)
+	b.want(web, "1:running@b 1:shutdown@b 1:running?@a")
+	b.pass(warden.UpdateMonitor)
+	b.want(web, "1:running@b 1:shutdown@b 1:orphaned@a")
+}
+
 func TestStandInGoesWhenTheNodeReturnsFirst(t *testing.T) {
 	b, web, a := silence(t)
 	b.becomes(a, nodeDown)

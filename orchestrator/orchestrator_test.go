@@ -232,7 +232,6 @@ func TestRunFollowsServicesAndNodes(t *testing.T) {
 		r.alive(a, api.Liveness_LIVENESS_DOWN)
 		r.want(web, "assigned@b:1 running?@a:1 running@b:1")
 		r.report(web, assigned, running)
-		time.Sleep(warden.UpdateMonitor)
 		r.want(web, "orphaned@a:1 running@b:2")
 		r.alive(a, api.Liveness_LIVENESS_READY)
 		r.changeNode(b, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_DRAIN })

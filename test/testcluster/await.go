@@ -65,11 +65,22 @@ func AwaitOutput(t testing.TB, at Commander, pattern string, args ...string) {
 func AwaitRunning(t testing.TB, at Commander, service string, n int) (nodes []string) {
 	t.Helper()
 	Await(t, time.Minute, func() error {
-		out, stderr, _ := at.Try("service", "ps", service, "--filter", "desired-state=running", "--format", "{{.Node}} {{.CurrentState}} {{.Error}}")
+		out, stderr, _ := at.Try("service", "ps", service, "--filter", "desired-state=running", "--format", "{{.Name}} {{.Node}} {{.CurrentState}} {{.Error}}")
 		nodes = nil
+		runs, absent := map[string]bool{}, map[string]bool{} // by the task's name
 		for line := range strings.Lines(out) {
-			if w := strings.Fields(line); len(w) > 1 && w[1] == "Running" {
-				nodes = append(nodes, w[0])
+			w := strings.Fields(line)
+			if len(w) < 3 {
+				continue
+			}
+			switch w[2] {
+			case "Running":
+				nodes, runs[w[0]] = append(nodes, w[1]), true
+			case "Unknown":
+				absent[w[0]] = true
+			}
+			if runs[w[0]] && absent[w[0]] {
+				return fmt.Errorf("the replacement of %s has not taken over yet:\n%s", w[0], out)
 			}
 		}
 		if len(nodes) != n {
