@@ -80,7 +80,8 @@ func DialCurrent(ctx context.Context, addr, door string, current func() *tls.Cer
 	if want.Root != nil {
 		cfg.ServerName = ca.RootName(sha256.Sum256(want.Root.Raw))
 	}
-	if current != nil { // crypto/tls calls GetClientCertificate after VerifyConnection has set shown
+	// crypto/tls calls GetClientCertificate after VerifyConnection has set shown
+	if current != nil {
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			if cert := current(); cert != nil {
 				return want.present(*cert, shown.Root), nil

@@ -144,3 +144,28 @@ func BenchmarkLostPath(t *testing.B) {
 	t.ReportMetric(float64(down), "down")
 	t.ReportMetric(float64(lost), "new-tasks")
 }
+
+func TestHeartbeatSetting(t *testing.T) {
+	t.Parallel()
+	b := bed.New(t)
+	hosts := b.Hosts([]string{"m1", "w1"})
+	m, w := hosts[0], hosts[1]
+	m.Ctl("swarm", "init", "--advertise-addr", m.Address(), "--dispatcher-heartbeat", "1h")
+	w.Join(m.Token("worker"), m)
+	b.AwaitReady(m, 2)
+	w.Kill()
+	for _, c := range []struct {
+		command, says string
+		exit          int
+	}{
+		{"node rm w1", "counts as down after 4h", 3},
+		{"swarm update --dispatcher-heartbeat 10ms", "out of range", 1},
+		{"swarm update --dispatcher-heartbeat 2s", "a node is down after 8s", 0},
+		{"swarm release-brake", "the brake holds no task", 0},
+	} {
+		if _, stderr, exit := m.Try(strings.Fields(c.command)...); exit != c.exit || !strings.Contains(stderr, c.says) {
+			t.Errorf("%s = exit %d, want %d and %q:\n%s", c.command, exit, c.exit, c.says, stderr)
+		}
+	}
+	awaitOutput(t, m, "w1 Down", 1, "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
+}
