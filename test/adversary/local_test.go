@@ -228,7 +228,8 @@ func TestContainerAgainstContainer(t *testing.T) {
 	m.Ctl("swarm", "init", "--availability", "active")
 	m.CtlIn(testcluster.Canary, "secret", "create", "password", "-")
 	m.CtlIn("mine", "secret", "create", "own", "-")
-	m.Ctl("service", "create", "--name", "victim", "--confinement", "strict", "--secret", "password", image, "victim")
+	// Only one daemon manages the machine's network, and it may be that of another test.
+	m.Ctl("service", "create", "--name", "victim", "--network", "none", "--confinement", "strict", "--secret", "password", image, "victim")
 	said(t, m, "victim", `victim: \d+ bytes of secrets, shared memory: <nil>`)
 	ids, err := exec.Command("docker", "ps", "--quiet", "--filter", "ancestor="+image).Output()
 	if err != nil || len(strings.Fields(string(ids))) != 1 {
@@ -239,7 +240,8 @@ func TestContainerAgainstContainer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Ctl(append([]string{"service", "create", "--name", "attacker", "--confinement", "strict", "--secret", "own", image, "task"}, append(strings.Fields(string(top))[1:], strconv.Itoa(m.Pid()))...)...)
+	m.Ctl(append([]string{"service", "create", "--name", "attacker", "--network", "none", "--confinement", "strict", "--secret", "own", image, "task"},
+		append(strings.Fields(string(top))[1:], strconv.Itoa(m.Pid()))...)...)
 	out := said(t, m, "attacker", `tried \d+`)
 	if !strings.Contains(out, "I have a secret of my own of 4 bytes") {
 		t.Errorf("the attacker has no secret of its own, so the test proves nothing:\n%s", out)
