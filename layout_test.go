@@ -95,8 +95,12 @@ var may = map[string]string{
 	"executor/health":      ". executor executor/confine taskspec internal/drain",
 	"executor/mounts":      ". executor/confine taskspec internal/durable internal/thread",
 	"executor/refresh":     ". executor executor/mounts taskspec tmpfsmount internal/durable internal/sensitive internal/thread",
-	"executor/process":     ". executor executor/internal/etcfile executor/confine executor/health executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",
-	"executor/docker":      ". executor executor/internal/etcfile executor/internal/gate executor/confine executor/health executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns internal/sensitive internal/thread internal/cpulevel image internal/backoff internal/host",
+	"executor/process": ". executor executor/internal/etcfile executor/confine executor/health " +
+		"executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
+		"internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",
+	"executor/docker": ". executor executor/internal/etcfile executor/internal/gate executor/confine executor/health " +
+		"executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns " +
+		"internal/sensitive internal/thread internal/cpulevel image internal/backoff internal/host",
 	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel",
 	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
 	"internal/backoff":     ".",

@@ -54,8 +54,10 @@ var fieldRules = map[protoreflect.Name]map[rule]string{
 		obeyed: "sequence complete remove_tasks remove_secrets managers offline_limit_ns"},
 	"TaskPolicy":     {signed: "confinement capability_add capability_drop images bind_mounts setuid_allowed identity_dns", ignored: "exec_forbidden read_api"},
 	"SecretMaterial": {checked: "data", obeyed: "secret_id version zones config"},
-	"Task": {signed: "spec only_node", checked: "service_name address node_id", obeyed: "id meta service_id slot desired_state status refreshes login expected_volumes",
-		ignored: "spec_version start_after_ns restarts running_ns attempts attempts_since_ns states moving_since_ns node await_client of_run absent_since_ns bypassed"},
+	"Task": {signed: "spec only_node", checked: "service_name address node_id",
+		obeyed: "id meta service_id slot desired_state status refreshes login expected_volumes",
+		ignored: "spec_version start_after_ns restarts running_ns attempts attempts_since_ns states moving_since_ns " +
+			"node await_client of_run absent_since_ns bypassed"},
 	"Meta":       {obeyed: "index", ignored: "version created_ns updated_ns"},
 	"TaskStatus": {obeyed: "state ready", ignored: "message error exit_code time_ns reason_class refreshes health silent missing_volume exposed"},
 

@@ -356,7 +356,8 @@ func (s *call) mayRemove(ctx context.Context, op string, n *api.Node, manager, f
 		return s.beforeManagerGoes(ctx, n.Id)
 	case !force && s.cfg.Cluster.NodeStates([]string{n.Id})[0].Liveness != api.Liveness_LIVENESS_DOWN:
 		return warden.Hint(warden.Errorf(warden.CodeInUse, op, "it is not down"),
-			fmt.Sprintf("run `wardenctl swarm leave` on it first, or remove it now with --force; a node that was switched off counts as down after %s", s.view().Cluster().DownAfter()))
+			fmt.Sprintf("run `wardenctl swarm leave` on it first, or remove it now with --force; "+
+				"a node that was switched off counts as down after %s", s.view().Cluster().DownAfter()))
 	}
 	return nil
 }

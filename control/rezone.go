@@ -24,6 +24,7 @@ func rezone(v *store.View, n *api.Node, zone string) (warnings []string, err err
 	if zone == n.Zone {
 		return []string{"it stays in zone " + zone}, nil
 	}
-	steps := "its tasks move to other nodes, what they had is wiped, and then it gets its certificate for zone " + zone + ": `wardenctl node ls` shows how far it is"
+	steps := "its tasks move to other nodes, what they had is wiped, and then it gets its certificate for zone " + zone +
+		": `wardenctl node ls` shows how far it is"
 	return append([]string{steps}, volumeLosses(v, n)...), nil
 }

@@ -50,7 +50,8 @@ func TestTheOldestUnusedVersionMakesRoom(t *testing.T) {
 			t.Fatalf("RotateSecret = %v, %v, want version 101 in place of %d", reply, err, want)
 		}
 	}
-	if r := do[*api.RotateSecretReply](t, w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "db", Generate: &api.SecretRecipe{}}); r.PrunedVersion != 5 {
+	generate := &api.RotateSecretRequest{Reference: "db", Generate: &api.SecretRecipe{}}
+	if r := do[*api.RotateSecretReply](t, w.Server, "RotateSecret", generate); r.PrunedVersion != 5 {
 		t.Errorf("RotateSecret(generate) = %v, want version 5 removed", r)
 	}
 	for _, dry := range []bool{true, false} {
@@ -114,7 +115,8 @@ func TestListedVersionsStay(t *testing.T) {
 		}
 	}
 	rotate := func(i int) *api.RotateSecretReply {
-		return do[*api.RotateSecretReply](t, w.Server, "RotateConfig", &api.RotateSecretRequest{Reference: "site", Data: values[i], GuardedVersion: uint64(i + 1)})
+		return do[*api.RotateSecretReply](t, w.Server, "RotateConfig",
+			&api.RotateSecretRequest{Reference: "site", Data: values[i], GuardedVersion: uint64(i + 1)})
 	}
 	do[*api.ChangeReply](t, w.Server, "CreateConfig", &api.CreateSecretRequest{Name: "site", Zones: []string{"vault"}, Data: values[0], GuardedVersion: 1})
 	for i := 1; i < warden.SecretVersionsMax; i++ {

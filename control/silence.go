@@ -29,7 +29,8 @@ func heartbeatWarnings(period time.Duration) []string {
 	if period >= warden.HeartbeatPeriod {
 		return nil
 	}
-	return []string{fmt.Sprintf("a node is down after %s, but can need %s to move to another manager: if its connection to one manager fails, healthy tasks can be replaced",
+	return []string{fmt.Sprintf("a node is down after %s, but can need %s to move to another manager: "+
+		"if its connection to one manager fails, healthy tasks can be replaced",
 		warden.HeartbeatsMissedMax*period, warden.NodeDownAfter)}
 }
 

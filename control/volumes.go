@@ -56,7 +56,8 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 		case r.Claimed && v.ApplyVersion() < warden.LostVolumesVersion:
 			return c, needsLostVolumes(op)
 		case r.Claimed && !node.ClaimsVolume(r.Name):
-			return c, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "node %s does not claim to have it", node.Hostname), "`wardenctl volume ls` shows the claims")
+			return c, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "node %s does not claim to have it", node.Hostname),
+				"`wardenctl volume ls` shows the claims")
 		case node.Availability == api.Availability_AVAILABILITY_ACTIVE:
 		case r.Node == "":
 			return c, warden.Hint(warden.Errorf(warden.CodeNoFit, op, "this node, %s, takes no tasks: its availability is %s", node.Hostname, node.Availability.Word()),

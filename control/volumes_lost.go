@@ -90,13 +90,15 @@ func (r report) volumes(v *store.View) {
 			notes = append(notes, lossesText(s, pending)+". Unless the data comes back, the slot's next task starts empty. Acknowledge that with "+accept)
 		}
 		if s.VolumesHeld {
-			unwell = append(unwell, "service "+s.Spec.Name+" creates no volumes, because nodes may have its data. Let these nodes join, and confirm the volumes that they claim. "+
+			unwell = append(unwell, "service "+s.Spec.Name+" creates no volumes, because nodes may have its data. "+
+				"Let these nodes join, and confirm the volumes that they claim. "+
 				"To start the other tasks empty, run "+accept)
 		}
 	}
 	for _, n := range v.Nodes() {
 		if names := claimsOf(v, n); len(names) > 0 {
-			notes = append(notes, fmt.Sprintf("node %s claims to have volumes that the cluster has no record of: %s. If you expect this data on that node, run %s",
+			notes = append(notes, fmt.Sprintf("node %s claims to have volumes that the cluster has no record of: %s. "+
+				"If you expect this data on that node, run %s",
 				n.Hostname, some(names), confirmCommand(v, n, names[0])))
 		}
 	}
@@ -115,7 +117,8 @@ func firstLines(lines []string) []string {
 	if len(lines) <= problemsMax {
 		return lines
 	}
-	return append(lines[:problemsMax], fmt.Sprintf("and %d more lines about volumes, which appear when you have dealt with those above", len(lines)-problemsMax))
+	return append(lines[:problemsMax],
+		fmt.Sprintf("and %d more lines about volumes, which appear when you have dealt with those above", len(lines)-problemsMax))
 }
 
 // confirmCommand names the node by its ID if its host name is ambiguous. A host that has joined
@@ -205,7 +208,8 @@ func newVolumeWarnings(v *store.View, serviceID string) []string {
 		return []string{"service " + s.Spec.Name + " waits, because nodes may have its data: let the nodes join, and confirm their volumes " +
 			"as `wardenctl status` says. To start with empty volumes, run " + api.AcceptEmptyCommand(s.Spec.Name)}
 	case s.GetSpec().GetTask().KeepsVolumes() && wantsClaim(v, s, claimants(v)[s.Spec.Task.Zone]):
-		return []string{"a node claims to have a volume of service " + s.Spec.Name + ", but no task gets that volume until you confirm the claim: see `wardenctl volume ls`"}
+		return []string{"a node claims to have a volume of service " + s.Spec.Name +
+			", but no task gets that volume until you confirm the claim: see `wardenctl volume ls`"}
 	}
 	return nil
 }
@@ -257,7 +261,8 @@ func claimWarnings(v *store.View) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{"nodes claim to have volumes that are newer than the backup, so these services create no volumes until you decide: " + some(names) + "; see `wardenctl status`"}
+	return []string{"nodes claim to have volumes that are newer than the backup, so these services create no volumes until you decide: " +
+		some(names) + "; see `wardenctl status`"}
 }
 
 // volumeLosses returns one line for each service that loses volumes when the node leaves its zone.

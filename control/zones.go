@@ -23,7 +23,8 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 		if err != nil {
 			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
 		}
-		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden, HostPorts: api.ChangeHostPorts(nil, nil, r.HostPorts), TaskPolicy: policy,
+		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden,
+			HostPorts: api.ChangeHostPorts(nil, nil, r.HostPorts), TaskPolicy: policy,
 			OfflineLimitNs: r.OfflineLimitNs, WaitForLostVolumes: r.WaitForLostVolumes}
 		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
 			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)

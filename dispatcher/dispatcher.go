@@ -237,8 +237,8 @@ func placedOf(t *api.Task) placed {
 		return placed{}
 	}
 	state := t.GetStatus().GetState()
-	return placed{t.GetNodeId(), t.GetDesiredState() != api.TaskState_TASK_RUNNING, state.Ended(), state == api.TaskState_TASK_ORPHANED, t.GetRefreshes(), pulls(t),
-		uint16(len(t.GetExpectedVolumes()))}
+	return placed{t.GetNodeId(), t.GetDesiredState() != api.TaskState_TASK_RUNNING, state.Ended(),
+		state == api.TaskState_TASK_ORPHANED, t.GetRefreshes(), pulls(t), uint16(len(t.GetExpectedVolumes()))}
 }
 
 // of returns the sessions of the given nodes, or all sessions if all is set.

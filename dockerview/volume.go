@@ -45,7 +45,8 @@ func lostVolumes(s *api.Service) (members []Member) {
 	var all []Object
 	for _, l := range s.GetLostVolumes() {
 		all = append(all, Object{{"Slot", l.GetSlot()}, {"Name", l.GetName()}, {"Source", l.GetSource()},
-			{"Node", Object{{"ID", l.GetNodeId()}, {"Hostname", l.GetHostname()}}}, {"Zone", l.GetZone()}, {"Reason", l.Text()}, {"ReplacedOn", l.GetReplacedOn()}})
+			{"Node", Object{{"ID", l.GetNodeId()}, {"Hostname", l.GetHostname()}}},
+			{"Zone", l.GetZone()}, {"Reason", l.Text()}, {"ReplacedOn", l.GetReplacedOn()}})
 	}
 	if len(all) > 0 {
 		members = append(members, Member{"LostVolumes", all})

@@ -144,7 +144,8 @@ func TestNoCallChangesAnotherZone(t *testing.T) {
 // succeed often enough that every run of the test must reach them.
 var inZones = strings.Fields(`CreateService UpdateService ScaleService RemoveService RotateSecret RotateConfig CreateSecret CreateNetwork
 	RemoveNetwork CreateVolume UpdateNode RemoveNode CreateToken
-	RemoveSecret RemoveConfig RemoveVolume RollBackService AcceptEmptyVolumes RebalanceService LogIn RevokeToken ApproveNode UpdateSecret UpdateConfig RemoveTask`)
+	RemoveSecret RemoveConfig RemoveVolume RollBackService AcceptEmptyVolumes RebalanceService ` +
+	`LogIn RevokeToken ApproveNode UpdateSecret UpdateConfig RemoveTask`)
 
 const reached = 13
 

@@ -173,7 +173,8 @@ func senseless(op, host string) error {
 func refused(op, host string, status int) error {
 	switch {
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
-		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "it does not have the image, or wants other credentials"), "check the name of the image; or log in, on a manager: `wardenctl registry login --username USER "+host+"`")
+		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "it does not have the image, or wants other credentials"),
+			"check the name of the image; or log in, on a manager: `wardenctl registry login --username USER "+host+"`")
 	case status == http.StatusNotFound:
 		return warden.Hint(warden.Errorf(warden.CodeNotFound, op, "it does not have the image"), "check the name and the tag")
 	case status == http.StatusTooManyRequests:

@@ -57,7 +57,8 @@ func TestRetryAfter(t *testing.T) {
 			_, pulled := s.Get(t.Context(), ref, login())
 			_, _, resolved := manager.Resolve(t.Context(), ref, login())
 			for _, err := range []error{pulled, resolved, get(t, s, has).Unconfirmed} {
-				if text := fmt.Sprint(err); warden.CodeOf(err) != warden.CodeUnavailable || !strings.Contains(text, srv.host+": it "+c.says+"; the next attempt is in") {
+				if text := fmt.Sprint(err); warden.CodeOf(err) != warden.CodeUnavailable ||
+					!strings.Contains(text, srv.host+": it "+c.says+"; the next attempt is in") {
 					t.Errorf("Retry-After %s: the error is %v, want %q and the pause", c.after, err, c.says)
 				}
 			}
@@ -160,7 +161,8 @@ func TestMissingImageHoldsNobodyUp(t *testing.T) {
 		return lacks
 	})
 	for range 10 {
-		if _, err := s.Get(t.Context(), srv.host+"/late:1", login()); warden.CodeOf(err) != warden.CodeNotFound || strings.Contains(err.Error(), "next attempt") {
+		if _, err := s.Get(t.Context(), srv.host+"/late:1", login()); warden.CodeOf(err) != warden.CodeNotFound ||
+			strings.Contains(err.Error(), "next attempt") {
 			t.Fatalf("Get() of a missing image = %v", err)
 		}
 	}

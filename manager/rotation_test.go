@@ -23,7 +23,8 @@ func TestRotationWaits(t *testing.T) {
 		{"for a node that never renews", api.OnDeadline_ON_DEADLINE_EXPEL, rotationGrace, time.Hour, true, false},
 		{"after the cluster was off", api.OnDeadline_ON_DEADLINE_EXPEL, time.Hour, time.Second, true, true},
 	} {
-		if got := waits(&api.RootRotation{OnDeadline: c.on, DeadlineNs: now.Add(-c.overdue).UnixNano()}, c.mayCome, &overtime{now.Add(-c.led)}, now); got != c.want {
+		rotation := &api.RootRotation{OnDeadline: c.on, DeadlineNs: now.Add(-c.overdue).UnixNano()}
+		if got := waits(rotation, c.mayCome, &overtime{now.Add(-c.led)}, now); got != c.want {
 			t.Errorf("waits(%s) = %t, want %t", c.name, got, c.want)
 		}
 	}

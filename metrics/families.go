@@ -56,8 +56,10 @@ var families = []family{
 				set(float64(t.Count), t.State)
 			}
 		}},
-	{name: "warden_node_disk_free_bytes", help: "Free space on the disk of this node's state directory.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return float64(n.DiskFreeBytes) })},
-	{name: "warden_node_disk_size_bytes", help: "Size of the disk of this node's state directory.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return float64(n.DiskSizeBytes) })},
+	{name: "warden_node_disk_free_bytes", help: "Free space on the disk of this node's state directory.", kind: gauge,
+		read: node(func(n *api.NodeFacts) float64 { return float64(n.DiskFreeBytes) })},
+	{name: "warden_node_disk_size_bytes", help: "Size of the disk of this node's state directory.", kind: gauge,
+		read: node(func(n *api.NodeFacts) float64 { return float64(n.DiskSizeBytes) })},
 	{name: "warden_node_svid_not_after_timestamp_seconds", help: "Earliest expiry among the SVIDs of this node's tasks; no series if they have none.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetNode().GetIdentityExpiresNs() })},
 	{name: "warden_network_connects", help: "Whether this node can connect tasks to networks.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return truth(n.Connects) })},
 	{name: "warden_network_trouble", help: "Whether something is wrong with this node's network; `wardenctl network check` says what.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return truth(n.NetworkTrouble) })},
@@ -120,7 +122,8 @@ var families = []family{
 	{name: "warden_cluster_root_not_after_timestamp_seconds", help: "End of the validity of the root certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetCluster().GetRootNotAfterNs() })},
 	{name: "warden_cluster_issuing_not_after_timestamp_seconds", help: "End of the validity of the issuing CA's certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetCluster().GetIssuingNotAfterNs() })},
 	{name: "warden_cluster_last_backup_timestamp_seconds", help: "When the last backup was stored, by any manager or client; 0 if there is none.", kind: gauge, read: cluster(func(c *api.ClusterFacts) float64 { return float64(c.LastBackupNs / 1e9) })},
-	{name: "warden_cluster_nodes_short_of_disk", help: "Nodes that report a disk that is short of space or inodes.", kind: gauge, read: cluster(func(c *api.ClusterFacts) float64 { return float64(c.NodesShortOfDisk) })},
+	{name: "warden_cluster_nodes_short_of_disk", help: "Nodes that report a disk that is short of space or inodes.", kind: gauge,
+		read: cluster(func(c *api.ClusterFacts) float64 { return float64(c.NodesShortOfDisk) })},
 	{name: "warden_cluster_backup_recipients", help: "Keys to which backups are encrypted.", kind: gauge, read: cluster(func(c *api.ClusterFacts) float64 { return float64(c.BackupRecipients) })},
 	{name: "warden_cluster_generation", help: "Generation of each thing that is rotated: issuing CA, keyset, lock (autolock and unlock key) and DEKs.", kind: gauge, labels: []string{"of"},
 		read: func(f *api.Facts, set func(float64, ...string)) {

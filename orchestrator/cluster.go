@@ -135,7 +135,8 @@ func newCluster(in Input) *cluster {
 	ids := func() []string { return slices.Sorted(maps.Keys(nodes)) }
 	return &cluster{ids: ids, volumes: func(name string) []*api.Volume { return volumes[name] }, tasks: func(id string) []*api.Task { return byNode[id] }, addresses: in.Addresses, zone: func(name string) *api.Zone { return zones[name] }, strategy: in.Strategy, services: func() []*api.Service { return in.Services }, service: func(id string) *api.Service { return services[id] }, opens: in.Opens,
 		named: func(name string) *api.Service { return names[name] },
-		live:  contacts(in.Liveness, in.Absence), record: func(id string) *api.Node { return nodes[id] }, secret: func(id string) *api.Secret { return secrets[id] },
+		live:  contacts(in.Liveness, in.Absence), record: func(id string) *api.Node { return nodes[id] },
+		secret: func(id string) *api.Secret { return secrets[id] },
 		exists: in.Versions, present: func() []*api.Task { return in.Tasks }, version: in.ApplyVersion}
 }
 

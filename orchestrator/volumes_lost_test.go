@@ -114,7 +114,8 @@ func TestEachLossIsRecorded(t *testing.T) {
 				if waits {
 					b.wantHosts(db, "-")
 					b.wantLosses(db, "1:data@a>")
-					if why := b.wanted(db)[0].Status.Message; !strings.Contains(why, "volume data was on node a") || !strings.Contains(why, "`wardenctl service accept-empty db`") {
+					if why := b.wanted(db)[0].Status.Message; !strings.Contains(why, "volume data was on node a") ||
+						!strings.Contains(why, "`wardenctl service accept-empty db`") {
 						t.Errorf("the task waits because %q, want the volume, its node and the command", why)
 					}
 				} else {

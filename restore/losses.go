@@ -104,7 +104,9 @@ func (r *restorer) warn() {
 			names = append(names, volume.Name)
 		}
 		if len(names) > 0 {
-			add("%s is left behind with the data of these volumes: %s. At the resume, their tasks start on other nodes with empty volumes, unless you run `wardenctl zone update --lost-volume wait ZONE` first", n.Hostname, strings.Join(names, ", "))
+			add("%s is left behind with the data of these volumes: %s. "+
+				"At the resume, their tasks start on other nodes with empty volumes, "+
+				"unless you run `wardenctl zone update --lost-volume wait ZONE` first", n.Hostname, strings.Join(names, ", "))
 		}
 	}
 	if len(r.seed.View().Cluster().BackupRecipients) == 0 {

@@ -60,7 +60,9 @@ func (p *placer) explain(g *Group) warden.Reason {
 }
 
 var classes = [...]string{otherZone: ClassZone, secretZone: ClassSecretZone, elsewhere: ClassVolume, moving: ClassInactive, inactive: ClassInactive, down: ClassDown,
-	constraint: ClassConstraint, platform: ClassPlatform, lonely: ClassAffinity, barred: ClassAffinity, enough: ClassMaxPerNode, diskFull: ClassDisk, portTaken: ClassPort, full: ClassFull, noAddress: ClassAddress, noCPU: ClassCPU, noMemory: ClassMemory, noGeneric: ClassGeneric}
+	constraint: ClassConstraint, platform: ClassPlatform, lonely: ClassAffinity, barred: ClassAffinity,
+	enough: ClassMaxPerNode, diskFull: ClassDisk, portTaken: ClassPort, full: ClassFull,
+	noAddress: ClassAddress, noCPU: ClassCPU, noMemory: ClassMemory, noGeneric: ClassGeneric}
 
 func (r refused) class() string {
 	if r.by == unable {

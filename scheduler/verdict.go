@@ -88,7 +88,8 @@ func Explain(nodes []Node, g Group) []Verdict {
 		case !a.Fits:
 			return cmp.Or(cmp.Compare(b.by, a.by), cmp.Compare(a.index, b.index))
 		}
-		return cmp.Or(cmp.Compare(a.sharing, b.sharing), cmp.Compare(a.short, b.short), slices.Compare(a.branches, b.branches), g.Strategy.compare(&a.rank, &b.rank))
+		return cmp.Or(cmp.Compare(a.sharing, b.sharing), cmp.Compare(a.short, b.short),
+			slices.Compare(a.branches, b.branches), g.Strategy.compare(&a.rank, &b.rank))
 	})
 	verdicts := make([]Verdict, len(all))
 	for i := range all {

@@ -96,7 +96,8 @@ func (w *Watch) Look(services []*api.Service, tasks []*api.Line, now time.Time) 
 func (s *Watched) runsAsBefore(tasks []*api.Line) bool {
 	return s.Action == Keep && !s.Service.GetUpdateStatus().GetState().Ongoing() && s.Running >= s.Total && !slices.ContainsFunc(tasks, func(l *api.Line) bool {
 		t := l.GetObject().GetTask()
-		return t.GetDesiredState() == api.TaskState_TASK_RUNNING && !t.Absent() && (!t.Serves() || t.GetRestarts() > 0 || t.Reason() != "" || s.Service.GetSpec().GetMode().Job())
+		return t.GetDesiredState() == api.TaskState_TASK_RUNNING && !t.Absent() &&
+			(!t.Serves() || t.GetRestarts() > 0 || t.Reason() != "" || s.Service.GetSpec().GetMode().Job())
 	})
 }
 

@@ -37,7 +37,8 @@ var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 	"ImagePlatforms":    {shown: "image names"},
 
 	"Task": {"id meta service_id service_name slot node_id desired_state status spec spec_version running_ns address only_node states",
-		"start_after_ns restarts attempts attempts_since_ns refreshes login moving_since_ns node expected_volumes await_client of_run absent_since_ns bypassed"},
+		"start_after_ns restarts attempts attempts_since_ns refreshes login moving_since_ns " +
+			"node expected_volumes await_client of_run absent_since_ns bypassed"},
 	"TaskStatus": {"state exit_code time_ns ready health", "message error reason_class refreshes silent missing_volume exposed"},
 	"StateTime":  {shown: "state time_ns"},
 
@@ -47,7 +48,8 @@ var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 	"NodeDescription": {"hostname os arch arch_variant nano_cpus memory_bytes engine_labels version generic_resources",
 		"executor secret_mounts advertise apply_version abilities volumes network guard short_disks"},
 	"NodeState": {"node_id liveness leader reachable raft",
-		"session_manager seen_ns message lock_state unlock_key_id dek_generation waits_at zone_step zone_tasks renew_error new_key protection identity absence"},
+		"session_manager seen_ns message lock_state unlock_key_id dek_generation " +
+			"waits_at zone_step zone_tasks renew_error new_key protection identity absence"},
 
 	"Network": {"id meta name labels internal subnet attachable", "zones options"},
 }

@@ -36,7 +36,8 @@ With --zone only nodes in these zones can receive the config. Without it, nodes 
 
 Services that follow the config replace their tasks, each by its own update settings; with on-change=signal:HUP or on-change=none in --config, running tasks get
 the new value in place instead. Services that pin a version (--config NAME@3) keep
-it. A config keeps %d versions; after that, each new version removes the oldest one that nothing uses. "config rm NAME@3" removes a version sooner.`, warden.SecretVersionsMax),
+it. A config keeps %d versions; after that, each new version removes the oldest one that nothing uses. `+
+				`"config rm NAME@3" removes a version sooner.`, warden.SecretVersionsMax),
 			Example: "  wardenctl config rotate nginx.conf ./nginx.conf",
 		}),
 		lists(c, configFiles, "  wardenctl config ls\n  wardenctl config ls --filter label=team=web -q"),

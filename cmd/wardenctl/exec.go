@@ -206,7 +206,8 @@ func (ch taskChoice) find(ctx context.Context, c *cli, d *daemon, ref string) (s
 // running tasks before starting tasks, and then low slots first. Pure.
 func compareForExec(a, b *api.Task) int {
 	return cmp.Or(cmp.Compare(a.GetAbsentSinceNs(), b.GetAbsentSinceNs()), cmp.Compare(a.GetDesiredState(), b.GetDesiredState()),
-		cmp.Compare(b.GetStatus().GetState(), a.GetStatus().GetState()), cmp.Compare(a.GetSlot(), b.GetSlot()), cmp.Compare(b.GetMeta().GetCreatedNs(), a.GetMeta().GetCreatedNs()))
+		cmp.Compare(b.GetStatus().GetState(), a.GetStatus().GetState()), cmp.Compare(a.GetSlot(), b.GetSlot()),
+		cmp.Compare(b.GetMeta().GetCreatedNs(), a.GetMeta().GetCreatedNs()))
 }
 
 // execFlag declares a zone's flag --exec, which sets forbidden only if it is given.

@@ -48,7 +48,9 @@ func secretRotateCommand(c *cli) *cobra.Command {
 With --generate the leader makes the value. A generated secret keeps its length and alphabet, unless you give --length or --alphabet.
 
 Services that follow the secret replace their tasks, each by its own update settings; with on-change=signal:HUP or on-change=none in --secret, running tasks get
-the new value in place instead. Services that pin a version (--secret NAME@3) keep it. A secret keeps %d versions; after that, each new version removes the oldest one that nothing uses. "secret rm NAME@3" removes a version sooner.`, warden.SecretVersionsMax),
+the new value in place instead. Services that pin a version (--secret NAME@3) keep it. `+
+			`A secret keeps %d versions; after that, each new version removes the oldest one that nothing uses. "secret rm NAME@3" removes a version sooner.`,
+			warden.SecretVersionsMax),
 		Example: `  wardenctl secret rotate db-password ./password.txt
   wardenctl secret rotate db-password --generate`,
 	})

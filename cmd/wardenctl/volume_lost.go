@@ -78,7 +78,8 @@ const lostVolumeHelp = `
 empty volume. With wait, the task waits until the data is back, or until you run "wardenctl service accept-empty". "wardenctl status" reports both.`
 
 func lostVolumeFlag(flags *pflag.FlagSet, wait **bool, more string) {
-	flagOf(flags, wait, "lost-volume", "empty|wait", "whether a task whose volume is lost starts with an empty one, or waits"+more, func(s string) (*bool, error) {
+	help := "whether a task whose volume is lost starts with an empty one, or waits" + more
+	flagOf(flags, wait, "lost-volume", "empty|wait", help, func(s string) (*bool, error) {
 		if s != "empty" && s != "wait" {
 			return nil, errors.New("want empty or wait")
 		}

@@ -165,7 +165,8 @@ func zoneUpdateCommand(c *cli) *cobra.Command {
 
 ` + hostNetworkHelp + taskPolicyHelp + `
 
-Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` + readAPIHelp + offlineHelp + lostVolumeHelp + rulesHelp,
+Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` +
+			readAPIHelp + offlineHelp + lostVolumeHelp + rulesHelp,
 		Example: "  wardenctl zone update --host-network forbid pci\n  wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci\n  wardenctl zone update --cap-add NET_ADMIN default\n  wardenctl zone update --offline-limit 12h shops\n  wardenctl zone update --deployer-add bob.pub --deployer-threshold 2 pci",
 		Args:    takes(1, 1), ValidArgsFunction: name(c, api.Kind_KIND_ZONE, noFiles),
 	}
@@ -308,7 +309,11 @@ func zoneListCommand(c *cli) *cobra.Command {
 
 // zoneListing returns the table of zones, sorted by name. Pure.
 func zoneListing(zones []*api.Zone, f filters, now time.Time) listing {
-	l := listing{fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts", "OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded", "LostVolume"}, shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI", "Guarded"}}
+	l := listing{
+		fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts",
+			"OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded", "LostVolume"},
+		shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI", "Guarded"},
+	}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	var rows []row
 	for _, z := range zones {

@@ -77,7 +77,8 @@ func (u *rulesChange) update(ctx context.Context, c *cli, d *daemon, name string
 		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "a proposal cannot hold --offline-limit, which needs no signature"), "change the limit with a command of its own")
 	}
 	if wait != nil && c.proposes() {
-		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "--lost-volume needs no signature, so it cannot be part of a proposal"), "change the setting with a command of its own")
+		return false, warden.Hint(warden.Errorf(warden.CodeUsage, "", "--lost-volume needs no signature, so it cannot be part of a proposal"),
+			"change the setting with a command of its own")
 	}
 	if err := c.pull(ctx, d, z); err != nil {
 		return false, err

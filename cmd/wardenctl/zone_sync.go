@@ -54,7 +54,8 @@ bring along, with "wardenctl volume confirm", or until you run "wardenctl servic
 			}
 			keeps := func(service string) bool { return z.Charter().Orders(service)[0].Spec.GetTask().KeepsVolumes() }
 			if slices.ContainsFunc(z.Charter().Services(), keeps) && d.needs(ctx, warden.LostVolumesVersion, "") != nil {
-				c.warn("not all managers are upgraded, so a new task may start with an empty volume: record each node's volumes with `wardenctl volume create --node NODE NAME` first")
+				c.warn("not all managers are upgraded, so a new task may start with an empty volume: " +
+					"record each node's volumes with `wardenctl volume create --node NODE NAME` first")
 			}
 			if c.signing.dir != "" {
 				c.rememberSigner(ctx, d)

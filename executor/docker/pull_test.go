@@ -71,7 +71,8 @@ func TestRetryAfter(t *testing.T) {
 	var first int64
 	for i := range 3 {
 		err := startImage(t, e, fmt.Sprint(host, "/app", i))
-		if text := fmt.Sprint(err); warden.CodeOf(err) != warden.CodeUnavailable || !strings.Contains(text, "limits the number") || !strings.Contains(text, "the next attempt is in") {
+		if text := fmt.Sprint(err); warden.CodeOf(err) != warden.CodeUnavailable ||
+			!strings.Contains(text, "limits the number") || !strings.Contains(text, "the next attempt is in") {
 			t.Errorf("Start() = %v, want the limit and the pause", err)
 		}
 		if i == 0 {

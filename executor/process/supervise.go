@@ -63,8 +63,9 @@ func supervise() int {
 	}
 	s := &supervisor{job: j, daemon: daemon, answers: jobs}
 	if err == nil {
-		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase, Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup, StopGrace: j.StopGrace, Exposed: j.Exposed,
-			Interruptible: true})
+		err = writeJSON(j.Dir, recordFile, record{TaskID: j.TaskID, Service: j.Service, PID: os.Getpid(), IDBase: j.IDBase,
+			Start: time.Now().UTC(), Probe: j.ProbeOnly, Netns: j.ownNetns(), Cgroup: &j.Cgroup,
+			StopGrace: j.StopGrace, Exposed: j.Exposed, Interruptible: true})
 	}
 	if err == nil {
 		err = s.openConsole()

@@ -43,7 +43,8 @@ func TestLimitHoldsAllImages(t *testing.T) {
 			n.pull("a", &backoff.Failure{Err: errDown, Limit: true, After: after})
 			time.Sleep(want - time.Second)
 			err := n.pull("b", nil)
-			if warden.CodeOf(err) != warden.CodeUnavailable || warden.HintOf(err) != "start it" || !strings.Contains(err.Error(), "it is down; the next attempt is in 1s") {
+			if warden.CodeOf(err) != warden.CodeUnavailable || warden.HintOf(err) != "start it" ||
+				!strings.Contains(err.Error(), "it is down; the next attempt is in 1s") {
 				t.Errorf("Do() a second before the limit ends = %v, want the reason and the rest of the pause", err)
 			}
 			for _, p := range []backoff.Pull{{Registry: "other", Image: "a"}, {Registry: "r", User: "ci", Image: "a"}} {

@@ -40,7 +40,8 @@ func slotsOn(db source, node *api.Node, version uint32) map[string][]*api.Task {
 	}
 	for t := range each[*api.Task](db, api.Kind_KIND_TASK, byNode, node.GetId()) {
 		for name := range t.Volumes() {
-			add(first[*api.Service](db, api.Kind_KIND_SERVICE, byID, t.GetServiceId()), t.GetSlot(), first[*api.Volume](db, api.Kind_KIND_VOLUME, byID, VolumeID(node.Id, name)))
+			add(first[*api.Service](db, api.Kind_KIND_SERVICE, byID, t.GetServiceId()), t.GetSlot(),
+				first[*api.Volume](db, api.Kind_KIND_VOLUME, byID, VolumeID(node.Id, name)))
 		}
 	}
 	return users
@@ -100,7 +101,8 @@ type slotLoss struct {
 }
 
 func newLoss(t *api.Task, name string, node *api.Node, cause api.LossCause) *api.LostVolume {
-	return &api.LostVolume{Slot: t.GetSlot(), Name: name, Source: t.VolumeSource(name), NodeId: node.GetId(), Hostname: node.GetHostname(), Zone: node.GetZone(), Cause: cause}
+	return &api.LostVolume{Slot: t.GetSlot(), Name: name, Source: t.VolumeSource(name),
+		NodeId: node.GetId(), Hostname: node.GetHostname(), Zone: node.GetZone(), Cause: cause}
 }
 
 // loseVolumes records the losses of a node that leaves its zone or the cluster.

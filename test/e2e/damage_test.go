@@ -38,7 +38,8 @@ var costs = map[string]cost{
 
 	"tasks/TASK": theTask, "tasks/TASK/lock": theTask, "tasks/TASK/health.json": theTask, "tasks/TASK/health.sock": theTask,
 	"tasks/TASK/exit.json.new": nothing,
-	"tasks/TASK/attach.sock":   nothing, "tasks/TASK/exec.sock": nothing, "tasks/TASK/log": nothing, "tasks/TASK/supervisor": nothing, "tasks/TASK/task.json": elsewhere,
+	"tasks/TASK/attach.sock":   nothing, "tasks/TASK/exec.sock": nothing, "tasks/TASK/log": nothing,
+	"tasks/TASK/supervisor": nothing, "tasks/TASK/task.json": elsewhere,
 }
 
 // TestDamageAndExpiry harms the files of a running task, of its volume and of the network. Then

@@ -181,7 +181,8 @@ func TestAVolumeThatIsNewerThanTheBackup(t *testing.T) {
 	if err := errors.Join(os.RemoveAll(filepath.Join(m.State, "raft")), os.RemoveAll(filepath.Join(m.State, "identity"))); err != nil {
 		t.Fatal(err)
 	}
-	restore := exec.CommandContext(t.Context(), filepath.Join(testcluster.Bin(t), "warden"), "restore", "-i", key, "--state-dir", m.State, "--listen", m.Address, backup)
+	restore := exec.CommandContext(t.Context(), filepath.Join(testcluster.Bin(t), "warden"),
+		"restore", "-i", key, "--state-dir", m.State, "--listen", m.Address, backup)
 	if out, err := restore.CombinedOutput(); err != nil {
 		t.Fatalf("restore = %v, %s", err, out)
 	}
