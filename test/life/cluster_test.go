@@ -27,7 +27,7 @@ type service struct {
 	replicas   int    // 0 for a global service
 	port       string // published
 	hasVolume  bool
-	secrets    []string // their values are numbers that grow
+	secrets    []string // each value is a number, and each rotation raises it
 	flags      string   // of `service create`
 }
 
@@ -52,13 +52,14 @@ var (
 const (
 	gentleUpdates = "--update-order start-first --update-parallelism 0 --update-monitor 1s"
 	dbPassword    = "open-sesame"
-	// Redis acknowledges a write only after fsync. It never forks, so each process is a task.
+	// Redis acknowledges a write only after fsync. It never forks, so each of its processes is one
+	// task.
 	redis = `exec redis-server --dir /data --appendonly yes --appendfsync always --save "" --set-proc-title no ` +
 		`--auto-aof-rewrite-percentage 0 --requirepass "$(cat /run/secrets/password)"`
 )
 
-// build makes the cluster with the programs of the last release. Certificates live for minutes, so
-// that their renewals meet the events.
+// build makes the cluster with the programs of the last release. Certificates live for only
+// minutes, so that some renewals happen during events.
 func (s *story) build() {
 	s.t.Helper()
 	for _, program := range []string{"redis-server", "ssh-keygen"} {

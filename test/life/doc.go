@@ -1,5 +1,6 @@
-// Package life tells a year in a cluster's life: one cluster of real daemons (test/bed) has all
-// features on at once, meets drawn events, and is judged as its users would judge it.
+// Package life tests a year in a cluster's life. One cluster of real daemons (test/bed) has all
+// features on at once, and goes through randomly drawn events. The test judges the cluster as its
+// users would.
 //
 // The cluster is built with the last release (cluster_test.go), and its first episode is the
 // upgrade. An episode has up to three overlapping events (events_test.go). When they are over, an
@@ -7,8 +8,7 @@
 // the verdicts (verdicts_test.go) compare what users saw (watch_test.go) with what the events
 // explain (excuses_test.go).
 //
-// A new feature joins the story with a row in one of the tables services, events, advice or
-// verdicts.
+// To cover a new feature, add a row to one of these tables: services, events, advice or verdicts.
 //
 // TestYear is the short run. `make life` runs one year after the other, each with a new seed. A
 // failure prints the seed and the timeline, and keeps the logs and disks of all hosts. The seed

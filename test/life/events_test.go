@@ -12,8 +12,9 @@ import (
 	"warden/test/testcluster"
 )
 
-// event is something that happens to the cluster. begin returns what ends it, or nil if it is over.
-// Before an event does harm, it says in s.excuses what it explains.
+// event is something that happens to the cluster. begin starts the event, and returns the function
+// that ends it, or nil if the event is already over. Before an event does harm, it records that
+// harm in s.excuses.
 type event struct {
 	name  string
 	begin func(s *story, r *rand.Rand) (end func())
@@ -70,7 +71,8 @@ var events = []event{
 
 func one(m *machine) []*machine { return []*machine{m} }
 
-// manager returns the manager that a field of `status` on a host names, or else a drawn one.
+// manager returns the manager whose ID is in the given field of `status` on the host at. If the
+// field names no manager, it returns a random one.
 func (s *story) manager(r *rand.Rand, at *machine, field string) *machine {
 	drawn := pick(r, s.managers)
 	id, _, _ := at.Try("status", "--format", "{{."+field+"}}")
@@ -84,11 +86,12 @@ func (s *story) manager(r *rand.Rand, at *machine, field string) *machine {
 
 // part cuts two sets of hosts apart, both ways.
 func (s *story) part(these, those []*machine) (end func()) {
-	// The product cannot tell one cut in many steps from many cuts, so the excuses change once.
+	// To the product, a cut in several steps looks like several cuts. So both directions are cut in
+	// one step, and the excuses change once.
 	return s.cutPaths(fmt.Sprintf("%v from %v", these, those), append(paths(these, those), paths(those, these)...))
 }
 
-// cut drops the packets from these hosts to those.
+// cut drops the packets that the hosts in from send to the hosts in to.
 func (s *story) cut(from, to []*machine) (end func()) {
 	return s.cutPaths(fmt.Sprintf("the way from %v to %v", from, to), paths(from, to))
 }
@@ -106,8 +109,8 @@ func (s *story) cutPaths(what string, all []path) (end func()) {
 	return func() { change("mend the cut of", -1) }
 }
 
-// take reserves the daemons of those machines that no other event of the episode has taken, and
-// counts them as absent.
+// take reserves the machines for one event, and marks them as absent. It skips those that another
+// event of the episode has reserved, and returns the rest.
 func (s *story) take(machines ...*machine) []*machine {
 	machines = filter(machines, func(m *machine) bool { return !m.isTaken })
 	for _, m := range machines {
@@ -117,8 +120,9 @@ func (s *story) take(machines ...*machine) []*machine {
 	return machines
 }
 
-// startDaemon starts a daemon as its unit would. A manager stays absent until the operator unlocks
-// it, and a daemon does not start on a full disk.
+// startDaemon starts a daemon as its systemd unit would. A manager stays absent until the operator
+// unlocks it. If the disk has been full in this episode, the daemon may fail to start, so
+// startDaemon does not wait for it.
 func (s *story) startDaemon(m *machine) {
 	if s.excuses.full[m] {
 		m.StartOnly()
@@ -214,7 +218,7 @@ func rotateSecrets(s *story, _ *rand.Rand) (end func()) {
 	return nil
 }
 
-// hundredDays is a daily job on a manager.
+// hundredDays acts like a daily job on a manager: it rotates the secret "daily" 100 times.
 func hundredDays(s *story, r *rand.Rand) (end func()) {
 	m := pick(r, s.managers)
 	s.note("event: %s rotates the daily secret 100 times", m)
@@ -243,7 +247,7 @@ func (s *story) remove(r *rand.Rand, m *machine) (end func()) {
 			return err
 		}
 		s.note("operator: node rm says: %s", out)
-		// After [not-found], an event has swallowed the answer to an earlier try.
+		// [not-found] means that an earlier try removed the node, but an event lost the reply.
 		s.excuses.rows = strings.Contains(out, "service db loses volume") || err != nil && hasDB
 		s.seen.forbid(m, s.secretValue+1)
 		return nil
@@ -304,7 +308,7 @@ func removeOperator(s *story, _ *rand.Rand) (end func()) {
 	return nil
 }
 
-// upgrade follows docs/upgrading.md. It explains no ended task and no failed call.
+// upgrade follows docs/upgrading.md. It adds no excuse, so no task may end and no call may fail.
 var upgrade = event{"upgrade", func(s *story, r *rand.Rand) (end func()) {
 	programs := testcluster.Bin(s.t)
 	replace := func(m *machine) {

@@ -24,12 +24,12 @@ func paths(from, to []*machine) (all []path) {
 // settled, so that no verdict depends on the speed of the machine. Excuses follow from the events
 // and the manual, never from what the product reports.
 type excuses struct {
-	lost    map[*machine]bool // it was switched off or removed, with its tasks
-	joins   map[*machine]bool // it ends the tasks from before its removal, and joins again
+	lost    map[*machine]bool // the host was switched off or removed, with its tasks
+	joins   map[*machine]bool // the removed host ends its old tasks, and joins again
 	silent  map[*machine]bool // the worker may have had no manager
 	away    map[*machine]bool // the worker may have been silent while others of its zone were not
 	full    map[*machine]bool
-	apart   map[path]bool // in both directions, if one was cut
+	apart   map[path]bool // has both directions, even if only one was cut
 	updated map[*service]bool
 
 	managers bool // something happened to a manager, so commands may fail
@@ -41,7 +41,7 @@ func newExcuses() excuses {
 	return excuses{lost: set(), joins: set(), silent: set(), away: set(), full: set(), apart: map[path]bool{}, updated: map[*service]bool{}}
 }
 
-// excuse adds what follows from the present state of the hosts and their paths.
+// excuse adds the excuses that follow from the present state of the hosts and their paths.
 func (s *story) excuse() {
 	x := &s.excuses
 	linked := func(a, b *machine) bool { return s.cuts[path{a.Host, b.Host}]+s.cuts[path{b.Host, a.Host}] == 0 }
@@ -53,8 +53,8 @@ func (s *story) excuse() {
 			}
 		}
 	}
-	// A manager may serve nodes if it is part of a majority. It surely serves them if it is sound
-	// and reaches each manager that may be the leader.
+	// A manager may serve nodes if it is part of a majority. It certainly serves them if it also
+	// has disk space and a correct clock, and reaches each manager that may be the leader.
 	running := filter(s.managers, func(m *machine) bool { return !m.isAbsent })
 	mayServe := filter(running, func(m *machine) bool {
 		return slices.ContainsFunc(running, func(o *machine) bool { return o != m && linked(m, o) })
@@ -89,7 +89,7 @@ func (s *story) explainsEnd(t task, f facts) bool {
 	case x.away[t.host]:
 		return true
 	}
-	// A replacement goes if the original comes back.
+	// A replacement is stopped if the original task comes back.
 	return f.isNew[t] && slices.ContainsFunc(s.workers, func(w *machine) bool { return x.away[w] && f.ranOn(t.service, w) })
 }
 

@@ -18,9 +18,9 @@ import (
 	"time"
 )
 
-// room says how much larger than after the upgrade each size of a host may ever be. It covers the
-// tasks that move to the host, the history of ended tasks, a manager's duties as the leader, and
-// the snapshots of raft. It does not depend on the number of events.
+// room says by how much each measure of a host may exceed its value after the upgrade. The margin
+// covers the tasks that move to the host, the history of ended tasks, a manager's duties as the
+// leader, and the snapshots of raft. It does not depend on the number of events.
 var room = map[string]int{
 	"KiB on disk": 16 << 10,
 	"files":       150,
@@ -32,7 +32,8 @@ var room = map[string]int{
 	"devices":     8,
 }
 
-// judgeGrowth waits for passing needs to end. Go collects garbage at least every two minutes.
+// judgeGrowth gives temporary growth three minutes to go away. Go collects garbage at least every
+// two minutes.
 func (s *story) judgeGrowth(facts) error { return within(3*time.Minute, s.hasNotGrown) }
 
 func (s *story) hasNotGrown() error {
@@ -62,8 +63,8 @@ func (s *story) hasNotGrown() error {
 	return errors.Join(grown...)
 }
 
-// sizes measures a host and its daemon. It leaves out the volumes and the audit log, which grow
-// because users want that.
+// sizes measures a host and its daemon. It leaves out the volumes and the audit log, which are
+// meant to grow.
 func sizes(m *machine) (map[string]int, error) {
 	size := map[string]int{}
 	err := filepath.WalkDir(m.State(), func(path string, d fs.DirEntry, err error) error {
@@ -86,7 +87,7 @@ func sizes(m *machine) (map[string]int, error) {
 	metric, metricsErr := metrics(m)
 	size["processes"] = len(processes)
 	size["mounts"], size["devices"] = strings.Count(string(mounts), "\n"), strings.Count(string(devices), "\n")
-	// The goal of the next collection follows from what was live at the last one.
+	// The live heap at the last collection is computed from the goal of the next collection.
 	size["KiB of heap"] = metric["go_memstats_next_gc_bytes"] * 100 / (100 + metric["go_gc_gogc_percent"]) >> 10
 	size["goroutines"], size["open files"] = metric["go_goroutines"], metric["process_open_fds"]
 	if metricsErr == nil && size["KiB of heap"]*size["goroutines"]*size["open files"] == 0 {

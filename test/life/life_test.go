@@ -24,7 +24,7 @@ const (
 	episodesOfAYear = 24
 )
 
-// holds are the seconds for which the events of a drawn episode last together.
+// holds are the lengths, in seconds, for which the events of a drawn episode may overlap.
 var holds = []time.Duration{1, 1, 8, 11, 13, 16, 25, 60}
 
 // TestYear has fixed episodes, and draws only their details.

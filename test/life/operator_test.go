@@ -49,8 +49,9 @@ func (s *story) file(content string) string {
 // chore is a piece of an operator's work. It may be repeated after an error.
 type chore func() error
 
-// do begins the chores, after all earlier ones. If an event makes one fail, the operator goes on
-// when the events are over. Without such an event, the command is a call that must not fail.
+// do queues the chores after all earlier ones, and works through the queue. If a chore fails and an
+// event has affected a manager, the operator continues when the events are over. Without such an
+// event, a failed chore fails the test.
 func (s *story) do(chores ...chore) {
 	s.chores = append(s.chores, chores...)
 	if err := s.work(); err != nil && !s.excuses.managers {
@@ -84,9 +85,9 @@ func (s *story) rotateWith(wardenctl func(args ...string) (string, error), secre
 	}
 }
 
-// advice has all that the operator does about an unwell host: the words of `status` on that host,
-// and the step that `status` or docs/failures.md names for them. Everything else must heal by
-// itself.
+// advice lists everything that the operator does about an unwell host. Each row has words that
+// `status` prints on that host, and the step that `status` or docs/failures.md names for them.
+// Every other problem must heal by itself.
 var advice = []struct {
 	words *regexp.Regexp
 	step  func(s *story, at *machine, found []string) error
@@ -105,8 +106,8 @@ var advice = []struct {
 	}},
 }
 
-// tend is one round of the operator: it reads `status` on every host, follows the advice, and does
-// the chores. It returns nil if all is well.
+// tend is one round of the operator's work. The operator reads `status` on every host, follows the
+// advice, and does the chores. tend returns nil if all is well.
 func (s *story) tend() error {
 	var unwell []error
 	members := filter(s.all, func(m *machine) bool { return !m.isRemoved })

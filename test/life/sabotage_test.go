@@ -29,7 +29,8 @@ var sabotages = []struct {
 		return s.judgeRemoved(facts{})
 	}},
 	{"reaches the task", func(s *story) error {
-		// One of them lacks a task of web.
+		// At least one of the two hosts does not run all tasks of web, so its probe reaches another
+		// host.
 		return errors.Join(reachesOthers(s.workers[0]), reachesOthers(s.workers[1]))
 	}},
 	{"newer than the host's removal", func(s *story) error {
@@ -42,7 +43,8 @@ var sabotages = []struct {
 		s.signal(probe, "KILL")
 		return soon(func() error { return s.judgeHarm(facts{ended: locked(&s.seen, &s.seen.ended)}) })
 	}},
-	// A stopped database takes connections and answers none, and no health check tells Warden.
+	// A stopped database accepts connections but never answers. It has no health check, so Warden
+	// does not notice.
 	{"db has not answered", func(s *story) error {
 		s.signal(db, "STOP")
 		s.seen.change(func() { s.seen.notice = callTime })

@@ -19,8 +19,8 @@ import (
 // before a failed task is restarted.
 const settleTime = 4 * time.Minute
 
-// story is one cluster and all that is known about it. Its methods belong to the test's goroutine,
-// unless they say otherwise.
+// story is one cluster and all that is known about it. Only the test's goroutine may call its
+// methods, unless their comments say otherwise.
 type story struct {
 	t      *testing.T
 	b      *bed.Bed
@@ -34,13 +34,13 @@ type story struct {
 	cuts    map[path]int // how many events cut each path
 	excuses excuses      // of this episode
 	chores  []chore      // commands that have not succeeded yet
-	later   []event      // what follows this episode, as episodes of their own
+	later   []event      // events that follow this episode, each as an episode of its own
 
 	secretValue int            // the last value that any secret was given
 	newest      map[string]int // the last value that the cluster confirmed, for each secret
 	dismissed   []string       // removed operators
 	invited     int
-	lostRows    int // a command said that so many of the first rows are lost
+	lostRows    int // how many of the first rows a command has declared lost
 	firstSizes  map[*machine]map[string]int
 	eventCount  int
 
@@ -168,7 +168,7 @@ func (s *story) episode(hold time.Duration, overlapping ...event) {
 func (s *story) settle() {
 	s.t.Helper()
 	began, said := time.Now(), ""
-	var since time.Time // when the tasks were complete
+	var since time.Time // when the cluster was last unwell, or its tasks last changed
 	for ; ; <-time.After(500 * time.Millisecond) {
 		asked := time.Now()
 		err := errors.Join(s.tend(), s.tasksAreComplete())
@@ -212,7 +212,7 @@ var times = regexp.MustCompile(`[\d-]+T[\d:]+Z|\b[\dhm.]+s\b`)
 // differ says whether two messages differ in more than their times.
 func differ(a, b string) bool { return times.ReplaceAllString(a, "") != times.ReplaceAllString(b, "") }
 
-// within repeats ask until it returns nil, and returns its last error after limit.
+// within calls ask until ask returns nil. After limit, it returns the last error.
 func within(limit time.Duration, ask func() error) error {
 	for began := time.Now(); ; <-time.After(500 * time.Millisecond) {
 		isLast := time.Since(began) >= limit

@@ -30,7 +30,7 @@ var verdicts = []struct {
 }{
 	{rowsStay, (*story).judgeRows},
 	{nothingBreaks, (*story).judgeHarm},
-	// settle judges the rest
+	// settle checks the second half of this verdict: that `status` becomes well again.
 	{statusIsTrue, func(s *story, _ facts) error { return s.seen.statusLied() }},
 	{removedGetNothing, (*story).judgeRemoved},
 	{nothingGrows, (*story).judgeGrowth},

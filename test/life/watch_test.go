@@ -26,8 +26,8 @@ const (
 	execTime = 5 * time.Second
 )
 
-// task is the process of a service's program. The story looks at the hosts, and does not ask the
-// cluster what runs.
+// task is the process of a service's program. The story finds tasks by looking at the hosts, and
+// never asks the cluster.
 type task struct {
 	host    *machine
 	service *service
@@ -68,9 +68,9 @@ type route struct {
 	via      *machine
 	isInside bool
 
-	failing    time.Time            // since when all calls have failed
+	failing    time.Time            // when the present run of failed calls began, or zero
 	lastFailed time.Time            // when the last failed call began
-	answered   map[string]time.Time // when the last call began that each task answered
+	answered   map[string]time.Time // by task: when the last call that it answered began
 }
 
 func (r *route) String() string {
@@ -109,8 +109,9 @@ type seen struct {
 	calls   int
 	lastRow int
 	rows    []int                  // those that the database acknowledged
-	short   map[*service]time.Time // since when a service has too few tasks
-	// removed hosts, with the first value of a secret that they must not get
+	short   map[*service]time.Time // when each service began to have too few tasks
+	// outside has the removed hosts, each with the lowest value of a secret that it must not get.
+	// The value is 0 until the removal has succeeded.
 	outside   map[*machine]int
 	leak, lie error
 	notice    time.Duration
@@ -255,7 +256,7 @@ func (s *story) ask(r *route, row int) (by string, err error) {
 	return "", fmt.Errorf("the answer is %q: %v", line, err)
 }
 
-// query sends one command to the database, and calls each with the lines of the reply.
+// query sends one command to the database, and passes every line of the reply to each.
 func (s *story) query(via *machine, command string, each func(line string) error) error {
 	c, err := s.client.Dial(via.IP+":"+db.port, callTime)
 	if err != nil {
@@ -305,8 +306,9 @@ func (s *story) statusReader(m *machine) func() {
 }
 
 // down returns an error if a service has lacked tasks, or has answered on no route, for so long
-// that `status` must know. Only a look or a call that began after the moment well counts, because
-// `status` may learn of a recovery before the story does.
+// that `status` must know. well is the time at which `status` became well. Only a look or a call
+// that began after that time counts, because `status` may learn of a recovery before the story
+// does.
 func (w *seen) down(well time.Time) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -343,7 +345,7 @@ func (w *seen) allAnswered(since time.Time) error {
 	return nil
 }
 
-// take returns the facts of an episode, and begins those of the next one.
+// take returns the facts of this episode, and starts to collect those of the next one.
 func (w *seen) take() facts {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -355,7 +357,7 @@ func (w *seen) take() facts {
 	return f
 }
 
-// locked returns a field of w.
+// locked reads a field of w while it holds w.mu.
 func locked[T any](w *seen, field *T) T {
 	w.mu.Lock()
 	defer w.mu.Unlock()
