@@ -171,8 +171,8 @@ func TestSilentManager(t *testing.T) {
 	})
 }
 
-// If the kernel ends a connection while heartbeats are overdue, the path is lost. A dial of the
-// same manager would use up the time in which the node must find another.
+// If the kernel ends a connection while heartbeats are overdue, the node treats the manager as
+// silent. Dialling that manager again would use up the time that the node has to find another one.
 func TestLostPathCountsAsSilence(t *testing.T) {
 	for after, want := range map[time.Duration]string{warden.HeartbeatPeriod: "", 7 * time.Second: "manager"} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,7 +10,8 @@ import (
 )
 
 // A task that the host has ended is neither complete nor failed, whatever its exit code is. The
-// same holds for a task whose start a stop of the engine or a reboot has cut off.
+// same holds if a stop of the engine or a reboot interrupts the start of a task. The exception is a
+// task that must not restart: it fails if a reboot interrupts its start.
 func TestInterrupted(t *testing.T) {
 	var server, unstarted, lost, once *api.Task
 	c := newCluster(t, func(c *cluster) []*api.Object {

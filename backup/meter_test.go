@@ -23,7 +23,7 @@ import (
 	"warden/test/backuptest"
 )
 
-// forge returns a backup of about size bytes whose state has the records that record returns.
+// forge returns a backup of about size bytes. It calls record for each record of the state.
 func forge(t *testing.T, to age.Recipient, size int, record func(id string) store.Record) []byte {
 	var records, stream, file bytes.Buffer
 	header := &api.SnapshotHeader{Format: 1}

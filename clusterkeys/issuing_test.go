@@ -7,8 +7,8 @@ import (
 	"warden/api"
 )
 
-// However many managers were removed before, an eviction replaces the keyset, and a new root can
-// empty the list of distrusted issuing CAs.
+// An eviction replaces the keyset even if the list of distrusted issuing CAs is full. A new root
+// then empties that list.
 func TestEvictionsLeaveRoomForANewRoot(t *testing.T) {
 	c := newCluster(t)
 	c.change(func(r *api.Cluster) error { r.DistrustedIssuers = make([]byte, 32*1010); return nil })
@@ -21,7 +21,7 @@ func TestEvictionsLeaveRoomForANewRoot(t *testing.T) {
 		}
 	}
 	if !c.record().IssuingExposed || !strings.Contains(todo[0], "a root with a new key") {
-		t.Errorf("RotateKeys() with a full list leaves %q to do, want a new root", todo)
+		t.Errorf("RotateKeys() with a full list advises %q, want the advice to make a new root", todo)
 	}
 	c.rotate(&api.RotateCARequest{}, "")
 	if c.end(); c.record().IssuingExposed || c.record().Distrusted() != 0 {

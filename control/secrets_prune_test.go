@@ -89,7 +89,7 @@ func TestVersionsInUseStayAndStatusWarns(t *testing.T) {
 	}
 }
 
-// A node that had a pruned version still counts as having had it.
+// The record that a node had a version remains after that version is pruned.
 func TestExposuresOutliveAPrunedVersion(t *testing.T) {
 	db, records := fullSecret()
 	node := storetest.Node("w1", storetest.Token(api.Role_ROLE_WORKER))

@@ -9,7 +9,8 @@ import (
 	"warden/store/storetest"
 )
 
-// A stopped engine is a note, unless it keeps a global service from the node.
+// Status lists a stopped engine as a note. If a global service needs the engine on that node,
+// Status lists it as a problem.
 func TestStatusOfAStoppedEngine(t *testing.T) {
 	for constraint, unwell := range map[string]bool{"node.hostname==box": true, "node.hostname!=box": false} {
 		box, logs := worker("box"), storetest.Service("logs", "default")

@@ -33,7 +33,7 @@ func TestStatusWarnsBeforeALimit(t *testing.T) {
 		notes := strings.Join(nearLimits(viewWith(t, records...), time.Now()), "\n")
 		for _, text := range []string{"zones, and the limit is 256", "distrusted issuing CAs, and the limit is 768"} {
 			if strings.Contains(notes, text) != (short == 0) {
-				t.Errorf("nearLimits(%d short of nine tenths) = %q, which is wrong about %q", short, notes, text)
+				t.Errorf("nearLimits(%d short of nine tenths) = %q, want %q only at nine tenths", short, notes, text)
 			}
 		}
 	}
@@ -47,11 +47,12 @@ func TestStatusWarnsBeforeAChainIsFull(t *testing.T) {
 	}
 	v := viewWith(t, storetest.Cluster(warden.NewID()), zone, entry(1), entry(2))
 	if roomy, full := longChains(v, 2500), longChains(v, 2100); len(roomy) != 0 || len(full) != 1 {
-		t.Errorf("longChains(2,000 bytes) = %q of 2,500 and %q of 2,100, want a note only about the second", roomy, full)
+		t.Errorf("longChains(2,000 bytes) = %q with a limit of 2,500 and %q with 2,100, want a note only with 2,100", roomy, full)
 	}
 }
 
-// Deploys that name each value anew must not make the reply to a removal too large to send.
+// If each deploy gives its secrets new names, a node's exposures pile up. The reply to the node's
+// removal must still be small enough to send.
 func TestExposuresOfRemovedSecretsFit(t *testing.T) {
 	db := storetest.Secret("db")
 	all := []*api.Exposure{{Id: "db", SecretId: db.Id, SecretName: "db", Version: 1}}

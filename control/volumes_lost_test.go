@@ -16,8 +16,8 @@ func claiming(hostname string, claims ...*api.ClaimedVolume) *api.Node {
 	return n
 }
 
-// A claim of another zone, or with a name that no volume can have, does not count. A valid claim
-// holds only a service that is created again. Other services get a warning.
+// A node's claim to a volume does not count if it names another zone or an invalid volume name. A
+// valid claim makes a service wait only if the service is recreated. A new service gets a warning.
 func TestClaimsOfVolumes(t *testing.T) {
 	w := newWorld(t, claiming("a", &api.ClaimedVolume{Name: "data", Zone: "default"},
 		&api.ClaimedVolume{Name: "cards", Zone: "pci"}, &api.ClaimedVolume{Name: "`id`"}))

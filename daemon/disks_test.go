@@ -6,7 +6,8 @@ import (
 	"warden/api"
 )
 
-// TestJudgeDisks follows disks through their measurements. "same" stands for an unchanged report.
+// TestJudgeDisks judges a series of measurements for each disk. "same" means that the report does
+// not change.
 func TestJudgeDisks(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	type step struct {

@@ -51,8 +51,8 @@ type world struct {
 	control *control.Server
 	server  *Server
 
-	nodesDown    atomic.Bool   // makes the orchestrator take all nodes for down
-	nodesChanged chan struct{} // tells the orchestrator of a change of nodesDown
+	nodesDown    atomic.Bool   // if true, the orchestrator sees all nodes as down
+	nodesChanged chan struct{} // tells the orchestrator that nodesDown has changed
 
 	mu      sync.Mutex         // guards callers
 	callers map[string]*Caller // by the path of their socket

@@ -69,7 +69,7 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-// A pull waits for a short limit, also in the middle of a download.
+// A pull waits until a short Retry-After has passed, even in the middle of a download.
 func TestShortRetryAfter(t *testing.T) {
 	t.Parallel()
 	content, err := random.Layer(2<<20, "application/vnd.docker.image.rootfs.diff.tar.gzip")
@@ -98,7 +98,8 @@ func TestShortRetryAfter(t *testing.T) {
 	}
 }
 
-// If only the downloads fail, the error names their host, and the manifests are downloaded once.
+// If only the downloads of blobs fail, the error names the host that serves the blobs. Later
+// attempts do not download the manifests again.
 func TestBlockedDownloads(t *testing.T) {
 	t.Parallel()
 	firewall := listen(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>blocked", http.StatusForbidden) })
@@ -134,7 +135,7 @@ func TestBlockedDownloads(t *testing.T) {
 	}
 }
 
-// A kept manifest does not hide that its tag has moved.
+// After a failed pull, the store keeps the manifest. It must still notice that the tag has moved.
 func TestTagMovesAfterAFailure(t *testing.T) {
 	t.Parallel()
 	srv, s := serve(t), open(t)
@@ -148,7 +149,8 @@ func TestTagMovesAfterAFailure(t *testing.T) {
 	}
 }
 
-// A missing image and a broken one hold up neither other images nor, once pushed, themselves.
+// Neither a missing image nor a broken one delays the pull of another image. The missing image can
+// be pulled as soon as it is pushed.
 func TestMissingImageHoldsNobodyUp(t *testing.T) {
 	t.Parallel()
 	srv, s := serve(t), open(t)

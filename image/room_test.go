@@ -54,7 +54,7 @@ func childRoom() {
 	}
 }
 
-// An image that lacks space takes the place of those that were used longest ago.
+// If a new image does not fit, the store removes unused images, the least recently used first.
 func TestUnusedImagesMakeRoom(t *testing.T) {
 	t.Parallel()
 	refs := map[string]string{}

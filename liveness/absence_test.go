@@ -34,7 +34,7 @@ func newWatched(t *testing.T) *watched {
 	return w
 }
 
-// run lets time pass, in which the first few workers answer every second.
+// run lets d pass. The first workers answer every second, and answering is their number.
 func (w *watched) run(d time.Duration, answering int) {
 	for range d / time.Second {
 		time.Sleep(time.Second)

@@ -162,8 +162,8 @@ func TestElectionRestartsNeitherTheTimeNorTheBrake(t *testing.T) {
 	}
 }
 
-// However long all workers are cut off, and in whichever order they fall silent and return, none is
-// replaced at any moment.
+// If all workers are cut off, the brake never lets one be replaced. The length of the cut does not
+// matter, nor does the order in which the workers fall silent and return.
 func TestCutOfAllWorkersReplacesNone(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var names []string

@@ -12,8 +12,9 @@ import (
 // term is how long each leader of these tests leads: far less than a grace period.
 const term = 7 * time.Second
 
-// terms calls lead with the start and the end of one term after the other, until lead reports
-// success. The terms lie a day apart, long after any deadline. It returns the sum of their lengths.
+// terms calls lead with the start and the end of each term, until lead returns true or the terms
+// add up to 5 minutes. The terms are a day apart, and long after any deadline. terms returns the
+// sum of their lengths.
 func terms(lead func(from, to time.Time) (done bool)) (sum time.Duration) {
 	for from := time.Now().AddDate(1, 0, 0); sum < 5*time.Minute; from = from.AddDate(0, 0, 1) {
 		if sum += term; lead(from, from.Add(term)) {

@@ -81,7 +81,7 @@ func TestStandInGoesWhenTheNodeReturnsFirst(t *testing.T) {
 	b.want(web, "1:assigned!@b 1:running@a")
 }
 
-// A task that cannot move is the same task after a month.
+// If a task cannot move, its node still has that same task when it returns after a month.
 func TestTaskThatCannotMoveSurvives(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*api.Service)
@@ -127,7 +127,8 @@ func TestBrakeStartsNoStandIn(t *testing.T) {
 	b.want(web, "1:assigned@b 1:running?@a 2:assigned@b")
 }
 
-// What an operator or the node itself decides does not wait for the brake or a stand-in.
+// A decision of an operator, or of the node itself, ends an absent task at once. The orchestrator
+// waits neither for the brake nor for a stand-in.
 func TestDecisionsEndAnAbsentTask(t *testing.T) {
 	for name, c := range map[string]struct {
 		act  func(b *bed, service, node string)
@@ -197,8 +198,8 @@ func TestJobThatFinishedAwayDoesNotRunAgain(t *testing.T) {
 	b.want(job, "1:assigned!@b 1:complete@a")
 }
 
-// The absent task of a dead node must not hold an old secret for good. It goes only when the new
-// version has worked elsewhere.
+// The absent task of a dead node must not hold an old secret forever. An update removes that task,
+// but only after the new version has worked on another node.
 func TestProvenUpdateEndsAnAbsentTask(t *testing.T) {
 	b, agent, a := silence(t, func(s *api.Service) { s.Spec.Mode, s.Spec.Replicas = api.ServiceMode_SERVICE_MODE_GLOBAL, 0 })
 	b.settle()

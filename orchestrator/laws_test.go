@@ -21,7 +21,7 @@ import (
 // have ended for good. Each task has its own slot and is on a node where it is allowed.
 //
 // A slot may also have an old task during a start-first update or a handover. In a handover, the
-// old task is on a node that it has to leave. Absent tasks come on top.
+// old task is on a node that it has to leave. Absent tasks do not count towards these limits.
 func TestReconcileLaws(t *testing.T) {
 	drawIDs := drawnIDs(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -146,7 +146,7 @@ func check(t *rapid.T, b *bed) {
 				if b.live[x.NodeId] == api.Liveness_LIVENESS_READY || view.Node(x.NodeId) == nil {
 					t.Fatalf("task %v is absent, but its node is ready or removed", x)
 				}
-				slots[x.Slot] += 0 // The slot is in use, even without a stand-in.
+				slots[x.Slot] += 0 // Adds the key: the slot is in use, even without a stand-in.
 				continue
 			}
 			if slots[x.Slot]++; slots[x.Slot] > 2 || slots[x.Slot] == 2 && !startsFirst(s.Policy()) && !startsFirst(s.Spec.Update) {

@@ -163,7 +163,7 @@ func (r *rig) quiet() {
 }
 
 // count calls quiet, and then counts the service's tasks by "state@host". A "!" marks tasks that
-// were told to stop, and a "?" absent tasks.
+// were told to stop, and a "?" marks absent tasks.
 func (r *rig) count(service string) map[string]int {
 	r.quiet()
 	out := map[string]int{}

@@ -183,7 +183,7 @@ func (b *bed) runAll(service string) {
 }
 
 // picture formats the tasks of a service by slot, newest first, as in "1:running@a 1:failed@b". A
-// "!" marks a task that was told to stop, and a "?" an absent task.
+// "!" marks a task that was told to stop, and a "?" marks an absent task.
 func (b *bed) picture(service string) string {
 	tasks := b.s.View().TasksByService(service)
 	slices.SortFunc(tasks, func(a, b *api.Task) int {

@@ -38,8 +38,8 @@ func (b *bed) confirm(n *api.Node, name string) {
 	b.apply(store.Put(&api.Volume{Id: store.VolumeID(n.Id, name), NodeId: n.Id, Name: name}, 0))
 }
 
-// wantLosses compares the service's losses with a text such as "1:data@a>b", in which b is the node
-// of the replacement.
+// wantLosses compares the service's losses with a text such as "1:data@a>b". That text means that
+// slot 1 lost the volume data on node a, and got an empty volume on node b.
 func (b *bed) wantLosses(service, want string) {
 	b.t.Helper()
 	var got []string
@@ -51,7 +51,8 @@ func (b *bed) wantLosses(service, want string) {
 	}
 }
 
-// wantHosts compares the nodes of the service's wanted tasks with a text in which - is no node.
+// wantHosts compares the nodes of the service's wanted tasks with a text such as "a b -". A "-"
+// stands for a task without a node.
 func (b *bed) wantHosts(service, want string) {
 	b.t.Helper()
 	b.later()
@@ -121,7 +122,7 @@ func TestEachLossIsRecorded(t *testing.T) {
 				} else {
 					b.wantHosts(db, c.to)
 					b.runAll(db)
-					// Only the store sets the field.
+					// Only the store sets LostVolumes, so this change has no effect.
 					b.changeService(db, func(s *api.Service) { s.LostVolumes = nil })
 					b.wantLosses(db, "1:data@a>"+c.to)
 				}
@@ -144,8 +145,9 @@ func TestOlderClustersRecordNoLoss(t *testing.T) {
 	b.wantLosses(db, "")
 }
 
-// Only the slots that had the volume lose it: a guest does, and other replicas and global services
-// do not. A name with the node's placeholders counts as the same volume.
+// Only the slots that used a volume lose it. That includes the slot of another service that shares
+// the volume, but neither replicas on other nodes nor global services. A volume whose name has a
+// placeholder for the node counts as the same volume on the next node.
 func TestWhoLosesAVolume(t *testing.T) {
 	b, nodes := volumeBed(t, "a")
 	db := b.service("db", 1, mountsData)
@@ -187,7 +189,8 @@ func TestANodeReturnsToItsZone(t *testing.T) {
 	b.wantLosses(db, "")
 }
 
-// A claim attracts no task. A confirmed claim gives each waiting slot the data of its own host.
+// An unconfirmed claim attracts no task. After the confirmation, the node gets the waiting slot
+// whose data was on a host of the same name.
 func TestAConfirmedClaimEndsALoss(t *testing.T) {
 	b, nodes := volumeBed(t, "a", "b", "c")
 	b.waitForLostVolumes("default")
@@ -206,7 +209,8 @@ func TestAConfirmedClaimEndsALoss(t *testing.T) {
 	b.wantLosses(db, "1:data@a>")
 }
 
-// A held service gets only confirmed volumes, one for each task, and is released with the last one.
+// A held service gets only confirmed volumes, one for each task. The hold ends when the last task
+// has its volume.
 func TestAHeldServiceCreatesNoVolume(t *testing.T) {
 	b, nodes := volumeBed(t, "a", "b", "c")
 	db := b.service("db", 2, mountsData, func(s *api.Service) { s.VolumesHeld = true })
@@ -221,7 +225,8 @@ func TestAHeldServiceCreatesNoVolume(t *testing.T) {
 	b.wantHosts(db, "c b a")
 }
 
-// A full list of losses lets no further slot start empty in a zone that waits.
+// In a zone that waits for lost volumes, a slot waits even if the list of losses has no room for
+// it.
 func TestMoreLossesThanTheListHolds(t *testing.T) {
 	b, nodes := volumeBed(t, "a")
 	b.waitForLostVolumes("default")

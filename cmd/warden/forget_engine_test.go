@@ -20,7 +20,8 @@ type remembered struct{ named }
 
 func (remembered) HasEngine() bool { return true }
 
-// While an engine is down and has removed its socket, its images do not run without it.
+// A node that has had an engine sends images to the docker executor, even while the engine is down
+// and its socket is gone. A node that never had an engine sends them to the process executor.
 func TestStoppedEngineKeepsItsImages(t *testing.T) {
 	t.Setenv("DOCKER_HOST", "")
 	defer func(was string) { defaultEngine = was }(defaultEngine)

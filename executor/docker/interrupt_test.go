@@ -27,8 +27,9 @@ func polite(t *testing.T, e opened, atSignal string, grace time.Duration) execut
 	return task
 }
 
-// A server that exits with 0 because its engine stops has not done its work. A job that exits with
-// 0 under the next engine has. The node remembers its engine meanwhile.
+// A server that exits with 0 because its engine stops counts as interrupted. A job that exits with
+// 0 after the engine has restarted counts as a success. While the engine is down, the node
+// remembers that it has one.
 func TestEngineStopInterrupts(t *testing.T) {
 	t.Parallel()
 	own := newEngine(t, false)
@@ -109,7 +110,8 @@ func TestEndedBeforeAReboot(t *testing.T) {
 	}
 }
 
-// An older daemon left no note of its engine, but the gate and the folders of its tasks.
+// An older daemon did not record that it had an engine. Its copy of the gate, together with the
+// folder of a task, shows that it had one.
 func TestEngineOfAnOlderDaemon(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("the docker executor needs root")

@@ -54,8 +54,8 @@ func startImage(t *testing.T, e executor.Executor, image string) error {
 	return err
 }
 
-// TestRetryAfter checks that the machine's engine is not asked to pull while a limit lasts,
-// although the engine does not report the header.
+// TestRetryAfter checks that Warden does not ask the real engine to pull while a registry's rate
+// limit lasts. The engine does not pass on the Retry-After header.
 func TestRetryAfter(t *testing.T) {
 	t.Parallel()
 	e := engineLab(t).executor(t, tasksDir(t))
@@ -84,8 +84,9 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-// TestBlockedDownloads checks that the error names the host that refuses the downloads, and that
-// the engine, whose attempts count as pulls, tries again only when Warden can download.
+// TestBlockedDownloads checks that the error names the host that refuses the downloads. Each
+// attempt of the engine counts against the registry's quota, so the engine must try again only when
+// Warden itself can download.
 func TestBlockedDownloads(t *testing.T) {
 	t.Parallel()
 	e, f := openFake(t)
@@ -125,8 +126,8 @@ func TestBlockedDownloads(t *testing.T) {
 	})
 }
 
-// TestFullEngineMakesRoom checks that a pull that lacks space removes the images that Warden may
-// remove, and only then is repeated.
+// TestFullEngineMakesRoom checks a pull that runs out of space. Warden removes the images that it
+// may remove, and repeats the pull only if it has removed one.
 func TestFullEngineMakesRoom(t *testing.T) {
 	t.Parallel()
 	const full = `{"errorDetail":{"message":"failed to register layer: write /x: no space left on device"},"error":"x"}`

@@ -11,8 +11,8 @@ import (
 	"warden/taskspec"
 )
 
-// TestEndedTaskShedsItsLayer checks that the container of an ended task goes, and that the task
-// keeps its log and its exit status, also for the next daemon.
+// TestEndedTaskShedsItsLayer checks that the container of an ended task is removed. The task keeps
+// its log and its exit status, also after the next daemon has adopted it.
 func TestEndedTaskShedsItsLayer(t *testing.T) {
 	t.Parallel()
 	l := engineLab(t)

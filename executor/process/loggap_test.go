@@ -14,7 +14,8 @@ import (
 	"warden/taskspec"
 )
 
-// TestLogNamesItsGap checks that a log goes on after a full disk, and says how many lines it lacks.
+// TestLogNamesItsGap checks that a log continues after a full disk, and says how many lines it
+// lost.
 func TestLogNamesItsGap(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("the process executor needs root")

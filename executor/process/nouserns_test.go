@@ -12,8 +12,8 @@ import (
 )
 
 // TestNewVolumeWithoutUserNamespaces checks that a task can write to a new volume on a node that
-// has no user namespaces. The mount point then belongs to the node's root, whom the volume's
-// mapping of ids does not know.
+// has no user namespaces. The mount point then belongs to the node's root user, who is not in the
+// volume's ID mapping.
 func TestNewVolumeWithoutUserNamespaces(t *testing.T) {
 	t.Parallel()
 	e := open(t, filepath.Join(t.TempDir(), "tasks"), process.WithoutUserNamespaces)

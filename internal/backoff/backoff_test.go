@@ -25,7 +25,8 @@ func run(t *testing.T, f func(*testing.T, *node)) {
 	synctest.Test(t, func(t *testing.T) { f(t, &node{t: t, tries: map[string]int{}}) })
 }
 
-// pull asks for an image without patience. An attempt has the given outcome.
+// pull asks for an image, and does not wait for a pause to end. If Do makes an attempt, the attempt
+// returns outcome.
 func (n *node) pull(image string, outcome error) error {
 	return n.Do(n.t.Context(), backoff.Pull{Registry: "r", Image: image}, func() error { n.tries[image]++; return outcome })
 }
@@ -60,7 +61,8 @@ func TestLimitHoldsAllImages(t *testing.T) {
 	}
 }
 
-// However many tasks ask, failed images share one attempt for each pause, and each gets its turn.
+// The failed images of a registry share one attempt after each pause, however many tasks ask. Each
+// image gets its turn.
 func TestImagesShareThePause(t *testing.T) {
 	for costly, most := range map[bool]int{false: 5 + 6*60 + 8, true: 5 + 6*6 + 5} {
 		run(t, func(t *testing.T, n *node) {
@@ -111,7 +113,7 @@ func TestPatience(t *testing.T) {
 	})
 }
 
-// A download that began before a limit does not end the limit.
+// A download that began before a rate limit does not end the limit when it succeeds.
 func TestLateSuccess(t *testing.T) {
 	run(t, func(t *testing.T, n *node) {
 		n.pull("slow", &backoff.Failure{Err: errDown})
@@ -133,7 +135,7 @@ func TestForget(t *testing.T) {
 		n.pull("b", &backoff.Failure{Err: errDown, Costly: true})
 		n.Forget(full)
 		if b, a := n.pull("b", nil), n.pull("a", nil); a != nil || b == nil {
-			t.Errorf("Do() after Forget = %v and %v, want only the other image to wait", a, b)
+			t.Errorf("Do() after Forget = %v for a and %v for b, want only b to wait", a, b)
 		}
 	})
 }

@@ -10,8 +10,9 @@ import (
 	"warden/store/storetest"
 )
 
-// A node is told to expect a volume only after a task has run with it, and can report only such a
-// volume as missing. The store refuses a task that a stale scheduler places in spite of a hold.
+// A node is told to expect a volume only after a task has run with that volume. The node can report
+// only an expected volume as missing. The store also refuses to place a task of a held service,
+// which a scheduler with a stale view may try.
 func TestMissingVolumes(t *testing.T) {
 	w := newWorld(t)
 	db := storetest.Mount(storetest.Service("db", "default"), "data")

@@ -228,7 +228,8 @@ func TestContainerAgainstContainer(t *testing.T) {
 	m.Ctl("swarm", "init", "--availability", "active")
 	m.CtlIn(testcluster.Canary, "secret", "create", "password", "-")
 	m.CtlIn("mine", "secret", "create", "own", "-")
-	// Only one daemon manages the machine's network, and it may be that of another test.
+	// The tasks use no network. Only one daemon can manage the machine's network, and that daemon
+	// may belong to another test.
 	m.Ctl("service", "create", "--name", "victim", "--network", "none", "--confinement", "strict", "--secret", "password", image, "victim")
 	said(t, m, "victim", `victim: \d+ bytes of secrets, shared memory: <nil>`)
 	ids, err := exec.Command("docker", "ps", "--quiet", "--filter", "ancestor="+image).Output()

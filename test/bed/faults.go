@@ -34,7 +34,7 @@ func (b *Bed) Cut(from, to []*Host) {
 }
 
 // CutOnly cuts the paths for which isCut returns true, and mends all other cuts. Other faults stay.
-// The hosts change side by side, so that a large cut begins and ends at nearly one moment.
+// The hosts change in parallel, so that all paths of a large cut change at nearly the same moment.
 func (b *Bed) CutOnly(isCut func(from, to *Host) bool) {
 	b.t.Helper()
 	b.mu.Lock()

@@ -28,13 +28,13 @@ type Host struct {
 
 	b                *Bed
 	ns               *namespace
-	bootMu           sync.Mutex // held while Boot replaces ns, and by pid
+	bootMu           sync.Mutex // guards ns while Boot replaces it and pid reads it
 	dir, state, sock string
 	clock            *clock
 	tool             *testcluster.Tool
-	// of the bridge, where the host is; guarded by b.mu, as is what follows
+	// port is the host's port on the bridge. b.mu guards port and the fields below.
 	port      string
-	isRelayed bool     // it is not at the bridge itself, but at a relay
+	isRelayed bool     // the host is connected to a relay, not to the bridge
 	diskSize  int      // in bytes; 0 without a disk of its own
 	args, env []string // of the daemon
 	callerEnv []string // the environment of callers
@@ -134,7 +134,7 @@ const hostNamespaces = unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID 
 // reboot keeps it.
 func (h *Host) plugIn() error {
 	mac := append(net.HardwareAddr{2, 0}, net.ParseIP(h.IP).To4()...)
-	// The other end is born in the host: no moment in which it could be seen elsewhere.
+	// The host's end of the pair is created in the host, so it is never visible elsewhere.
 	wire := fmt.Sprintf("link add %s type veth peer name eth0 address %s netns %d\nlink set %[1]s master bridge0 up\n", h.port, mac, h.pid())
 	if _, err := h.b.wire.run(wire, "ip", "-batch", "-"); err != nil {
 		return err
@@ -368,7 +368,7 @@ func (h *Host) Shell(dir, line string) (string, error) {
 // nowhere else.
 func (h *Host) Root() string { return fmt.Sprintf("/proc/%d/root", h.pid()) }
 
-// pid returns the ID, outside of the host, of its process 1. Any goroutine may call it.
+// pid returns the ID that the host's process 1 has outside of the host. Any goroutine may call it.
 func (h *Host) pid() int {
 	h.bootMu.Lock()
 	defer h.bootMu.Unlock()

@@ -11,8 +11,9 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestWrongClockHoldsNoWorker: a follower whose clock is far ahead takes the certificate of a
-// worker for expired. It must send the worker on, and not make it wait for an approval.
+// TestWrongClockHoldsNoWorker: to a follower whose clock is far ahead, a worker's certificate looks
+// expired. The follower must refuse the worker, so that the worker tries another manager. It must
+// not make the worker wait for an approval.
 func TestWrongClockHoldsNoWorker(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

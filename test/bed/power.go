@@ -144,7 +144,8 @@ func (h *Holder) KillAll(s syscall.Signal, _ *int) error {
 
 // SetBootID makes the host read its boot ID from a file.
 func (h *Holder) SetBootID(path string, _ *int) error {
-	// The kernel lets a user namespace mount a /proc only if one without covered files exists.
+	// The kernel lets a user namespace mount /proc only if another /proc is mounted with none of
+	// its files covered. The bind mount below covers a file, so a second /proc is mounted first.
 	whole := filepath.Join(filepath.Dir(path), "proc")
 	if err := errors.Join(os.MkdirAll(whole, 0o700), unix.Mount("proc", whole, "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "")); err != nil {
 		return err

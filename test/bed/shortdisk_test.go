@@ -11,8 +11,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestShortDisk follows a worker whose disk fills up: the status says so early, new tasks go
-// elsewhere or wait, the running task stays, and all is well again when there is room.
+// TestShortDisk follows a worker whose disk fills up. The status warns early, new tasks go
+// elsewhere or wait, and the running task stays. The status is well again when the disk has room.
 func TestShortDisk(t *testing.T) {
 	t.Parallel()
 	b := bed.New(t)

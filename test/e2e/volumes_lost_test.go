@@ -14,7 +14,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// countsRuns are the arguments of a service that counts its starts in the volume data.
+// countsRuns returns the arguments that create a service which counts its starts in the volume
+// data.
 func countsRuns(name string, flags ...string) []string {
 	args := strings.Fields("service create --detach --network host --stop-grace-period 1s --restart-delay 100ms --mount source=data,target=/mnt --name " + name)
 	return append(append(args, flags...), "host", "sh", "-c", "echo >>/mnt/runs; echo run $(wc -l </mnt/runs) of $0; exec sleep 1000", name)
@@ -32,8 +33,9 @@ func awaitRuns(t *testing.T, h *testcluster.Host, n int) {
 	})
 }
 
-// awaitStatus waits until status has the exit code and matches the pattern. It returns the words of
-// the command that the pattern's group matches.
+// awaitStatus waits until the output of `status` matches the pattern. The command must succeed if
+// well is true, and fail otherwise. awaitStatus returns the words that the pattern's last group
+// matches.
 func awaitStatus(t *testing.T, m *testcluster.Host, well bool, pattern string) (command []string) {
 	t.Helper()
 	testcluster.Await(t, limit, func() error {
@@ -65,8 +67,8 @@ const (
 	confirmHint = "`wardenctl (volume confirm [^`]*)`"
 )
 
-// TestNoVolumeIsLostWithoutAWord: a database loses its volume with its node, and then with its
-// folder. Each time, the operator does what status says.
+// TestNoVolumeIsLostWithoutAWord: a database loses its volume, first because its node is removed,
+// and then because the volume's folder is gone. Each time, the operator does what `status` says.
 func TestNoVolumeIsLostWithoutAWord(t *testing.T) {
 	t.Parallel()
 	c := testcluster.New(t)

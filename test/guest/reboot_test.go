@@ -19,8 +19,8 @@ const engineVar = "WARDEN_TEST_ENGINE"
 // Tasks get their stop signal and their grace period, and their services replace them.
 func TestReboot(t *testing.T) { reboot(t) }
 
-// TestAllReboot is TestReboot with a Docker Engine that has live-restore: `make guest`. The node
-// also lives through a stop of its engine.
+// TestAllReboot is TestReboot with a Docker Engine that has live-restore. It also checks that the
+// node recovers from a stop of its engine. `make guest` runs it.
 func TestAllReboot(t *testing.T) {
 	if os.Getenv("WARDEN_GUEST_RUN") == "" {
 		t.Skip("`make guest` runs it")
@@ -46,8 +46,8 @@ func reboot(t *testing.T, env ...string) {
 	}
 }
 
-// engineScript starts dockerd. The guest's cgroup v2 has no controllers if this machine uses
-// version 1, so the engine then gets those hierarchies in a mount namespace of its own.
+// engineScript starts dockerd. If this machine uses cgroup v1, the guest's cgroup v2 has no
+// controllers. The script then mounts the v1 hierarchies in the engine's own mount namespace.
 const engineScript = `#!/bin/sh -e
 if grep -q :pids: /proc/self/cgroup; then
 	mount -t tmpfs cgroups /sys/fs/cgroup

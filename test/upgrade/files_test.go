@@ -25,8 +25,8 @@ import (
 // storedPassword is the value of the guarded secret app_password.
 const storedPassword = "hunter2"
 
-// store kills the first manager, and copies into dir what that manager, the guarded node and the
-// operator have on their disks.
+// store kills the first manager, and copies into dir the files of that manager, the guarded node
+// and the operator. It then starts the manager again.
 func (c *secured) store(dir string) {
 	c.t.Helper()
 	m := c.m[0]

@@ -191,8 +191,9 @@ func (c *secured) rotate(value string) {
 	testcluster.AwaitOutput(c.t, &c.dana, value+`\n$`, "service", "logs", "--raw", "pay")
 }
 
-// replicate has a new manager lead the old one through changes, and compares the records and the
-// audit logs that the two managers derive from the same log.
+// replicate makes an upgraded manager the leader, and changes the state while one manager is still
+// old. It then compares the records and the audit logs that the old and the new manager derive from
+// the same log.
 func (c *secured) replicate() {
 	c.t.Helper()
 	m, old := c.m[0], c.m[2]

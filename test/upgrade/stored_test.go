@@ -85,7 +85,8 @@ func openStored(t *testing.T, stored string) {
 	}
 }
 
-// combined returns the unlock key that the shares in text make, or text itself if it is a key.
+// combined combines the shares in text into the unlock key. If text is already a key, it returns
+// text.
 func combined(t *testing.T, text []byte) (key []byte) {
 	t.Helper()
 	if !shares.Is(text) {
