@@ -73,7 +73,10 @@ var policies = map[string]policy{
 	warden.DoorControl: {grace: cutGrace},
 }
 
-var errStops = warden.Errorf(warden.CodeUnavailable, "", "the manager stops")
+var (
+	errStops   = warden.Errorf(warden.CodeUnavailable, "", "the manager stops")
+	errRenewed = warden.Errorf(warden.CodeUnavailable, "shaking hands", "the node's key was replaced during the handshake")
+)
 
 // Config holds the dependencies of a Server.
 type Config struct {
@@ -93,6 +96,10 @@ type Config struct {
 	// accepted that has expired, or comes from a distrusted issuing CA or a retired root. In that
 	// case the record vouches for the key instead of the certificate.
 	Pinned func(id ca.Identity) bool
+	// Recorded is called when a handshake begins. It returns a function that reports whether a key
+	// was in its node's record at that moment. If a renewal replaces such a key during the
+	// handshake, the refusal has CodeUnavailable instead of CodeWrongKey. Recorded may be nil.
+	Recorded func() func(id ca.Identity) bool
 	// Returning reports whether the leaf may be a renewal that a restore has lost. Such a leaf is
 	// accepted without a pinned key even if it has expired, and the entries of ca.Trust.Distrusted
 	// that are in exempt do not apply to it. Returning may be nil.
@@ -139,6 +146,8 @@ type Conn struct {
 	closed chan struct{} // closed by Close
 	server *Server       // set for an operator
 	holds  atomic.Int32  // see Hold
+
+	wasRecorded bool // the node's record held the key when the handshake began
 }
 
 // Context returns a context that ends when the connection is cut or closed. context.Cause returns
@@ -274,6 +283,10 @@ func (s *Server) handshake(c *Conn, cfg *tls.Config) (*bounded, error) {
 
 // greet is the greeter of the manager's port.
 func (s *Server) greet(ctx context.Context, c *Conn) (serve func()) {
+	var recorded func(ca.Identity) bool
+	if s.cfg.Recorded != nil {
+		recorded = s.cfg.Recorded()
+	}
 	var refusal error
 	first, err := s.handshake(c, &tls.Config{
 		MinVersion: tls.VersionTLS13,
@@ -294,6 +307,7 @@ func (s *Server) greet(ctx context.Context, c *Conn) (serve func()) {
 		}
 		return nil
 	}
+	c.wasRecorded = recorded != nil && policies[c.Door].certificate && recorded(c.ID)
 	return func() { s.serve(ctx, c, first) }
 }
 
@@ -307,6 +321,10 @@ func (s *Server) serve(ctx context.Context, c *Conn, first *bounded) {
 	}
 	if policies[c.Door].certificate {
 		if err := s.enter(c); err != nil {
+			// The client chose its key before the renewal, so the key is no sign of theft.
+			if c.wasRecorded && warden.CodeOf(err) == warden.CodeWrongKey {
+				err = errRenewed
+			}
 			if s.cfg.Refused != nil {
 				s.cfg.Refused(c.Door, c.ID, c.Remote, err)
 			}

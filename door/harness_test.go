@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -128,6 +129,13 @@ func (w *world) pinned(id ca.Identity) bool {
 	return ok && h == id.KeyHash
 }
 
+func (w *world) recorded() func(ca.Identity) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	then := maps.Clone(w.records)
+	return func(id ca.Identity) bool { return then[id.NodeID] == id.KeyHash }
+}
+
 // judged is the records' word: the raft and peer doors want managers.
 func (w *world) judged(name string, id ca.Identity, live bool) error {
 	w.mu.Lock()
@@ -189,6 +197,7 @@ func newWorld(t testing.TB, l net.Listener, began time.Time, handlers map[string
 		},
 		Judge:     w.judged,
 		Pinned:    w.pinned,
+		Recorded:  w.recorded,
 		Refused:   func(d string, id ca.Identity, _ netip.Addr, err error) { w.refused <- refusal{d, id, err} },
 		Handlers:  w.handlers,
 		Operators: w.operators(),

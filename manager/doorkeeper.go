@@ -83,6 +83,12 @@ func (k *doorkeeper) pinned(id ca.Identity) bool {
 	return k.store.LoggedNode(id.NodeID).HasKey(id.KeyHash)
 }
 
+// recorded implements door.Config.Recorded.
+func (k *doorkeeper) recorded() func(ca.Identity) bool {
+	v := k.store.View()
+	return func(id ca.Identity) bool { return v.Node(id.NodeID).HasKey(id.KeyHash) }
+}
+
 func (k *doorkeeper) serveJoin(ctx context.Context, s *join.Server, c *door.Conn) {
 	k.counts.refusal(warden.DoorJoin, s.Serve(ctx, c.Conn)) // Serve logs its own failures.
 }

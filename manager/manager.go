@@ -272,6 +272,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 		Handovers:   m.cfg.Handovers,
 		Trust:       m.peers.Trust,
 		Pinned:      keeper.pinned,
+		Recorded:    keeper.recorded,
 		Returning:   func(name string, id ca.Identity) ([][]byte, bool) { return returning(m.store.View(), name, id) },
 		Early:       func(name string, id ca.Identity) bool { return mayBeEarly(m.store.View(), name, id) },
 		Judge:       keeper.judge,
