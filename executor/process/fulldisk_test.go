@@ -125,3 +125,21 @@ func TestExitOnAFullDisk(t *testing.T) {
 		t.Errorf("Wait() = %+v, %v, want the exit code 0", exit, err)
 	}
 }
+
+// TestWriteFailsIfItsRoomWasTaken checks that a write does not succeed if somebody else has taken
+// its room. The file system of the task has allocated the blocks, so it would accept the data.
+func TestWriteFailsIfItsRoomWasTaken(t *testing.T) {
+	t.Parallel()
+	d := openSmallDisk(t, "128m")
+	task := d.run(t, `trap 'dd if=/dev/zero of=/a bs=64k count=1 seek=100 conv=notrunc && echo accepted; exit' USR1
+		fallocate -l 80M /a && echo ready; while :; do sleep 0.1; done`)
+	if got := firstLine(t, task); got != "ready" {
+		t.Fatalf("the task said %q", got)
+	}
+	d.fill(t)
+	send(t, task, "SIGUSR1")
+	exit, err := task.Wait(t.Context())
+	if got := logs(t, task); err != nil || strings.Contains(got, "accepted") || !strings.Contains(exit.Error, "disk is full") {
+		t.Errorf("the task said %q and ended with %+v, %v, want a failed write", got, exit, err)
+	}
+}

@@ -18,12 +18,13 @@ import (
 
 // A layer's file is sparse, so its file system can accept more than the node's disk can hold. The
 // kernel finds that out only when it writes the data back. It then drops the data, and the task
-// reads zeros. The supervisor prevents that in three ways:
+// reads zeros. The supervisor prevents that in four ways:
 //   - It withholds the blocks that the node's disk cannot back. A write then fails with ENOSPC, and
 //     df in the task shows the true room.
 //   - It writes new data back early, so that the data takes its room on the node's disk.
-//   - It kills the task if a writeback fails all the same. That happens only if somebody else takes
-//     the room between two looks.
+//   - While another writer could use up the room between two looks, it makes the file system
+//     synchronous. A write then returns only when its data has room on the node's disk, or fails.
+//   - It kills the task if a writeback fails all the same.
 
 const (
 	// layerMargin is the room, in bytes, that layers leave on the node's disk. It covers their own
@@ -37,6 +38,9 @@ const (
 	lookBusy = 10 * time.Millisecond
 	lookMin  = 100 * time.Millisecond
 	lookMax  = time.Second
+	// safeRoom is the room, in bytes, that fillRate uses up in lookMin. With less room, writes are
+	// synchronous. They stay so until the room is twice as large.
+	safeRoom = fillRate / int64(time.Second/lookMin)
 )
 
 // layer is a task's mounted file system on a loop device. A nil layer
@@ -45,10 +49,12 @@ type layer struct {
 	file, device *os.File // the sparse file and its loop device
 	top          *os.File // the top directory of the file system
 	overlay      *os.File // the task's root directory
+	settings     *os.File // reconfigures the file system; see fspick(2)
 	knob         *os.File // reserved_clusters in sysfs; see ext4.rst in the kernel
 	blank        int64    // the file's size on disk at the start, less the bytes then in use
 	// the blocks that ext4 withholds by default, and those withheld at present
 	least, held int64
+	isSync      bool // whether writes are synchronous
 
 	unwatch func() // ends the goroutines of watch, and waits for them
 	failure error  // why watch killed the task; valid after unwatch
@@ -62,6 +68,11 @@ func (l *layer) open(dir string) (err error) {
 	if l.top, err = os.Open(dir); err != nil {
 		return err
 	}
+	fd, err := unix.Fspick(int(l.top.Fd()), "", unix.FSPICK_EMPTY_PATH|unix.FSPICK_CLOEXEC)
+	if err != nil {
+		return os.NewSyscallError("fspick", err)
+	}
+	l.settings = os.NewFile(uintptr(fd), "fspick")
 	// The host's /sys may be read-only, as in a container.
 	sys, err := detachedSysfs(kernelFiles &^ unix.MOUNT_ATTR_RDONLY)
 	if err != nil {
@@ -94,7 +105,8 @@ func openAt(dir *os.File, name string, flags int) (*os.File, error) {
 }
 
 // fit limits the file system to the bytes that its file has on the node's disk, plus the room that
-// is left there. It returns the file system's usage, and that room in bytes.
+// is left there. It returns the file system's usage, and the bytes that will be left when the
+// node's disk has all blocks in use.
 func (l *layer) fit() (used usage, room int64, err error) {
 	var file unix.Stat_t
 	var node, fs unix.Statfs_t
@@ -114,7 +126,29 @@ func (l *layer) fit() (used usage, room int64, err error) {
 		}
 		l.held = held
 	}
-	return used, room, nil
+	if room = min(room, backed-int64(used.blocks)*fs.Bsize); room < safeRoom || room > 2*safeRoom {
+		err = l.setSync(room < safeRoom)
+	}
+	return used, room, err
+}
+
+// setSync makes writes to the file system synchronous, or ends that. It also affects open files.
+func (l *layer) setSync(isSync bool) error {
+	if isSync == l.isSync {
+		return nil
+	}
+	flag := "async"
+	if isSync {
+		flag = "sync"
+	}
+	err := unix.FsconfigSetFlag(int(l.settings.Fd()), flag)
+	if err == nil {
+		err = unix.FsconfigReconfigure(int(l.settings.Fd()))
+	}
+	if err == nil {
+		l.isSync = isSync
+	}
+	return os.NewSyscallError("fsconfig "+flag, err)
 }
 
 // lost returns an error if the kernel could not write data or metadata back. It starts no write.
@@ -170,7 +204,12 @@ func (l *layer) look(ctx context.Context, running *sync.WaitGroup) error {
 		if err := l.lost(); err != nil {
 			return err
 		}
+		wasSync := l.isSync
 		used, room, _ := l.fit() // After an error, the last limit stays, and lost still works.
+		if l.isSync && !wasSync {
+			// Data in blocks that were allocated earlier has not changed the usage.
+			written = usage{}
+		}
 		if writing == nil && used != written {
 			result := make(chan error, 1)
 			written, writing = used, result
@@ -204,6 +243,6 @@ func (l *layer) end(exit *executor.Exit) {
 
 func (l *layer) close() {
 	if l != nil {
-		closeAll([]*os.File{l.overlay, l.top, l.knob, l.device, l.file})
+		closeAll([]*os.File{l.overlay, l.top, l.settings, l.knob, l.device, l.file})
 	}
 }
