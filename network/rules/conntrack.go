@@ -101,17 +101,29 @@ func (c *cutter) owes(address uint32) bool {
 	return c.failed.gone[address]
 }
 
-// cutNow deletes the connections of an address before it returns. If that fails, a later pass
+// forget drops the addresses for which isTaken is true from the work of failed passes.
+func (c *cutter) forget(isTaken func(address uint32) bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.failed.gone, func(address uint32, _ bool) bool { return isTaken(address) })
+}
+
+// cutNow deletes the connections of the addresses before it returns. If that fails, a later pass
 // deletes them. The caller may hold Host.mu.
-func (c *cutter) cutNow(address uint32) error {
-	p := sweep{gone: map[uint32]bool{address: true}}
+func (c *cutter) cutNow(gone map[uint32]bool) error {
+	if len(gone) == 0 {
+		return nil
+	}
+	p := sweep{gone: gone}
 	if err := inside(c.netns, func() error { return c.pass(p) }); err != nil {
 		c.cut(p)
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.failed.gone, address) // A repetition would hit the address's next task.
+	for address := range gone {
+		delete(c.failed.gone, address) // A repetition would hit the address's next task.
+	}
 	return nil
 }
 

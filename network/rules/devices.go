@@ -219,6 +219,28 @@ func (h *Host) recover() error {
 	return ignore(err, unix.ENOENT)
 }
 
+// cutLeftovers ends the connections of the addresses in the node's blocks that no task has. An
+// earlier process may have died before it could end them, and the next task with such an address
+// would inherit them.
+func (h *Host) cutLeftovers() {
+	gone := map[uint32]bool{}
+	// If the table cannot be read, no address is known to have connections.
+	_ = inside(h.cfg.Netns, func() error {
+		return connections(func(c connection) {
+			for _, address := range [...]uint32{c.from, c.to} {
+				if h.inBlocks(address) {
+					gone[address] = true
+				}
+			}
+		})
+	})
+	delete(gone, h.own.address)
+	for _, l := range h.cluster.locals {
+		delete(gone, l.address)
+	}
+	_ = h.cutter.cutNow(gone) // Mend repeats a failed cut, and reports it.
+}
+
 // Attach connects a task to the host's network. netns is the path of the task's network namespace.
 // When Attach returns, the task can open and accept connections. Attaching a task again repairs its
 // connection.
@@ -254,7 +276,7 @@ func (h *Host) connect(l Local, netns string) error {
 	}
 	// The earlier task's connections must end before the new task has a route.
 	if isReused || h.cutter.owes(address) {
-		if err := h.cutter.cutNow(address); err != nil && h.cfg.Signed {
+		if err := h.cutter.cutNow(map[uint32]bool{address: true}); err != nil && h.cfg.Signed {
 			return fmt.Errorf("ending the connections of an earlier task: %w", err)
 		}
 	}

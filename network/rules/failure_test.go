@@ -177,3 +177,47 @@ func TestAFailedCutIsRepeated(t *testing.T) {
 	_ = mend()
 	wantOpen("when the next task has called", 1)
 }
+
+// A task ends while no network process runs, so nobody ends its connections.
+func TestANewProcessCutsWhatAnEarlierOneLeft(t *testing.T) {
+	l := newLab(t, Config{unwatched: true})
+	l.try("b1", "udp", "10.99.0.100:7000", "client sees 10.99.0.2")
+	l.try("b3", "udp", "10.99.0.100:7000", "client sees 10.99.0.2")
+	stays, _ := parse4(labTasks[1].Address)
+	ends, _ := parse4(labTasks[3].Address)
+	old := l.hosts["b"]
+	old.cutter.wait()
+	link, err := old.rt.LinkByName(taskDevice(ends))
+	must(t, err)
+	must(t, old.rt.LinkDel(link))
+	must(t, old.Close())
+
+	h, err := New(old.cfg)
+	must(t, err)
+	defer h.Close()
+	must(t, h.Apply(l.states["b"], l.states["b"].Everything(), l.ways))
+	within(t, l.at["b"], func() error {
+		open, err := Openers()
+		if open[to4(stays)] != 1 || open[to4(ends)] != 0 {
+			t.Errorf("Openers() = %v, want one connection of %s and none of %s", open, to4(stays), to4(ends))
+		}
+		return err
+	})
+}
+
+// A cut of another node's task fails, and a new task gets the address before the repetition.
+func TestARepeatedCutSparesTheNextTask(t *testing.T) {
+	l := newLab(t, Config{unwatched: true})
+	h := l.hosts["a"]
+	address, _ := parse4("10.192.3.2")
+	h.cutter.wait()
+	h.cutter.netns = "/nowhere"
+	l.take("a", &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: red, RemoveTasks: []string{"c1"}}}})
+	if h.cutter.wait(); !h.cutter.owes(address) {
+		t.Fatal("the cut has not failed")
+	}
+	l.take("a", &api.NetworkSet{Scopes: []*api.NetworkScope{{Id: red, PutTasks: []*api.TaskEndpoint{{TaskId: "c2", Address: "10.192.3.2"}}}}})
+	if h.cutter.wait(); h.cutter.owes(address) {
+		t.Error("a repetition would end the connections of the new task")
+	}
+}

@@ -154,6 +154,7 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	if own.address == 0 {
 		return nil
 	}
+	isFirst := h.own.address == 0
 	if own != h.own {
 		h.begin(own, s.Settings)
 		d = s.Everything()
@@ -162,6 +163,9 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	if d.Settings {
 		h.setPorts(setHostPorts, s.Settings.GetHostPorts())
 		h.blocks(prefixes(s.Settings.GetBlocks()))
+	}
+	if isFirst {
+		h.cutLeftovers()
 	}
 	h.applyPeers(s, d, ways)
 	h.cluster.apply(s, d)
@@ -227,6 +231,11 @@ func (h *Host) blocks(blocks []netip.Prefix) {
 	}
 }
 
+// inBlocks reports whether an address is in one of this node's blocks.
+func (h *Host) inBlocks(address uint32) bool {
+	return slices.ContainsFunc(h.routes.own, func(b netip.Prefix) bool { return b.Contains(to4(address)) })
+}
+
 // pools sets the cluster's address pools.
 func (h *Host) pools(pools []string) {
 	h.routes.pools = prefixes(pools)
@@ -280,6 +289,9 @@ func (h *Host) commit() error {
 		}
 		err = errors.Join(err, h.update())
 	}
+	// A repeated cut must not hit the next task of an address. For a local task, connect sees to
+	// that.
+	h.cutter.forget(func(address uint32) bool { return h.cluster.known[address].scopes > 0 && !h.inBlocks(address) })
 	h.cutter.cut(sweep{gone: h.cluster.gone, parting: h.cluster.parting, udp: redirects})
 	clear(h.cluster.gone)
 	clear(h.cluster.parting)
