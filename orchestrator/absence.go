@@ -26,8 +26,7 @@ func (r *reconciler) keepsAway(w *want, t *api.Task) bool {
 	}
 	// An update that has proven itself ends the outdated task, so that the task stops holding old
 	// secrets and networks.
-	status := w.service.GetUpdateStatus()
-	proven := !w.paused && (status.GetSteady() || !status.GetState().Ongoing())
+	proven := !w.paused && w.service.GetUpdateStatus().GetSteady()
 	return !(proven && n.replaceable() && w.changed(t, n))
 }
 

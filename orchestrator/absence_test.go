@@ -247,3 +247,27 @@ func TestRunKeepsTheDatabaseOfAReturningNode(t *testing.T) {
 		r.want(db, "running@a:1")
 	})
 }
+
+// An update that ends without having run anywhere proves nothing.
+func TestUpdateThatNeverRanKeepsAnAbsentTask(t *testing.T) {
+	b, web, a := silence(t, withVolume)
+	id := b.on(a).Id
+	b.becomes(a, nodeDown)
+	b.changeService(web, func(s *api.Service) { s.Spec.Task.Force++ })
+	for range 4 {
+		b.later()
+	}
+	if got := b.status(web); got.State != api.UpdateState_UPDATE_COMPLETED || got.Steady {
+		t.Fatalf("the update is %v, want it completed and not steady", got)
+	}
+	b.want(web, "1:pending 1:running?@a")
+	if !b.on(a).Routed() {
+		t.Errorf("the service's only task has lost its routes")
+	}
+	b.becomes(a, nodeReady)
+	b.later()
+	b.later()
+	if got := b.s.View().Task(id); got.GetDesiredState() == api.TaskState_TASK_RUNNING {
+		t.Errorf("after the return, the outdated task is %v, want it to be replaced", got)
+	}
+}
