@@ -109,3 +109,21 @@ func TestOfflineLimitEndsTheBrake(t *testing.T) {
 		w.want(api.Liveness_LIVENESS_DOWN, api.Absence_ABSENCE_FINAL)
 	})
 }
+
+// A node that has passed the offline limit has stopped its tasks, however long the heartbeat is.
+func TestOfflineLimitOverrulesALongHeartbeat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWatched(t)
+		zone := api.Clone(w.store.View().Zone(warden.DefaultZone))
+		zone.OfflineLimitNs = int64(time.Minute)
+		storetest.Propose(t, w.store, store.Put(zone, zone.Meta.Version))
+		w.change(func(c *api.Cluster) { c.HeartbeatNs = int64(time.Hour) })
+		w.run(time.Second, 3)
+		w.run(time.Minute+warden.LeaseHold, 2)
+		w.want(api.Liveness_LIVENESS_UNKNOWN, 0)
+		w.run(time.Second, 2)
+		w.want(api.Liveness_LIVENESS_DOWN, api.Absence_ABSENCE_FINAL)
+		w.Begin(time.Now()) // In a new term, the node may have had another manager all along.
+		w.want(api.Liveness_LIVENESS_UNKNOWN, 0)
+	})
+}

@@ -1,7 +1,6 @@
 package liveness
 
 import (
-	"context"
 	"time"
 
 	"warden"
@@ -73,6 +72,7 @@ func (t *Table) at(nodeID string, now time.Time) api.Liveness {
 	case c.left:
 	case now.Sub(c.Seen) < min(t.downAfter, warden.NodeDownAfter) && !c.leaving:
 		return api.Liveness_LIVENESS_READY
+	case t.offline[nodeID]:
 	case now.Before(t.deadline(nodeID, now)):
 		return api.Liveness_LIVENESS_UNKNOWN
 	}
@@ -172,16 +172,6 @@ func (t *Table) notice(nodeID string, now time.Time) {
 
 // Changed returns a channel that receives when the liveness of some node has changed.
 func (t *Table) Changed() <-chan struct{} { return t.change }
-
-// Run periodically checks for nodes that have stopped answering, until ctx ends. Leader.Run
-// does that too, and also works the brake.
-func (t *Table) Run(ctx context.Context) {
-	for warden.Sleep(ctx, warden.ReportPeriod) {
-		t.mu.Lock()
-		t.noticeAll(time.Now())
-		t.mu.Unlock()
-	}
-}
 
 // noticeAll calls notice for every node. t.mu is held.
 func (t *Table) noticeAll(now time.Time) {
