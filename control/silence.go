@@ -66,11 +66,7 @@ func (s *call) releaseBrake(ctx context.Context, r *api.UpdateClusterRequest) (*
 	var warnings []string
 	reply, err := s.changeCluster(ctx, "release brake", func(c *api.Cluster) (bool, error) {
 		v := s.view()
-		ids := make([]string, 0, len(v.Nodes()))
-		for _, n := range v.Nodes() {
-			ids = append(ids, n.Id)
-		}
-		if len(braked(v, s.cfg.Cluster.NodeStates(ids))) == 0 {
+		if len(braked(v, s.cfg.Cluster.NodeStates(nodeIDs(v.Nodes())))) == 0 {
 			warnings = []string{"the brake holds no task, so nothing was changed"}
 			return false, nil
 		}

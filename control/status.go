@@ -230,12 +230,17 @@ func (s *call) nodeStates(ctx context.Context, v *store.View) ([]*api.NodeState,
 	return s.statesOf(ctx, v.Nodes())
 }
 
+func nodeIDs(nodes []*api.Node) []string {
+	ids := make([]string, len(nodes))
+	for i, n := range nodes {
+		ids[i] = n.Id
+	}
+	return ids
+}
+
 // statesOf is like nodeStates, for some of the nodes.
 func (s *call) statesOf(ctx context.Context, nodes []*api.Node) ([]*api.NodeState, error) {
-	ids := make([]string, 0, len(nodes))
-	for _, n := range nodes {
-		ids = append(ids, n.Id)
-	}
+	ids := nodeIDs(nodes)
 	local := s.cfg.Cluster.NodeStates(ids)
 	if s.cfg.Store.IsLeader() {
 		_, err := s.fresh(ctx)

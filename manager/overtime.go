@@ -27,7 +27,8 @@ func (o *overtime) uncommitted(due, now time.Time) time.Duration {
 	return min(now.Sub(due), now.Sub(o.since))
 }
 
-// commitOvertime adds the uncommitted overtime to the field that sum returns, if there is enough.
+// commitOvertime stores the overtime that has passed, once that is at least overtimeStep. sum
+// returns the field of the cluster's record that holds the total of the rotation.
 func (m *Manager) commitOvertime(ctx context.Context, o *overtime, c *api.Cluster, due, now time.Time, sum func(*api.Cluster) *int64) error {
 	more := o.uncommitted(due, now)
 	if more < overtimeStep || c.ApplyVersion < warden.OvertimeVersion {

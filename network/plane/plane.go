@@ -142,8 +142,8 @@ func leaveUnit(ctx context.Context, logger *slog.Logger) {
 	}
 	err := systemd.Enter(ctx, fmt.Sprintf("warden-network-%d.scope", os.Getpid()), "Warden network", os.Getpid(),
 		map[string]any{"Slice": "system.slice", "Before": []string{systemd.Slice, "docker.service"},
-			// A tunnel that was restarted during the shutdown has missed SIGTERM. The default is 90
-			// s.
+			// A tunnel that was restarted during the shutdown has missed SIGTERM. By default,
+			// systemd would wait 90 s for it.
 			"TimeoutStopUSec": uint64((10 * time.Second).Microseconds())})
 	if err != nil {
 		logger.Warn("the network process stays in the unit of the daemon", "error", err)

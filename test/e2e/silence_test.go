@@ -17,17 +17,6 @@ func taskIDs(at *bed.Host, services ...string) []string {
 	return slices.Sorted(strings.FieldsSeq(at.Ctl(append([]string{"service", "ps", "-q"}, services...)...)))
 }
 
-// awaitOutput repeats a command until its output has the text n times, whatever its exit code.
-func awaitOutput(t testing.TB, at *bed.Host, text string, n int, args ...string) {
-	t.Helper()
-	testcluster.Await(t, 2*limit, func() error {
-		if out, stderr, _ := at.Try(args...); strings.Count(out, text) != n {
-			return fmt.Errorf("%q does not print %q %d times:\n%s%s", args, text, n, out, stderr)
-		}
-		return nil
-	})
-}
-
 // loadPorts calls the addresses until end is called, which fails the test if a call has failed.
 func loadPorts(t *testing.T, from *bed.Host, addresses ...string) (end func()) {
 	from.Pace(200 * time.Millisecond)
@@ -61,8 +50,8 @@ func TestManagerLosesAllWorkers(t *testing.T) {
 	before, end := taskIDs(m, "web"), loadPorts(t, client, w[0].IP+":80", w[1].IP+":80")
 	cut := func() {
 		b.Partition(hosts[:1], w)
-		awaitOutput(t, m, "the tasks of w1, w2 are not replaced yet", 1, "status")
-		awaitOutput(t, m, "Unknown", 2, "service", "ps", "web")
+		testcluster.AwaitCount(t, m, "the tasks of w1, w2 are not replaced yet", 1, "status")
+		testcluster.AwaitCount(t, m, "Unknown", 2, "service", "ps", "web")
 	}
 	cut()
 	b.Heal()
@@ -74,9 +63,9 @@ func TestManagerLosesAllWorkers(t *testing.T) {
 
 	cut()
 	m.Ctl("swarm", "release-brake")
-	awaitOutput(t, m, "Orphaned", 2, "service", "ps", "web")
+	testcluster.AwaitCount(t, m, "Orphaned", 2, "service", "ps", "web")
 	callers(t, client, "tcp", m.IP+":80", 2, client.IP)
-	awaitOutput(t, m, "release brake", 1, "audit", "ls")
+	testcluster.AwaitCount(t, m, "release brake", 1, "audit", "ls")
 }
 
 // One worker loses the manager. Its task of web is replaced. Its database and its task of a global
@@ -96,8 +85,8 @@ func TestWorkerLosesTheManager(t *testing.T) {
 	before, end := taskIDs(m, "db", "edge"), loadPorts(t, client, near.IP+":80", near.IP+":81", far.IP+":82", far.IP+":80")
 
 	b.Partition(hosts[:1], []*bed.Host{far})
-	awaitOutput(t, m, "Orphaned", 1, "service", "ps", "web")
-	awaitOutput(t, m, "Unknown", 2, "service", "ps", "db", "edge")
+	testcluster.AwaitCount(t, m, "Orphaned", 1, "service", "ps", "web")
+	testcluster.AwaitCount(t, m, "Unknown", 2, "service", "ps", "db", "edge")
 	b.Heal()
 	testcluster.AwaitSuccess(t, m, "status")
 	servers(t, []*bed.Host{far}, "web", 0)
@@ -167,5 +156,5 @@ func TestHeartbeatSetting(t *testing.T) {
 			t.Errorf("%s = exit %d, want %d and %q:\n%s", c.command, exit, c.exit, c.says, stderr)
 		}
 	}
-	awaitOutput(t, m, "w1 Down", 1, "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
+	testcluster.AwaitCount(t, m, "w1 Down", 1, "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
 }

@@ -52,10 +52,20 @@ func AwaitSuccess(t testing.TB, at Commander, args ...string) (out string) {
 // AwaitOutput repeats a command of wardenctl until its output matches a regular expression.
 func AwaitOutput(t testing.TB, at Commander, pattern string, args ...string) {
 	t.Helper()
-	want := regexp.MustCompile(pattern)
+	awaitOutput(t, at, regexp.MustCompile(pattern).MatchString, fmt.Sprintf("%q", pattern), args)
+}
+
+// AwaitCount repeats a command of wardenctl until its output has the text exactly n times.
+func AwaitCount(t testing.TB, at Commander, text string, n int, args ...string) {
+	t.Helper()
+	awaitOutput(t, at, func(out string) bool { return strings.Count(out, text) == n }, fmt.Sprintf("%q %d times", text, n), args)
+}
+
+func awaitOutput(t testing.TB, at Commander, isWanted func(string) bool, want string, args []string) {
+	t.Helper()
 	Await(t, 2*time.Minute, func() error {
-		if out, stderr, _ := at.Try(args...); !want.MatchString(out) {
-			return fmt.Errorf("wardenctl %q = %s%s, want %q", args, out, stderr, pattern)
+		if out, stderr, _ := at.Try(args...); !isWanted(out) {
+			return fmt.Errorf("wardenctl %q = %s%s, want %s", args, out, stderr, want)
 		}
 		return nil
 	})
