@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/guard/ledger"
 )
 
 // guardedCalls lists the calls that a guarded node answers. The node refuses every other call, so a
@@ -51,8 +52,10 @@ func (s *session) Charter(_ context.Context, part *api.CharterPart) (*api.Charte
 		return nil, errNotGuarded
 	}
 	progress, err := s.charter.Take(part)
-	if err != nil {
+	if ledger.IsRefusal(err) {
 		s.a.refuse(err, "manager_id", s.manager)
+	} else if err != nil {
+		s.a.cfg.Logger.Error("could not take the zone's charter", "error", err)
 	}
 	return progress, err
 }

@@ -474,7 +474,7 @@ func (d *Daemon) install(r *api.InstallRequest) error {
 	promoted, demoted, err := i.install(r)
 	d.counts.installed(err)
 	if err != nil {
-		if i.ledger != nil {
+		if i.ledger != nil && ledger.IsRefusal(err) {
 			d.refuse(err)
 		}
 		return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"warden/autolock"
 	"warden/ca"
 	"warden/guard"
+	"warden/internal/durable"
 	"warden/test/guardtest"
 	"warden/test/testcluster"
 )
@@ -160,4 +162,15 @@ func TestAJoinAfterAnEvictionNeverGoesBack(t *testing.T) {
 	again(at(2), other, 0)
 	newer := guard.Sum([]byte("an entry that the node has not seen"))
 	again(newer, newer, 0)
+}
+
+// A refusal makes status suspect the managers for an hour.
+func TestAFullDiskIsNoRefusal(t *testing.T) {
+	h := newGuardedHost(t)
+	h.check(h.enter(h.zone.Charter.Pin(), api.Role_ROLE_WORKER, "pci"))
+	chain := h.leaf(must[[]byte](t)(h.d.identity.renew()), ca.RoleWorker, "pci")
+	defer durable.SetFault(func(string) error { return syscall.ENOSPC })()
+	if err := h.d.install(&api.InstallRequest{Chain: chain, Lock: h.lock()}); err == nil || h.d.hostGuard().Report.Refusal != "" {
+		t.Errorf("install() = %v with the report %v, want an error and no refusal", err, h.d.hostGuard().Report)
+	}
 }

@@ -9,8 +9,10 @@
 package ledger
 
 import (
+	"errors"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"warden"
@@ -131,6 +133,13 @@ func (l *Ledger) Trouble() error {
 		return err
 	}
 	return nil
+}
+
+// IsRefusal reports whether the node has rejected what a manager sent. It is false if a system call
+// has failed, as on a full disk, because that is no sign of a hostile manager.
+func IsRefusal(err error) bool {
+	_, isOwn := errors.AsType[syscall.Errno](err)
+	return err != nil && !isOwn
 }
 
 // Refused notes what the node has refused to do for a manager.
