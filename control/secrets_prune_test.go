@@ -127,3 +127,19 @@ func TestListedVersionsStay(t *testing.T) {
 		t.Errorf("RotateConfig = %v, want the unlisted version 3 removed", r)
 	}
 }
+
+// A service has moved to a zone that the caller cannot see, and its rollback needs the oldest
+// version.
+func TestAHiddenServiceKeepsItsVersion(t *testing.T) {
+	db, records := fullSecret()
+	db.Zones = []string{"default"}
+	moved := storetest.Service("moved", "pci")
+	moved.Previous = &api.PreviousSpec{Spec: storetest.Service("moved", "default", following(db)).Spec, SecretVersions: []uint64{1}}
+	dan := &api.Operator{Id: staffID("dan"), Name: "dan", Grants: typedGrants("deployer:default"),
+		Keys: []*api.OperatorKey{{Id: "key", Hash: storetest.Hash(), ExpiresNs: 1 << 62}}}
+	w := newWorld(t, append(records, moved, dan)...)
+	r, err := w.As(staffActor("dan")).RotateSecret(t.Context(), &api.RotateSecretRequest{Reference: "db", Data: []byte("x")})
+	if r.GetPrunedVersion() != 2 {
+		t.Errorf("RotateSecret = %v, %v, want version 2 removed", r, err)
+	}
+}

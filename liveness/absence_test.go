@@ -127,3 +127,34 @@ func TestOfflineLimitOverrulesALongHeartbeat(t *testing.T) {
 		w.want(api.Liveness_LIVENESS_UNKNOWN, 0)
 	})
 }
+
+// The operator has decided about a drained worker, so its silence says nothing about the network.
+func TestDrainedWorkerDoesNotCountForTheBrake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWatched(t)
+		n := api.Clone(w.store.View().Node(w.workers[1]))
+		n.Availability = api.Availability_AVAILABILITY_DRAIN
+		storetest.Propose(t, w.store, store.Put(n, n.Meta.Version))
+		w.run(time.Minute, 1)
+		w.want(api.Liveness_LIVENESS_DOWN, api.Absence_ABSENCE_UNSPECIFIED)
+	})
+}
+
+// A new leader learns from a task's record how long the task's worker has been silent.
+func TestElectionDoesNotRestartTheBrake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, web := newWatched(t), storetest.Service("web", warden.DefaultZone)
+		task := storetest.Placed(storetest.Task(web, 1), w.workers[2])
+		storetest.Propose(t, w.store, store.Put(web, 0), store.Put(task, 0))
+		w.run(warden.NodeDownAfter, 1)
+		task = api.Clone(w.store.View().Task(task.Id))
+		task.AbsentSinceNs = time.Now().UnixNano()
+		storetest.Propose(t, w.store, store.Put(task, task.Meta.Version))
+		w.run(brakeTime/2, 1)
+		w.Begin(time.Now())
+		w.run(brakeTime/2-warden.NodeDownAfter-time.Second, 1)
+		w.want(api.Liveness_LIVENESS_DOWN, api.Absence_ABSENCE_BRAKED)
+		w.run(time.Second, 1)
+		w.want(api.Liveness_LIVENESS_DOWN, api.Absence_ABSENCE_UNSPECIFIED)
+	})
+}

@@ -212,7 +212,12 @@ func TestProvenUpdateEndsAnAbsentTask(t *testing.T) {
 	b.settle()
 	b.want(agent, "1:running?@a 2:assigned@b 2:shutdown@b")
 	b.runAll(agent)
-	b.pass(time.Minute)
+	b.absent[a] = api.Absence_ABSENCE_BRAKED
+	b.later()
+	b.later()
+	b.want(agent, "1:running?@a 2:running@b 2:shutdown@b")
+	delete(b.absent, a)
+	b.settle()
 	b.want(agent, "2:running@b 2:shutdown@b")
 }
 
