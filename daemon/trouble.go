@@ -3,7 +3,6 @@ package daemon
 import (
 	"cmp"
 	"crypto/x509"
-	"errors"
 	"slices"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/internal/durable"
 	"warden/manager"
 )
 
@@ -117,7 +117,7 @@ func (s stateDir) cannotWrite(m *manager.Manager) error {
 	if cause := s.unwritable(); cause != nil {
 		return warden.Wrap(op, cause)
 	}
-	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+	if durable.IsFull(err) {
 		return warden.Wrap(op, s.full())
 	}
 	return warden.Hint(warden.Wrap(op, err), "check the disk of "+s.path+" and the kernel's log. Then restart the daemon")

@@ -1,12 +1,10 @@
 package daemon
 
 import (
-	"errors"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
 	"warden"
+	"warden/internal/durable"
 	"warden/manager"
 )
 
@@ -21,7 +19,7 @@ func (s stateDir) auditTroubles(m *manager.Manager) (troubles []error) {
 		cause := s.unwritable()
 		switch {
 		case cause != nil:
-		case errors.Is(h.Failure, unix.ENOSPC) || errors.Is(h.Failure, unix.EDQUOT):
+		case durable.IsFull(h.Failure):
 			cause = s.full()
 		default:
 			cause = warden.Hint(h.Failure, "check "+dir+" and the kernel's log. The manager continues by itself once it can write")

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/durable"
 )
 
 // The extended attribute that makes a folder opaque in overlayfs, and its value. Only root can set
@@ -358,7 +359,7 @@ func failed(op string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
+	case durable.IsFull(err):
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the node's disk is full: %w", err), hintDisk)
 	case errors.Is(err, unix.ENAMETOOLONG), errors.Is(err, unix.EINVAL), errors.Is(err, unix.ELOOP), errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.EMLINK),
 		errors.Is(err, unix.EPERM), errors.Is(err, unix.ENOENT):

@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/internal/backoff"
+	"warden/internal/durable"
 	"warden/internal/sensitive"
 )
 
@@ -55,7 +56,7 @@ func (s *Store) GetPlain(ctx context.Context, ref string, c sensitive.Login) (*I
 		img, err = s.fetch(ctx, r, f)
 		return err
 	}
-	if err = s.look(ctx, r, c, old, fetch); isFull(err) && s.evictAll() {
+	if err = s.look(ctx, r, c, old, fetch); durable.IsFull(err) && s.evictAll() {
 		err = s.look(ctx, r, c, old, fetch)
 	}
 	switch {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/durable"
 )
 
 // Info describes an image that is stored on a node.
@@ -127,7 +128,7 @@ func (s *Store) Prune(keep func(Info) bool) (removed []Info, freed int64, err er
 	}
 	// The names come last, because a full disk has no room for them until the layers are gone.
 	if len(s.names) != before {
-		if err = s.writeNames(); isFull(err) {
+		if err = s.writeNames(); durable.IsFull(err) {
 			s.awaitSweeps()
 			err = s.writeNames()
 		}

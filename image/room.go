@@ -3,12 +3,9 @@
 package image
 
 import (
-	"errors"
 	"log/slog"
 	"os"
 	"slices"
-
-	"golang.org/x/sys/unix"
 )
 
 // UseLogger makes the store log the images that it removes for lack of space. Call it before the
@@ -42,11 +39,9 @@ func (s *Store) room(size int64) error {
 	return err
 }
 
-// isFull reports whether the kernel refused a write for lack of space. That happens although room
-// was called, because others write to the disk too, and because room does not see quotas.
-func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
-
-// evictAll removes all images that nothing holds, and reports whether that has freed anything.
+// evictAll removes all images that nothing holds, and reports whether that has freed anything. It
+// is for a write that fails although room was called: others write to the disk too, and room does
+// not see quotas.
 func (s *Store) evictAll() bool {
 	s.freeing.Lock()
 	defer s.freeing.Unlock()

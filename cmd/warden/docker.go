@@ -15,6 +15,7 @@ import (
 	"warden"
 	"warden/daemon"
 	"warden/dockertls"
+	"warden/internal/host"
 )
 
 // dockerPort is the port on which Docker's clients expect TLS.
@@ -61,7 +62,7 @@ func (o *options) dockerSocket(stateDir string) (string, error) {
 	case place == placeOf(o.socket):
 		return "", warden.Hint(warden.Errorf(warden.CodeUsage, op, "%s is also the local socket, which does not speak Docker's API", path), "give another path, such as /run/warden/docker.sock")
 	case place != placeOf(engineSocket()):
-	case o.executor == "docker" || hasTasks(filepath.Join(stateDir, "tasks", dockerDir)):
+	case o.executor == "docker" || host.HasTasks(filepath.Join(stateDir, "tasks", dockerDir)):
 		return "", warden.Hint(warden.Errorf(warden.CodeUsage, op, "%s is the socket of the Docker Engine that runs this node's tasks", path), "give another path, such as /run/warden/docker.sock")
 	case o.executor == "auto":
 		o.executor = "process"

@@ -17,6 +17,7 @@ import (
 	"warden/executor/docker"
 	"warden/executor/mounts"
 	"warden/executor/process"
+	"warden/internal/host"
 	"warden/taskspec"
 )
 
@@ -73,7 +74,7 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 		name, dir string
 		opened    *executor.Executor
 	}{{"process", dir, &all.process}, {"docker", filepath.Join(dir, dockerDir), &all.docker}} {
-		left := hasTasks(x.dir)
+		left := host.HasTasks(x.dir)
 		if !auto && o.executor != x.name && !left {
 			continue
 		}
@@ -113,12 +114,6 @@ func (o options) node(tasks string) mounts.Node {
 // RemoveVolume implements executor.Volumes.
 func (b both) RemoveVolume(ctx context.Context, name string) error {
 	return b.process.(executor.Volumes).RemoveVolume(ctx, name)
-}
-
-// hasTasks reports whether an executor has left tasks in its folder.
-func hasTasks(dir string) bool {
-	entries, _ := os.ReadDir(dir) // A missing folder has no tasks.
-	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.IsDir() && warden.ValidID(e.Name()) })
 }
 
 // both combines the two executors of a node. With "auto", the Docker Engine runs the images of

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"warden"
@@ -38,22 +37,8 @@ const engineStopped = "the Docker Engine stopped while the task ran"
 // An engine would not do that in every case. With live-restore it leaves its containers to the last
 // signals of the host, and systemd may kill it before a long grace period has passed.
 func Interrupt(ctx context.Context, stateDir string) error {
-	entries, err := os.ReadDir(stateDir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 	e := &Executor{dir: stateDir, logger: slog.New(slog.DiscardHandler)}
-	failures := make([]error, len(entries))
-	var stopping sync.WaitGroup
-	for i, entry := range entries {
-		if entry.IsDir() && warden.ValidID(entry.Name()) {
-			stopping.Go(func() { // ends with the task or with ctx
-				failures[i] = warden.Wrap("stopping task "+entry.Name(), (&task{e: e, id: entry.Name()}).interrupt(ctx))
-			})
-		}
-	}
-	stopping.Wait()
-	return errors.Join(append(failures, err)...)
+	return host.StopTasks(stateDir, func(id string) error { return (&task{e: e, id: id}).interrupt(ctx) })
 }
 
 // interrupt implements Interrupt for a task of which only the ID is known.

@@ -6,10 +6,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 
 	"warden"
 	"warden/internal/durable"
+	"warden/internal/host"
 )
 
 // engineFile is the file in the state directory that holds the address at which an engine has last
@@ -23,22 +23,21 @@ func (e *Executor) HasEngine() bool { return e.hasEngine.Load() }
 // recall reads whether the node has had an engine. Older daemons did not write engineFile, but they
 // copied the gate. That copy counts if the node still has tasks of the engine or has dockerd.
 func (e *Executor) recall() bool {
-	if host, err := os.ReadFile(filepath.Join(e.dir, engineFile)); !errors.Is(err, fs.ErrNotExist) {
-		return err != nil || string(host) == e.engine.host
+	if address, err := os.ReadFile(filepath.Join(e.dir, engineFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err != nil || string(address) == e.engine.host
 	}
 	if _, err := os.Stat(filepath.Join(e.dir, gateFile)); err != nil {
 		return false
 	}
-	entries, _ := os.ReadDir(e.dir)
 	_, missing := exec.LookPath("dockerd")
-	return missing == nil || slices.ContainsFunc(entries, func(d fs.DirEntry) bool { return d.IsDir() && warden.ValidID(d.Name()) })
+	return missing == nil || host.HasTasks(e.dir)
 }
 
 // remember records that the engine has answered. After a failed write, the next call tries again.
 func (e *Executor) remember() {
 	e.hasEngine.Store(true)
 	path := filepath.Join(e.dir, engineFile)
-	if host, _ := os.ReadFile(path); string(host) == e.engine.host {
+	if address, _ := os.ReadFile(path); string(address) == e.engine.host {
 		return
 	}
 	if err := durable.WriteFile(path, []byte(e.engine.host), 0o600); err != nil {

@@ -25,6 +25,7 @@ import (
 	"warden/executor/internal/runner"
 	"warden/executor/refresh"
 	"warden/internal/durable"
+	"warden/internal/host"
 	"warden/internal/netns"
 	"warden/taskspec"
 )
@@ -175,17 +176,8 @@ func hasEnded(pidfd *os.File) (ended bool) {
 	if err != nil {
 		return true
 	}
-	err = conn.Control(func(fd uintptr) { ended = readable(fd) })
+	err = conn.Control(func(fd uintptr) { ended = host.Exited(fd) })
 	return ended || err != nil
-}
-
-func readable(fd uintptr) bool {
-	for {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
-		if !errors.Is(err, unix.EINTR) {
-			return n > 0 || err != nil
-		}
-	}
 }
 
 // watch starts a goroutine that records the task's end. It must be called only once.
@@ -193,7 +185,7 @@ func (t *task) watch() {
 	go func() { // ends with the task
 		if t.pidfd != nil {
 			if conn, err := t.pidfd.SyscallConn(); err == nil {
-				_ = conn.Read(readable) // blocks in the runtime's poller, not in a thread
+				_ = conn.Read(host.Exited) // blocks in the runtime's poller, not in a thread
 			}
 		}
 		close(t.over)

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -24,21 +23,7 @@ import (
 // systemd does the same to a task that has a scope. It would leave any other task to the last
 // signals of the host, which reach all processes at once, after the network is gone.
 func Interrupt(ctx context.Context, stateDir string) error {
-	entries, err := os.ReadDir(stateDir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	failures := make([]error, len(entries))
-	var stopping sync.WaitGroup
-	for i, entry := range entries {
-		if entry.IsDir() && warden.ValidID(entry.Name()) {
-			stopping.Go(func() { // ends with the task or with ctx
-				failures[i] = warden.Wrap("stopping task "+entry.Name(), interrupt(ctx, filepath.Join(stateDir, entry.Name())))
-			})
-		}
-	}
-	stopping.Wait()
-	return errors.Join(append(failures, err)...)
+	return host.StopTasks(stateDir, func(id string) error { return interrupt(ctx, filepath.Join(stateDir, id)) })
 }
 
 // interrupt signals the supervisor of the task in dir, and waits for its exit.

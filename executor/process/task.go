@@ -16,6 +16,7 @@ import (
 	"warden/executor"
 	"warden/executor/health"
 	"warden/executor/refresh"
+	"warden/internal/host"
 	"warden/internal/netns"
 )
 
@@ -93,11 +94,7 @@ func (t *task) find(r record) error {
 	}
 	go func() { // ends with the supervisor
 		defer file.Close()
-		_ = conn.Read(func(fd uintptr) bool {
-			p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-			n, err := unix.Poll(p, 0)
-			return n > 0 || err != nil && !errors.Is(err, unix.EINTR)
-		})
+		_ = conn.Read(host.Exited)
 		t.end()
 	}()
 	return nil

@@ -79,8 +79,11 @@ func (s *syncing) Write(p []byte) (int, error) {
 	return n, err
 }
 
+// IsFull reports whether the kernel refused a write because a disk or a quota has no room.
+func IsFull(err error) bool { return isFull(err) }
+
 func explainFull(path string, err error) error {
-	if isFull(err) {
+	if IsFull(err) {
 		err = warden.Hint(err, "free space on the file system of "+filepath.Dir(path)+", then try again")
 	}
 	return err

@@ -20,6 +20,16 @@ func BootTime() time.Time {
 	return time.Now().Add(-time.Duration(up.Nano()))
 }
 
+// Exited reports whether the process of a pidfd has exited, without blocking. As the argument of
+// syscall.RawConn.Read, it waits for the exit in the runtime's poller and not in a thread.
+func Exited(pidfd uintptr) bool {
+	for {
+		if n, err := unix.Poll([]unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}, 0); !errors.Is(err, unix.EINTR) {
+			return n > 0 || err != nil
+		}
+	}
+}
+
 // killTime is how long KillAt waits for a process that it has killed. A frozen process, or one that
 // waits for a dead disk, must not hold up a shutdown.
 const killTime = 15 * time.Second
@@ -37,13 +47,7 @@ func KillAt(ctx context.Context, pidfd *os.File, at time.Time) error {
 	})
 	defer kill.Stop()
 	defer context.AfterFunc(ctx, func() { _ = pidfd.SetReadDeadline(time.Now()) })()
-	err = conn.Read(func(fd uintptr) bool {
-		for {
-			if n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0); !errors.Is(err, unix.EINTR) {
-				return n > 0 || err != nil
-			}
-		}
-	})
+	err = conn.Read(Exited)
 	switch {
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 		return err
