@@ -1,14 +1,14 @@
 package process_test
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"warden"
 	"warden/executor"
@@ -87,8 +87,11 @@ func TestOlderSupervisorGetsTheGrace(t *testing.T) {
 	if order, err := os.ReadFile(filepath.Join(dir, task.ID(), "stop.json")); err != nil || !strings.Contains(string(order), `"Grace":300000000000`) {
 		t.Errorf("stop.json = %q, %v, want a grace period of 5 minutes", order, err)
 	}
-	if err := unix.Kill(supervisorOf(t, task.ID()), 0); err != nil {
-		t.Errorf("the supervisor has ended: %v", err)
+	// The stop signal would end this task at once.
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	defer cancel()
+	if exit, err := task.Wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("Wait() = %+v, %v, want that the task keeps running", exit, err)
 	}
 }
 
