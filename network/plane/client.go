@@ -61,7 +61,7 @@ const (
 	callTime   = 15 * time.Second // timeout of a call; includes Attach's wait of newsTime
 	startTime  = 15 * time.Second // timeout for a new process to listen; includes lockTime
 	retryPause = 50 * time.Millisecond
-	logMax     = 1 << 20 // in bytes; a larger log is truncated when a process starts
+	logMax     = 1 << 20 // in bytes; trimLog empties a larger log
 )
 
 // Start finds or starts the network process of the state directory. It returns a client that works
@@ -281,8 +281,8 @@ func Disconnect(ctx context.Context, cfg Config) error {
 
 // Watch calls f with the status of the process: first with the full status, which lists all
 // attached tasks, then with each change. If the process dies, f gets the full status of the next
-// process. Watch also replaces a process that hangs. It returns when ctx ends, and must be called
-// only once.
+// process. Watch also replaces a process that hangs, and bounds the process's log. It returns when
+// ctx ends, and must be called only once.
 //
 // A process that has just replaced an older version does not know yet which tasks are ready. Watch
 // therefore adds the old process's reports to the first status. Otherwise ready tasks would briefly
@@ -301,6 +301,7 @@ func (c *Client) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 			case heard <- struct{}{}:
 			default:
 			}
+			c.trimLog()
 			if status.GetBeat() {
 				continue
 			}
@@ -373,6 +374,15 @@ func (c *Client) connect(ctx context.Context) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "unix", fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), socketFile))
 }
 
+// trimLog empties the process's log if it is larger than logMax. The process has opened the file
+// with O_APPEND, so its next line goes to the start of the file.
+func (c *Client) trimLog() {
+	path := filepath.Join(c.dir, logFile)
+	if info, err := os.Stat(path); err == nil && info.Size() > logMax {
+		_ = os.Truncate(path, 0) // the next call tries again
+	}
+}
+
 // start starts the process and returns when it listens.
 func (c *Client) start(ctx context.Context) error {
 	const op = "starting the network process"
@@ -380,11 +390,8 @@ func (c *Client) start(ctx context.Context) error {
 		return warden.Errorf(warden.CodeUnsupported, op, "this program does not call plane.Main")
 	}
 	path := filepath.Join(c.dir, logFile)
-	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
-	if info, err := os.Stat(path); err == nil && info.Size() > logMax {
-		flags |= os.O_TRUNC
-	}
-	log, err := os.OpenFile(path, flags, 0o600)
+	c.trimLog()
+	log, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
