@@ -4,11 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"warden"
 	"warden/executor"
@@ -83,26 +87,49 @@ func (t *task) marked(name string) bool {
 // interruption says how the host has ended the task, whose processes have exited. It returns "" if
 // the program ended for another reason. A task that ended while no daemon ran counts as interrupted
 // if the host or the engine has stopped since, because the order of the two events is unknown.
+//
+// An engine that hangs has ended no task, and only the engine knows the exit status. interruption
+// therefore waits until the engine answers or has exited, or until the task is told to stop.
 func (t *task) interruption() string {
-	switch engine := t.engineProcess(); {
-	case t.marked(endedFile):
-		return ""
-	case t.marked(interruptedFile):
-		return executor.HostStopped
-	case t.record.Boot != bootID():
-		return executor.HostRestarted
-	case engine.tookContainers():
-		return engineStopped
-	case engine.PID == 0 || engine.LiveRestore:
-		return ""
+	for asking := true; ; {
+		engine := t.engineProcess()
+		switch {
+		case t.marked(endedFile):
+			return ""
+		case t.marked(interruptedFile):
+			return executor.HostStopped
+		case t.record.Boot != bootID():
+			return executor.HostRestarted
+		case engine.tookContainers():
+			return engineStopped
+		case !asking || engine.PID == 0 || engine.LiveRestore && engine.gone():
+			return ""
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), callTime)
+		_, err := t.e.engine.answerer(ctx)
+		cancel()
+		// An engine that shuts down closes its socket first, and then stops its containers.
+		if refused(err) && !engine.LiveRestore {
+			return engineStopped
+		}
+		if asking = err != nil && !refused(err) && !t.isOrdered(); asking {
+			warden.Sleep(context.Background(), settleMax)
+		}
 	}
-	// An engine that shuts down first stops accepting connections, and then stops its containers.
-	ctx, cancel := context.WithTimeout(context.Background(), settleTime)
-	defer cancel()
-	if _, err := t.e.engine.answerer(ctx); err != nil || t.engineProcess().tookContainers() {
-		return engineStopped
-	}
-	return ""
+}
+
+// refused reports whether an error of answerer means that nothing serves the engine's socket. An
+// engine that hangs causes a timeout instead, or EAGAIN once its socket's queue is full.
+func refused(err error) bool {
+	causes := []error{fs.ErrNotExist, unix.ECONNREFUSED, unix.ECONNRESET, unix.EPIPE, io.EOF}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+}
+
+// isOrdered reports whether the task has been told to stop.
+func (t *task) isOrdered() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.killer != nil
 }
 
 // interrupted returns the Exit of a task that the host has ended. It does not wait for an engine

@@ -31,6 +31,8 @@ const (
 	savedLogFile = "log"
 	// shedPause is the time from a task's end to the shedding. Many tasks are removed sooner.
 	shedPause = 3 * time.Second
+	// shedPauseMax is the longest pause between attempts while the engine does not answer.
+	shedPauseMax = time.Minute
 	// shedBytes is the size of the smallest layer that is worth shedding.
 	shedBytes = 1 << 20
 	// shedLogMax is the size of the largest log that is moved. The log passes through memory.
@@ -48,29 +50,47 @@ type shedding struct {
 	cancel func()     // calls the shedding off, or waits for its end; nil before the task has ended
 }
 
-// shedLater starts the timer for shed. The task must have its exit status.
+// shedLater starts the timer for shed. While the engine is down or hangs, shed is tried again with
+// a back-off. The task must have its exit status.
 func (t *task) shedLater() {
 	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	timer := time.AfterFunc(shedPause, func() {
-		defer close(done)
-		select {
-		case shedTurn <- struct{}{}:
-			defer func() { <-shedTurn }()
-		case <-ctx.Done():
-			return
-		}
-		if err := t.shed(ctx); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeNotFound {
-			t.e.logger.Warn("could not delete the writable layer of an ended task", "task_id", t.id, "error", err)
-		}
-	})
+	var attempt sync.Mutex // held during each attempt
+	var after func(pause time.Duration)
+	after = func(pause time.Duration) {
+		time.AfterFunc(pause, func() {
+			attempt.Lock()
+			defer attempt.Unlock()
+			err := t.shedInTurn(ctx)
+			switch code := warden.CodeOf(err); {
+			case err == nil || ctx.Err() != nil || code == warden.CodeNotFound:
+			case code == warden.CodeUnavailable || code == warden.CodeTimeout:
+				after(min(2*pause, shedPauseMax))
+			default:
+				t.e.logger.Warn("could not delete the writable layer of an ended task", "task_id", t.id, "error", err)
+			}
+		})
+	}
+	after(shedPause)
 	t.shedding.mu.Lock()
 	defer t.shedding.mu.Unlock()
-	t.shedding.cancel = sync.OnceFunc(func() {
-		if cancel(); !timer.Stop() {
-			<-done
-		}
-	})
+	t.shedding.cancel = func() {
+		cancel()
+		attempt.Lock() // waits for an attempt that has begun
+		defer attempt.Unlock()
+	}
+}
+
+// shedInTurn waits for shedTurn and calls shed. It does nothing if ctx has ended.
+func (t *task) shedInTurn(ctx context.Context) error {
+	select {
+	case shedTurn <- struct{}{}:
+		defer func() { <-shedTurn }()
+	case <-ctx.Done():
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return t.shed(ctx)
 }
 
 // stop returns when the shedding has ended or will never begin.
