@@ -128,7 +128,7 @@ var may = map[string]string{
 	"dashboard":            ". api clusterhealth convergence dockerspec policy internal/plainhttp",
 	"internal/collector":   "",
 	"internal/cpulevel":    "",
-	"cmd/warden":           ". restore audit autolock internal/textfile api daemon image taskspec guard/ledger network/plane network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker executor/process internal/host internal/collector internal/manpage internal/prompt internal/sensitive dockertls discovery tokens internal/keyio backup backup/backupkey ca/pemfile internal/pasted guard",
+	"cmd/warden":           ". restore audit autolock internal/textfile api daemon image taskspec guard/ledger network/plane network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker executor/process internal/durable internal/host internal/collector internal/manpage internal/prompt internal/sensitive dockertls discovery tokens internal/keyio backup backup/backupkey ca/pemfile internal/pasted guard",
 	"cmd/wardenctl":        ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec internal/courier internal/durable internal/manpage internal/prompt internal/sensitive internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy",
 
 	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain",

@@ -97,7 +97,7 @@ func newRecord() *record { return &record{covering: make(chan struct{}, 1)} }
 // Open opens the store in dir. If dir is missing, Open creates it so that only root can read it.
 // The leftovers of a killed process are removed in the background. Errors: CodeInUse if another
 // process has the store open; CodePermissions if other users can read dir; CodeUnsupported if the
-// file system cannot hold overlayfs layers.
+// file system cannot hold overlayfs layers. The error for a full disk wraps ENOSPC or EDQUOT.
 func Open(dir string) (*Store, error) {
 	op := "opening the images in " + dir
 	for _, d := range []string{dir, filepath.Join(dir, layersDir), filepath.Join(dir, imagesDir), filepath.Join(dir, coversDir), filepath.Join(dir, workDir)} {
@@ -105,7 +105,9 @@ func Open(dir string) (*Store, error) {
 			return nil, warden.Wrap(op, err)
 		}
 	}
-	if err := canHave(filepath.Join(dir, workDir)); err != nil {
+	if err := canHave(filepath.Join(dir, workDir)); durable.IsFull(err) {
+		return nil, warden.Recode(warden.CodeInternal, op, err)
+	} else if err != nil {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "the file system cannot have what overlayfs needs: %w", err),
 			"keep the state directory on ext4 or XFS; in a container, on a volume")
 	}

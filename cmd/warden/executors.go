@@ -17,6 +17,7 @@ import (
 	"warden/executor/docker"
 	"warden/executor/mounts"
 	"warden/executor/process"
+	"warden/internal/durable"
 	"warden/internal/host"
 	"warden/taskspec"
 )
@@ -82,6 +83,9 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 		switch {
 		case err == nil:
 			*x.opened = e
+		case durable.IsFull(err): // A daemon that went on would lack this executor for good.
+			return nil, warden.Hint(err, "make room on the disk of "+dir+", and start the daemon again. "+
+				"If Warden's own data fills the disk, the manual's page \"Disk space\" says what you may delete")
 		case !auto || left:
 			return nil, err
 		default:

@@ -14,6 +14,7 @@ import (
 	"warden/executor/mounts"
 	"warden/executor/process"
 	"warden/image"
+	"warden/internal/durable"
 )
 
 // imagesDir is the subfolder of the tasks folder that holds the images of the process executor.
@@ -50,7 +51,11 @@ func newProcess(dir string, node mounts.Node, logger *slog.Logger, mirrors ...st
 	if err != nil {
 		return nil, err
 	}
+	process.DeleteEndedLayers(dir, logger) // The image store needs room, too.
 	store, err := image.Open(filepath.Join(dir, imagesDir))
+	if durable.IsFull(err) {
+		return nil, err
+	}
 	if err != nil { // Programs of the host can run without an image store.
 		why := err.Error()
 		if hint := warden.HintOf(err); hint != "" {

@@ -3,16 +3,19 @@ package process
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"warden"
 	"warden/executor"
 	"warden/executor/internal/runner"
+	"warden/internal/durable"
 	"warden/taskspec"
 )
 
@@ -48,34 +51,64 @@ func WithoutImages(why string) Option { return func(e *Executor) { e.noImages = 
 // LayerBytesMax.
 func WithLayerBytes(n int64) Option { return func(e *Executor) { e.layerBytes = n } }
 
+// imageTrial is the result of tryImages.
+type imageTrial struct {
+	mu    sync.Mutex // guards the fields below; held during the trial
+	done  bool
+	blank string
+	err   error
+}
+
+// errNoRoomForTrial has a fixed text, because managers store each change of a node's trouble.
+const errNoRoomForTrial = full("the node's disk is too full to run images")
+
+// tried returns the result of tryImages. It keeps the first result that a full disk has not caused.
+func (e *Executor) tried() (blank string, err error) {
+	t := &e.imageTrial
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.done {
+		return t.blank, t.err
+	}
+	if blank, err = e.tryImages(); err != nil && (t.err == nil || !durable.IsFull(err)) {
+		e.logger.Warn("cannot run images", "error", err)
+	}
+	if t.done = !durable.IsFull(err); !t.done {
+		err = errNoRoomForTrial
+	}
+	t.blank, t.err = blank, err
+	return blank, err
+}
+
 // tryImages tests whether this machine can run images by starting a trial task with an empty image.
 // It returns the value for job.Blank, or the reason why images cannot run. The kernel's version
 // decides nothing, because distributions add features to old kernels.
-func (e *Executor) tryImages() (blank, trouble string) {
-	defer func() {
-		if trouble != "" {
-			e.logger.Warn("cannot run images", "error", trouble)
-		}
-	}()
+func (e *Executor) tryImages() (blank string, err error) {
 	switch {
 	case e.noImages != "":
-		return "", e.noImages
+		return "", errors.New(e.noImages)
 	case !e.userNS:
-		return "", "this node has no user namespaces for tasks, which images need: the daemon's log says why"
+		return "", errors.New("this node has no user namespaces for tasks, which images need: the daemon's log says why")
 	}
-	blank, err := makeBlank(e.dir, e.layerBytes)
-	if err == nil {
+	if blank, err = makeBlank(e.dir, e.layerBytes); err == nil {
 		err = e.probe(true, blank)
 	}
-	// Some machines have no loop devices or no mkfs.ext4, so try again without a size limit.
-	if err != nil {
-		if trial := e.probe(true, ""); trial != nil {
-			return "", fmt.Sprintf("this node cannot mount images, which needs overlayfs on ID-mapped mounts (Linux 5.19, or a kernel with that backport): %v", trial)
-		}
-		e.logger.Warn("cannot limit what tasks write to their images", "error", err)
-		return "", ""
+	switch {
+	case err == nil:
+		return blank, nil
+	case durable.IsFull(err):
+		return "", err
 	}
-	return blank, ""
+	// Some machines have no loop devices or no mkfs.ext4, so try again without a size limit.
+	switch trial := e.probe(true, ""); {
+	case durable.IsFull(trial):
+		return "", trial
+	case trial != nil:
+		return "", fmt.Errorf("this node cannot mount images, which needs overlayfs on ID-mapped mounts "+
+			"(Linux 5.19, or a kernel with that backport): %w", trial)
+	}
+	e.logger.Warn("cannot limit what tasks write to their images", "error", err)
+	return "", nil
 }
 
 // fromImage fills in the image's defaults for the settings that the service leaves open. Errors:

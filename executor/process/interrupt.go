@@ -74,5 +74,5 @@ func (t *task) endUnseen(r record) {
 	case !r.Interruptible && t.exit.Error == "" && r.Start.Before(host.BootTime()):
 		t.exit.Error, t.exit.Interrupted = executor.HostRestarted, true
 	}
-	close(t.done)
+	t.finish()
 }

@@ -57,7 +57,8 @@ func makeBlank(dir string, size int64) (string, error) {
 	}
 	out, err := exec.Command("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal,^resize_inode", "-E", "lazy_itable_init=1,nodiscard", temp).CombinedOutput()
 	if err != nil {
-		return "", errors.Join(fmt.Errorf("mkfs.ext4: %w %.200s", err, out), os.Remove(temp))
+		// The exit status of mkfs.ext4 does not tell a full disk from other failures.
+		return "", errors.Join(fmt.Errorf("mkfs.ext4: %w %.200s", err, out), tryToGrow(temp), os.Remove(temp))
 	}
 	packed, err := pack(temp)
 	if err = errors.Join(err, os.Remove(temp)); err != nil {

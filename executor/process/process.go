@@ -69,6 +69,7 @@ import (
 	"warden/executor/mounts"
 	"warden/executor/refresh"
 	"warden/internal/cgroups"
+	"warden/internal/durable"
 	"warden/internal/netns"
 	"warden/taskspec"
 	"warden/tmpfsmount"
@@ -127,7 +128,7 @@ type Executor struct {
 	images            Images // nil if the executor runs no images
 	noImages          string // the reason why it runs no images
 	layerBytes        int64
-	tried             func() (blank, trouble string) // calls tryImages once and caches the result
+	imageTrial        imageTrial
 	node              mounts.Node
 	shares            *mounts.Shares
 
@@ -168,7 +169,7 @@ func WithoutCgroups(e *Executor) { e.cgroups, e.scoped = nil, false }
 // Call Adopt before Start.
 //
 // Errors: CodePermissions if the caller is not root; CodeUnsupported if this machine cannot start
-// any task.
+// any task; CodeInternal, which wraps ENOSPC or EDQUOT, if the disk has no room for the trial.
 func New(stateDir, self string, logger *slog.Logger, options ...Option) (*Executor, error) {
 	const op = "opening the process executor"
 	if os.Geteuid() != 0 {
@@ -199,18 +200,18 @@ func New(stateDir, self string, logger *slog.Logger, options ...Option) (*Execut
 		// Root of a user namespace may not open the directory that is to be bind-mounted.
 		e.userNS = false
 	}
-	if e.userNS {
-		if err := e.probe(false, ""); err != nil {
-			e.userNS = false
-			logger.Warn("tasks get no user namespaces of their own", "error", err)
-		}
+	DeleteEndedLayers(dir, logger)
+	err = e.probe(false, "")
+	if err != nil && e.userNS && !durable.IsFull(err) {
+		e.userNS = false
+		logger.Warn("tasks get no user namespaces of their own", "error", err)
+		err = e.probe(false, "")
 	}
-	if !e.userNS {
-		if err := e.probe(false, ""); err != nil {
-			return nil, warden.Recode(warden.CodeUnsupported, op, explain(err))
-		}
+	if durable.IsFull(err) {
+		return nil, warden.Recode(warden.CodeInternal, op, err)
+	} else if err != nil {
+		return nil, warden.Recode(warden.CodeUnsupported, op, explain(err))
 	}
-	e.tried = sync.OnceValues(e.tryImages)
 	if missing := unlimited(e.cgroups); len(missing) > 0 {
 		logger.Warn("cannot limit the CPU and memory of tasks: found no writable cgroup", "controllers", missing, "error", cgroupsErr)
 	}
@@ -224,12 +225,15 @@ func (e *Executor) Name() string { return "process" }
 func (e *Executor) SecretMounts() string { return e.mounts }
 
 // Ability describes how the executor runs the given kind of image, including the limits that this
-// machine's cgroups enforce. The first call for warden.KindImage runs a trial task. A node whose
-// Docker Engine runs all images never makes that call.
+// machine's cgroups enforce. The first call for warden.KindImage runs a trial task, and so does the
+// call after a trial that lacked room on the disk. A node whose Docker Engine runs all images never
+// makes that call.
 func (e *Executor) Ability(kind string) (executor.Ability, bool) {
 	a := executor.Ability{Kind: kind, Executor: e.Name(), LimitsCPU: e.cgroups["cpu"] != "", LimitsMemory: e.cgroups["memory"] != ""}
 	if kind == warden.KindImage && (e.images != nil || e.noImages != "") {
-		_, a.Trouble = e.tried()
+		if _, err := e.tried(); err != nil {
+			a.Trouble = err.Error()
+		}
 		a.IDMax, a.LacksFiles, a.LacksBridge = confine.IDsPerTask-1, a.Trouble != "", true
 		return a, true
 	}
@@ -261,6 +265,7 @@ func (e *Executor) probe(image bool, blank string) error {
 //     secret is invalid, or if the command is empty, missing or cannot run.
 //   - CodeExists if the task already exists.
 //   - CodeUnsupported if a limit cannot be enforced.
+//   - CodeUnavailable if the disk has no room for the trial of images.
 func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task, error) {
 	j, err := e.job(spec)
 	if err == nil && j.FromImage {
@@ -308,15 +313,16 @@ func (e *Executor) job(spec executor.Spec) (job, error) {
 	}
 	j := job{Node: e.node, TaskID: spec.TaskID, Service: spec.ServiceName, Program: spec.Program, Check: spec.Health.Command(nil), AwaitClient: spec.Attach != nil, UserNS: e.userNS, SecretMounts: e.mounts, FromImage: warden.KindOf(spec.Image) == warden.KindImage}
 	if j.FromImage {
-		a, able := e.Ability(warden.KindImage)
-		switch {
-		case !able:
+		if e.images == nil && e.noImages == "" {
 			return job{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the process executor cannot run image %.200q", spec.Image),
 				`use the image "host" and a command, or a node with the docker executor`)
-		case a.Trouble != "":
-			return job{}, warden.Errorf(warden.CodeUnsupported, op, "%s", a.Trouble)
 		}
-		j.Blank, _ = e.tried()
+		var err error
+		if j.Blank, err = e.tried(); durable.IsFull(err) {
+			return job{}, warden.Recode(warden.CodeUnavailable, op, err)
+		} else if err != nil {
+			return job{}, warden.Errorf(warden.CodeUnsupported, op, "%s", err)
+		}
 	} else if j.Command = j.CommandLine(nil, nil); len(j.Command) == 0 || j.Command[0] == "" {
 		return job{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the task has no command, and the image host has no default"),
 			"give a command after the image")
@@ -399,7 +405,8 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
 	defer lock.Close()
-	if err := reserve(j.Dir, exitFile); err != nil {
+	// Without stopFile, the supervisor would take a stop by the daemon for a shutdown of the host.
+	if err := errors.Join(reserve(j.Dir, exitFile), reserve(j.Dir, stopFile)); err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
 	stderr, err := os.OpenFile(filepath.Join(j.Dir, panicFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)

@@ -291,7 +291,7 @@ func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File,
 			ExtraFiles: extra, SysProcAttr: attr}
 	})
 	if cmd == nil {
-		return nil, err
+		return nil, explainClone(err)
 	}
 	if err != nil {
 		_ = cmd.Process.Kill()

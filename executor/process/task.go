@@ -100,16 +100,18 @@ func (t *task) find(r record) error {
 	return nil
 }
 
-// end loads the task's exit status, deletes its writable layer, and wakes the callers of Wait. The
-// supervisor must have exited.
+// end loads the task's exit status and finishes the task. The supervisor must have exited.
 func (t *task) end() {
 	if err := readJSON(t.dir, exitFile, &t.exit); err != nil {
 		t.died("supervisor died", false)
 	}
-	// No command reads the files of an ended task. If this fails, Remove tries again.
-	if err := os.RemoveAll(filepath.Join(t.dir, layerFile)); err != nil {
-		t.e.logger.Warn("could not delete the writable layer of an ended task", "task_id", t.id, "error", err)
-	}
+	t.finish()
+}
+
+// finish deletes the writable layer of a task whose exit status is set, and wakes the callers of
+// Wait.
+func (t *task) finish() {
+	deleteLayer(t.dir, t.e.logger)
 	close(t.done)
 }
 
@@ -142,8 +144,8 @@ func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 	grace = min(max(grace, 0), warden.StopGraceMax)
 	op, slack := "stopping task "+t.id, killSlack
 	if err := writeJSON(t.dir, stopFile, stopOrder{Grace: grace}); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		// A full disk must not keep a task and its secrets alive. Without the file, the supervisor
-		// uses the task's own grace period, so this daemon enforces the requested one itself.
+		// Only the first order has reserved room, and none for an older supervisor. A full disk
+		// must not keep a task and its secrets alive, so this daemon enforces the grace period.
 		t.e.logger.Warn("could not record the order to stop a task", "task_id", t.id, "error", err)
 		slack = 0
 	}

@@ -19,6 +19,7 @@ import (
 	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/mounts"
+	"warden/internal/durable"
 	"warden/internal/sensitive"
 	"warden/taskspec"
 	"warden/tmpfsmount"
@@ -124,6 +125,7 @@ type report struct {
 	Cause   string      `json:",omitempty"`
 	Hint    string      `json:",omitempty"`
 	Denied  bool        `json:",omitempty"` // whether the error is a permission error
+	Full    bool        `json:",omitempty"` // whether the error is a lack of room on a disk
 	Program int         `json:",omitempty"` // the code of an executor.ProgramError, or 0
 	Exit    *ended      `json:",omitempty"`
 }
@@ -139,6 +141,7 @@ func reportOf(err error) report {
 		return report{Running: true}
 	}
 	r := report{Code: warden.CodeOf(err), Cause: err.Error(), Hint: warden.HintOf(err), Denied: errors.Is(err, fs.ErrPermission)}
+	r.Full = durable.IsFull(err)
 	if p, ok := errors.AsType[*executor.ProgramError](err); ok {
 		r.Program = p.Code
 	}
@@ -152,6 +155,8 @@ func (r report) err() error {
 	err := warden.Errorf(r.Code, r.Op, "%s", r.Cause)
 	if r.Denied {
 		err = warden.Recode(r.Code, r.Op, denied(r.Cause))
+	} else if r.Full {
+		err = warden.Recode(r.Code, r.Op, full(r.Cause))
 	}
 	if r.Hint != "" {
 		err = warden.Hint(err, r.Hint)
