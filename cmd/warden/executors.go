@@ -70,6 +70,9 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 	if open[o.executor] == nil && !auto {
 		return nil, warden.Errorf(warden.CodeUsage, "reading --executor", "%q is not auto, docker or process", o.executor)
 	}
+	if err := node.Sweep(); err != nil {
+		logger.Warn("could not delete the rest of a partly created or partly removed volume", "error", err)
+	}
 	all := both{chosen: o.executor, triedFiles: new(atomic.Bool)}
 	for _, x := range []struct {
 		name, dir string

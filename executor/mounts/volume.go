@@ -26,6 +26,7 @@ const (
 	newFile     = "new"         // exists until a task has filled the volume
 	lockFile    = "lock"        // locked while the volume is being filled or removed
 	fillingFile = "filling"     // exists while a task fills the volume
+	making      = ".new-"       // name prefix of a volume that is being created
 	removing    = ".removing-"  // name prefix of a volume that is being removed
 )
 
@@ -122,7 +123,12 @@ func (n Node) make(path string, labels map[string]string) error {
 	if err := durable.MkdirPrivate(n.Volumes); err != nil {
 		return err
 	}
-	temp, err := os.MkdirTemp(n.Volumes, ".new-")
+	hold, err := n.holdOffSweep()
+	if err != nil {
+		return err
+	}
+	defer hold.Close()
+	temp, err := os.MkdirTemp(n.Volumes, making)
 	if err != nil {
 		return err
 	}
