@@ -1,6 +1,8 @@
 package docker
 
 import (
+	"sync"
+
 	"warden"
 	"warden/executor"
 )
@@ -19,4 +21,10 @@ var HasSwap = hasSwap
 func RegistryError(text string) (warden.Code, string) {
 	r := registryError(text)
 	return r.code, r.text
+}
+
+// HoldShedding keeps all ended tasks from shedding their containers until release is called.
+func HoldShedding() (release func()) {
+	shedTurn <- struct{}{}
+	return sync.OnceFunc(func() { <-shedTurn })
 }
