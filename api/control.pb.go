@@ -647,7 +647,9 @@ type BrowseRequest struct {
 	// text. Requires whole.
 	Reference string `protobuf:"bytes,8,opt,name=reference,proto3" json:"reference,omitempty"`
 	// If true, a list of volumes ends with the volumes that nodes only claim to have.
-	Claims        bool `protobuf:"varint,20,opt,name=claims,proto3" json:"claims,omitempty"`
+	Claims bool `protobuf:"varint,20,opt,name=claims,proto3" json:"claims,omitempty"`
+	// If true, the lines of a list of volumes have dependents.
+	Dependents    bool `protobuf:"varint,21,opt,name=dependents,proto3" json:"dependents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -741,6 +743,13 @@ func (x *BrowseRequest) GetReference() string {
 func (x *BrowseRequest) GetClaims() bool {
 	if x != nil {
 		return x.Claims
+	}
+	return false
+}
+
+func (x *BrowseRequest) GetDependents() bool {
+	if x != nil {
+		return x.Dependents
 	}
 	return false
 }
@@ -891,7 +900,9 @@ type Line struct {
 	// For volumes, the names of the services whose tasks use the volume or wait for it.
 	Services []string `protobuf:"bytes,7,rep,name=services,proto3" json:"services,omitempty"`
 	// For volumes, true if the volume has no record, and its node only claims to have it.
-	Claimed       bool `protobuf:"varint,20,opt,name=claimed,proto3" json:"claimed,omitempty"`
+	Claimed bool `protobuf:"varint,20,opt,name=claimed,proto3" json:"claimed,omitempty"`
+	// For volumes, the names of the services that lose their data if the node is removed.
+	Dependents    []string `protobuf:"bytes,21,rep,name=dependents,proto3" json:"dependents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -980,6 +991,13 @@ func (x *Line) GetClaimed() bool {
 		return x.Claimed
 	}
 	return false
+}
+
+func (x *Line) GetDependents() []string {
+	if x != nil {
+		return x.Dependents
+	}
+	return nil
 }
 
 // Rollout says how many of a service's tasks match its current spec. The numbers are computed from
@@ -4524,7 +4542,9 @@ type CreateVolumeRequest struct {
 	Node   string            `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// If true, the request confirms a claim, and is refused unless the node claims the volume.
-	Claimed       bool `protobuf:"varint,4,opt,name=claimed,proto3" json:"claimed,omitempty"`
+	Claimed bool `protobuf:"varint,4,opt,name=claimed,proto3" json:"claimed,omitempty"`
+	// The slot whose data the volume holds, as SERVICE or SERVICE.SLOT. Requires claimed.
+	Owner         string `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4585,6 +4605,13 @@ func (x *CreateVolumeRequest) GetClaimed() bool {
 		return x.Claimed
 	}
 	return false
+}
+
+func (x *CreateVolumeRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 type RemoveVolumeRequest struct {
@@ -6940,7 +6967,7 @@ const file_control_proto_rawDesc = "" +
 	"size_bytes\x18\x04 \x01(\x04R\tsizeBytes\x12\x18\n" +
 	"\acurrent\x18\x05 \x01(\bR\acurrent\x12\x1a\n" +
 	"\bservices\x18\x06 \x03(\tR\bservices\x12\x14\n" +
-	"\x05tasks\x18\a \x01(\rR\x05tasks\"\x91\x02\n" +
+	"\x05tasks\x18\a \x01(\rR\x05tasks\"\xb1\x02\n" +
 	"\rBrowseRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12+\n" +
@@ -6950,7 +6977,10 @@ const file_control_proto_rawDesc = "" +
 	"\btroubled\x18\x06 \x01(\bR\btroubled\x12\x14\n" +
 	"\x05whole\x18\a \x01(\bR\x05whole\x12\x1c\n" +
 	"\treference\x18\b \x01(\tR\treference\x12\x16\n" +
-	"\x06claims\x18\x14 \x01(\bR\x06claims\"2\n" +
+	"\x06claims\x18\x14 \x01(\bR\x06claims\x12\x1e\n" +
+	"\n" +
+	"dependents\x18\x15 \x01(\bR\n" +
+	"dependents\"2\n" +
 	"\x06Filter\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\tR\x06values\"|\n" +
@@ -6958,7 +6988,7 @@ const file_control_proto_rawDesc = "" +
 	"\x05lines\x18\x01 \x03(\v2\x0f.warden.v1.LineR\x05lines\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
 	"\boutdated\x18\x03 \x01(\bR\boutdated\x12\x14\n" +
-	"\x05whole\x18\x04 \x01(\bR\x05whole\"\xb4\x02\n" +
+	"\x05whole\x18\x04 \x01(\bR\x05whole\"\xd4\x02\n" +
 	"\x04Line\x12)\n" +
 	"\x06object\x18\x01 \x01(\v2\x11.warden.v1.ObjectR\x06object\x12(\n" +
 	"\x04node\x18\x02 \x01(\v2\x14.warden.v1.NodeStateR\x04node\x12,\n" +
@@ -6967,7 +6997,10 @@ const file_control_proto_rawDesc = "" +
 	"\acurrent\x18\x05 \x01(\bH\x00R\acurrent\x88\x01\x01\x12,\n" +
 	"\x05users\x18\x06 \x01(\v2\x16.warden.v1.SecretUsersR\x05users\x12\x1a\n" +
 	"\bservices\x18\a \x03(\tR\bservices\x12\x18\n" +
-	"\aclaimed\x18\x14 \x01(\bR\aclaimedB\n" +
+	"\aclaimed\x18\x14 \x01(\bR\aclaimed\x12\x1e\n" +
+	"\n" +
+	"dependents\x18\x15 \x03(\tR\n" +
+	"dependentsB\n" +
 	"\n" +
 	"\b_current\"g\n" +
 	"\aRollout\x12\x14\n" +
@@ -7271,12 +7304,13 @@ const file_control_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12%\n" +
 	"\x0elabels_changed\x18\x03 \x01(\bR\rlabelsChanged\x128\n" +
-	"\brotation\x18\x04 \x01(\v2\x1c.warden.v1.RotateSecretReplyR\brotation\"\xd6\x01\n" +
+	"\brotation\x18\x04 \x01(\v2\x1c.warden.v1.RotateSecretReplyR\brotation\"\xec\x01\n" +
 	"\x13CreateVolumeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12B\n" +
 	"\x06labels\x18\x03 \x03(\v2*.warden.v1.CreateVolumeRequest.LabelsEntryR\x06labels\x12\x18\n" +
-	"\aclaimed\x18\x04 \x01(\bR\aclaimed\x1a9\n" +
+	"\aclaimed\x18\x04 \x01(\bR\aclaimed\x12\x14\n" +
+	"\x05owner\x18\x05 \x01(\tR\x05owner\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +

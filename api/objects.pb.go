@@ -7952,7 +7952,8 @@ type Volume struct {
 	Labels map[string]string `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// service_name and slot identify the volume's owner, whose next task returns to this volume. The
 	// owner is the slot that used the volume first. Once the owner's service is gone, the next slot
-	// that uses the volume takes over. Set by the store.
+	// that uses the volume takes over. Set by the store, or from apply version 13 on by an operator
+	// who confirms the volume.
 	ServiceName string `protobuf:"bytes,6,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"`
 	Slot        uint64 `protobuf:"varint,7,opt,name=slot,proto3" json:"slot,omitempty"`
 	// The zone that the node was in when the volume was created. Tasks of other zones never get the
@@ -7963,7 +7964,10 @@ type Volume struct {
 	Removing bool `protobuf:"varint,8,opt,name=removing,proto3" json:"removing,omitempty"`
 	// True until a task has run with the volume. The node may not have the directory yet. Set by the
 	// store from apply version 13 on.
-	Fresh         bool `protobuf:"varint,10,opt,name=fresh,proto3" json:"fresh,omitempty"`
+	Fresh bool `protobuf:"varint,10,opt,name=fresh,proto3" json:"fresh,omitempty"`
+	// True from an operator's confirmation that the node has data until a task gets the volume. Set
+	// by the store from apply version 13 on.
+	Confirmed     bool `protobuf:"varint,11,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8064,6 +8068,13 @@ func (x *Volume) GetRemoving() bool {
 func (x *Volume) GetFresh() bool {
 	if x != nil {
 		return x.Fresh
+	}
+	return false
+}
+
+func (x *Volume) GetConfirmed() bool {
+	if x != nil {
+		return x.Confirmed
 	}
 	return false
 }
@@ -9079,7 +9090,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x05empty\x18\t \x01(\bR\x05empty\"7\n" +
 	"\rClaimedVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04zone\x18\x02 \x01(\tR\x04zone\"\xd9\x02\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\"\xf7\x02\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9091,7 +9102,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x04zone\x18\t \x01(\tR\x04zone\x12\x1a\n" +
 	"\bremoving\x18\b \x01(\bR\bremoving\x12\x14\n" +
 	"\x05fresh\x18\n" +
-	" \x01(\bR\x05fresh\x1a9\n" +
+	" \x01(\bR\x05fresh\x12\x1c\n" +
+	"\tconfirmed\x18\v \x01(\bR\tconfirmed\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x06\n" +

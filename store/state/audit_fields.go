@@ -258,6 +258,10 @@ func (x *tx) facts(r Record) facts {
 		f.add("hostname", hostname)
 		f.add("service", r.GetServiceName())
 		f.flag("removing", r.GetRemoving())
+		if x.version() >= warden.LostVolumesVersion && r.GetConfirmed() {
+			f.flag("confirmed", true)
+			f.number("slot", r.GetSlot())
+		}
 	case *api.Operator:
 		f.add("grants", texts(r.GetGrants(), (*api.Grant).Text)...)
 		var keys, next []string

@@ -26,7 +26,7 @@ func TestPartsAreComplete(t *testing.T) {
 		{secretParts, "id meta name config"},
 		{versionParts, "id meta secret_id version size_bytes config data"},
 		{networkParts, "id meta name internal subnet attachable options"},
-		{volumeParts, "id meta name node_id fresh"},
+		{volumeParts, "id meta name node_id fresh confirmed"},
 	} {
 		fields := c.listed[0].ContainingMessage().Fields()
 		for i := range fields.Len() {

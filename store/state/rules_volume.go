@@ -18,21 +18,32 @@ func ruleVolume(x *tx, old, next *api.Volume) error {
 			}
 		}
 		if x.version() >= warden.LostVolumesVersion {
-			next.Fresh = old.GetFresh()
+			next.Fresh, next.Confirmed = old.GetFresh(), old.GetConfirmed()
+			if namesOwner(old, next) {
+				return ruleOwner(x, old, next)
+			}
 		}
 		return frozen(old, next, func(c *api.Volume) { c.Removing = old.GetRemoving() })
 	}
 	node := as[*api.Node](x.find(api.Kind_KIND_NODE, next.GetNodeId()))
+	claimed := x.version() >= warden.LostVolumesVersion && node.ClaimsVolume(next.GetName())
 	switch {
 	case next.GetId() != VolumeID(next.GetNodeId(), next.GetName()):
 		return invalid("its ID does not match its node and name")
 	case node == nil || x.find(api.Kind_KIND_TOMBSTONE, next.GetNodeId()) != nil:
 		return warden.Errorf(warden.CodeNotFound, "", "there is no node %s", warden.Clip(next.GetNodeId()))
-	case next.GetRemoving() || next.GetServiceName() != "" || next.GetSlot() != 0:
+	case next.GetRemoving() || !claimed && (next.GetServiceName() != "" || next.GetSlot() != 0):
 		return invalid("a new volume cannot belong to a task or be marked as being removed")
 	}
 	next.Zone = node.GetZone()
-	confirmVolume(x, node, next)
+	if x.version() >= warden.LostVolumesVersion {
+		next.Confirmed = false
+	}
+	if claimed {
+		if err := confirmVolume(x, node, next); err != nil {
+			return err
+		}
+	}
 	return firstError(taskspec.CheckVolumeName(next.GetName()), warden.CheckLabels("labels", next.GetLabels()), x.room(api.Kind_KIND_VOLUME, warden.VolumesMax))
 }
 
@@ -82,7 +93,12 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 			next := api.Shallow(old)
 			next.ServiceName, next.Slot = t.GetServiceName(), t.GetSlot()
 			next.Fresh = old.GetFresh() || tracked && old.GetServiceName() == ""
+			next.Confirmed = old.GetConfirmed() && !tracked
 			x.amend(api.Kind_KIND_VOLUME, next)
+		case tracked && old.GetConfirmed():
+			next := api.Shallow(old)
+			next.Confirmed = false
+			x.mark(api.Kind_KIND_VOLUME, next)
 		}
 	}
 	return nil

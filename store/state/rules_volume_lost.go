@@ -68,10 +68,14 @@ func returnsTo(db source, t *api.Task, v *api.Volume) bool {
 }
 
 // VolumeUsers returns, by the name of each of the node's volumes, the sorted names of the services
-// whose tasks use the volume or would return to it.
+// whose tasks use the volume or would return to it. It leaves a volume out if the operator has
+// confirmed it for a newer record of the same host, because the node's removal then loses nothing.
 func (v *View) VolumeUsers(node *api.Node) map[string][]string {
 	users := make(map[string][]string)
 	for name, tasks := range slotsOn(v.txn(), node, v.ApplyVersion()) {
+		if rejoined(v.txn(), node, name, tasks) != nil {
+			continue
+		}
 		for _, t := range tasks {
 			users[name] = append(users[name], t.ServiceName)
 		}
@@ -105,12 +109,25 @@ func newLoss(t *api.Task, name string, node *api.Node, cause api.LossCause) *api
 		NodeId: node.GetId(), Hostname: node.GetHostname(), Zone: node.GetZone(), Cause: cause}
 }
 
-// loseVolumes records the losses of a node that leaves its zone or the cluster.
+// loseVolumes records the losses of a node that leaves its zone or the cluster. If the host has
+// joined again and its volume is confirmed, the slots go to that volume.
 func loseVolumes(x *tx, node *api.Node, cause api.LossCause) {
-	if x.version() >= warden.LostVolumesVersion {
-		for _, l := range losses(x, node, cause) {
-			setLoss(x, l.task, l.loss.Name, l.loss)
+	if x.version() < warden.LostVolumesVersion {
+		return
+	}
+	all, users := losses(x, node, cause), make(map[string][]*api.Task)
+	for _, l := range all {
+		users[l.loss.Name] = append(users[l.loss.Name], l.task)
+	}
+	for _, l := range all {
+		if v := rejoined(x.txn, node, l.loss.Name, users[l.loss.Name]); v != nil {
+			if l.loss.NodeId = v.NodeId; v.ServiceName == "" {
+				v = api.Shallow(v)
+				v.ServiceName, v.Slot = l.task.ServiceName, l.task.Slot
+				x.amend(api.Kind_KIND_VOLUME, v)
+			}
 		}
+		setLoss(x, l.task, l.loss.Name, l.loss)
 	}
 }
 
@@ -247,41 +264,6 @@ func setFresh(x *tx, nodeID, name string, fresh bool) {
 		v = api.Shallow(v)
 		v.Fresh = fresh
 		x.mark(api.Kind_KIND_VOLUME, v)
-	}
-}
-
-// confirmVolume gives a new record of a claimed volume to a slot that has lost a volume of this
-// name in the node's zone and has no replacement yet. If several slots qualify, it takes only the
-// slot whose lost volume was on a node with this host name. The cost is linear in the number of
-// services.
-func confirmVolume(x *tx, node *api.Node, v *api.Volume) {
-	if x.version() < warden.LostVolumesVersion || !node.ClaimsVolume(v.GetName()) {
-		return
-	}
-	var all, sameHost []slotLoss
-	for s := range every[*api.Service](x.txn, api.Kind_KIND_SERVICE) {
-		for _, l := range s.GetLostVolumes() {
-			if l.Name != v.Name || l.ReplacedOn != "" || l.Cause == api.LossCause_LOSS_CAUSE_MISSING || s.GetSpec().GetTask().GetZone() != v.Zone {
-				continue
-			}
-			found := slotLoss{&api.Task{ServiceId: s.Id, ServiceName: s.Spec.GetName(), Slot: l.Slot}, l}
-			if all = append(all, found); folded(l.Hostname) == folded(node.GetHostname()) {
-				sameHost = append(sameHost, found)
-			}
-		}
-	}
-	if len(sameHost) > 0 {
-		all = sameHost
-	}
-	// Slots that have shared the lost volume get it back together.
-	if len(all) == 0 || slices.ContainsFunc(all, func(l slotLoss) bool { return l.loss.NodeId != all[0].loss.NodeId }) {
-		return
-	}
-	v.ServiceName, v.Slot = all[0].task.ServiceName, all[0].task.Slot
-	for _, l := range all {
-		back := api.Shallow(l.loss)
-		back.NodeId = node.GetId()
-		setLoss(x, l.task, v.Name, back)
 	}
 }
 

@@ -51,3 +51,60 @@ func TestMissingVolumes(t *testing.T) {
 		t.Errorf("placing a task of a held service = %v, want a refusal", r)
 	}
 }
+
+// A command can give a volume only to a slot that mounts it in the node's zone, and only if the
+// node claims the volume or the record belongs to no slot.
+func TestTheOwnerOfAConfirmedVolume(t *testing.T) {
+	w := newWorld(t)
+	w.ok(store.Put(storetest.Zone("far"), 0))
+	for _, s := range []*api.Service{storetest.Service("db", "default"), storetest.Service("far", "far")} {
+		w.ok(store.Put(storetest.Mount(storetest.Mount(s, "data"), "unclaimed"), 0))
+	}
+	d := api.Clone(w.worker.Description)
+	d.Volumes = []*api.ClaimedVolume{{Name: "data"}}
+	w.ok(&api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: &api.DescribeNode{NodeId: w.worker.Id, Description: d}}})
+	for _, c := range []struct {
+		volume, service string
+		slot            uint64
+		ok              bool
+	}{
+		{"unclaimed", "db", 1, false},
+		{"data", "far", 1, false},
+		{"data", "web", 1, false},
+		{"data", "none", 1, false},
+		{"data", "", 1, false},
+		{"data", "db", 0, false},
+		{"data", "db", 1, true},
+		{"data", "db", 2, false}, // the volume has an owner by now
+	} {
+		v := &api.Volume{Id: store.VolumeID(w.worker.Id, c.volume), NodeId: w.worker.Id, Name: c.volume}
+		if old := w.s.View().Volume(w.worker.Id, c.volume); old != nil {
+			v = api.Clone(old)
+		}
+		v.ServiceName, v.Slot = c.service, c.slot
+		if r := w.apply(store.Put(v, v.GetMeta().GetVersion())); (r.Text == "") != c.ok {
+			t.Errorf("giving volume %s to %s.%d = %v, want success: %v", c.volume, c.service, c.slot, r, c.ok)
+		}
+	}
+}
+
+// In a zone that waits, a node's report of a missing volume does not let the node create it anew.
+func TestAMissingVolumeInAZoneThatWaits(t *testing.T) {
+	w := newWorld(t)
+	z := api.Clone(w.s.View().Zone("default"))
+	z.WaitForLostVolumes = true
+	w.ok(store.Put(z, z.Meta.Version))
+	db := storetest.Mount(storetest.Service("db", "default"), "data")
+	w.ok(store.Put(db, 0))
+	first, next := storetest.Placed(storetest.Task(db, 1), w.worker.Id), storetest.Placed(storetest.Task(db, 1), w.worker.Id)
+	w.ok(store.Put(first, 0))
+	w.ok(storetest.Report(first, api.TaskState_TASK_RUNNING))
+	w.ok(store.Put(next, 0))
+	report := storetest.Report(next, api.TaskState_TASK_ACCEPTED)
+	report.GetReportTask().Status.MissingVolume = "data"
+	w.ok(report)
+	lost, expected := w.s.View().Service(db.Id).LostVolumes, w.s.View().Task(next.Id).ExpectedVolumes
+	if len(lost) != 1 || lost[0].ReplacedOn != "" || len(expected) != 1 {
+		t.Errorf("the losses are %v and the task expects %v; want an open loss, and the volume still expected", lost, expected)
+	}
+}

@@ -1,0 +1,138 @@
+package state
+
+import (
+	"slices"
+
+	"warden"
+	"warden/api"
+)
+
+// This file decides which slot gets a volume that an operator confirms, and which losses that
+// volume ends. All of it applies from warden.LostVolumesVersion on.
+
+// namesOwner reports whether the change of a volume's record confirms the volume for a slot. An
+// operator can name the owner of a volume that has none, and repeat that until a task gets the
+// volume.
+func namesOwner(old, next *api.Volume) bool {
+	same := old.GetServiceName() == next.GetServiceName() && old.GetSlot() == next.GetSlot()
+	return next.GetServiceName() != "" && !old.GetRemoving() && !next.GetRemoving() &&
+		(old.GetServiceName() == "" || same && old.GetConfirmed())
+}
+
+// ruleOwner is the rule for a change of which namesOwner is true.
+func ruleOwner(x *tx, old, next *api.Volume) error {
+	if err := frozen(old, next, func(c *api.Volume) { c.ServiceName, c.Slot = old.GetServiceName(), old.GetSlot() }); err != nil {
+		return err
+	}
+	return confirmVolume(x, as[*api.Node](x.find(api.Kind_KIND_NODE, old.GetNodeId())), next)
+}
+
+// confirmVolume marks v as confirmed, and sends the slots that have lost its data to the node. If
+// the operator has named no owner, heirs chooses one. The cost is linear in the number of services.
+func confirmVolume(x *tx, node *api.Node, v *api.Volume) error {
+	var back []slotLoss
+	if v.ServiceName != "" || v.Slot != 0 {
+		if err := checkOwner(x.txn, node, v); err != nil {
+			return err
+		}
+		open := openLosses(x.txn, v.Zone, v.Name)
+		if i := slices.IndexFunc(open, func(l slotLoss) bool { return owns(l.task, v) }); i >= 0 {
+			// Slots that have shared the lost volume get it back together.
+			from := open[i].loss.NodeId
+			back = slices.DeleteFunc(open, func(l slotLoss) bool { return l.loss.NodeId != from })
+		}
+	} else if back, _ = heirs(x.txn, node, v.Name); len(back) > 0 {
+		v.ServiceName, v.Slot = back[0].task.ServiceName, back[0].task.Slot
+	}
+	v.Confirmed = true
+	for _, l := range back {
+		loss := api.Shallow(l.loss)
+		loss.NodeId = node.GetId()
+		setLoss(x, l.task, v.Name, loss)
+	}
+	return nil
+}
+
+func owns(t *api.Task, v *api.Volume) bool { return t.ServiceName == v.ServiceName && t.Slot == v.Slot }
+
+// CheckVolumeOwner returns an error unless the node's volume can belong to the slot that the
+// volume's record names.
+func (v *View) CheckVolumeOwner(node *api.Node, volume *api.Volume) error {
+	return checkOwner(v.txn(), node, volume)
+}
+
+func checkOwner(db source, node *api.Node, v *api.Volume) error {
+	s := first[*api.Service](db, api.Kind_KIND_SERVICE, byName, v.GetServiceName())
+	t := &api.Task{ServiceId: s.GetId(), ServiceName: v.GetServiceName(), Slot: v.GetSlot(), Spec: s.GetSpec().GetTask()}
+	switch zone := t.GetSpec().GetZone(); {
+	case s == nil:
+		return warden.Errorf(warden.CodeNotFound, "", "there is no service %q", warden.Clip(t.ServiceName))
+	case zone != v.GetZone() || zone != node.GetZone():
+		return warden.Errorf(warden.CodeWrongZone, "", "service %s is in zone %s, and the volume or its node is not", t.ServiceName, zone)
+	case t.Slot == 0:
+		return invalid("the first slot of a service is 1")
+	case !t.On(node).HasVolume(v.GetName()):
+		return warden.Errorf(warden.CodeInvalid, "", "slot %s.%d does not mount a volume of this name", t.ServiceName, t.Slot)
+	}
+	return nil
+}
+
+// openLosses returns the losses of the named volume in the zone's services whose slots have got
+// neither another volume nor their data back.
+func openLosses(db source, zone, name string) (open []slotLoss) {
+	for s := range every[*api.Service](db, api.Kind_KIND_SERVICE) {
+		for _, l := range s.GetLostVolumes() {
+			if l.Name == name && l.ReplacedOn == "" && l.Cause != api.LossCause_LOSS_CAUSE_MISSING &&
+				s.GetSpec().GetTask().GetZone() == zone &&
+				!usableIn(db, zone, first[*api.Volume](db, api.Kind_KIND_VOLUME, byID, VolumeID(l.NodeId, name))) {
+				open = append(open, slotLoss{&api.Task{ServiceId: s.Id, ServiceName: s.Spec.GetName(), Slot: l.Slot}, l})
+			}
+		}
+	}
+	return open
+}
+
+// usableIn reports whether the tasks of the zone can get the volume. v may be nil.
+func usableIn(db source, zone string, v *api.Volume) bool {
+	return v != nil && !v.Removing && v.Zone == zone && first[*api.Node](db, api.Kind_KIND_NODE, byID, v.NodeId).GetZone() == zone
+}
+
+// heirs returns the open losses that the node's volume ends if the operator names no slot. It
+// prefers the losses on nodes with this host name, and sameHost reports that there are some. It
+// returns none if the losses are those of several nodes.
+func heirs(db source, node *api.Node, name string) (all []slotLoss, sameHost bool) {
+	all = openLosses(db, node.GetZone(), name)
+	elsewhere := func(l slotLoss) bool { return folded(l.loss.Hostname) != folded(node.GetHostname()) }
+	if here := slices.DeleteFunc(slices.Clone(all), elsewhere); len(here) > 0 {
+		all, sameHost = here, true
+	}
+	if slices.ContainsFunc(all, func(l slotLoss) bool { return l.loss.NodeId != all[0].loss.NodeId }) {
+		return nil, false
+	}
+	return all, sameHost
+}
+
+// VolumeHeirs returns the number of slots that get their data back if an operator confirms the
+// node's volume and names no slot. sameHost reports that they lost it on a host of the node's name.
+func (v *View) VolumeHeirs(node *api.Node, name string) (slots int, sameHost bool) {
+	all, sameHost := heirs(v.txn(), node, name)
+	return len(all), sameHost
+}
+
+// rejoined returns the confirmed volume of that name on another node with the host name of node, or
+// nil unless there is exactly one. users has a task for each slot that uses the volume on node. A
+// volume that belongs to any other slot does not count.
+func rejoined(db source, node *api.Node, name string, users []*api.Task) (found *api.Volume) {
+	for v := range each[*api.Volume](db, api.Kind_KIND_VOLUME, byName, name) {
+		if !v.Confirmed || v.NodeId == node.GetId() || !usableIn(db, node.GetZone(), v) ||
+			folded(first[*api.Node](db, api.Kind_KIND_NODE, byID, v.NodeId).GetHostname()) != folded(node.GetHostname()) ||
+			v.ServiceName != "" && !slices.ContainsFunc(users, func(t *api.Task) bool { return owns(t, v) }) {
+			continue
+		}
+		if found != nil {
+			return nil
+		}
+		found = v
+	}
+	return found
+}
