@@ -48,31 +48,25 @@ func (c *cluster) awaitOperators(found *volumes, waits []*api.Task, copies map[s
 }
 
 // reserve looks for a node that has records of all volumes of t, and makes it their home. A volume
-// that t does not own must be free, or belong to another service that t then shares it with.
+// that t does not own must be free: services that name the same volume may have had separate data.
 func (c *cluster) reserve(found *volumes, t *api.Task, copies map[string][]*api.Volume) {
 	needs := found.needs[t.GetId()]
-	suits := func(node string, share bool) bool {
+	suits := func(node string) bool {
 		fits, _ := scheduler.Belongs(c.host(node).Node, c.group(t).Group)
 		return fits && cmp.Or(t.GetOnlyNode(), node) == node && !slices.ContainsFunc(needs, func(need scheduler.Volume) bool {
 			if need.Home != "" {
 				return need.Home != node
 			}
-			i := slices.IndexFunc(copies[need.Name], func(v *api.Volume) bool { return v.GetNodeId() == node })
-			if i < 0 {
-				return true
-			}
-			owner, use := copies[need.Name][i].GetServiceName(), found.on[node][need.Name]
-			return use != scheduler.VolumeFree && !(share && use == scheduler.VolumeTaken && owner != "" && owner != t.GetServiceName())
+			use, recorded := found.on[node][need.Name]
+			return !recorded || use != scheduler.VolumeFree
 		})
 	}
-	for _, share := range []bool{false, true} {
-		for _, v := range copies[needs[0].Name] {
-			if suits(v.GetNodeId(), share) {
-				for i := range needs {
-					needs[i].Home, found.on[v.GetNodeId()][needs[i].Name] = v.GetNodeId(), scheduler.VolumeTaken
-				}
-				return
+	for _, v := range copies[needs[0].Name] {
+		if suits(v.GetNodeId()) {
+			for i := range needs {
+				needs[i].Home, found.on[v.GetNodeId()][needs[i].Name] = v.GetNodeId(), scheduler.VolumeTaken
 			}
+			return
 		}
 	}
 }

@@ -219,6 +219,9 @@ func TestAHeldServiceCreatesNoVolume(t *testing.T) {
 	b.wantHosts(db, "- -")
 	b.confirm(nodes["c"], "data")
 	b.wantHosts(db, "c -")
+	if !b.s.View().Service(db).VolumesHeld {
+		t.Error("the hold has ended, although a slot has no volume")
+	}
 	b.confirm(nodes["b"], "data")
 	b.wantHosts(db, "c b")
 	b.changeService(db, func(s *api.Service) { s.Spec.Replicas = 3 })
@@ -238,5 +241,119 @@ func TestMoreLossesThanTheListHolds(t *testing.T) {
 	b.wantHosts(db, strings.TrimSpace(strings.Repeat("- ", n)))
 	if got := len(b.s.View().Service(db).LostVolumes); got != api.LostVolumesMax {
 		t.Errorf("the service lists %d losses, want %d", got, api.LostVolumesMax)
+	}
+}
+
+// Two held services that name the same volume had separate data. Neither gets the other's.
+func TestAHeldServiceSharesNoVolume(t *testing.T) {
+	b, nodes := volumeBed(t, "a", "b")
+	held := func(s *api.Service) { s.VolumesHeld = true }
+	db1, db2 := b.service("db1", 1, mountsData, held), b.service("db2", 1, mountsData, held)
+	b.claim(nodes["a"], "data")
+	b.confirm(nodes["a"], "data")
+	b.wantHosts(db1, "a")
+	b.runAll(db1)
+	b.wantHosts(db2, "-")
+	if !b.s.View().Service(db2).VolumesHeld {
+		t.Error("the hold of db2 has ended")
+	}
+}
+
+func (b *bed) confirmFor(n *api.Node, name, service string, slot uint64) {
+	b.t.Helper()
+	id := store.VolumeID(n.Id, name)
+	v := &api.Volume{Id: id, NodeId: n.Id, Name: name}
+	if old := b.s.View().Volume(n.Id, name); old != nil {
+		v = api.Clone(old)
+	}
+	v.ServiceName, v.Slot = service, slot
+	b.apply(store.Put(v, v.GetMeta().GetVersion()))
+}
+
+// A volume goes to the slot that the operator names, whatever the order of the confirmations.
+func TestAConfirmationNamesItsSlot(t *testing.T) {
+	b, nodes := volumeBed(t, "a", "b")
+	db := b.service("db", 2, mountsData, func(s *api.Service) { s.VolumesHeld = true })
+	b.claim(nodes["a"], "data")
+	b.claim(nodes["b"], "data")
+	b.confirmFor(nodes["a"], "data", "db", 2)
+	b.wantHosts(db, "- a")
+	b.confirmFor(nodes["b"], "data", "db", 1)
+	b.wantHosts(db, "b a")
+}
+
+// The slot that the operator names gets its data back from a host of any name. That also holds if
+// the volume already has a record, as long as it belongs to no slot.
+func TestANamedSlotEndsItsLoss(t *testing.T) {
+	b, nodes := volumeBed(t, "a", "b")
+	b.waitForLostVolumes("default")
+	db := b.service("db", 2, mountsData)
+	b.wantHosts(db, "a b")
+	b.evict(nodes["a"].Id)
+	b.evict(nodes["b"].Id)
+	a, c := b.node("a", b.token), b.node("c", b.token)
+	b.claim(a, "data")
+	b.claim(c, "data")
+	b.confirm(c, "data")
+	b.wantHosts(db, "- -")
+	b.confirmFor(a, "data", "db", 2)
+	b.wantHosts(db, "- a")
+	b.confirmFor(c, "data", "db", 1)
+	b.wantHosts(db, "c a")
+	b.runAll(db)
+	b.wantLosses(db, "")
+}
+
+// A host joins again, and the operator confirms its claim before removing its former record. Only
+// a confirmed volume of that host brings the data back. Any other may have become outdated, so the
+// operator has to confirm it for the slot after the loss.
+func TestAClaimIsConfirmedBeforeTheLoss(t *testing.T) {
+	for name, c := range map[string]struct {
+		host          string
+		claims, named bool
+		back          bool
+	}{
+		"the same host":               {host: "a", claims: true, back: true},
+		"another host, for the slot":  {host: "c", claims: true, named: true},
+		"the same host, for the slot": {host: "a", claims: true, named: true, back: true},
+		"another host":                {host: "c", claims: true},
+		"an empty volume":             {host: "a"},
+	} {
+		for _, waits := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/", waits), func(t *testing.T) {
+				b, nodes := volumeBed(t, "a", "b")
+				if waits {
+					b.waitForLostVolumes("default")
+				}
+				db := b.service("db", 1, mountsData)
+				b.wantHosts(db, "a")
+				b.runAll(db)
+				again := b.node(c.host, b.token)
+				if c.claims {
+					b.claim(again, "data")
+				}
+				if c.named {
+					b.confirmFor(again, "data", "db", 1)
+				} else {
+					b.confirm(again, "data")
+				}
+				if users := b.s.View().VolumeUsers(nodes["a"]); (len(users) == 0) != c.back {
+					t.Errorf("VolumeUsers(a) = %v, want none only if the data is back", users)
+				}
+				b.evict(nodes["a"].Id)
+				if waits && !c.back {
+					b.wantHosts(db, "-")
+					b.wantLosses(db, "1:data@a>")
+					b.confirmFor(again, "data", "db", 1)
+				}
+				b.wantHosts(db, c.host)
+				b.runAll(db)
+				if c.back || waits {
+					b.wantLosses(db, "")
+				} else {
+					b.wantLosses(db, "1:data@a>"+c.host)
+				}
+			})
+		}
 	}
 }
