@@ -413,6 +413,9 @@ type page struct {
 	behind func(*api.Task) bool
 	spec   *api.TaskSpec // the spec that brief was made from
 	brief  *api.TaskSpec // the part of spec that lines carry
+	// users has the dependents of each volume of the node with the ID usersOf.
+	users   map[string][]string
+	usersOf string
 	// The remaining fields serve lists of whole records.
 	briefBytes int
 	hostnames  map[string]string // by node ID
@@ -435,6 +438,12 @@ func (p *page) look(r store.Record) *api.Line {
 	}
 	if !line.Fits(p.r.Kind, p.r.Filters) {
 		return nil
+	}
+	if o, ok := r.(*api.Volume); ok && p.r.Dependents {
+		if p.usersOf != o.NodeId {
+			p.usersOf, p.users = o.NodeId, p.v.VolumeUsers(p.v.Node(o.NodeId))
+		}
+		line.Dependents = p.users[o.Name]
 	}
 	return line
 }

@@ -374,7 +374,7 @@ func (s *call) evicted(ctx context.Context, ref string, gone error) (*eviction, 
 		if index == 0 || t.Meta.Index != index {
 			continue
 		}
-		e := &eviction{tombstone: t, knew: t.WasManager, index: index}
+		e := &eviction{tombstone: t, knew: t.WasManager, index: index, losses: repeatedLosses(v, t.Id)}
 		for _, o := range v.Tokens() {
 			if o.RevokedNs != 0 && o.Meta.Index == index {
 				e.revoked++

@@ -27,6 +27,9 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 	if err := checkLabels(op, r.Labels); err != nil {
 		return nil, err
 	}
+	if r.Owner != "" && !r.Claimed {
+		return nil, warden.Errorf(warden.CodeInvalid, op, "only a confirmation can name the slot of a volume")
+	}
 	var warnings []string
 	reply, err := s.alter(ctx, func(v *store.View) (change, error) {
 		c := change{kind: api.Kind_KIND_VOLUME, id: r.Name, action: op, audited: "create volume", name: r.Name, create: true}
@@ -46,15 +49,16 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 		}
 		c.id = store.VolumeID(node.Id, r.Name)
 		warnings = nil
-		switch was := v.Volume(node.Id, r.Name); {
+		was := v.Volume(node.Id, r.Name)
+		switch {
 		case was.GetRemoving():
 			return c, warden.Hint(warden.Errorf(warden.CodeInUse, op, "node %s still has the last one, which is being removed", node.Hostname), finishRemoval(was, node))
+		case r.Claimed && v.ApplyVersion() < warden.LostVolumesVersion:
+			return c, needsLostVolumes(op)
 		case was != nil:
 			c.already = was.Meta
 		case v.Whole().Volume(node.Id, r.Name) != nil:
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "node %s keeps a volume of this name from its former zone", node.Hostname), "choose another name, or ask an admin to remove that volume")
-		case r.Claimed && v.ApplyVersion() < warden.LostVolumesVersion:
-			return c, needsLostVolumes(op)
 		case r.Claimed && !node.ClaimsVolume(r.Name):
 			return c, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "node %s does not claim to have it", node.Hostname),
 				"`wardenctl volume ls` shows the claims")
@@ -65,7 +69,26 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 		default:
 			warnings = []string{fmt.Sprintf("node %s takes no tasks at present: its availability is %s", node.Hostname, node.Availability.Word())}
 		}
-		c.ops = []*api.Operation{store.Put(&api.Volume{Id: c.id, Name: r.Name, NodeId: node.Id, Labels: r.Labels}, 0)}
+		next := &api.Volume{Id: c.id, Name: r.Name, NodeId: node.Id, Labels: r.Labels}
+		if r.Owner != "" {
+			if next, err = ownedBy(v, node, cmp.Or(was, next), r.Owner); err != nil {
+				return c, warden.Wrap(op, err)
+			}
+			if was.GetServiceName() == "" || was.Confirmed {
+				c.already = nil
+			}
+			if was != nil {
+				c.audited, c.create = "update volume", false
+			}
+			warnings = append(warnings, otherCopies(v, next)...)
+		} else if was == nil && v.ApplyVersion() >= warden.LostVolumesVersion && node.ClaimsVolume(r.Name) {
+			if err := needsOwner(v, node, r.Name); err != nil && r.Claimed {
+				return c, warden.Wrap(op, err)
+			} else if err != nil { // `volume create` must succeed as in earlier releases
+				warnings = append(warnings, "node "+node.Hostname+" has data of this name, and any of several slots may get it")
+			}
+		}
+		c.ops = []*api.Operation{store.Put(next, next.GetMeta().GetVersion())}
 		return c, nil
 	})
 	if err != nil {

@@ -122,13 +122,13 @@ func firstLines(lines []string) []string {
 }
 
 // confirmCommand names the node by its ID if its host name is ambiguous. A host that has joined
-// again has the name of its former record.
-func confirmCommand(v *store.View, n *api.Node, volume string) string {
+// again has the name of its former record. args is the rest of the command line.
+func confirmCommand(v *store.View, n *api.Node, args string) string {
 	ref := n.Id
 	if id, _ := v.Resolve(api.Kind_KIND_NODE, n.Hostname); id == n.Id && warden.CheckNameAnyCase("node", n.Hostname) == nil {
 		ref = n.Hostname
 	}
-	return "`wardenctl volume confirm --node " + ref + " " + volume + "`"
+	return "`wardenctl volume confirm --node " + ref + " " + args + "`"
 }
 
 // claimsOf returns the sorted names of the volumes that the node claims and that have no record.
@@ -266,26 +266,61 @@ func claimWarnings(v *store.View) []string {
 }
 
 // volumeLosses returns one line for each service that loses volumes when the node leaves its zone.
-func volumeLosses(v *store.View, n *api.Node) (lines []string) {
+func volumeLosses(v *store.View, n *api.Node) []string {
+	return lossLines(volumesAtStake(v, n), func(service string) string { return afterLoss(v, service) })
+}
+
+// repeatedLosses is volumeLosses for a node that has been removed. It lacks the global services,
+// whose losses have no record.
+func repeatedLosses(v *store.View, nodeID string) []string {
+	return lossLines(volumesLostOn(v, nodeID), func(service string) string { return afterLoss(v, service) })
+}
+
+// volumesAtStake returns, by service name, the volumes that services lose with the node.
+func volumesAtStake(v *store.View, n *api.Node) map[string][]string {
 	byService := map[string][]string{}
 	for volume, services := range v.VolumeUsers(n) {
 		for _, name := range services {
 			byService[name] = append(byService[name], volume)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(byService)) {
-		slices.Sort(byService[name])
-		line := fmt.Sprintf("service %s loses volume %s", name, some(byService[name]))
-		switch accept := api.AcceptEmptyCommand(name); {
-		case v.ServiceByName(name).GetSpec().GetMode().Global():
-		case v.ApplyVersion() < warden.LostVolumesVersion:
-			line += ", and starts with an empty one: restore the data"
-		case v.Zone(n.Zone).GetWaitForLostVolumes():
-			line += ", and waits: to let it start with an empty one, run " + accept
-		default:
-			line += ", and starts with an empty one: restore the data, and then run " + accept
+	return byService
+}
+
+// volumesLostOn returns, by service name, the volumes that services have lost with the node.
+func volumesLostOn(v *store.View, nodeID string) map[string][]string {
+	byService := map[string][]string{}
+	for _, s := range v.Services() {
+		for _, l := range s.LostVolumes {
+			if l.NodeId == nodeID {
+				byService[s.Spec.Name] = append(byService[s.Spec.Name], l.Name)
+			}
 		}
-		lines = append(lines, line)
+	}
+	return byService
+}
+
+// afterLoss returns the end of the sentence that says what a service does without its volume.
+func afterLoss(v *store.View, service string) string {
+	s, accept := v.ServiceByName(service), api.AcceptEmptyCommand(service)
+	switch {
+	case s.GetSpec().GetMode().Global():
+		return ""
+	case v.ApplyVersion() < warden.LostVolumesVersion:
+		return ", and starts with an empty one: restore the data"
+	case v.Zone(s.GetSpec().GetTask().GetZone()).GetWaitForLostVolumes():
+		return waitsAfterLoss + accept
+	}
+	return ", and starts with an empty one: restore the data, and then run " + accept
+}
+
+const waitsAfterLoss = ", and waits: to let it start with an empty one, run "
+
+// lossLines returns one line for each service, which ends with the text that then returns.
+func lossLines(byService map[string][]string, then func(service string) string) (lines []string) {
+	for _, name := range slices.Sorted(maps.Keys(byService)) {
+		volumes := slices.Compact(slices.Sorted(slices.Values(byService[name])))
+		lines = append(lines, fmt.Sprintf("service %s loses volume %s%s", name, some(volumes), then(name)))
 	}
 	const shown = 1000 // fits into one message
 	if len(lines) > shown {

@@ -1,8 +1,11 @@
 package control_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
+
+	"google.golang.org/grpc/metadata"
 
 	"warden"
 	"warden/api"
@@ -59,4 +62,82 @@ func TestLossesInHiddenZones(t *testing.T) {
 	if got := status.String(); err != nil || strings.Contains(got, "elsewhere") || !strings.Contains(got, "accept-empty db") {
 		t.Errorf("Status = %v, %v; want the loss without its node", got, err)
 	}
+}
+
+// If several slots lack a volume of the claimed name, the operator must say whose data it is.
+func TestConfirmingForASlot(t *testing.T) {
+	held := func(name, zone string, replicas uint64) *api.Service {
+		s := storetest.Mount(storetest.Service(name, zone), "data")
+		s.VolumesHeld, s.Spec.Replicas = true, replicas
+		return s
+	}
+	data := &api.ClaimedVolume{Name: "data"}
+	a := claiming("a", data)
+	w := newWorld(t, a, claiming("b", data), claiming("c", data), claiming("d", data),
+		held("db", "default", 2), held("one", "default", 1), held("far", "pci", 1), storetest.Service("web", "default"))
+	confirm := func(node, owner string) error {
+		_, err := call(t.Context(), w.Server, "CreateVolume",
+			&api.CreateVolumeRequest{Name: "data", Node: node, Claimed: true, Owner: owner})
+		return err
+	}
+	const command = "`wardenctl volume confirm --node a --for "
+	wantError(t, "confirming for nobody", confirm("a", ""), warden.CodeAmbiguous,
+		"3 slots", command+"db.1 data`", command+"db.2 data`", command+"one.1 data`")
+	wantError(t, "confirming for two replicas", confirm("a", "db"), warden.CodeAmbiguous, command+"db.2 data`")
+	wantError(t, "confirming for another zone", confirm("a", "far"), warden.CodeWrongZone, "zone pci")
+	wantError(t, "confirming for a service without the mount", confirm("a", "web"), warden.CodeInvalid, "does not mount")
+	wantError(t, "confirming for no service", confirm("a", "none.1"), warden.CodeNotFound, "none")
+	wantError(t, "confirming for slot 0", confirm("a", "db.0"), warden.CodeInvalid, "slot")
+	// The last slot that lacks the volume needs no name, and a repeated confirmation succeeds.
+	for _, c := range [][2]string{{"a", "db.2"}, {"a", "db.2"}, {"a", ""}, {"b", "one"}, {"c", ""}, {"c", "db.1"}} {
+		if err := confirm(c[0], c[1]); err != nil {
+			t.Errorf("confirming on %s for %q = %v", c[0], c[1], err)
+		}
+	}
+	if v := w.store.View().Volume(a.Id, "data"); v.GetServiceName() != "db" || v.GetSlot() != 2 {
+		t.Errorf("the volume on a is %v, want one of db.2", v)
+	}
+	wantError(t, "confirming for a second slot", confirm("a", "db.1"), warden.CodeInUse, "belongs to db.2")
+	reply := do[*api.ChangeReply](t, w.Server, "CreateVolume",
+		&api.CreateVolumeRequest{Name: "data", Node: "d", Claimed: true, Owner: "db.2"})
+	if got := strings.Join(reply.Warnings, "\n"); !strings.Contains(got, "db.2 also has a volume data on node a") {
+		t.Errorf("confirming a second volume for a slot warns %q, want the other node", got)
+	}
+}
+
+// The question before a removal, its report and the report of a repeated call name the same
+// services. The column of services in the list names only the owner and the running tasks.
+func TestWhoLosesVolumesWithANode(t *testing.T) {
+	a := worker("a")
+	db, guest := storetest.Mount(storetest.Service("db", "default"), "data"), storetest.Mount(storetest.Service("guest", "default"), "data")
+	ended := storetest.Placed(storetest.Task(guest, 1), a.Id)
+	ended.DesiredState, ended.Status.State = api.TaskState_TASK_SHUTDOWN, api.TaskState_TASK_SHUTDOWN
+	w := newWorld(t, a, db, guest, ended,
+		&api.Volume{Id: store.VolumeID(a.Id, "data"), Name: "data", NodeId: a.Id, Zone: "default", ServiceName: "db", Slot: 1})
+	lines, err := browse(t.Context(), w.As(root), &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Dependents: true})
+	if err != nil || len(lines) != 1 || !slices.Equal(lines[0].Dependents, []string{"db", "guest"}) ||
+		!slices.Equal(lines[0].Services, []string{"db"}) {
+		t.Errorf("Browse = %v, %v; want the service db, and the dependents db and guest", lines, err)
+	}
+	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(api.RequestIDKey, "same"))
+	for i := range 2 {
+		reply, err := w.As(root).RemoveNode(ctx, &api.RemoveNodeRequest{Reference: "a", Force: true})
+		todo := strings.Join(reply.GetTodo(), "\n")
+		if err != nil || !strings.Contains(todo, "service db loses volume data") ||
+			!strings.Contains(todo, "service guest loses volume data") {
+			t.Errorf("call %d of RemoveNode = %q, %v; want the losses of db and guest", i+1, todo, err)
+		}
+	}
+}
+
+// A host has joined again, and its former node still has the record of the volume. The owner of
+// that record is among the slots that could get the claimed volume.
+func TestConfirmingOnAHostThatJoinedAgain(t *testing.T) {
+	former, again := worker("a"), claiming("a", &api.ClaimedVolume{Name: "data"})
+	db, other := storetest.Mount(storetest.Service("db", "default"), "data"), storetest.Mount(storetest.Service("other", "default"), "data")
+	db.Spec.Replicas, other.Spec.Replicas = 1, 1
+	w := newWorld(t, former, again, db, other,
+		&api.Volume{Id: store.VolumeID(former.Id, "data"), Name: "data", NodeId: former.Id, Zone: "default", ServiceName: "db", Slot: 1})
+	_, err := call(t.Context(), w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "data", Node: again.Id, Claimed: true})
+	wantError(t, "confirming for nobody", err, warden.CodeAmbiguous, again.Id+" --for db.1 data", "--for other.1 data")
 }

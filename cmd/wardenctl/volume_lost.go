@@ -41,13 +41,15 @@ command. Tasks that wait for a lost volume, or for volumes that nodes may have, 
 }
 
 func volumeConfirmCommand(c *cli) *cobra.Command {
-	var node string
+	var node, owner string
 	cmd := &cobra.Command{
-		Use:   "confirm --node NODE VOLUME...",
+		Use:   "confirm --node NODE [--for SERVICE[.SLOT]] VOLUME...",
 		Short: "Record volumes that a node claims to have",
 		Long: `Record volumes that a node claims to have. "wardenctl volume ls" shows such volumes as claimed. A task that needs a volume of this name, and
-has none of its own, then goes to that node, and the node gets the task's secrets. Any node can make a claim, so confirm only what you expect.`,
-		Example: "  wardenctl volume confirm --node db1 data",
+has none of its own, then goes to that node, and the node gets the task's secrets. Any node can make a claim, so confirm only what you expect.
+
+A claim does not say whose data the volume holds. If several slots lack a volume of this name, name the right one with --for.`,
+		Example: "  wardenctl volume confirm --node w1 data\n  wardenctl volume confirm --node w2 --for db.2 data",
 		Args:    takes(1, -1),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -59,7 +61,7 @@ has none of its own, then goes to that node, and the node gets the task's secret
 				return err
 			}
 			return c.each(args, func(name string) (string, error) {
-				reply, err := d.control.CreateVolume(ctx, &api.CreateVolumeRequest{Name: name, Node: node, Claimed: true})
+				reply, err := d.control.CreateVolume(ctx, &api.CreateVolumeRequest{Name: name, Node: node, Claimed: true, Owner: owner})
 				if err != nil {
 					return "", err
 				}
@@ -69,6 +71,7 @@ has none of its own, then goes to that node, and the node gets the task's secret
 		})(cmd, args)
 	}
 	cmd.Flags().StringVar(&node, "node", "", "`NODE` whose claim to confirm")
+	cmd.Flags().StringVar(&owner, "for", "", "`SERVICE[.SLOT]` whose data the volumes hold")
 	return cmd
 }
 
@@ -102,7 +105,12 @@ func (c *cli) askAboutVolumes(ctx context.Context, d *daemon, ref string, force 
 	if err := d.needs(ctx, warden.ContainersVersion, "volumes"); warden.CodeOf(err) == warden.CodeUnsupported {
 		return nil
 	}
-	found, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Filters: []*api.Filter{{Key: "node", Values: []string{n.GetId()}}}})
+	dependents := (*api.Line).GetDependents
+	if d.needs(ctx, warden.LostVolumesVersion, "") != nil { // an older manager names only the users
+		dependents = (*api.Line).GetServices
+	}
+	found, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Dependents: true,
+		Filters: []*api.Filter{{Key: "node", Values: []string{n.GetId()}}}})
 	if err != nil {
 		return err
 	}
@@ -111,7 +119,7 @@ func (c *cli) askAboutVolumes(ctx context.Context, d *daemon, ref string, force 
 		if err != nil {
 			return err
 		}
-		for _, service := range line.GetServices() {
+		for _, service := range dependents(line) {
 			volumes[service] = append(volumes[service], line.GetObject().GetVolume().GetName())
 		}
 	}
