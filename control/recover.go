@@ -2,6 +2,7 @@ package control
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -18,27 +19,89 @@ import (
 // Errors: CodeNotManager if self is not a manager in the state; CodeInvalid if there is no other
 // manager.
 func Recovery(v *store.View, self string, now time.Time) (ops []*api.Operation, gone []*api.Node, err error) {
+	plan, err := PlanRecovery(v, self, false, now)
+	return plan.Ops, plan.Gone, err
+}
+
+// RecoveryPlan is what a recovery does.
+type RecoveryPlan struct {
+	Ops  []*api.Operation
+	Gone []*api.Node // the managers that are removed
+	// Losses has a line for each service that loses volumes with a manager.
+	Losses []string
+	// StartsEmpty is true if one of these services will start with an empty volume.
+	StartsEmpty bool
+	// Waiting has the names of the zones that the recovery sets to wait for lost volumes.
+	Waiting []string
+}
+
+// PlanRecovery is Recovery with the effects on volumes. If wait is true, the zones in which a task
+// would start empty are set to wait. With wait, a recovery can be repeated until such a task has
+// got another volume, so that an operator can react to the first report. Pure.
+func PlanRecovery(v *store.View, self string, wait bool, now time.Time) (RecoveryPlan, error) {
 	const op = "restoring the cluster from this manager alone"
 	c, me := v.Cluster(), v.Node(self)
 	if c == nil || me.EffectiveRole() != api.Role_ROLE_MANAGER {
-		return nil, nil, warden.Hint(warden.Errorf(warden.CodeNotManager, op, "the stored state says that this node is not a manager"), "run this on another manager")
+		return RecoveryPlan{}, warden.Hint(
+			warden.Errorf(warden.CodeNotManager, op, "the stored state says that this node is not a manager"),
+			"run this on another manager")
 	}
 	next := api.Clone(c)
 	// The only remaining manager supports this version.
 	next.ApplyVersion = max(c.ApplyVersion, warden.ApplyVersion)
 	next.RecoveredGeneration = c.IssuingGeneration
-	ops = []*api.Operation{store.Put(next, c.Meta.Version)}
+	p := RecoveryPlan{Ops: []*api.Operation{store.Put(next, c.Meta.Version)}}
 	for _, n := range v.Managers() {
 		if n.Id == self {
 			continue
 		}
-		gone = append(gone, n)
-		ops = append(ops, store.Put(&api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone, LeftBehind: true}, 0), store.Delete(n))
+		p.Gone = append(p.Gone, n)
+		p.Ops = append(p.Ops, store.Put(&api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone, LeftBehind: true}, 0),
+			store.Delete(n))
 	}
-	if len(gone) == 0 {
-		return nil, nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is already the only manager"), "start its daemon: it needs no other manager")
+	if p.noteLosses(v, wait); len(p.Gone) == 0 && len(p.Waiting) == 0 {
+		return RecoveryPlan{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is already the only manager"),
+			"start its daemon: it needs no other manager")
 	}
-	return append(ops, store.RevokeTokens(v, now.UnixNano(), func(*api.Token) bool { return true })...), gone, nil
+	p.Ops = append(p.Ops, store.RevokeTokens(v, now.UnixNano(), func(*api.Token) bool { return true })...)
+	return p, nil
+}
+
+// noteLosses adds what the plan does to volumes.
+func (p *RecoveryPlan) noteLosses(v *store.View, wait bool) {
+	lost := map[string][]string{} // volumes by service
+	for _, n := range p.Gone {
+		for service, volumes := range volumesAtStake(v, n) {
+			lost[service] = append(lost[service], volumes...)
+		}
+	}
+	if len(p.Gone) == 0 { // the recovery is repeated
+		for _, s := range v.Services() {
+			for _, l := range s.LostVolumes {
+				if l.ReplacedOn == "" && v.Tombstone(l.NodeId).GetLeftBehind() {
+					lost[s.Spec.Name] = append(lost[s.Spec.Name], l.Name)
+				}
+			}
+		}
+	}
+	for _, service := range slices.Sorted(maps.Keys(lost)) {
+		spec := v.ServiceByName(service).GetSpec()
+		switch z := v.Zone(spec.GetTask().GetZone()); {
+		case spec.GetMode().Global() || z.GetWaitForLostVolumes() || slices.Contains(p.Waiting, z.GetName()):
+		case wait:
+			z = api.Clone(z)
+			z.WaitForLostVolumes = true
+			p.Ops, p.Waiting = append(p.Ops, store.Put(z, z.Meta.Version)), append(p.Waiting, z.Name)
+		default:
+			p.StartsEmpty = true
+		}
+	}
+	p.Losses = lossLines(lost, func(service string) string {
+		if wait && !v.ServiceByName(service).GetSpec().GetMode().Global() {
+			return waitsAfterLoss + api.AcceptEmptyCommand(service)
+		}
+		return afterLoss(v, service)
+	})
 }
 
 // Missing returns the nodes that have not connected since the cluster was recovered, sorted by host

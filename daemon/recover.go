@@ -20,6 +20,8 @@ type Recovery struct {
 	StateDir string
 	// DryRun makes Recover report what it would do, and change nothing.
 	DryRun bool
+	// WaitForLostVolumes makes the tasks that lose a volume wait instead of starting empty.
+	WaitForLostVolumes bool
 	// UnlockKey is called for the unlock key if the manager is locked.
 	UnlockKey func(ctx context.Context, keyID string) (sensitive.Bytes, error)
 	Logger    *slog.Logger
@@ -74,7 +76,11 @@ func Recover(ctx context.Context, r Recovery) (Recovered, error) {
 		return none, err
 	}
 	_, sealer := i.sealed()
-	done, err := manager.Recover(ctx, manager.Config{
+	run := manager.Recover
+	if r.WaitForLostVolumes {
+		run = manager.RecoverWaiting
+	}
+	done, err := run(ctx, manager.Config{
 		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: filepath.Join(r.StateDir, raftDir), Root: i.ownRoot, Sealer: sealer, Certificate: i.certificate, Logger: r.Logger,
 	}, func(found Recovered) error {
 		if r.DryRun {

@@ -21,6 +21,10 @@ type Recovered struct {
 	Self  *api.ManagerInfo // this manager's entry in the list of managers
 	Gone  []*api.Node      // managers that were removed
 	Nodes []*api.Node      // the remaining nodes, without this manager
+	// Losses, StartsEmpty and Waiting say what happens to volumes, as in control.RecoveryPlan.
+	Losses      []string
+	StartsEmpty bool
+	Waiting     []string
 }
 
 // Recover rewrites the state in cfg.Dir so that this manager is the only one of its cluster. The
@@ -37,28 +41,39 @@ type Recovered struct {
 //   - Each node gets a list of managers without them in its first session.
 //   - After awaitNodes, the issuing CA is replaced, which invalidates their leaves everywhere.
 func Recover(ctx context.Context, cfg Config, commit func(Recovered) error) (Recovered, error) {
+	return recoverAlone(ctx, cfg, false, commit)
+}
+
+// RecoverWaiting is like Recover, but the tasks that lose a volume wait instead of starting empty.
+// See control.PlanRecovery.
+func RecoverWaiting(ctx context.Context, cfg Config, commit func(Recovered) error) (Recovered, error) {
+	return recoverAlone(ctx, cfg, true, commit)
+}
+
+func recoverAlone(ctx context.Context, cfg Config, wait bool, commit func(Recovered) error) (Recovered, error) {
 	t := loneTransport(cfg)
 	defer t.Close()
 	var r Recovered
 	_, err := store.Recover(storeConfig(cfg, t), func(v *store.View, found store.Found) ([]*api.Operation, error) {
-		ops, gone, err := control.Recovery(v, cfg.NodeID, time.Now())
+		plan, err := control.PlanRecovery(v, cfg.NodeID, wait, time.Now())
 		if err != nil {
 			return nil, err
 		}
-		if err := clusterkeys.NextEpoch(ops[0].GetPut().GetObject().GetCluster()); err != nil {
+		if err := clusterkeys.NextEpoch(plan.Ops[0].GetPut().GetObject().GetCluster()); err != nil {
 			return nil, err
 		}
-		r = Recovered{Found: found, Self: peers.Info(v.Node(cfg.NodeID)), Gone: gone}
+		r = Recovered{Found: found, Self: peers.Info(v.Node(cfg.NodeID)), Gone: plan.Gone,
+			Losses: plan.Losses, StartsEmpty: plan.StartsEmpty, Waiting: plan.Waiting}
 		for _, n := range v.Nodes() {
 			if n.Id != cfg.NodeID && v.Node(n.Id).EffectiveRole() != api.Role_ROLE_MANAGER {
 				r.Nodes = append(r.Nodes, n)
 			}
 		}
-		if up := answering(ctx, cfg, v, gone); len(up) > 0 {
+		if up := answering(ctx, cfg, v, plan.Gone); len(up) > 0 {
 			return nil, warden.Hint(warden.Errorf(warden.CodeInUse, "restoring the cluster from this manager alone", "other managers are up: %s", strings.Join(up, ", ")),
 				"if they are a majority, start this daemon again: no recovery is needed. Otherwise stop their daemons, and run the recovery on the manager with the newest state (--dry-run shows it)")
 		}
-		return ops, commit(r)
+		return plan.Ops, commit(r)
 	})
 	return r, err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"warden"
@@ -97,10 +98,11 @@ func (m *Manager) expel(ctx context.Context, r *api.RootRotation, late []*api.No
 		if n.Id == m.cfg.NodeID && m.members.CanRemoveManager(n.Id) == nil {
 			return cmp.Or(m.members.StepDown(ctx), warden.Errorf(warden.CodeNotLeader, "removing this manager", "this manager handed leadership over"))
 		}
-		_, err := system.RemoveNode(ctx, &api.RemoveNodeRequest{Reference: n.Id, Force: true})
+		reply, err := system.RemoveNode(ctx, &api.RemoveNodeRequest{Reference: n.Id, Force: true})
 		switch err = api.FromError(err); {
 		case err == nil:
-			m.logger.Warn("removed a node that missed the deadline of the root rotation", "node_id", n.Id, "hostname", n.Hostname, "requested_by", r.ActorKind+":"+r.ActorName)
+			m.logger.Warn("removed a node that missed the deadline of the root rotation", "node_id", n.Id, "hostname", n.Hostname,
+				"requested_by", r.ActorKind+":"+r.ActorName, "todo", strings.Join(reply.GetTodo(), "; "))
 		case api.Transient(err) && warden.CodeOf(err) != warden.CodeNoQuorum:
 			return err
 		default:

@@ -19,7 +19,7 @@ import (
 
 func recoverCommand() *cobra.Command {
 	var stateDir func() (string, error)
-	var keyFile string
+	var keyFile, lostVolume string
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "recover",
@@ -32,6 +32,9 @@ Changes that this manager had not received are lost. Workers reconnect by themse
 
 The other managers are removed. Keep them off until every node has reconnected: a node that has not reconnected can still follow them.
 
+The command names the services that have volumes on the other managers. Their tasks start with empty volumes, unless their zone is set to
+wait. --lost-volume wait sets that. You can also repeat the command with this flag before you start the daemon.
+
 A locked manager needs the unlock key, or enough of its shares. On a terminal, the command asks for the key or for one share after the other, and
 does not show them. Otherwise it reads the key or all shares from standard input or from --key-file.`,
 		Example: "  systemctl stop warden\n  warden recover --dry-run\n  warden recover\n  systemctl start warden",
@@ -43,12 +46,16 @@ does not show them. Otherwise it reads the key or all shares from standard input
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "`warden recover` takes no arguments"), "give the key or its shares on standard input or with --key-file")
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if lostVolume != "" && lostVolume != "wait" {
+				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--lost-volume can only be wait"),
+					"without the flag, each zone keeps its setting")
+			}
 			dir, err := stateDir()
 			if err != nil {
 				return err
 			}
 			done, err := daemon.Recover(cmd.Context(), daemon.Recovery{
-				StateDir: dir, DryRun: dryRun, Logger: slog.New(slog.DiscardHandler),
+				StateDir: dir, DryRun: dryRun, WaitForLostVolumes: lostVolume == "wait", Logger: slog.New(slog.DiscardHandler),
 				UnlockKey: func(ctx context.Context, keyID string) (sensitive.Bytes, error) {
 					fmt.Fprintf(cmd.ErrOrStderr(), "This manager is locked and needs unlock key %s.\n", keyID)
 					key, err := keyio.Input{Files: []string{keyFile}, Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr()}.Key(ctx, keyio.Unlock, keyID)
@@ -68,6 +75,7 @@ does not show them. Otherwise it reads the key or all shares from standard input
 	stateDir = stateDirFlag(cmd, "state directory of the stopped manager")
 	f := cmd.Flags()
 	f.BoolVar(&dryRun, "dry-run", false, "show the state of this manager and what the command would do, but change nothing")
+	f.StringVar(&lostVolume, "lost-volume", "", "with `wait`, tasks that lose a volume wait instead of starting empty")
 	f.StringVar(&keyFile, "key-file", "-", "file with the unlock key or its shares; - is standard input")
 	return cmd
 }
@@ -80,12 +88,14 @@ func writeRecovered(w io.Writer, r daemon.Recovered, dryRun bool, now time.Time)
 	if dryRun {
 		b.WriteString("Later changes by other managers are missing and would be lost.\n")
 		section(&b, "Managers that would be removed:", nodeLines(r.Gone))
+		writeLosses(&b, r, "Zones that would be set to --lost-volume wait:")
 		b.WriteString("\nNothing was changed.\n")
 		return flush(w, &b)
 	}
 	b.WriteString("Later changes by other managers are lost. A node that has joined or renewed its certificate since then may have to join again.\n")
 	section(&b, "Removed these managers. Keep them off until every node has reconnected:", nodeLines(r.Gone))
 	section(&b, "Nodes that have not reconnected yet (`wardenctl status` shows which are left):", nodeLines(r.Nodes))
+	writeLosses(&b, r, "Set these zones to --lost-volume wait (`wardenctl zone update` changes that):")
 	b.WriteString(`
 Next:
   start the daemon of this manager
@@ -94,6 +104,16 @@ Next:
   if Docker's clients use --docker-listen, export their folders again: wardenctl context export --docker
 `)
 	return flush(w, &b)
+}
+
+// writeLosses names the services that lose volumes, and says how to keep them from starting empty.
+func writeLosses(b *strings.Builder, r daemon.Recovered, zonesTitle string) {
+	section(b, "Services with data on the lost managers:", r.Losses)
+	section(b, zonesTitle, r.Waiting)
+	if r.StartsEmpty {
+		b.WriteString("To make these services wait for their data instead, run this before you start the daemon:\n")
+		b.WriteString("  warden recover --lost-volume wait\n")
+	}
 }
 
 // nodeLines returns the host name, the ID and the address of each node.

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -197,4 +198,107 @@ func TestAVolumeThatIsNewerThanTheBackup(t *testing.T) {
 	awaitStatus(t, m, false, "service db creates no volumes")
 	m.Ctl(confirm...)
 	awaitRuns(t, w, 2)
+}
+
+// TestARebuiltZoneKeepsServicesApart: two services have volumes of the same name on two hosts. Each
+// gets its own data back.
+func TestARebuiltZoneKeepsServicesApart(t *testing.T) {
+	t.Parallel()
+	z := newSignersZone(t)
+	w1 := z.join(z.Host("w1"), z.m)
+	z.alice.Ctl(countsRuns("db1", "--zone", "pci")...)
+	awaitRuns(t, w1, 1)
+	w2 := z.join(z.Host("w2"), z.m)
+	testcluster.AwaitOutput(t, z.m, "w2 .*Ready", "node", "ls")
+	z.alice.Ctl(countsRuns("db2", "--zone", "pci")...)
+	awaitRuns(t, w2, 1)
+	z.m.Kill()
+
+	m2 := z.manager("m2")
+	alice := z.login(m2, "alice", "--role admin", "WARDEN_GUARD_DIR="+z.folder)
+	alice.says(0, "service db2 waits", "zone push pci")
+	for _, w := range []*testcluster.Host{w1, w2} {
+		w.Ctl("swarm", "leave", "--force")
+		z.join(w, m2)
+		testcluster.AwaitOutput(t, m2, `data +`+w.Name+` +claimed`, "volume", "ls")
+	}
+	_, stderr, code := alice.Try("volume", "confirm", "--node", "w2", "data")
+	if code == 0 || !strings.Contains(stderr, "`wardenctl volume confirm --node w2 --for db2.1 data`") {
+		t.Fatalf("confirming what two services wait for = %d, %s; want a refusal with the commands", code, stderr)
+	}
+	alice.does("volume confirm --node w2 --for db2.1 data")
+	awaitRuns(t, w2, 2)
+	awaitStatus(t, m2, false, "service db1 creates no volumes")
+	alice.says(0, "Pending.*a node may have data of volume data", "service ps --no-trunc db1")
+	alice.does("volume confirm --node w1 data")
+	awaitRuns(t, w1, 2)
+	awaitStatus(t, m2, true, "")
+	testcluster.AwaitOutput(t, m2, `data +w2 +db2 `, "volume", "ls")
+	testcluster.AwaitOutput(t, m2, `"create volume".*"confirmed".*"slot"`, "audit", "export")
+}
+
+// TestARecoveryNamesLostVolumes: the lost manager has a database. The operator lets it start empty,
+// or asks it to wait, either with the recovery or after reading the recovery's report.
+func TestARecoveryNamesLostVolumes(t *testing.T) {
+	t.Parallel()
+	const wait = "--lost-volume=wait"
+	for name, runs := range map[string][][]string{"empty": {nil}, "wait": {{wait}}, "afterwards": {nil, {wait}}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := testcluster.New(t)
+			m, lost := c.Host("m"), c.Host("lost")
+			m.Ctl("swarm", "init")
+			lost.Join(m.Token("manager"), m)
+			testcluster.AwaitOutput(t, m, "lost .*Ready.*Reachable", "node", "ls")
+			m.Ctl("node", "update", "--availability", "pause", "m")
+			m.Ctl("node", "update", "--availability", "active", "lost")
+			m.Ctl(countsRuns("db")...)
+			awaitRuns(t, lost, 1)
+			m.Ctl("node", "update", "--availability", "active", "m")
+			lost.Kill()
+			m.Stop()
+
+			for _, args := range append([][]string{{"--dry-run"}}, runs...) {
+				out, code := recoverer(t, m, "", args...)
+				if code != 0 || !strings.Contains(out, "service db loses volume data") ||
+					strings.Contains(out, "warden recover --lost-volume wait") == slices.Contains(args, wait) {
+					t.Errorf("recover %v = exit %d, %s; want the loss, and how to prevent an empty start", args, code, out)
+				}
+			}
+			if out, code := recoverer(t, m, "", wait, "--dry-run"); (code == 0) != (name == "empty") {
+				t.Errorf("one more recovery = exit %d, %s; want a refusal if the zone waits already", code, out)
+			}
+			m.Start()
+			if name == "empty" {
+				awaitRuns(t, m, 1)
+				awaitStatus(t, m, false, "db.1 got an empty volume on node m: volume data was on node lost, which was removed")
+				return
+			}
+			accept := awaitStatus(t, m, false, "volume data was on node lost.*The task waits.*"+acceptHint)
+			testcluster.AwaitOutput(t, m, "Pending.*volume data was on node lost", "service", "ps", "--no-trunc", "db")
+			m.Ctl(accept...)
+			awaitRuns(t, m, 1)
+			c.Machine("auditor").Ctl("-H", "unix://"+m.Sock, "audit", "verify")
+		})
+	}
+}
+
+// TestAnExpulsionNamesLostVolumes: a node with a database misses the deadline of a root rotation.
+func TestAnExpulsionNamesLostVolumes(t *testing.T) {
+	t.Parallel()
+	c := testcluster.New(t)
+	m, w := c.Host("m"), c.Host("w")
+	m.Ctl("swarm", "init")
+	w.Join(m.Token("worker"), m)
+	m.Ctl("node", "update", "--availability", "pause", "m")
+	m.Ctl(countsRuns("db")...)
+	awaitRuns(t, w, 1)
+	m.Ctl("node", "update", "--availability", "active", "m")
+	w.Kill()
+	m.Ctl("swarm", "ca", "--rotate", "-d", "--deadline", "1s", "--on-deadline", "expel")
+	awaitRuns(t, m, 1)
+	awaitStatus(t, m, false, "db.1 got an empty volume on node m: volume data was on node w, which was removed")
+	if !regexp.MustCompile("missed the deadline.*service db loses volume data").MatchString(c.Said()) {
+		t.Error("the log of the expulsion does not name the service that loses its volume")
+	}
 }
