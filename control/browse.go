@@ -413,7 +413,7 @@ type page struct {
 	behind func(*api.Task) bool
 	spec   *api.TaskSpec // the spec that brief was made from
 	brief  *api.TaskSpec // the part of spec that lines carry
-	// users has the dependents of each volume of the node with the ID usersOf.
+	// users caches View.VolumeUsers for one node. usersOf is that node's ID.
 	users   map[string][]string
 	usersOf string
 	// The remaining fields serve lists of whole records.

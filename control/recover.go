@@ -35,9 +35,10 @@ type RecoveryPlan struct {
 	Waiting []string
 }
 
-// PlanRecovery is Recovery with the effects on volumes. If wait is true, the zones in which a task
-// would start empty are set to wait. With wait, a recovery can be repeated until such a task has
-// got another volume, so that an operator can react to the first report. Pure.
+// PlanRecovery is like Recovery, but also reports which services lose volumes. If wait is true, the
+// plan sets each zone to wait in which a task would start with an empty volume. An operator can
+// repeat a recovery with wait after reading its report, as long as such a task has no new volume.
+// Pure.
 func PlanRecovery(v *store.View, self string, wait bool, now time.Time) (RecoveryPlan, error) {
 	const op = "restoring the cluster from this manager alone"
 	c, me := v.Cluster(), v.Node(self)
@@ -67,7 +68,7 @@ func PlanRecovery(v *store.View, self string, wait bool, now time.Time) (Recover
 	return p, nil
 }
 
-// noteLosses adds what the plan does to volumes.
+// noteLosses fills Losses, StartsEmpty and Waiting, and adds the operations that set zones to wait.
 func (p *RecoveryPlan) noteLosses(v *store.View, wait bool) {
 	lost := map[string][]string{} // volumes by service
 	for _, n := range p.Gone {

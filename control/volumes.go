@@ -85,7 +85,7 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 			if err := needsOwner(v, node, r.Name); err != nil && r.Claimed {
 				return c, warden.Wrap(op, err)
 			} else if err != nil { // `volume create` must succeed as in earlier releases
-				warnings = append(warnings, "node "+node.Hostname+" has data of this name, and any of several slots may get it")
+				warnings = append(warnings, "node "+node.Hostname+" claims to have data for this volume, and any of several slots may get that data")
 			}
 		}
 		c.ops = []*api.Operation{store.Put(next, next.GetMeta().GetVersion())}

@@ -12,9 +12,9 @@ import (
 	"warden/store"
 )
 
-// ownedBy returns a copy of the volume's record that belongs to the slot ref, which has the form
-// SERVICE or SERVICE.SLOT. The caller's right to deploy in the node's zone covers that slot,
-// because its service must be in the same zone.
+// ownedBy returns a copy of the volume's record with the slot ref as its owner. ref has the form
+// SERVICE or SERVICE.SLOT. The service must be in the node's zone, so the caller's right to deploy
+// there covers the slot.
 func ownedBy(v *store.View, n *api.Node, volume *api.Volume, ref string) (*api.Volume, error) {
 	s, slot, err := slotOf(v, n, volume.Name, ref)
 	if err != nil {
@@ -30,8 +30,8 @@ func ownedBy(v *store.View, n *api.Node, volume *api.Volume, ref string) (*api.V
 	return next, v.CheckVolumeOwner(n, next)
 }
 
-// slotOf resolves SERVICE or SERVICE.SLOT. The slot may be missing if the service has only one that
-// can get the node's volume.
+// slotOf resolves ref, which is SERVICE or SERVICE.SLOT. SERVICE is enough if only one of the
+// service's slots can get the node's volume.
 func slotOf(v *store.View, n *api.Node, volume, ref string) (*api.Service, uint64, error) {
 	if dot := strings.LastIndexByte(ref, '.'); dot > 0 && v.ServiceByName(ref) == nil {
 		if slot, err := strconv.ParseUint(ref[dot+1:], 10, 64); err == nil {
@@ -50,7 +50,7 @@ func slotOf(v *store.View, n *api.Node, volume, ref string) (*api.Service, uint6
 	case len(slots) > 1:
 		return nil, 0, whichSlot(v, n, volume, slots)
 	case s.Spec.Mode.Global():
-		return nil, 0, warden.Errorf(warden.CodeInvalid, "", "service %s has no task for node %s that mounts it", s.Spec.Name, n.Hostname)
+		return nil, 0, warden.Errorf(warden.CodeInvalid, "", "no task of service %s mounts this volume on node %s", s.Spec.Name, n.Hostname)
 	}
 	return s, 1, nil
 }
@@ -62,7 +62,7 @@ func needsOwner(v *store.View, n *api.Node, volume string) error {
 	if sameHost {
 		return nil
 	}
-	// A slot whose volume is on a former record of this host is about to lose that volume.
+	// If this host has joined again, a slot with a volume on its former node will lose that volume.
 	owners, rejoined := map[string]bool{}, map[string]bool{}
 	for _, o := range v.VolumesByName(volume) {
 		if host, slot := v.Node(o.NodeId), slotName(o.ServiceName, o.Slot); o.Zone == n.Zone && host.GetZone() == n.Zone {
@@ -86,9 +86,9 @@ func needsOwner(v *store.View, n *api.Node, volume string) error {
 }
 
 // slotsMounting returns a task for each slot of the service that would mount the volume on the
-// node, in the order of the slots. The tasks are not stored. Each has the ID of the node on which
-// its slot has a wanted task, if there is one. Slots count before the orchestrator has created
-// their tasks, and so do idle slots that have lost a volume.
+// node, in the order of the slots. The tasks are not stored. A task's NodeId is the node of its
+// slot's current task, or "" if there is none. The result includes slots whose tasks the
+// orchestrator has not created yet, and idle slots that have lost a volume.
 func slotsMounting(v *store.View, s *api.Service, n *api.Node, volume string) (slots []*api.Task) {
 	if s.Spec.Task.GetZone() != n.Zone || !s.Spec.Task.KeepsVolumes() {
 		return nil
@@ -129,7 +129,7 @@ func whichSlot(v *store.View, n *api.Node, volume string, slots []*api.Task) err
 	for _, t := range slots[:min(len(slots), volumesShown)] {
 		commands = append(commands, confirmCommand(v, n, "--for "+slotName(t.ServiceName, t.Slot)+" "+volume))
 	}
-	return warden.Hint(warden.Errorf(warden.CodeAmbiguous, "", "%d slots could get it, and its owner is unknown", len(slots)),
+	return warden.Hint(warden.Errorf(warden.CodeAmbiguous, "", "%d slots could get the volume, and the managers do not know whose data it holds", len(slots)),
 		"name the slot with one of these commands: "+strings.Join(commands, ", ")+more(len(slots)-volumesShown))
 }
 

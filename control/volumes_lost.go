@@ -121,8 +121,8 @@ func firstLines(lines []string) []string {
 		fmt.Sprintf("and %d more lines about volumes, which appear when you have dealt with those above", len(lines)-problemsMax))
 }
 
-// confirmCommand names the node by its ID if its host name is ambiguous. A host that has joined
-// again has the name of its former record. args is the rest of the command line.
+// confirmCommand returns a `volume confirm` command for the node, which ends with args. It names
+// the node by its ID if the host name is ambiguous, as it is after a host has joined again.
 func confirmCommand(v *store.View, n *api.Node, args string) string {
 	ref := n.Id
 	if id, _ := v.Resolve(api.Kind_KIND_NODE, n.Hostname); id == n.Id && warden.CheckNameAnyCase("node", n.Hostname) == nil {
@@ -270,8 +270,8 @@ func volumeLosses(v *store.View, n *api.Node) []string {
 	return lossLines(volumesAtStake(v, n), func(service string) string { return afterLoss(v, service) })
 }
 
-// repeatedLosses is volumeLosses for a node that has been removed. It lacks the global services,
-// whose losses have no record.
+// repeatedLosses is like volumeLosses, for a node that has already been removed. It leaves out
+// global services, because the store does not record their losses.
 func repeatedLosses(v *store.View, nodeID string) []string {
 	return lossLines(volumesLostOn(v, nodeID), func(service string) string { return afterLoss(v, service) })
 }
@@ -316,7 +316,7 @@ func afterLoss(v *store.View, service string) string {
 
 const waitsAfterLoss = ", and waits: to let it start with an empty one, run "
 
-// lossLines returns one line for each service, which ends with the text that then returns.
+// lossLines returns one line for each service. Each line ends with then(service).
 func lossLines(byService map[string][]string, then func(service string) string) (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(byService)) {
 		volumes := slices.Compact(slices.Sorted(slices.Values(byService[name])))

@@ -105,8 +105,8 @@ func TestConfirmingForASlot(t *testing.T) {
 	}
 }
 
-// The question before a removal, its report and the report of a repeated call name the same
-// services. The column of services in the list names only the owner and the running tasks.
+// The question before a node's removal, the removal's report and the report of a repeated call name
+// the same services. Line.Services names only the volume's owner and the services of running tasks.
 func TestWhoLosesVolumesWithANode(t *testing.T) {
 	a := worker("a")
 	db, guest := storetest.Mount(storetest.Service("db", "default"), "data"), storetest.Mount(storetest.Service("guest", "default"), "data")

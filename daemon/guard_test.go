@@ -164,7 +164,7 @@ func TestAJoinAfterAnEvictionNeverGoesBack(t *testing.T) {
 	again(newer, newer, 0)
 }
 
-// A refusal makes status suspect the managers for an hour.
+// A full disk must not count as a refusal, because status then suspects the managers for an hour.
 func TestAFullDiskIsNoRefusal(t *testing.T) {
 	h := newGuardedHost(t)
 	h.check(h.enter(h.zone.Charter.Pin(), api.Role_ROLE_WORKER, "pci"))

@@ -321,7 +321,7 @@ func (s *Server) serve(ctx context.Context, c *Conn, first *bounded) {
 	}
 	if policies[c.Door].certificate {
 		if err := s.enter(c); err != nil {
-			// The client chose its key before the renewal, so the key is no sign of theft.
+			// A renewal has replaced the key since the handshake began. That is no sign of theft.
 			if c.wasRecorded && warden.CodeOf(err) == warden.CodeWrongKey {
 				err = errRenewed
 			}

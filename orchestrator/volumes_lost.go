@@ -48,7 +48,8 @@ func (c *cluster) awaitOperators(found *volumes, waits []*api.Task, copies map[s
 }
 
 // reserve looks for a node that has records of all volumes of t, and makes it their home. A volume
-// that t does not own must be free: services that name the same volume may have had separate data.
+// that t does not own must be free, because two services that use the same volume name may have had
+// separate data.
 func (c *cluster) reserve(found *volumes, t *api.Task, copies map[string][]*api.Volume) {
 	needs := found.needs[t.GetId()]
 	suits := func(node string) bool {

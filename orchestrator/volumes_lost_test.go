@@ -244,7 +244,7 @@ func TestMoreLossesThanTheListHolds(t *testing.T) {
 	}
 }
 
-// Two held services that name the same volume had separate data. Neither gets the other's.
+// Two held services use the same volume name, but had separate data. Neither gets the other's data.
 func TestAHeldServiceSharesNoVolume(t *testing.T) {
 	b, nodes := volumeBed(t, "a", "b")
 	held := func(s *api.Service) { s.VolumesHeld = true }

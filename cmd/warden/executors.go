@@ -71,7 +71,7 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 		return nil, warden.Errorf(warden.CodeUsage, "reading --executor", "%q is not auto, docker or process", o.executor)
 	}
 	if err := node.Sweep(); err != nil {
-		logger.Warn("could not delete the rest of a partly created or partly removed volume", "error", err)
+		logger.Warn("could not delete a partly created or partly removed volume", "error", err)
 	}
 	all := both{chosen: o.executor, triedFiles: new(atomic.Bool)}
 	for _, x := range []struct {
@@ -86,7 +86,7 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 		switch {
 		case err == nil:
 			*x.opened = e
-		case durable.IsFull(err): // A daemon that went on would lack this executor for good.
+		case durable.IsFull(err): // Otherwise the daemon would lack this executor until a restart.
 			return nil, warden.Hint(err, "make room on the disk of "+dir+", and start the daemon again. "+
 				"If Warden's own data fills the disk, the manual's page \"Disk space\" says what you may delete")
 		case !auto || left:

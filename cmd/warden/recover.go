@@ -33,7 +33,8 @@ Changes that this manager had not received are lost. Workers reconnect by themse
 The other managers are removed. Keep them off until every node has reconnected: a node that has not reconnected can still follow them.
 
 The command names the services that have volumes on the other managers. Their tasks start with empty volumes, unless their zone is set to
-wait. --lost-volume wait sets that. You can also repeat the command with this flag before you start the daemon.
+wait for lost volumes. --lost-volume wait changes the zones to that setting. If you have recovered without the flag, you can repeat the command
+with it before you start the daemon.
 
 A locked manager needs the unlock key, or enough of its shares. On a terminal, the command asks for the key or for one share after the other, and
 does not show them. Otherwise it reads the key or all shares from standard input or from --key-file.`,
@@ -47,7 +48,7 @@ does not show them. Otherwise it reads the key or all shares from standard input
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if lostVolume != "" && lostVolume != "wait" {
-				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--lost-volume can only be wait"),
+				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "the only value of --lost-volume is \"wait\""),
 					"without the flag, each zone keeps its setting")
 			}
 			dir, err := stateDir()
@@ -88,14 +89,14 @@ func writeRecovered(w io.Writer, r daemon.Recovered, dryRun bool, now time.Time)
 	if dryRun {
 		b.WriteString("Later changes by other managers are missing and would be lost.\n")
 		section(&b, "Managers that would be removed:", nodeLines(r.Gone))
-		writeLosses(&b, r, "Zones that would be set to --lost-volume wait:")
+		writeLosses(&b, r, "Zones that would be set to wait for lost volumes:")
 		b.WriteString("\nNothing was changed.\n")
 		return flush(w, &b)
 	}
 	b.WriteString("Later changes by other managers are lost. A node that has joined or renewed its certificate since then may have to join again.\n")
 	section(&b, "Removed these managers. Keep them off until every node has reconnected:", nodeLines(r.Gone))
 	section(&b, "Nodes that have not reconnected yet (`wardenctl status` shows which are left):", nodeLines(r.Nodes))
-	writeLosses(&b, r, "Set these zones to --lost-volume wait (`wardenctl zone update` changes that):")
+	writeLosses(&b, r, "These zones now wait for lost volumes (`wardenctl zone update --lost-volume empty ZONE` undoes that):")
 	b.WriteString(`
 Next:
   start the daemon of this manager

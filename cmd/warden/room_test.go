@@ -33,7 +33,7 @@ func keepsImages(e executor.Executor) bool {
 }
 
 // TestStartOnAFullDisk checks that a daemon that lacks inodes either does not start, or starts with
-// all its abilities. The layer of an ended task makes room.
+// all its abilities. With no free inode, it must delete the layer of an ended task and start.
 func TestStartOnAFullDisk(t *testing.T) {
 	testcluster.Root(t)
 	for free := range 25 {

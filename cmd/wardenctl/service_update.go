@@ -161,7 +161,7 @@ func updateRecord(c *cli, ctx context.Context, d *daemon, ref string, u *service
 		if err != nil {
 			return err
 		}
-		// The spec of a running task never changes, and its node needs no manager at a shutdown.
+		// A host that shuts down asks no manager, so each task keeps the period of its start.
 		had, want := s.GetSpec().GetTask(), spec.GetTask()
 		if want.GetStopGraceNs() > had.GetStopGraceNs() && !api.Changed(want, had) {
 			c.warn("when a host shuts down, the running tasks of %s still get their old grace period; `wardenctl service update --force %[1]s` replaces them",

@@ -106,7 +106,7 @@ func (c *cli) askAboutVolumes(ctx context.Context, d *daemon, ref string, force 
 		return nil
 	}
 	dependents := (*api.Line).GetDependents
-	if d.needs(ctx, warden.LostVolumesVersion, "") != nil { // an older manager names only the users
+	if d.needs(ctx, warden.LostVolumesVersion, "") != nil { // older managers send no dependents
 		dependents = (*api.Line).GetServices
 	}
 	found, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Dependents: true,

@@ -19,7 +19,7 @@ func (n Node) Sweep() error {
 	} else if err != nil {
 		return err
 	}
-	// With this lock, no listed directory belongs to a call of make that still runs.
+	// Node.make holds a shared lock. If this lock succeeds, make is using none of the listed names.
 	idle := unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil
 	names, err := dir.Readdirnames(0)
 	dir.Close()
@@ -29,8 +29,8 @@ func (n Node) Sweep() error {
 		case strings.HasPrefix(name, removing):
 			err = errors.Join(err, os.RemoveAll(path))
 		case strings.HasPrefix(name, making) && idle:
-			// An older supervisor takes no lock. The rename keeps it from turning a partly deleted
-			// directory into a volume.
+			// An older supervisor takes no lock. The rename keeps that supervisor from turning a
+			// partly deleted directory into a volume.
 			if gone := filepath.Join(n.Volumes, removing+name); os.Rename(path, gone) == nil {
 				err = errors.Join(err, os.RemoveAll(gone))
 			}

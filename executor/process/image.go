@@ -62,7 +62,7 @@ type imageTrial struct {
 // errNoRoomForTrial has a fixed text, because managers store each change of a node's trouble.
 const errNoRoomForTrial = full("the node's disk is too full to run images")
 
-// tried returns the result of tryImages. It keeps the first result that a full disk has not caused.
+// tried calls tryImages and caches the result. If the disk was full, the next call tries again.
 func (e *Executor) tried() (blank string, err error) {
 	t := &e.imageTrial
 	t.mu.Lock()

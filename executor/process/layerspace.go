@@ -105,8 +105,9 @@ func openAt(dir *os.File, name string, flags int) (*os.File, error) {
 }
 
 // fit limits the file system to the bytes that its file has on the node's disk, plus the room that
-// is left there. It returns the file system's usage, and the bytes that will be left when the
-// node's disk has all blocks in use.
+// is left there. It returns the file system's usage, and the room in bytes that the node's disk
+// will have left once all blocks in use are written back. If that room is short, fit makes writes
+// synchronous.
 func (l *layer) fit() (used usage, room int64, err error) {
 	var file unix.Stat_t
 	var node, fs unix.Statfs_t
@@ -207,7 +208,7 @@ func (l *layer) look(ctx context.Context, running *sync.WaitGroup) error {
 		wasSync := l.isSync
 		used, room, _ := l.fit() // After an error, the last limit stays, and lost still works.
 		if l.isSync && !wasSync {
-			// Data in blocks that were allocated earlier has not changed the usage.
+			// Force a writeback: writes to blocks that were allocated earlier do not show in used.
 			written = usage{}
 		}
 		if writing == nil && used != written {

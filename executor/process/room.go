@@ -11,9 +11,9 @@ import (
 	"warden/internal/host"
 )
 
-// DeleteEndedLayers deletes the writable layers of the tasks in stateDir that have ended, as all
-// tasks have after a reboot. It needs no free room, and a daemon may run meanwhile. New calls it; a
-// caller that writes to the same disk before New should call it first.
+// DeleteEndedLayers deletes the writable layers of the ended tasks in stateDir. After a reboot,
+// those are all tasks. It needs no free room, and a daemon may run meanwhile. New calls it. A
+// caller that writes to the same disk before New should call DeleteEndedLayers first.
 func DeleteEndedLayers(stateDir string, logger *slog.Logger) {
 	ids, _ := host.Tasks(stateDir) // Adopt reports the error
 	for _, id := range ids {
@@ -25,15 +25,15 @@ func DeleteEndedLayers(stateDir string, logger *slog.Logger) {
 	}
 }
 
-// deleteLayer deletes the writable layer of the ended task in dir, which no command can read. If
-// that fails, Remove tries again.
+// deleteLayer deletes the writable layer of the ended task in dir, because no command can read that
+// layer. If the deletion fails, Remove tries again.
 func deleteLayer(dir string, logger *slog.Logger) {
 	if err := os.RemoveAll(filepath.Join(dir, layerFile)); err != nil {
 		logger.Warn("could not delete the writable layer of an ended task", "task_id", filepath.Base(dir), "error", err)
 	}
 }
 
-// full is a lack of room on a disk that another process reported as text.
+// full is the error of a full disk with a given text, such as the text of a supervisor's report.
 type full string
 
 func (f full) Error() string { return string(f) }
@@ -50,7 +50,7 @@ func explainClone(err error) error {
 	return err
 }
 
-// tryToGrow appends 1 MiB to the file at path, and returns the error of the disk.
+// tryToGrow appends 1 MiB to the file at path, to find out whether the disk is full.
 func tryToGrow(path string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {

@@ -29,8 +29,8 @@ func (d smallDisk) leave(t *testing.T, bytes int64) {
 	}
 }
 
-// endedWithLayer leaves the folder of a task that ended with its host, and returns the path of the
-// task's layer.
+// endedWithLayer creates an ended task that still has its layer, as after a reboot. It returns the
+// path of the layer.
 func endedWithLayer(t *testing.T, dir string) string {
 	t.Helper()
 	task := startScript(t, dir, "echo ready")
@@ -73,7 +73,7 @@ func TestEndedLayersMakeRoomForTheTrial(t *testing.T) {
 	}
 }
 
-// Whichever write of the trial task meets the end of the disk, New blames the disk.
+// New reports a full disk, whichever write of the trial task runs out of room.
 func TestNewOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	d := openSmallDisk(t, "16m")

@@ -144,8 +144,9 @@ func (t *task) Stop(ctx context.Context, grace time.Duration) error {
 	grace = min(max(grace, 0), warden.StopGraceMax)
 	op, slack := "stopping task "+t.id, killSlack
 	if err := writeJSON(t.dir, stopFile, stopOrder{Grace: grace}); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		// Only the first order has reserved room, and none for an older supervisor. A full disk
-		// must not keep a task and its secrets alive, so this daemon enforces the grace period.
+		// Room is reserved only for the first order, and not at all if an older daemon started the
+		// task. A full disk must not keep a task and its secrets alive, so this daemon enforces the
+		// grace period itself.
 		t.e.logger.Warn("could not record the order to stop a task", "task_id", t.id, "error", err)
 		slack = 0
 	}

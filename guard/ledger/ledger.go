@@ -135,8 +135,8 @@ func (l *Ledger) Trouble() error {
 	return nil
 }
 
-// IsRefusal reports whether the node has rejected what a manager sent. It is false if a system call
-// has failed, as on a full disk, because that is no sign of a hostile manager.
+// IsRefusal reports whether err means that the node has rejected a manager's request. It is false
+// for a failed system call, as on a full disk, because that is no sign of a hostile manager.
 func IsRefusal(err error) bool {
 	_, isOwn := errors.AsType[syscall.Errno](err)
 	return err != nil && !isOwn

@@ -101,7 +101,7 @@ func (c *cutter) owes(address uint32) bool {
 	return c.failed.gone[address]
 }
 
-// forget drops the addresses for which isTaken is true from the work of failed passes.
+// forget cancels the repetition of a failed cut for each address for which isTaken is true.
 func (c *cutter) forget(isTaken func(address uint32) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -219,7 +219,7 @@ func (h *Host) recover() error {
 	return ignore(err, unix.ENOENT)
 }
 
-// cutLeftovers ends the connections of the addresses in the node's blocks that no task has. An
+// cutLeftovers ends the connections of each address in the node's blocks that no task uses. An
 // earlier process may have died before it could end them, and the next task with such an address
 // would inherit them.
 func (h *Host) cutLeftovers() {

@@ -289,8 +289,8 @@ func (h *Host) commit() error {
 		}
 		err = errors.Join(err, h.update())
 	}
-	// A repeated cut must not hit the next task of an address. For a local task, connect sees to
-	// that.
+	// A repeated cut must not end the connections of the next task with the same address. This call
+	// protects the tasks of other nodes, and connect protects local tasks.
 	h.cutter.forget(func(address uint32) bool { return h.cluster.known[address].scopes > 0 && !h.inBlocks(address) })
 	h.cutter.cut(sweep{gone: h.cluster.gone, parting: h.cluster.parting, udp: redirects})
 	clear(h.cluster.gone)

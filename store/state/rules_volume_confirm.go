@@ -19,7 +19,7 @@ func namesOwner(old, next *api.Volume) bool {
 		(old.GetServiceName() == "" || same && old.GetConfirmed())
 }
 
-// ruleOwner is the rule for a change of which namesOwner is true.
+// ruleOwner checks and applies a change that names a volume's owner; see namesOwner.
 func ruleOwner(x *tx, old, next *api.Volume) error {
 	if err := frozen(old, next, func(c *api.Volume) { c.ServiceName, c.Slot = old.GetServiceName(), old.GetSlot() }); err != nil {
 		return err
@@ -77,8 +77,8 @@ func checkOwner(db source, node *api.Node, v *api.Volume) error {
 	return nil
 }
 
-// openLosses returns the losses of the named volume in the zone's services whose slots have got
-// neither another volume nor their data back.
+// openLosses returns the open losses of the named volume in the zone's services. A loss is open
+// until its slot gets another volume or gets its data back. A missing folder does not count.
 func openLosses(db source, zone, name string) (open []slotLoss) {
 	for s := range every[*api.Service](db, api.Kind_KIND_SERVICE) {
 		for _, l := range s.GetLostVolumes() {
@@ -97,9 +97,9 @@ func usableIn(db source, zone string, v *api.Volume) bool {
 	return v != nil && !v.Removing && v.Zone == zone && first[*api.Node](db, api.Kind_KIND_NODE, byID, v.NodeId).GetZone() == zone
 }
 
-// heirs returns the open losses that the node's volume ends if the operator names no slot. It
-// prefers the losses on nodes with this host name, and sameHost reports that there are some. It
-// returns none if the losses are those of several nodes.
+// heirs returns the open losses that the node's volume ends if the operator names no slot. If some
+// losses were on nodes with this node's host name, only those count, and sameHost is true. heirs
+// returns nothing if the losses that count were on several nodes.
 func heirs(db source, node *api.Node, name string) (all []slotLoss, sameHost bool) {
 	all = openLosses(db, node.GetZone(), name)
 	elsewhere := func(l slotLoss) bool { return folded(l.loss.Hostname) != folded(node.GetHostname()) }
@@ -119,9 +119,9 @@ func (v *View) VolumeHeirs(node *api.Node, name string) (slots int, sameHost boo
 	return len(all), sameHost
 }
 
-// rejoined returns the confirmed volume of that name on another node with the host name of node, or
-// nil unless there is exactly one. users has a task for each slot that uses the volume on node. A
-// volume that belongs to any other slot does not count.
+// rejoined finds the named volume of node on a host that has joined again: a confirmed volume on
+// another node with the same host name. It returns nil unless there is exactly one. users has a
+// task for each slot that uses the volume on node. A volume of any other slot does not count.
 func rejoined(db source, node *api.Node, name string, users []*api.Task) (found *api.Volume) {
 	for v := range each[*api.Volume](db, api.Kind_KIND_VOLUME, byName, name) {
 		if !v.Confirmed || v.NodeId == node.GetId() || !usableIn(db, node.GetZone(), v) ||

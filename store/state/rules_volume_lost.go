@@ -69,7 +69,7 @@ func returnsTo(db source, t *api.Task, v *api.Volume) bool {
 
 // VolumeUsers returns, by the name of each of the node's volumes, the sorted names of the services
 // whose tasks use the volume or would return to it. It leaves a volume out if the operator has
-// confirmed it for a newer record of the same host, because the node's removal then loses nothing.
+// confirmed it on another node of the same host name, because this node's removal loses nothing.
 func (v *View) VolumeUsers(node *api.Node) map[string][]string {
 	users := make(map[string][]string)
 	for name, tasks := range slotsOn(v.txn(), node, v.ApplyVersion()) {
