@@ -60,6 +60,7 @@ import (
 	"warden/executor/internal/gate"
 	"warden/executor/mounts"
 	"warden/executor/refresh"
+	"warden/internal/host"
 	"warden/internal/netns"
 	"warden/taskspec"
 	"warden/tmpfsmount"
@@ -349,7 +350,7 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 		return err
 	}
 	t.record.Engine = can.process
-	if t.record.Ticks, err = startTicks(g.pid); err != nil {
+	if t.record.Ticks, err = host.StartTicks(g.pid); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
 	if err := g.alive(); err != nil {

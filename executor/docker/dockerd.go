@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"warden/internal/host"
 )
 
 // dockerd identifies one run of the engine. The API has no value that changes with each start, so
@@ -30,7 +32,7 @@ func (d dockerd) gone() bool {
 	if d.PID == 0 {
 		return false
 	}
-	ticks, err := startTicks(d.PID)
+	ticks, err := host.StartTicks(d.PID)
 	return errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) || err == nil && ticks != d.Ticks
 }
 
@@ -44,7 +46,7 @@ func (e *engine) findDockerd(ctx context.Context, liveRestore bool) dockerd {
 	if err != nil || !strings.HasPrefix(string(name), "dockerd") {
 		return dockerd{}
 	}
-	ticks, err := startTicks(pid)
+	ticks, err := host.StartTicks(pid)
 	if err != nil {
 		return dockerd{}
 	}

@@ -131,22 +131,6 @@ func bootID() string {
 	return strings.TrimSpace(string(b))
 }
 
-// startTicks returns the start time of a process in clock ticks since boot, which is field 22 of
-// proc_pid_stat(5). The process name may contain spaces and parentheses, so the field is found as
-// the 20th after the name.
-func startTicks(pid int) (ticks uint64, err error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, err
-	}
-	fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
-	if len(fields) < 20 {
-		return 0, fmt.Errorf("/proc/%d/stat has too few fields", pid)
-	}
-	_, err = fmt.Sscan(fields[19], &ticks)
-	return ticks, err
-}
-
 // findProcess returns a pidfd for the container's process 1, or nil if that process has exited.
 func (r *record) findProcess() (*os.File, error) {
 	if r.Boot != bootID() {
@@ -160,7 +144,7 @@ func (r *record) findProcess() (*os.File, error) {
 		return nil, os.NewSyscallError("pidfd_open", err)
 	}
 	file := os.NewFile(uintptr(fd), "pidfd")
-	ticks, err := startTicks(r.PID)
+	ticks, err := host.StartTicks(r.PID)
 	// The start time is read after the pidfd was opened. If it matches and the process is still
 	// alive, the pidfd refers to the recorded process.
 	if err != nil || ticks != r.Ticks || hasEnded(file) {

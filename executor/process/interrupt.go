@@ -47,7 +47,16 @@ func interrupt(ctx context.Context, dir string) error {
 	if err := unix.PidfdSendSignal(fd, unix.SIGTERM, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
 		return os.NewSyscallError("pidfd_send_signal", err)
 	}
-	return host.KillAt(ctx, supervisor, time.Now().Add(stopTime(r.StopGrace)))
+	if err := host.KillAt(ctx, supervisor, time.Now().Add(stopTime(r.StopGrace))); err != nil {
+		return err
+	}
+	// An older supervisor does not say why its task ended.
+	var exit executor.Exit
+	if !r.Interruptible && readJSON(dir, exitFile, &exit) == nil && exit.Error == "" {
+		exit.Error, exit.Interrupted = executor.HostStopped, true
+		_ = writeJSON(dir, exitFile, exit) // On a full disk, endUnseen infers it from the boot.
+	}
+	return nil
 }
 
 // stopTime returns how long a supervisor may take to stop a task with the given Spec.StopGrace.

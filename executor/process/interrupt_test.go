@@ -45,6 +45,20 @@ func TestInterrupt(t *testing.T) {
 	}
 }
 
+// An older supervisor takes the signal for an ordered stop. The host need not restart afterwards.
+func TestInterruptAnOlderSupervisor(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "tasks")
+	task := startScript(t, dir, `trap "exit 0" USR1; echo ready; sleep 999 & wait`)
+	editRecord(t, filepath.Join(dir, task.ID()), map[string]any{"Interruptible": false})
+	if err := process.Interrupt(t.Context(), dir); err != nil {
+		t.Fatal(err)
+	}
+	if exit, err := adopt(t, open(t, dir)).Wait(t.Context()); err != nil || exit.Code != 0 || !exit.Interrupted {
+		t.Errorf("Wait() = %+v, %v, want an interruption with exit code 0", exit, err)
+	}
+}
+
 // TestEndedBeforeTheDaemon checks what a daemon concludes from the files of a task that has ended.
 func TestEndedBeforeTheDaemon(t *testing.T) {
 	t.Parallel()

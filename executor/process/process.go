@@ -541,13 +541,16 @@ func lockDir(dir string) (*os.File, error) {
 }
 
 // locked reports whether a supervisor, or a daemon about to start one, holds the lock of dir.
-func locked(dir string) bool {
+func locked(dir string) bool { return errors.Is(tryLock(dir), unix.EWOULDBLOCK) }
+
+// tryLock takes the lock of dir and releases it again.
+func tryLock(dir string) error {
 	lock, err := os.Open(filepath.Join(dir, lockFile))
 	if err != nil {
-		return false
+		return err
 	}
 	defer lock.Close()
-	return errors.Is(unix.Flock(int(lock.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
+	return unix.Flock(int(lock.Fd()), unix.LOCK_SH|unix.LOCK_NB)
 }
 
 const (

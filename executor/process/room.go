@@ -19,7 +19,7 @@ func DeleteEndedLayers(stateDir string, logger *slog.Logger) {
 	for _, id := range ids {
 		// A task that is being launched has its lock before it has a layer.
 		dir := filepath.Join(stateDir, id)
-		if _, err := os.Lstat(filepath.Join(dir, layerFile)); err == nil && !locked(dir) {
+		if _, err := os.Lstat(filepath.Join(dir, layerFile)); err == nil && tryLock(dir) == nil {
 			deleteLayer(dir, logger)
 		}
 	}

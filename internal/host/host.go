@@ -5,19 +5,42 @@ package host
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// BootTime returns when this machine started, by the clock as it is set at the moment.
+// BootTime returns when this host started, by the clock as it is set at the moment. That is the
+// start of process 1, because a host that is a container restarts without its kernel.
 func BootTime() time.Time {
 	var up unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &up); err != nil {
 		return time.Time{}
 	}
-	return time.Now().Add(-time.Duration(up.Nano()))
+	ticks, _ := StartTicks(1) // Without it, the kernel's start counts.
+	return time.Now().Add(time.Duration(ticks)*tick - time.Duration(up.Nano()))
+}
+
+// tick is the unit of times in /proc. Linux keeps it the same for all configurations of a kernel.
+const tick = 10 * time.Millisecond
+
+// StartTicks returns the start time of a process in clock ticks since boot, which is field 22 of
+// proc_pid_stat(5). The process name may contain spaces and parentheses, so the field is found as
+// the 20th after the name.
+func StartTicks(pid int) (ticks uint64, err error) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return 0, err
+	}
+	fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
+	if len(fields) < 20 {
+		return 0, fmt.Errorf("/proc/%d/stat has too few fields", pid)
+	}
+	_, err = fmt.Sscan(fields[19], &ticks)
+	return ticks, err
 }
 
 // Exited reports whether the process of a pidfd has exited, without blocking. As the argument of

@@ -37,7 +37,8 @@ func StopTasks(dir string, stop func(id string) error) error {
 	failures := make([]error, len(ids))
 	var stopping sync.WaitGroup
 	for i, id := range ids {
-		stopping.Go(func() { failures[i] = warden.Wrap("stopping task "+id, stop(id)) }) // ends with stop
+		// The goroutine ends when stop returns.
+		stopping.Go(func() { failures[i] = warden.Wrap("stopping task "+id, stop(id)) })
 	}
 	stopping.Wait()
 	return errors.Join(append(failures, err)...)
