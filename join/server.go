@@ -59,6 +59,9 @@ type Server struct {
 	InvitationRefused func(a Admission, err error)
 	// Token looks up the key and the rule of a token in the replicated state.
 	Token func(id string) (key [32]byte, rule tokens.Rule, ok bool)
+	// CatchUp waits until Token knows every token that has been minted. It is called before a token
+	// is refused as unknown, because the client then tries no other manager. It may be nil.
+	CatchUp func(context.Context) error
 	// Now is the clock for checking clock skew and the rules of tokens. If it is nil, time.Now is
 	// used.
 	Now func() time.Time
@@ -66,6 +69,10 @@ type Server struct {
 	Limiter *Limiter
 	Logger  *slog.Logger
 }
+
+var errOutOfDate = warden.Hint(
+	warden.Errorf(warden.CodeUnavailable, "", "this manager does not accept the token, but may be out of date, because no leader answers"),
+	"try again, or name another manager")
 
 // attempt is one connection at the door.
 type attempt struct {
@@ -176,6 +183,12 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 	copy(t.a.GuardPin[:], r.GuardPin)
 	t.a.Login = r.Login
 	rule, err := s.prove(t, r)
+	if err != nil && s.CatchUp != nil {
+		if s.CatchUp(ctx) != nil {
+			return nil, errOutOfDate
+		}
+		rule, err = s.prove(t, r)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,8 @@ type doorkeeper struct {
 
 // judge implements door.Config.Judge with the current state. The replica may not have the commit
 // yet that created a node or renewed its key. So if a handshake shows an unknown node or key, judge
-// catches up with the leader and decides again.
+// catches up with the leader and decides again. Without a leader, an unknown key raises no alarm,
+// because the node may have renewed it at another manager.
 //
 // After the lease is lost, the node door refuses new connections, even if their handshake began
 // earlier. The existing sessions were closed at that moment.
@@ -56,10 +57,14 @@ func (k *doorkeeper) judge(name string, id ca.Identity, live bool) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if serr := k.reporter.CatchUp(ctx); serr != nil {
-		return err
+	if k.reporter.CatchUp(ctx) == nil {
+		return judge(k.store.View(), name, id, live, k.lease.MayPush())
 	}
-	return judge(k.store.View(), name, id, live, k.lease.MayPush())
+	if warden.CodeOf(err) == warden.CodeWrongKey {
+		return warden.Errorf(warden.CodeUnavailable, "entering "+name,
+			"this manager does not know the key of node %s, but may be out of date, because no leader answers", id.NodeID)
+	}
+	return err
 }
 
 // pinned reports whether the key of the leaf id is recorded for that node. After a restart, the

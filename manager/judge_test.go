@@ -6,6 +6,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/join"
 	"warden/liveness"
 	"warden/store"
 	"warden/store/storetest"
@@ -94,5 +95,29 @@ func TestLeaseIsLostInAHandshake(t *testing.T) {
 	lost := &doorkeeper{store: c.first.m.store, lease: &liveness.Lease{}}
 	if err := lost.judge(warden.DoorNode, w.identity, false); warden.CodeOf(err) != warden.CodeUnavailable {
 		t.Errorf("without it: %v, want %s", err, warden.CodeUnavailable)
+	}
+}
+
+// A manager without a leader may have missed a renewal or a new token. It must neither raise the
+// alarm for a stolen key, nor make a client give up.
+func TestAManagerWithoutALeaderGivesNoFinalVerdict(t *testing.T) {
+	c := newCluster(t)
+	other := c.join(api.Role_ROLE_MANAGER, "other")
+	invitation := newCluster(t).invite("ann", "admin")
+	invitation.RootHash = c.invite("bob", "admin").RootHash
+	renewed := other.identity
+	renewed.KeyHash[0]++
+	m := c.first.m
+	keeper := &doorkeeper{store: m.store, lease: &m.lease, reporter: m.reporter}
+	verdicts := func() [2]warden.Code {
+		_, err := join.Login(t.Context(), c.first.address, invitation, c.newKey(), nil)
+		return [2]warden.Code{warden.CodeOf(keeper.judge(warden.DoorPeer, renewed, false)), warden.CodeOf(err)}
+	}
+	await(t, "a leader lets the manager refuse the key and the token for good", func() bool {
+		return verdicts() == [2]warden.Code{warden.CodeWrongKey, warden.CodeUnknownToken}
+	})
+	other.stop()
+	if got, want := verdicts(), [2]warden.Code{warden.CodeUnavailable, warden.CodeUnavailable}; got != want {
+		t.Errorf("without a leader, the key and the token get %q, want %q", got, want)
 	}
 }

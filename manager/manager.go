@@ -265,6 +265,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	calls := m.newOperatorCalls()
 	joins := &join.Server{
 		Admit: m.admission.Admit, Login: m.admission.Login, Token: m.admission.Token, Limiter: limiter, Logger: m.logger.With("part", "join"),
+		CatchUp:           m.reporter.CatchUp,
 		InvitationRefused: func(a join.Admission, err error) { operators.refusedInvitation(m.admission.Invited(a), a.Login, err) },
 	}
 	m.doors = door.New(door.Config{
