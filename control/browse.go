@@ -413,9 +413,8 @@ type page struct {
 	behind func(*api.Task) bool
 	spec   *api.TaskSpec // the spec that brief was made from
 	brief  *api.TaskSpec // the part of spec that lines carry
-	// users caches View.VolumeUsers for one node. usersOf is that node's ID.
-	users   map[string][]string
-	usersOf string
+	// users caches View.VolumeUsers by node ID.
+	users map[string]map[string][]string
 	// The remaining fields serve lists of whole records.
 	briefBytes int
 	hostnames  map[string]string // by node ID
@@ -440,10 +439,13 @@ func (p *page) look(r store.Record) *api.Line {
 		return nil
 	}
 	if o, ok := r.(*api.Volume); ok && p.r.Dependents {
-		if p.usersOf != o.NodeId {
-			p.usersOf, p.users = o.NodeId, p.v.VolumeUsers(p.v.Node(o.NodeId))
+		if p.users == nil {
+			p.users = map[string]map[string][]string{}
 		}
-		line.Dependents = p.users[o.Name]
+		if _, known := p.users[o.NodeId]; !known {
+			p.users[o.NodeId] = p.v.VolumeUsers(p.v.Node(o.NodeId))
+		}
+		line.Dependents = p.users[o.NodeId][o.Name]
 	}
 	return line
 }

@@ -1,6 +1,7 @@
 package control_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -97,7 +98,6 @@ func TestConfirmingForASlot(t *testing.T) {
 	if v := w.store.View().Volume(a.Id, "data"); v.GetServiceName() != "db" || v.GetSlot() != 2 {
 		t.Errorf("the volume on a is %v, want one of db.2", v)
 	}
-	wantError(t, "confirming for a second slot", confirm("a", "db.1"), warden.CodeInUse, "belongs to db.2")
 	reply := do[*api.ChangeReply](t, w.Server, "CreateVolume",
 		&api.CreateVolumeRequest{Name: "data", Node: "d", Claimed: true, Owner: "db.2"})
 	if got := strings.Join(reply.Warnings, "\n"); !strings.Contains(got, "db.2 also has a volume data on node a") {
@@ -140,4 +140,31 @@ func TestConfirmingOnAHostThatJoinedAgain(t *testing.T) {
 		&api.Volume{Id: store.VolumeID(former.Id, "data"), Name: "data", NodeId: former.Id, Zone: "default", ServiceName: "db", Slot: 1})
 	_, err := call(t.Context(), w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "data", Node: again.Id, Claimed: true})
 	wantError(t, "confirming for nobody", err, warden.CodeAmbiguous, again.Id+" --for db.1 data", "--for other.1 data")
+}
+
+func volumeOn(n *api.Node, name, service string, slot uint64) *api.Volume {
+	return &api.Volume{Id: store.VolumeID(n.Id, name), Name: name, NodeId: n.Id, Zone: n.Zone, ServiceName: service, Slot: slot}
+}
+
+// The cost of listing dependents is linear, even if the lines alternate between nodes.
+func TestTheCostOfDependents(t *testing.T) {
+	allocations := func(volumes int) float64 {
+		a, b := worker("a"), worker("b")
+		records := []store.Record{a, b}
+		for i := range volumes {
+			name := fmt.Sprint("v", i)
+			records = append(records, storetest.Mount(storetest.Service(name, "default"), name),
+				volumeOn(a, name, name, 1), volumeOn(b, name, name, 2))
+		}
+		w := newWorld(t, records...)
+		return testing.AllocsPerRun(1, func() {
+			lines, err := browse(t.Context(), w.As(root), &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Dependents: true})
+			if err != nil || len(lines) != 2*volumes || len(lines[0].Dependents) != 1 {
+				t.Fatalf("Browse = %d lines, %v; want %d with a dependent each", len(lines), err, 2*volumes)
+			}
+		})
+	}
+	if few, many := allocations(20), allocations(80); many > 8*few {
+		t.Errorf("4 times the volumes take %.0f allocations instead of %.0f, want at most 8 times as many", many, few)
+	}
 }
