@@ -38,7 +38,7 @@ type RecoveryPlan struct {
 // PlanRecovery is like Recovery, but also reports which services lose volumes. If wait is true, the
 // plan sets each zone to wait in which a task would start with an empty volume. An operator can
 // repeat a recovery with wait after reading its report, as long as such a task has no new volume.
-// Pure.
+// Such a repeat removes no manager, so it revokes no token and starts no rotation. Pure.
 func PlanRecovery(v *store.View, self string, wait bool, now time.Time) (RecoveryPlan, error) {
 	const op = "restoring the cluster from this manager alone"
 	c, me := v.Cluster(), v.Node(self)
@@ -50,7 +50,6 @@ func PlanRecovery(v *store.View, self string, wait bool, now time.Time) (Recover
 	next := api.Clone(c)
 	// The only remaining manager supports this version.
 	next.ApplyVersion = max(c.ApplyVersion, warden.ApplyVersion)
-	next.RecoveredGeneration = c.IssuingGeneration
 	p := RecoveryPlan{Ops: []*api.Operation{store.Put(next, c.Meta.Version)}}
 	for _, n := range v.Managers() {
 		if n.Id == self {
@@ -64,7 +63,10 @@ func PlanRecovery(v *store.View, self string, wait bool, now time.Time) (Recover
 		return RecoveryPlan{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is already the only manager"),
 			"start its daemon: it needs no other manager")
 	}
-	p.Ops = append(p.Ops, store.RevokeTokens(v, now.UnixNano(), func(*api.Token) bool { return true })...)
+	if len(p.Gone) > 0 {
+		next.RecoveredGeneration = c.IssuingGeneration
+		p.Ops = append(p.Ops, store.RevokeTokens(v, now.UnixNano(), func(*api.Token) bool { return true })...)
+	}
 	return p, nil
 }
 

@@ -5,11 +5,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/metadata"
 
 	"warden"
 	"warden/api"
+	"warden/control"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -166,5 +168,22 @@ func TestTheCostOfDependents(t *testing.T) {
 	}
 	if few, many := allocations(20), allocations(80); many > 8*few {
 		t.Errorf("4 times the volumes take %.0f allocations instead of %.0f, want at most 8 times as many", many, few)
+	}
+}
+
+// A repeated recovery only sets zones to wait. It may run long after the first one.
+func TestARepeatedRecoveryRevokesNothing(t *testing.T) {
+	gone := &api.Tombstone{Id: warden.NewID(), Hostname: "lost", LeftBehind: true}
+	db := storetest.Mount(storetest.Service("db", "default"), "data")
+	db.LostVolumes = []*api.LostVolume{{Slot: 1, Name: "data", NodeId: gone.Id, Zone: "default"}}
+	w := newWorld(t, gone, db, storetest.Token(api.Role_ROLE_WORKER))
+	plan, err := control.PlanRecovery(w.store.View(), w.self, true, time.Now())
+	if err != nil || !slices.Equal(plan.Waiting, []string{"default"}) {
+		t.Fatalf("PlanRecovery = %v, %v; want the zone default to wait", plan, err)
+	}
+	for _, op := range plan.Ops {
+		if o := op.GetPut().GetObject(); o.GetToken() != nil || o.GetCluster().GetRecoveredGeneration() != 0 {
+			t.Errorf("the plan stores %T, want no revoked token and no new issuing CA", o.Of)
+		}
 	}
 }

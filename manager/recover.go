@@ -59,8 +59,13 @@ func recoverAlone(ctx context.Context, cfg Config, wait bool, commit func(Recove
 		if err != nil {
 			return nil, err
 		}
-		if err := clusterkeys.NextEpoch(plan.Ops[0].GetPut().GetObject().GetCluster()); err != nil {
+		next := plan.Ops[0].GetPut().GetObject().GetCluster()
+		if err := clusterkeys.NextEpoch(next); err != nil {
 			return nil, err
+		}
+		// a repeated recovery leaves the certificates of Docker's clients valid
+		if len(plan.Gone) == 0 {
+			next.ApiCaCert, next.SealedApiCaKey = v.Cluster().GetApiCaCert(), v.Cluster().GetSealedApiCaKey()
 		}
 		r = Recovered{Found: found, Self: peers.Info(v.Node(cfg.NodeID)), Gone: plan.Gone,
 			Losses: plan.Losses, StartsEmpty: plan.StartsEmpty, Waiting: plan.Waiting}

@@ -93,10 +93,16 @@ func writeRecovered(w io.Writer, r daemon.Recovered, dryRun bool, now time.Time)
 		b.WriteString("\nNothing was changed.\n")
 		return flush(w, &b)
 	}
+	const zonesWait = "These zones now wait for lost volumes (`wardenctl zone update --lost-volume empty ZONE` undoes that):"
+	if len(r.Gone) == 0 { // the recovery is repeated
+		writeLosses(&b, r, zonesWait)
+		b.WriteString("\nNext:\n  start the daemon of this manager\n")
+		return flush(w, &b)
+	}
 	b.WriteString("Later changes by other managers are lost. A node that has joined or renewed its certificate since then may have to join again.\n")
 	section(&b, "Removed these managers. Keep them off until every node has reconnected:", nodeLines(r.Gone))
 	section(&b, "Nodes that have not reconnected yet (`wardenctl status` shows which are left):", nodeLines(r.Nodes))
-	writeLosses(&b, r, "These zones now wait for lost volumes (`wardenctl zone update --lost-volume empty ZONE` undoes that):")
+	writeLosses(&b, r, zonesWait)
 	b.WriteString(`
 Next:
   start the daemon of this manager

@@ -264,6 +264,9 @@ func TestARecoveryNamesLostVolumes(t *testing.T) {
 					strings.Contains(out, "warden recover --lost-volume wait") == slices.Contains(args, wait) {
 					t.Errorf("recover %v = exit %d, %s; want the loss, and how to prevent an empty start", args, code, out)
 				}
+				if name == "afterwards" && slices.Contains(args, wait) && strings.Contains(out, "revoked") {
+					t.Errorf("the repeated recovery says %s; want nothing revoked", out)
+				}
 			}
 			if out, code := recoverer(t, m, "", wait, "--dry-run"); (code == 0) != (name == "empty") {
 				t.Errorf("one more recovery = exit %d, %s; want a refusal if the zone waits already", code, out)
@@ -279,6 +282,14 @@ func TestARecoveryNamesLostVolumes(t *testing.T) {
 			m.Ctl(accept...)
 			awaitRuns(t, m, 1)
 			c.Machine("auditor").Ctl("-H", "unix://"+m.Sock, "audit", "verify")
+			var apiCAs []string
+			recoveries := regexp.MustCompile(`"recover cluster".*"api_ca":([^,}]*)`)
+			for _, found := range recoveries.FindAllStringSubmatch(m.Ctl("audit", "export"), -1) {
+				apiCAs = append(apiCAs, found[1])
+			}
+			if len(slices.Compact(apiCAs)) != 1 {
+				t.Errorf("the recoveries have set the API CAs %q, want one", apiCAs)
+			}
 		})
 	}
 }
