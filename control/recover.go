@@ -72,9 +72,9 @@ func PlanRecovery(v *store.View, self string, wait bool, now time.Time) (Recover
 
 // noteLosses fills Losses, StartsEmpty and Waiting, and adds the operations that set zones to wait.
 func (p *RecoveryPlan) noteLosses(v *store.View, wait bool) {
-	lost := map[string][]string{} // volumes by service
+	lost := map[string][]*api.LostVolume{} // by service
 	for _, n := range p.Gone {
-		for service, volumes := range volumesAtStake(v, n) {
+		for service, volumes := range v.VolumesAtStake(n) {
 			lost[service] = append(lost[service], volumes...)
 		}
 	}
@@ -82,7 +82,7 @@ func (p *RecoveryPlan) noteLosses(v *store.View, wait bool) {
 		for _, s := range v.Services() {
 			for _, l := range s.LostVolumes {
 				if l.ReplacedOn == "" && v.Tombstone(l.NodeId).GetLeftBehind() {
-					lost[s.Spec.Name] = append(lost[s.Spec.Name], l.Name)
+					lost[s.Spec.Name] = append(lost[s.Spec.Name], l)
 				}
 			}
 		}
@@ -99,12 +99,7 @@ func (p *RecoveryPlan) noteLosses(v *store.View, wait bool) {
 			p.StartsEmpty = true
 		}
 	}
-	p.Losses = lossLines(lost, func(service string) string {
-		if wait && !v.ServiceByName(service).GetSpec().GetMode().Global() {
-			return waitsAfterLoss + api.AcceptEmptyCommand(service)
-		}
-		return afterLoss(v, service)
-	})
+	p.Losses = lossLines(v, lost, wait, p.Gone...)
 }
 
 // Missing returns the nodes that have not connected since the cluster was recovered, sorted by host

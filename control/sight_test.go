@@ -44,6 +44,7 @@ var wholeViews = map[string]string{
 	"firstGuarded":    "looks at zones that a visible record or an allowed change names",
 	"checkGuards":     "compares an allowed change with the records that it replaces",
 	"createVolume":    "says that the name is taken",
+	"owned":           "says that a visible volume is taken, even if its service has moved",
 	"removeVolume":    "finishes a removal that the caller was allowed to begin",
 	"keepVolume":      "finishes a removal that the caller was allowed to begin",
 	"forgetVolume":    "finishes a removal that the caller was allowed to begin",

@@ -136,6 +136,32 @@ func whichSlot(v *store.View, n *api.Node, volume string, slots []*api.Task) err
 // slotName returns the slot as `volume confirm --for` takes it.
 func slotName(service string, slot uint64) string { return fmt.Sprintf("%s.%d", service, slot) }
 
+func belongsTo(o *api.Volume, service string, slot uint64) bool {
+	return o.ServiceName == service && o.Slot == slot
+}
+
+// owned reports whether the volume belongs to a service that still exists.
+func owned(v *store.View, o *api.Volume) bool {
+	return store.KeepsVolume(v.Whole().ServiceByName(o.ServiceName), o, v.ApplyVersion())
+}
+
+// unendedLosses warns that a repeated confirmation without a slot ends no loss, and gives the
+// commands that do.
+func unendedLosses(v *store.View, volume *api.Volume) (warnings []string) {
+	if !volume.Confirmed || volume.Zone != v.Node(volume.NodeId).GetZone() {
+		return nil
+	}
+	for _, s := range v.Services() {
+		for _, l := range s.LostVolumes {
+			if l.Name == volume.Name && l.ReplacedOn == "" && l.NodeId != volume.NodeId && l.Cause != api.LossCause_LOSS_CAUSE_MISSING &&
+				s.Spec.Task.GetZone() == volume.Zone && (!owned(v, volume) || belongsTo(volume, s.Spec.Name, l.Slot)) {
+				warnings = append(warnings, "the volume is confirmed already. "+confirmOffer(v, s, l, volume))
+			}
+		}
+	}
+	return warnings[:min(len(warnings), copiesShown)]
+}
+
 // otherCopies warns of each other volume of this name that belongs to the same slot.
 func otherCopies(v *store.View, volume *api.Volume) (warnings []string) {
 	if v.ServiceByName(volume.ServiceName).GetSpec().GetMode().Global() {

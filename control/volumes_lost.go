@@ -1,10 +1,12 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"warden"
 	"warden/api"
@@ -82,10 +84,14 @@ func (r report) volumes(v *store.View) {
 		if len(replaced) > 0 {
 			unwell = append(unwell, lossesText(s, replaced)+". Restore the data if you need it, and then run "+accept)
 		}
-		switch {
+		switch offers := confirmOffers(v, s, pending); {
 		case len(pending) == 0:
 		case v.Zone(s.Spec.Task.Zone).GetWaitForLostVolumes():
-			unwell = append(unwell, lossesText(s, pending)+". The task waits until the data is back, or until you let it start empty with "+accept)
+			unwell = append(unwell, lossesText(s, pending)+". The task waits until the data is back, or until you let it start empty with "+
+				accept+offers)
+		case offers != "":
+			notes = append(notes, lossesText(s, pending)+". The slot's next task starts with another volume. Acknowledge that with "+
+				accept+offers)
 		default:
 			notes = append(notes, lossesText(s, pending)+". Unless the data comes back, the slot's next task starts empty. Acknowledge that with "+accept)
 		}
@@ -121,14 +127,18 @@ func firstLines(lines []string) []string {
 		fmt.Sprintf("and %d more lines about volumes, which appear when you have dealt with those above", len(lines)-problemsMax))
 }
 
-// confirmCommand returns a `volume confirm` command for the node, which ends with args. It names
-// the node by its ID if the host name is ambiguous, as it is after a host has joined again.
+// confirmCommand returns a `volume confirm` command for the node, which ends with args.
 func confirmCommand(v *store.View, n *api.Node, args string) string {
-	ref := n.Id
+	return "`wardenctl volume confirm --node " + nodeRef(v, n) + " " + args + "`"
+}
+
+// nodeRef returns the node's host name. It returns the node's ID if the host name is ambiguous, as
+// it is after a host has joined again.
+func nodeRef(v *store.View, n *api.Node) string {
 	if id, _ := v.Resolve(api.Kind_KIND_NODE, n.Hostname); id == n.Id && warden.CheckNameAnyCase("node", n.Hostname) == nil {
-		ref = n.Hostname
+		return n.Hostname
 	}
-	return "`wardenctl volume confirm --node " + ref + " " + args + "`"
+	return n.Id
 }
 
 // claimsOf returns the sorted names of the volumes that the node claims and that have no record.
@@ -267,60 +277,118 @@ func claimWarnings(v *store.View) []string {
 
 // volumeLosses returns one line for each service that loses volumes when the node leaves its zone.
 func volumeLosses(v *store.View, n *api.Node) []string {
-	return lossLines(volumesAtStake(v, n), func(service string) string { return afterLoss(v, service) })
+	return lossLines(v, v.VolumesAtStake(n), false, n)
 }
 
 // repeatedLosses is like volumeLosses, for a node that has already been removed. It leaves out
 // global services, because the store does not record their losses.
 func repeatedLosses(v *store.View, nodeID string) []string {
-	return lossLines(volumesLostOn(v, nodeID), func(service string) string { return afterLoss(v, service) })
-}
-
-// volumesAtStake returns, by service name, the volumes that services lose with the node.
-func volumesAtStake(v *store.View, n *api.Node) map[string][]string {
-	byService := map[string][]string{}
-	for volume, services := range v.VolumeUsers(n) {
-		for _, name := range services {
-			byService[name] = append(byService[name], volume)
-		}
-	}
-	return byService
-}
-
-// volumesLostOn returns, by service name, the volumes that services have lost with the node.
-func volumesLostOn(v *store.View, nodeID string) map[string][]string {
-	byService := map[string][]string{}
+	byService := map[string][]*api.LostVolume{}
 	for _, s := range v.Services() {
 		for _, l := range s.LostVolumes {
 			if l.NodeId == nodeID {
-				byService[s.Spec.Name] = append(byService[s.Spec.Name], l.Name)
+				byService[s.Spec.Name] = append(byService[s.Spec.Name], l)
 			}
 		}
 	}
-	return byService
+	return lossLines(v, byService, false)
 }
 
-// afterLoss returns the end of the sentence that says what a service does without its volume.
-func afterLoss(v *store.View, service string) string {
-	s, accept := v.ServiceByName(service), api.AcceptEmptyCommand(service)
+// copiesShown bounds the copies that one line about a service's losses names.
+const copiesShown = 3
+
+// afterLoss returns the end of the sentence that says what a service does without its volumes.
+func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait bool, gone []*api.Node) string {
+	accept := api.AcceptEmptyCommand(s.GetSpec().GetName())
 	switch {
 	case s.GetSpec().GetMode().Global():
 		return ""
-	case v.ApplyVersion() < warden.LostVolumesVersion:
+	case v.ApplyVersion() < warden.LostVolumesVersion && !wait:
 		return ", and starts with an empty one: restore the data"
-	case v.Zone(s.GetSpec().GetTask().GetZone()).GetWaitForLostVolumes():
-		return waitsAfterLoss + accept
+	case wait || v.Zone(s.GetSpec().GetTask().GetZone()).GetWaitForLostVolumes():
+		return ", and waits: to let it start with an empty one, run " + accept + confirmOffers(v, s, losses, gone...)
 	}
-	return ", and starts with an empty one: restore the data, and then run " + accept
+	var copies []string
+	for _, l := range losses {
+		if o := spareCopy(v, s, l, gone); o != nil {
+			gets := "gets"
+			if !belongsTo(o, s.Spec.Name, l.Slot) { // another slot may be faster, or the node may not fit
+				gets = "may get"
+			}
+			copies = append(copies, fmt.Sprintf("slot %s %s volume %s on node %s",
+				slotName(s.Spec.Name, l.Slot), gets, o.Name, nodeRef(v, v.Node(o.NodeId))))
+		}
+	}
+	if len(copies) == 0 {
+		return ", and starts with an empty one: restore the data, and then run " + accept
+	}
+	text := strings.Join(copies[:min(len(copies), copiesShown)], ", ") + more(len(copies)-copiesShown)
+	if len(copies) < len(losses) {
+		text += ", and the other volumes start empty"
+	}
+	return ", and starts with other data: " + text + ". Check the data, and then run " + accept
 }
 
-const waitsAfterLoss = ", and waits: to let it start with an empty one, run "
+// spareCopy returns the volume that the slot would get in place of the lost one, or nil. That is
+// the slot's own newest copy, or else a confirmed copy that belongs to no slot. Copies on the nodes
+// in gone do not count.
+func spareCopy(v *store.View, s *api.Service, l *api.LostVolume, gone []*api.Node) *api.Volume {
+	if l.Empty || l.Cause == api.LossCause_LOSS_CAUSE_MISSING {
+		return nil
+	}
+	var own, free *api.Volume
+	zone := s.GetSpec().GetTask().GetZone()
+	for _, o := range v.VolumesByName(l.Name) {
+		switch {
+		case o.Removing || o.Zone != zone || v.Node(o.NodeId).GetZone() != zone:
+		case slices.ContainsFunc(gone, func(n *api.Node) bool { return n.Id == o.NodeId }):
+		case belongsTo(o, s.Spec.Name, l.Slot):
+			if own == nil || o.Meta.GetCreatedNs() > own.Meta.GetCreatedNs() {
+				own = o
+			}
+		case o.Confirmed && !owned(v, o) && (free == nil || strings.EqualFold(v.Node(o.NodeId).GetHostname(), l.Hostname)):
+			free = o
+		}
+	}
+	return cmp.Or(own, free)
+}
 
-// lossLines returns one line for each service. Each line ends with then(service).
-func lossLines(byService map[string][]string, then func(service string) string) (lines []string) {
+// confirmOffers returns sentences with the commands that end the losses with confirmed copies. Each
+// sentence begins with a full stop.
+func confirmOffers(v *store.View, s *api.Service, losses []*api.LostVolume, gone ...*api.Node) string {
+	var offers []string
+	for _, l := range losses {
+		if o := spareCopy(v, s, l, gone); o.GetConfirmed() && o.NodeId != l.NodeId && l.ReplacedOn == "" {
+			if offers = append(offers, confirmOffer(v, s, l, o)); len(offers) == copiesShown {
+				break
+			}
+		}
+	}
+	if len(offers) == 0 {
+		return ""
+	}
+	return ". " + strings.Join(offers, ". ")
+}
+
+func confirmOffer(v *store.View, s *api.Service, l *api.LostVolume, o *api.Volume) string {
+	n, slot := v.Node(o.NodeId), slotName(s.Spec.Name, l.Slot)
+	return fmt.Sprintf("If the copy on node %s has the current data of %s, run %s",
+		nodeRef(v, n), slot, confirmCommand(v, n, "--for "+slot+" "+o.Name))
+}
+
+// lossLines returns one line for each service. gone lists the nodes that are about to leave. If wait
+// is true, the zones of the services are about to wait for lost volumes.
+func lossLines(v *store.View, byService map[string][]*api.LostVolume, wait bool, gone ...*api.Node) (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(byService)) {
-		volumes := slices.Compact(slices.Sorted(slices.Values(byService[name])))
-		lines = append(lines, fmt.Sprintf("service %s loses volume %s%s", name, some(volumes), then(name)))
+		losses := slices.SortedFunc(slices.Values(byService[name]), func(a, b *api.LostVolume) int {
+			return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Slot, b.Slot))
+		})
+		var volumes []string
+		for _, l := range losses {
+			volumes = append(volumes, l.Name)
+		}
+		lines = append(lines, fmt.Sprintf("service %s loses volume %s%s",
+			name, some(slices.Compact(volumes)), afterLoss(v, v.ServiceByName(name), losses, wait, gone)))
 	}
 	const shown = 1000 // fits into one message
 	if len(lines) > shown {

@@ -148,6 +148,57 @@ func volumeOn(n *api.Node, name, service string, slot uint64) *api.Volume {
 	return &api.Volume{Id: store.VolumeID(n.Id, name), Name: name, NodeId: n.Id, Zone: n.Zone, ServiceName: service, Slot: slot}
 }
 
+// A second host of the same name has a confirmed copy. The removal of the first host names the loss
+// and the copy. In a zone that waits, the report and the status have the command that ends the
+// loss.
+func TestALossNamesTheConfirmedCopy(t *testing.T) {
+	for _, c := range []struct {
+		owner string
+		waits bool
+		want  string
+	}{
+		{"", false, "slot db.1 may get volume data on node "},
+		{"db.1", false, "slot db.1 gets volume data on node "},
+		{"", true, "`wardenctl volume confirm --node "},
+		{"db.1", true, "`wardenctl volume confirm --node "},
+	} {
+		t.Run(fmt.Sprint(c.owner, "/", c.waits), func(t *testing.T) {
+			former, again := worker("a"), claiming("a", &api.ClaimedVolume{Name: "data"})
+			db := storetest.Mount(storetest.Service("db", "default"), "data")
+			task := storetest.Placed(storetest.Task(db, 1), former.Id)
+			w := newWorld(t, former, again, db, task, volumeOn(former, "data", "db", 1))
+			z := api.Clone(w.store.View().Zone("default"))
+			z.WaitForLostVolumes = c.waits
+			if _, err := w.store.Propose(t.Context(), store.NamedCommand("update zone", root, store.Put(z, z.Meta.Version))); err != nil {
+				t.Fatal(err)
+			}
+			confirm := func(owner string) string {
+				r := &api.CreateVolumeRequest{Name: "data", Node: again.Id, Claimed: true, Owner: owner}
+				return strings.Join(do[*api.ChangeReply](t, w.Server, "CreateVolume", r).Warnings, "\n")
+			}
+			confirm(c.owner)
+			reply, err := w.As(root).RemoveNode(t.Context(), &api.RemoveNodeRequest{Reference: former.Id, Force: true})
+			if todo := strings.Join(reply.GetTodo(), "\n"); err != nil || !strings.Contains(todo, "service db loses volume data") ||
+				!strings.Contains(todo, c.want+again.Id) {
+				t.Errorf("RemoveNode = %q, %v; want the loss and %q", todo, err, c.want+again.Id)
+			}
+			const command = "`wardenctl volume confirm --node a --for db.1 data`"
+			status := func() string { return do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{}).String() }
+			if got := status(); !strings.Contains(got, command) {
+				t.Errorf("Status = %s, want %s", got, command)
+			}
+			if got := confirm(""); !strings.Contains(got, command) {
+				t.Errorf("confirming again without a slot warns %q, want %s", got, command)
+			}
+			confirm("db.1")
+			l := w.store.View().Service(db.Id).LostVolumes
+			if len(l) != 1 || l[0].NodeId != again.Id || strings.Contains(status(), command) {
+				t.Errorf("after the command, the losses are %v and the status is %s; want the data back", l, status())
+			}
+		})
+	}
+}
+
 // The cost of listing dependents is linear, even if the lines alternate between nodes.
 func TestTheCostOfDependents(t *testing.T) {
 	allocations := func(volumes int) float64 {

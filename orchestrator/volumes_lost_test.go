@@ -304,18 +304,16 @@ func TestANamedSlotEndsItsLoss(t *testing.T) {
 	b.wantLosses(db, "")
 }
 
-// A host joins again, and the operator confirms its claim before removing its former record. Only
-// a confirmed volume of that host brings the data back. Any other may have become outdated, so the
-// operator has to confirm it for the slot after the loss.
+// The operator confirms a claim while the slot still has its volume. The confirmed copy may be
+// outdated or forged, so the removal of the slot's node is a loss, whatever the host's name.
 func TestAClaimIsConfirmedBeforeTheLoss(t *testing.T) {
 	for name, c := range map[string]struct {
 		host          string
 		claims, named bool
-		back          bool
 	}{
-		"the same host":               {host: "a", claims: true, back: true},
+		"the same host":               {host: "a", claims: true},
 		"another host, for the slot":  {host: "c", claims: true, named: true},
-		"the same host, for the slot": {host: "a", claims: true, named: true, back: true},
+		"the same host, for the slot": {host: "a", claims: true, named: true},
 		"another host":                {host: "c", claims: true},
 		"an empty volume":             {host: "a"},
 	} {
@@ -337,18 +335,18 @@ func TestAClaimIsConfirmedBeforeTheLoss(t *testing.T) {
 				} else {
 					b.confirm(again, "data")
 				}
-				if users := b.s.View().VolumeUsers(nodes["a"]); (len(users) == 0) != c.back {
-					t.Errorf("VolumeUsers(a) = %v, want none only if the data is back", users)
+				if users := b.s.View().VolumeUsers(nodes["a"]); len(users["data"]) != 1 {
+					t.Errorf("VolumeUsers(a) = %v, want db", users)
 				}
 				b.evict(nodes["a"].Id)
-				if waits && !c.back {
+				if waits {
 					b.wantHosts(db, "-")
 					b.wantLosses(db, "1:data@a>")
 					b.confirmFor(again, "data", "db", 1)
 				}
 				b.wantHosts(db, c.host)
 				b.runAll(db)
-				if c.back || waits {
+				if waits {
 					b.wantLosses(db, "")
 				} else {
 					b.wantLosses(db, "1:data@a>"+c.host)

@@ -118,21 +118,3 @@ func (v *View) VolumeHeirs(node *api.Node, name string) (slots int, sameHost boo
 	all, sameHost := heirs(v.txn(), node, name)
 	return len(all), sameHost
 }
-
-// rejoined finds the named volume of node on a host that has joined again: a confirmed volume on
-// another node with the same host name. It returns nil unless there is exactly one. users has a
-// task for each slot that uses the volume on node. A volume of any other slot does not count.
-func rejoined(db source, node *api.Node, name string, users []*api.Task) (found *api.Volume) {
-	for v := range each[*api.Volume](db, api.Kind_KIND_VOLUME, byName, name) {
-		if !v.Confirmed || v.NodeId == node.GetId() || !usableIn(db, node.GetZone(), v) ||
-			folded(first[*api.Node](db, api.Kind_KIND_NODE, byID, v.NodeId).GetHostname()) != folded(node.GetHostname()) ||
-			v.ServiceName != "" && !slices.ContainsFunc(users, func(t *api.Task) bool { return owns(t, v) }) {
-			continue
-		}
-		if found != nil {
-			return nil
-		}
-		found = v
-	}
-	return found
-}

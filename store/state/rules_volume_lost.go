@@ -68,14 +68,10 @@ func returnsTo(db source, t *api.Task, v *api.Volume) bool {
 }
 
 // VolumeUsers returns, by the name of each of the node's volumes, the sorted names of the services
-// whose tasks use the volume or would return to it. It leaves a volume out if the operator has
-// confirmed it on another node of the same host name, because this node's removal loses nothing.
+// whose tasks use the volume or would return to it.
 func (v *View) VolumeUsers(node *api.Node) map[string][]string {
 	users := make(map[string][]string)
 	for name, tasks := range slotsOn(v.txn(), node, v.ApplyVersion()) {
-		if rejoined(v.txn(), node, name, tasks) != nil {
-			continue
-		}
 		for _, t := range tasks {
 			users[name] = append(users[name], t.ServiceName)
 		}
@@ -83,6 +79,18 @@ func (v *View) VolumeUsers(node *api.Node) map[string][]string {
 		users[name] = slices.Compact(users[name])
 	}
 	return users
+}
+
+// VolumesAtStake returns, by service name, what the slots of VolumeUsers would lose with the node.
+// The losses have no cause and no order.
+func (v *View) VolumesAtStake(node *api.Node) map[string][]*api.LostVolume {
+	all := make(map[string][]*api.LostVolume)
+	for name, tasks := range slotsOn(v.txn(), node, v.ApplyVersion()) {
+		for _, t := range tasks {
+			all[t.ServiceName] = append(all[t.ServiceName], newLoss(t, name, node, api.LossCause_LOSS_CAUSE_UNSPECIFIED))
+		}
+	}
+	return all
 }
 
 // losses returns a loss for each slot that would return to a volume of the node, with the slot's
@@ -109,24 +117,13 @@ func newLoss(t *api.Task, name string, node *api.Node, cause api.LossCause) *api
 		NodeId: node.GetId(), Hostname: node.GetHostname(), Zone: node.GetZone(), Cause: cause}
 }
 
-// loseVolumes records the losses of a node that leaves its zone or the cluster. If the host has
-// joined again and its volume is confirmed, the slots go to that volume.
+// loseVolumes records the losses of a node that leaves its zone or the cluster. A copy on another node
+// prevents no loss: it may be outdated, and any host can join under any host name.
 func loseVolumes(x *tx, node *api.Node, cause api.LossCause) {
 	if x.version() < warden.LostVolumesVersion {
 		return
 	}
-	all, users := losses(x, node, cause), make(map[string][]*api.Task)
-	for _, l := range all {
-		users[l.loss.Name] = append(users[l.loss.Name], l.task)
-	}
-	for _, l := range all {
-		if v := rejoined(x.txn, node, l.loss.Name, users[l.loss.Name]); v != nil {
-			if l.loss.NodeId = v.NodeId; v.ServiceName == "" {
-				v = api.Shallow(v)
-				v.ServiceName, v.Slot = l.task.ServiceName, l.task.Slot
-				x.amend(api.Kind_KIND_VOLUME, v)
-			}
-		}
+	for _, l := range losses(x, node, cause) {
 		setLoss(x, l.task, l.loss.Name, l.loss)
 	}
 }
