@@ -74,7 +74,7 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 			if next, err = ownedBy(v, node, cmp.Or(was, next), r.Owner); err != nil {
 				return c, warden.Wrap(op, err)
 			}
-			if was.GetServiceName() == "" || was.Confirmed {
+			if was == nil || was.Confirmed || !owned(v, was) {
 				c.already = nil
 			}
 			if was != nil {

@@ -24,10 +24,30 @@ func ownedBy(v *store.View, n *api.Node, volume *api.Volume, ref string) (*api.V
 	if next.ServiceName, next.Slot = s.Spec.Name, slot; next.Zone == "" {
 		next.Zone = n.Zone
 	}
-	if volume.ServiceName != "" && (volume.ServiceName != next.ServiceName || volume.Slot != next.Slot) {
+	if !volume.Confirmed && owned(v, volume) && !belongsTo(volume, s.Spec.Name, slot) {
 		return nil, warden.Errorf(warden.CodeInUse, "", "it belongs to %s", slotName(volume.ServiceName, volume.Slot))
 	}
-	return next, v.CheckVolumeOwner(n, next)
+	if err := v.CheckVolumeOwner(n, next); err != nil {
+		return nil, err
+	}
+	return next, checkSlot(v, s, slot, n, volume.Name)
+}
+
+// checkSlot refuses a slot that the service does not have. An idle slot counts if it has lost a
+// volume or owns one of this name. A service that is scaled to 0 may get any slot.
+func checkSlot(v *store.View, s *api.Service, slot uint64, n *api.Node, volume string) error {
+	slots := slotsMounting(v, s, n, volume)
+	if s.Spec.Replicas == 0 && !s.Spec.Mode.Global() ||
+		slices.ContainsFunc(slots, func(t *api.Task) bool { return t.Slot == slot }) ||
+		slices.ContainsFunc(s.LostVolumes, func(l *api.LostVolume) bool { return l.Slot == slot }) ||
+		slices.ContainsFunc(v.VolumesByName(volume), func(o *api.Volume) bool { return belongsTo(o, s.Spec.Name, slot) }) {
+		return nil
+	}
+	err := warden.Errorf(warden.CodeNotFound, "", "service %s has no slot %d that can get the volume", s.Spec.Name, slot)
+	if len(slots) == 0 {
+		return err
+	}
+	return warden.Hint(err, slotCommands(v, n, volume, slots))
 }
 
 // slotOf resolves ref, which is SERVICE or SERVICE.SLOT. SERVICE is enough if only one of the
@@ -125,12 +145,17 @@ func slotsMounting(v *store.View, s *api.Service, n *api.Node, volume string) (s
 
 // whichSlot returns the refusal that asks the operator to choose among the slots.
 func whichSlot(v *store.View, n *api.Node, volume string, slots []*api.Task) error {
+	return warden.Hint(warden.Errorf(warden.CodeAmbiguous, "",
+		"%d slots could get the volume, and the managers do not know whose data it holds", len(slots)), slotCommands(v, n, volume, slots))
+}
+
+// slotCommands returns a hint with the command for each of the first slots.
+func slotCommands(v *store.View, n *api.Node, volume string, slots []*api.Task) string {
 	var commands []string
 	for _, t := range slots[:min(len(slots), volumesShown)] {
 		commands = append(commands, confirmCommand(v, n, "--for "+slotName(t.ServiceName, t.Slot)+" "+volume))
 	}
-	return warden.Hint(warden.Errorf(warden.CodeAmbiguous, "", "%d slots could get the volume, and the managers do not know whose data it holds", len(slots)),
-		"name the slot with one of these commands: "+strings.Join(commands, ", ")+more(len(slots)-volumesShown))
+	return "name the slot with one of these commands: " + strings.Join(commands, ", ") + more(len(slots)-volumesShown)
 }
 
 // slotName returns the slot as `volume confirm --for` takes it.

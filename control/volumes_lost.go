@@ -312,7 +312,8 @@ func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait boo
 	for _, l := range losses {
 		if o := spareCopy(v, s, l, gone); o != nil {
 			gets := "gets"
-			if !belongsTo(o, s.Spec.Name, l.Slot) { // another slot may be faster, or the node may not fit
+			// another slot may be faster, or the node may not fit
+			if !belongsTo(o, s.Spec.Name, l.Slot) {
 				gets = "may get"
 			}
 			copies = append(copies, fmt.Sprintf("slot %s %s volume %s on node %s",
@@ -376,8 +377,8 @@ func confirmOffer(v *store.View, s *api.Service, l *api.LostVolume, o *api.Volum
 		nodeRef(v, n), slot, confirmCommand(v, n, "--for "+slot+" "+o.Name))
 }
 
-// lossLines returns one line for each service. gone lists the nodes that are about to leave. If wait
-// is true, the zones of the services are about to wait for lost volumes.
+// lossLines returns one line for each service. gone lists the nodes that are about to leave. If
+// wait is true, the zones of the services are about to wait for lost volumes.
 func lossLines(v *store.View, byService map[string][]*api.LostVolume, wait bool, gone ...*api.Node) (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(byService)) {
 		losses := slices.SortedFunc(slices.Values(byService[name]), func(a, b *api.LostVolume) int {

@@ -199,6 +199,31 @@ func TestALossNamesTheConfirmedCopy(t *testing.T) {
 	}
 }
 
+// A slot that the service does not have is refused. A volume can get another owner until a task
+// gets it, and after its service was removed.
+func TestCorrectingTheSlotOfAVolume(t *testing.T) {
+	a, b, c := claiming("a", &api.ClaimedVolume{Name: "data"}), worker("b"), worker("c")
+	db, idle := storetest.Mount(storetest.Service("db", "default"), "data"), storetest.Mount(storetest.Service("idle", "default"), "data")
+	db.Spec.Replicas, idle.Spec.Replicas = 2, 0
+	w := newWorld(t, a, b, c, db, idle, volumeOn(b, "data", "removed", 1), volumeOn(c, "data", "db", 4))
+	confirm := func(n *api.Node, owner string) error {
+		_, err := call(t.Context(), w.Server, "CreateVolume",
+			&api.CreateVolumeRequest{Name: "data", Node: n.Id, Claimed: true, Owner: owner})
+		return err
+	}
+	wantError(t, "confirming for a third replica", confirm(a, "db.3"), warden.CodeNotFound, "no slot 3", "--for db.2 data`")
+	wantError(t, "confirming a volume that a task has had", confirm(c, "db.1"), warden.CodeInUse, "belongs to db.4")
+	for _, step := range []struct {
+		node  *api.Node
+		owner string
+	}{{a, "db.1"}, {a, "db.2"}, {a, "idle.3"}, {a, "db.4"}, {b, "db.1"}} {
+		err := confirm(step.node, step.owner)
+		if v := w.store.View().Volume(step.node.Id, "data"); err != nil || fmt.Sprint(v.ServiceName, ".", v.Slot) != step.owner {
+			t.Errorf("confirming on %s for %s = %v, and the volume is %v", step.node.Hostname, step.owner, err, v)
+		}
+	}
+}
+
 // The cost of listing dependents is linear, even if the lines alternate between nodes.
 func TestTheCostOfDependents(t *testing.T) {
 	allocations := func(volumes int) float64 {

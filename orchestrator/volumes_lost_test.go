@@ -355,3 +355,31 @@ func TestAClaimIsConfirmedBeforeTheLoss(t *testing.T) {
 		}
 	}
 }
+
+// The operator names the wrong slots, and corrects that before a task gets the volume. The wrong
+// slots wait for their own data again, which comes back with a claim or with a node.
+func TestACorrectedConfirmation(t *testing.T) {
+	b, nodes := volumeBed(t, "a", "b", "c")
+	b.waitForLostVolumes("default")
+	db := b.service("db", 3, mountsData)
+	b.wantHosts(db, "a b c")
+	b.runAll(db)
+	b.moveNode(nodes["a"].Id, "pci")
+	b.evict(nodes["b"].Id)
+	b.evict(nodes["c"].Id)
+	d, e := b.node("d", b.token), b.node("e", b.token)
+	b.changeNode(d.Id, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_PAUSE })
+	b.claim(d, "data")
+	b.claim(e, "data")
+	for _, slot := range []uint64{1, 2, 3} {
+		b.confirmFor(d, "data", "db", slot)
+	}
+	b.changeNode(d.Id, func(n *api.Node) { n.Availability = api.Availability_AVAILABILITY_ACTIVE })
+	b.wantHosts(db, "- - d")
+	b.confirmFor(e, "data", "db", 2)
+	b.wantHosts(db, "- e d")
+	b.moveNode(nodes["a"].Id, "default")
+	b.wantHosts(db, "a e d")
+	b.runAll(db)
+	b.wantLosses(db, "")
+}

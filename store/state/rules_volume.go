@@ -19,7 +19,7 @@ func ruleVolume(x *tx, old, next *api.Volume) error {
 		}
 		if x.version() >= warden.LostVolumesVersion {
 			next.Fresh, next.Confirmed = old.GetFresh(), old.GetConfirmed()
-			if namesOwner(old, next) {
+			if namesOwner(x, old, next) {
 				return ruleOwner(x, old, next)
 			}
 		}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"slices"
 
 	"warden"
@@ -11,12 +12,11 @@ import (
 // volume ends. All of it applies from warden.LostVolumesVersion on.
 
 // namesOwner reports whether the change of a volume's record confirms the volume for a slot. An
-// operator can name the owner of a volume that has none, and repeat that until a task gets the
-// volume.
-func namesOwner(old, next *api.Volume) bool {
-	same := old.GetServiceName() == next.GetServiceName() && old.GetSlot() == next.GetSlot()
-	return next.GetServiceName() != "" && !old.GetRemoving() && !next.GetRemoving() &&
-		(old.GetServiceName() == "" || same && old.GetConfirmed())
+// operator can name the owner of a volume that has none, or whose service was removed. The operator
+// can repeat or correct that until a task gets the volume.
+func namesOwner(x *tx, old, next *api.Volume) bool {
+	return next.GetServiceName() != "" && !old.GetRemoving() && !next.GetRemoving() && (old.GetConfirmed() ||
+		!KeepsVolume(first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.GetServiceName()), old, x.version()))
 }
 
 // ruleOwner checks and applies a change that names a volume's owner; see namesOwner.
@@ -24,7 +24,40 @@ func ruleOwner(x *tx, old, next *api.Volume) error {
 	if err := frozen(old, next, func(c *api.Volume) { c.ServiceName, c.Slot = old.GetServiceName(), old.GetSlot() }); err != nil {
 		return err
 	}
+	if old.Confirmed && (old.ServiceName != next.ServiceName || old.Slot != next.Slot) {
+		reopenLosses(x, old)
+	}
 	return confirmVolume(x, as[*api.Node](x.find(api.Kind_KIND_NODE, old.GetNodeId())), next)
+}
+
+// reopenLosses takes the confirmed volume v away from the slots that confirmVolume has sent to it.
+// Their losses lead to the lost volume again if it still has a record, as it has after a move to
+// another zone. Otherwise they get an ID that no node has. That ID must not be empty, which stands
+// for a new volume, and only slots that have shared a volume may have the same ID.
+func reopenLosses(x *tx, v *api.Volume) {
+	var sent []slotLoss
+	for s := range every[*api.Service](x.txn, api.Kind_KIND_SERVICE) {
+		for _, l := range s.GetLostVolumes() {
+			if l.Name == v.Name && l.NodeId == v.NodeId && l.ReplacedOn == "" && l.Cause != api.LossCause_LOSS_CAUSE_MISSING {
+				sent = append(sent, slotLoss{&api.Task{ServiceId: s.Id, ServiceName: s.Spec.GetName(), Slot: l.Slot}, l})
+			}
+		}
+	}
+	from := fmt.Sprintf("former-node-of-%s.%d", v.ServiceName, v.Slot)
+	for o := range each[*api.Volume](x.txn, api.Kind_KIND_VOLUME, byName, v.Name) {
+		host := first[*api.Node](x.txn, api.Kind_KIND_NODE, byID, o.NodeId).GetHostname()
+		if !o.Confirmed && slices.ContainsFunc(sent, func(l slotLoss) bool {
+			return owns(l.task, o) && l.loss.Cause != api.LossCause_LOSS_CAUSE_NODE_REMOVED &&
+				l.loss.Zone == o.Zone && l.loss.Hostname == host
+		}) {
+			from = o.NodeId
+		}
+	}
+	for _, l := range sent {
+		loss := api.Shallow(l.loss)
+		loss.NodeId = from
+		setLoss(x, l.task, v.Name, loss)
+	}
 }
 
 // confirmVolume marks v as confirmed, and sends the slots that have lost its data to the node. If

@@ -117,8 +117,8 @@ func newLoss(t *api.Task, name string, node *api.Node, cause api.LossCause) *api
 		NodeId: node.GetId(), Hostname: node.GetHostname(), Zone: node.GetZone(), Cause: cause}
 }
 
-// loseVolumes records the losses of a node that leaves its zone or the cluster. A copy on another node
-// prevents no loss: it may be outdated, and any host can join under any host name.
+// loseVolumes records the losses of a node that leaves its zone or the cluster. A copy on another
+// node prevents no loss: it may be outdated, and any host can join under any host name.
 func loseVolumes(x *tx, node *api.Node, cause api.LossCause) {
 	if x.version() < warden.LostVolumesVersion {
 		return

@@ -53,7 +53,7 @@ func TestMissingVolumes(t *testing.T) {
 }
 
 // A command can give a volume only to a slot that mounts it in the node's zone, and only if the
-// node claims the volume or the record belongs to no slot.
+// node claims the volume or its record can still get an owner.
 func TestTheOwnerOfAConfirmedVolume(t *testing.T) {
 	w := newWorld(t)
 	w.ok(store.Put(storetest.Zone("far"), 0))
@@ -75,7 +75,8 @@ func TestTheOwnerOfAConfirmedVolume(t *testing.T) {
 		{"data", "", 1, false},
 		{"data", "db", 0, false},
 		{"data", "db", 1, true},
-		{"data", "db", 2, false}, // the volume has an owner by now
+		{"data", "db", 2, true}, // no task has had the volume yet
+		{"data", "far", 1, false},
 	} {
 		v := &api.Volume{Id: store.VolumeID(w.worker.Id, c.volume), NodeId: w.worker.Id, Name: c.volume}
 		if old := w.s.View().Volume(w.worker.Id, c.volume); old != nil {
