@@ -86,6 +86,8 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 				return c, warden.Wrap(op, err)
 			} else if err != nil { // `volume create` must succeed as in earlier releases
 				warnings = append(warnings, "node "+node.Hostname+" claims to have data for this volume, and any of several slots may get that data")
+			} else if !r.Claimed {
+				warnings = append(warnings, "node "+node.Hostname+" claims to have data for this volume, and the next task gets that data")
 			}
 		} else if was != nil && r.Claimed {
 			warnings = append(warnings, unendedLosses(v, was)...)

@@ -263,3 +263,16 @@ func TestARepeatedRecoveryRevokesNothing(t *testing.T) {
 		}
 	}
 }
+
+// Creating a claimed volume confirms the claim, although the operator may expect an empty volume.
+func TestCreatingAClaimedVolumeWarns(t *testing.T) {
+	db := storetest.Mount(storetest.Service("db", "default"), "data")
+	for replicas, want := range map[uint64]string{1: "the next task gets that data", 2: "any of several slots may get that data"} {
+		db.Spec.Replicas = replicas
+		w := newWorld(t, claiming("a", &api.ClaimedVolume{Name: "data", Zone: "default"}), api.Clone(db))
+		reply := do[*api.ChangeReply](t, w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "data", Node: "a"})
+		if !strings.Contains(strings.Join(reply.Warnings, "\n"), want) {
+			t.Errorf("with %d replicas, the warnings are %q, want %q", replicas, reply.Warnings, want)
+		}
+	}
+}
