@@ -2,7 +2,6 @@ package docker_test
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +10,7 @@ import (
 
 	"warden/executor"
 	"warden/executor/conformance"
+	"warden/test/testcluster"
 )
 
 // TestPrograms checks that the programs of ordinary images run unmodified on an engine.
@@ -50,16 +50,9 @@ func (l *lab) loadLayers(t *testing.T, img conformance.Image) string {
 		t.Fatal(err)
 	}
 	name := l.load(t, archive, instructions(t, img)...)
-	// The files are hard links to files of this machine. If another test creates or removes such a
-	// link, tar reports that the file has changed, and exits with 1.
 	err = cmd.Wait()
-	if exit, ok := errors.AsType[*exec.ExitError](err); err != nil && !(ok && exit.ExitCode() == 1) {
-		t.Fatalf("tar: %v\n%s", err, said.String())
-	}
-	for line := range strings.Lines(said.String()) {
-		if !strings.HasSuffix(strings.TrimSpace(line), "file changed as we read it") {
-			t.Fatalf("tar: %s", said.String())
-		}
+	if err := testcluster.TarError(err, said.String()); err != nil {
+		t.Fatal(err)
 	}
 	if img.StopSignal != "" { // Docker 20.10 does not accept this instruction in an import
 		name = l.image(t, "FROM "+name, "STOPSIGNAL "+img.StopSignal)

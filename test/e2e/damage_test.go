@@ -37,8 +37,8 @@ var costs = map[string]cost{
 	"tasks/.volumes/data/labels.json": nothing, "tasks/.volumes/data/lock": nothing, "tasks/.volumes/data/zone": nothing,
 
 	"tasks/TASK": theTask, "tasks/TASK/lock": theTask, "tasks/TASK/health.json": theTask, "tasks/TASK/health.sock": theTask,
-	"tasks/TASK/exit.json.new": nothing,
-	"tasks/TASK/attach.sock":   nothing, "tasks/TASK/exec.sock": nothing, "tasks/TASK/log": nothing,
+	"tasks/TASK/exit.json.new": nothing, "tasks/TASK/stop.json.new": nothing,
+	"tasks/TASK/attach.sock": nothing, "tasks/TASK/exec.sock": nothing, "tasks/TASK/log": nothing,
 	"tasks/TASK/supervisor": nothing, "tasks/TASK/task.json": elsewhere,
 }
 

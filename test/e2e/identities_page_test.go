@@ -120,8 +120,9 @@ func exampleArchive(t *testing.T) string {
 	dir := t.TempDir()
 	for _, folder := range debian.Layers {
 		file := filepath.Join(dir, filepath.Base(folder))
-		must(exec.Command("tar", "--create", "--file", file, "--directory", folder,
-			"--exclude=perl*", "--exclude=libperl*", "--exclude=libz3*", "--exclude=gconv", "--exclude=zoneinfo/*/*", ".").Run())
+		said, err := exec.Command("tar", "--create", "--file", file, "--directory", folder,
+			"--exclude=perl*", "--exclude=libperl*", "--exclude=libz3*", "--exclude=gconv", "--exclude=zoneinfo/*/*", ".").CombinedOutput()
+		must(testcluster.TarError(err, string(said)))
 		layer, err := tarball.LayerFromFile(file, tarball.WithCompressionLevel(gzip.NoCompression))
 		must(err)
 		image, err = mutate.AppendLayers(image, layer)
