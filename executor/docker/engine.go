@@ -262,10 +262,12 @@ func (e *engine) remove(ctx context.Context, id string) error {
 			_, err := cli.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: true})
 			return err
 		})
-		switch warden.CodeOf(err) {
-		case warden.CodeNotFound:
+		switch code := warden.CodeOf(err); {
+		case code == warden.CodeNotFound:
 			return nil
-		case warden.CodeConflict: // another removal is in progress
+		// Another removal is in progress, or the container has exited just before the engine's
+		// kill.
+		case code == warden.CodeConflict, err != nil && strings.HasSuffix(err.Error(), " is not running"):
 			if time.Now().Before(deadline) && warden.Sleep(ctx, 100*time.Millisecond) {
 				continue
 			}

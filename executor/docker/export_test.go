@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"context"
 	"sync"
 
 	"warden"
@@ -27,4 +28,9 @@ func RegistryError(text string) (warden.Code, string) {
 func HoldShedding() (release func()) {
 	shedTurn <- struct{}{}
 	return sync.OnceFunc(func() { <-shedTurn })
+}
+
+// RemoveContainer removes a container, as the executor does for a task.
+func (e *Executor) RemoveContainer(ctx context.Context, id string) error {
+	return e.engine.remove(ctx, id)
 }

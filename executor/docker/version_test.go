@@ -42,6 +42,7 @@ type fakeEngine struct {
 	warnings []string // returned for every container that is created
 	tags     []string // the RepoTags of the pulled image
 	removed  bool     // whether the pulled image was removed
+	exiting  bool     // whether the container c1 exits during its next removal
 	lacks    string   // if set, the engine does not find an image with this word in its name
 }
 
@@ -122,6 +123,11 @@ func (f *fakeEngine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if line == "" {
 			f.pulled++
 		}
+	case path == "/containers/c1" && f.exiting:
+		f.exiting = false
+		refuse(500, "Could not kill running container c1, cannot remove - Container c1 is not running")
+	case path == "/containers/c1":
+		w.WriteHeader(http.StatusNoContent)
 	case path == "/images/sha256:1" && r.Method == http.MethodDelete:
 		f.removed = true
 		fmt.Fprintln(w, "[]")
@@ -373,5 +379,14 @@ func TestRegistryErrors(t *testing.T) {
 		if code, says := docker.RegistryError(text); code != want.code || !strings.Contains(says, want.says) {
 			t.Errorf("registryError(%s) = %s, %q, want %s, %q", text, code, says, want.code, want.says)
 		}
+	}
+}
+
+// Docker 20.10 refuses a forced removal if the container exits at that moment.
+func TestContainerExitsDuringItsRemoval(t *testing.T) {
+	e, f := openFake(t)
+	f.change(func() { f.exiting = true })
+	if err := e.RemoveContainer(t.Context(), "c1"); err != nil {
+		t.Errorf("RemoveContainer() = %v, want nil", err)
 	}
 }
