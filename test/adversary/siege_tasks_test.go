@@ -63,7 +63,10 @@ func (s *siege) attackTasks(t *testing.T) {
 			user, word, _ := r.BasicAuth()
 			return user+":"+word == planted
 		})
-		if !asked.Load() {
+		// A sealed value is random, so it may lack the colon that makes it look like a login.
+		last, _ := s.victims[s.w1].states.Load(task.Id)
+		isNoLogin := s.guarded && strings.Contains(last.(*api.TaskStatus).GetError(), "lack the user or the password")
+		if !asked.Load() && !isNoLogin {
 			t.Error("the node has not asked the registry for the signed image")
 		}
 		return worked
