@@ -2,6 +2,7 @@ package process
 
 import (
 	"errors"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -19,7 +20,10 @@ func DeleteEndedLayers(stateDir string, logger *slog.Logger) {
 	for _, id := range ids {
 		// A task that is being launched has its lock before it has a layer.
 		dir := filepath.Join(stateDir, id)
-		if _, err := os.Lstat(filepath.Join(dir, layerFile)); err == nil && tryLock(dir) == nil {
+		if _, err := os.Lstat(filepath.Join(dir, layerFile)); err != nil {
+			continue
+		}
+		if err := tryLock(dir); err == nil || errors.Is(err, fs.ErrNotExist) {
 			deleteLayer(dir, logger)
 		}
 	}
