@@ -87,7 +87,7 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 			} else if err != nil { // `volume create` must succeed as in earlier releases
 				warnings = append(warnings, "node "+node.Hostname+" claims to have data for this volume, and any of several slots may get that data")
 			} else if !r.Claimed {
-				warnings = append(warnings, "node "+node.Hostname+" claims to have data for this volume, and the next task gets that data")
+				warnings = append(warnings, "node "+node.Hostname+" claims to have data for this volume, so its next task starts with that data")
 			}
 		} else if was != nil && r.Claimed {
 			warnings = append(warnings, unendedLosses(v, was)...)

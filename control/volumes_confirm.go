@@ -33,8 +33,8 @@ func ownedBy(v *store.View, n *api.Node, volume *api.Volume, ref string) (*api.V
 	return next, checkSlot(v, s, slot, n, volume.Name)
 }
 
-// checkSlot refuses a slot that the service does not have. An idle slot counts if it has lost a
-// volume or owns one of this name. A service that is scaled to 0 may get any slot.
+// checkSlot refuses a slot that the service does not have. It accepts a slot without a task if that
+// slot has lost a volume or owns one of this name. It accepts any slot of a service scaled to 0.
 func checkSlot(v *store.View, s *api.Service, slot uint64, n *api.Node, volume string) error {
 	slots := slotsMounting(v, s, n, volume)
 	if s.Spec.Replicas == 0 && !s.Spec.Mode.Global() ||

@@ -89,11 +89,9 @@ func (r report) volumes(v *store.View) {
 		case v.Zone(s.Spec.Task.Zone).GetWaitForLostVolumes():
 			unwell = append(unwell, lossesText(s, pending)+". The task waits until the data is back, or until you let it start empty with "+
 				accept+offers)
-		case offers != "":
-			notes = append(notes, lossesText(s, pending)+". The slot's next task starts with another volume. Acknowledge that with "+
-				accept+offers)
 		default:
-			notes = append(notes, lossesText(s, pending)+". Unless the data comes back, the slot's next task starts empty. Acknowledge that with "+accept)
+			notes = append(notes, lossesText(s, pending)+". Unless the data comes back, the slot's next task starts empty or "+
+				"with another copy. Acknowledge that with "+accept+offers)
 		}
 		if s.VolumesHeld {
 			unwell = append(unwell, "service "+s.Spec.Name+" creates no volumes, because nodes may have its data. "+
@@ -312,7 +310,7 @@ func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait boo
 	for _, l := range losses {
 		if o := spareCopy(v, s, l, gone); o != nil {
 			gets := "gets"
-			// another slot may be faster, or the node may not fit
+			// Another slot may take a free copy first, or the task may not fit on the copy's node.
 			if !belongsTo(o, s.Spec.Name, l.Slot) {
 				gets = "may get"
 			}
@@ -354,8 +352,9 @@ func spareCopy(v *store.View, s *api.Service, l *api.LostVolume, gone []*api.Nod
 	return cmp.Or(own, free)
 }
 
-// confirmOffers returns sentences with the commands that end the losses with confirmed copies. Each
-// sentence begins with a full stop.
+// confirmOffers returns a sentence for each loss that a confirmed copy can end, up to copiesShown.
+// Each sentence gives the command. The result is empty or begins with ". ", so that the caller can
+// append it to a sentence.
 func confirmOffers(v *store.View, s *api.Service, losses []*api.LostVolume, gone ...*api.Node) string {
 	var offers []string
 	for _, l := range losses {

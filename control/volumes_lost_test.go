@@ -267,7 +267,7 @@ func TestARepeatedRecoveryRevokesNothing(t *testing.T) {
 // Creating a claimed volume confirms the claim, although the operator may expect an empty volume.
 func TestCreatingAClaimedVolumeWarns(t *testing.T) {
 	db := storetest.Mount(storetest.Service("db", "default"), "data")
-	for replicas, want := range map[uint64]string{1: "the next task gets that data", 2: "any of several slots may get that data"} {
+	for replicas, want := range map[uint64]string{1: "its next task starts with that data", 2: "any of several slots may get that data"} {
 		db.Spec.Replicas = replicas
 		w := newWorld(t, claiming("a", &api.ClaimedVolume{Name: "data", Zone: "default"}), api.Clone(db))
 		reply := do[*api.ChangeReply](t, w.Server, "CreateVolume", &api.CreateVolumeRequest{Name: "data", Node: "a"})

@@ -31,9 +31,10 @@ func ruleOwner(x *tx, old, next *api.Volume) error {
 }
 
 // reopenLosses takes the confirmed volume v away from the slots that confirmVolume has sent to it.
-// Their losses lead to the lost volume again if it still has a record, as it has after a move to
-// another zone. Otherwise they get an ID that no node has. That ID must not be empty, which stands
-// for a new volume, and only slots that have shared a volume may have the same ID.
+// If the lost volume still has a record, as after a move to another zone, each loss gets the ID of
+// that volume's node again. Otherwise its NodeId is a placeholder that matches no node. The
+// placeholder is not empty, because an empty ID stands for a new volume. It names v's slot, because
+// losses with the same NodeId count as losses of one shared volume.
 func reopenLosses(x *tx, v *api.Volume) {
 	var sent []slotLoss
 	for s := range every[*api.Service](x.txn, api.Kind_KIND_SERVICE) {

@@ -81,8 +81,8 @@ func (v *View) VolumeUsers(node *api.Node) map[string][]string {
 	return users
 }
 
-// VolumesAtStake returns, by service name, what the slots of VolumeUsers would lose with the node.
-// The losses have no cause and no order.
+// VolumesAtStake returns, by service name, a loss for each volume of the node and each slot that
+// uses the volume or would return to it. Cause is unset, and the losses are not sorted.
 func (v *View) VolumesAtStake(node *api.Node) map[string][]*api.LostVolume {
 	all := make(map[string][]*api.LostVolume)
 	for name, tasks := range slotsOn(v.txn(), node, v.ApplyVersion()) {
