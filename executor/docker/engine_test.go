@@ -190,6 +190,22 @@ func (e *ownEngine) halt(t *testing.T, s syscall.Signal) {
 	e.pid = 0
 }
 
+// hang stops the engine with SIGSTOP, and waits until it does not answer. The engine continues when
+// the test ends.
+func (e *ownEngine) hang(t *testing.T) {
+	t.Helper()
+	if err := unix.Kill(e.pid, unix.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = unix.Kill(e.pid, unix.SIGCONT) })
+	await(t, limit, func() error { // the engine's threads do not all stop at once
+		if docker.Answers(t.Context(), e.host, time.Second) {
+			return errors.New("the engine answers")
+		}
+		return nil
+	})
+}
+
 // end kills every process in the engine's mount namespace or cgroup, and removes the engine's
 // files.
 func (e *ownEngine) end(t *testing.T) {
@@ -499,16 +515,7 @@ func TestEngineHangs(t *testing.T) {
 		t.Fatalf("first line = %q", got)
 	}
 	pid := own.inspect(t, task.ID()).State.Pid
-	if err := unix.Kill(own.pid, unix.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = unix.Kill(own.pid, unix.SIGCONT) })
-	await(t, limit, func() error { // the engine's threads do not all stop at once
-		if docker.Answers(t.Context(), own.host, time.Second) {
-			return errors.New("the engine answers")
-		}
-		return nil
-	})
+	own.hang(t)
 	next := own.executor(t, e.dir)
 	tasks, err := next.Adopt(t.Context())
 	if err != nil || len(tasks) != 1 {

@@ -10,7 +10,6 @@ import (
 
 	"warden"
 	"warden/executor"
-	"warden/executor/docker"
 	"warden/taskspec"
 )
 
@@ -25,16 +24,7 @@ func TestJobEndsWhileTheEngineHangs(t *testing.T) {
 			own.run(t)
 			e := own.executor(t, tasksDir(t))
 			job, server := polite(t, e, "exit 0", limit), polite(t, e, "sleep 2; exit 0", limit)
-			if err := unix.Kill(own.pid, unix.SIGSTOP); err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = unix.Kill(own.pid, unix.SIGCONT) })
-			await(t, limit, func() error { // the engine's threads do not all stop at once
-				if docker.Answers(t.Context(), own.host, time.Second) {
-					return errors.New("the engine answers")
-				}
-				return nil
-			})
+			own.hang(t)
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			defer cancel()
 			// Stop returns after all timeouts of the engine's calls, also those for the job.
