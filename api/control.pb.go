@@ -253,7 +253,9 @@ type ListRequest struct {
 	States bool `protobuf:"varint,4,opt,name=states,proto3" json:"states,omitempty"`
 	// For config versions only. If true, the reply leaves out their data, so the caller needs no
 	// right to read the data, and the audit log records no read. Older managers send the data anyway.
-	NoData        bool `protobuf:"varint,5,opt,name=no_data,json=noData,proto3" json:"no_data,omitempty"`
+	NoData bool `protobuf:"varint,5,opt,name=no_data,json=noData,proto3" json:"no_data,omitempty"`
+	// Why the client looks the references up.
+	Purpose       *Purpose `protobuf:"bytes,30,opt,name=purpose,proto3" json:"purpose,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -323,6 +325,187 @@ func (x *ListRequest) GetNoData() bool {
 	return false
 }
 
+func (x *ListRequest) GetPurpose() *Purpose {
+	if x != nil {
+		return x.Purpose
+	}
+	return nil
+}
+
+// Purpose says why a client looks an object up. It changes no answer. The audit log uses it if the
+// object is hidden from the caller.
+type Purpose struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The full name of the method that the client means to call on the object. Empty if the client
+	// only shows the object.
+	Method string `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`
+	// True if the user has not named the object, as with the node of a task.
+	Incidental    bool `protobuf:"varint,2,opt,name=incidental,proto3" json:"incidental,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Purpose) Reset() {
+	*x = Purpose{}
+	mi := &file_control_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Purpose) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Purpose) ProtoMessage() {}
+
+func (x *Purpose) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Purpose.ProtoReflect.Descriptor instead.
+func (*Purpose) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Purpose) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *Purpose) GetIncidental() bool {
+	if x != nil {
+		return x.Incidental
+	}
+	return false
+}
+
+type ReportRefusalRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The full name of the method that the request would have called.
+	Method string `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`
+	// The error code that the user got.
+	Code string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
+	// The name or the ID of the object that the request is about, or empty.
+	Reference string `protobuf:"bytes,3,opt,name=reference,proto3" json:"reference,omitempty"`
+	// The zone that the request names, or empty.
+	Zone string `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The names of the refused settings, such as "HostConfig.Privileged". Never their values.
+	Settings      []string `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportRefusalRequest) Reset() {
+	*x = ReportRefusalRequest{}
+	mi := &file_control_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportRefusalRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportRefusalRequest) ProtoMessage() {}
+
+func (x *ReportRefusalRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportRefusalRequest.ProtoReflect.Descriptor instead.
+func (*ReportRefusalRequest) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReportRefusalRequest) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *ReportRefusalRequest) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *ReportRefusalRequest) GetReference() string {
+	if x != nil {
+		return x.Reference
+	}
+	return ""
+}
+
+func (x *ReportRefusalRequest) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *ReportRefusalRequest) GetSettings() []string {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+type ReportRefusalReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportRefusalReply) Reset() {
+	*x = ReportRefusalReply{}
+	mi := &file_control_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportRefusalReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportRefusalReply) ProtoMessage() {}
+
+func (x *ReportRefusalReply) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportRefusalReply.ProtoReflect.Descriptor instead.
+func (*ReportRefusalReply) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{3}
+}
+
 type ListReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Objects []*Object              `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
@@ -340,7 +523,7 @@ type ListReply struct {
 
 func (x *ListReply) Reset() {
 	*x = ListReply{}
-	mi := &file_control_proto_msgTypes[1]
+	mi := &file_control_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -352,7 +535,7 @@ func (x *ListReply) String() string {
 func (*ListReply) ProtoMessage() {}
 
 func (x *ListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[1]
+	mi := &file_control_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -365,7 +548,7 @@ func (x *ListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReply.ProtoReflect.Descriptor instead.
 func (*ListReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{1}
+	return file_control_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListReply) GetObjects() []*Object {
@@ -415,7 +598,7 @@ type NetworkUse struct {
 
 func (x *NetworkUse) Reset() {
 	*x = NetworkUse{}
-	mi := &file_control_proto_msgTypes[2]
+	mi := &file_control_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +610,7 @@ func (x *NetworkUse) String() string {
 func (*NetworkUse) ProtoMessage() {}
 
 func (x *NetworkUse) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[2]
+	mi := &file_control_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +623,7 @@ func (x *NetworkUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkUse.ProtoReflect.Descriptor instead.
 func (*NetworkUse) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{2}
+	return file_control_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *NetworkUse) GetNetworkId() string {
@@ -470,7 +653,7 @@ type NetworkMember struct {
 
 func (x *NetworkMember) Reset() {
 	*x = NetworkMember{}
-	mi := &file_control_proto_msgTypes[3]
+	mi := &file_control_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +665,7 @@ func (x *NetworkMember) String() string {
 func (*NetworkMember) ProtoMessage() {}
 
 func (x *NetworkMember) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[3]
+	mi := &file_control_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +678,7 @@ func (x *NetworkMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkMember.ProtoReflect.Descriptor instead.
 func (*NetworkMember) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{3}
+	return file_control_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *NetworkMember) GetServiceId() string {
@@ -538,14 +721,17 @@ type SecretUse struct {
 	// services that follow the current version.
 	Services []string `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"`
 	// The number of tasks that use this version and have not ended.
-	Tasks         uint32 `protobuf:"varint,7,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	Tasks uint32 `protobuf:"varint,7,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	// For a secret that the request names, the host names of the nodes that are down and have
+	// received this version. At most 100.
+	DownNodes     []string `protobuf:"bytes,8,rep,name=down_nodes,json=downNodes,proto3" json:"down_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SecretUse) Reset() {
 	*x = SecretUse{}
-	mi := &file_control_proto_msgTypes[4]
+	mi := &file_control_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -557,7 +743,7 @@ func (x *SecretUse) String() string {
 func (*SecretUse) ProtoMessage() {}
 
 func (x *SecretUse) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[4]
+	mi := &file_control_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -570,7 +756,7 @@ func (x *SecretUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretUse.ProtoReflect.Descriptor instead.
 func (*SecretUse) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{4}
+	return file_control_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SecretUse) GetSecretId() string {
@@ -622,6 +808,13 @@ func (x *SecretUse) GetTasks() uint32 {
 	return 0
 }
 
+func (x *SecretUse) GetDownNodes() []string {
+	if x != nil {
+		return x.DownNodes
+	}
+	return nil
+}
+
 // BrowseRequest asks for a sorted list. Nodes are sorted by host name. Services, secrets, configs
 // and volumes are sorted by name. Tasks are sorted by service and slot, with the newest task of
 // each slot first.
@@ -649,14 +842,16 @@ type BrowseRequest struct {
 	// If true, a list of volumes ends with the volumes that nodes only claim to have.
 	Claims bool `protobuf:"varint,20,opt,name=claims,proto3" json:"claims,omitempty"`
 	// If true, the lines of a list of volumes have dependents.
-	Dependents    bool `protobuf:"varint,21,opt,name=dependents,proto3" json:"dependents,omitempty"`
+	Dependents bool `protobuf:"varint,21,opt,name=dependents,proto3" json:"dependents,omitempty"`
+	// Why the client looks the reference up.
+	Purpose       *Purpose `protobuf:"bytes,30,opt,name=purpose,proto3" json:"purpose,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BrowseRequest) Reset() {
 	*x = BrowseRequest{}
-	mi := &file_control_proto_msgTypes[5]
+	mi := &file_control_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -668,7 +863,7 @@ func (x *BrowseRequest) String() string {
 func (*BrowseRequest) ProtoMessage() {}
 
 func (x *BrowseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[5]
+	mi := &file_control_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -681,7 +876,7 @@ func (x *BrowseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrowseRequest.ProtoReflect.Descriptor instead.
 func (*BrowseRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{5}
+	return file_control_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *BrowseRequest) GetKind() Kind {
@@ -754,6 +949,13 @@ func (x *BrowseRequest) GetDependents() bool {
 	return false
 }
 
+func (x *BrowseRequest) GetPurpose() *Purpose {
+	if x != nil {
+		return x.Purpose
+	}
+	return nil
+}
+
 // Filter is a condition on the records of a list. The key is the one that users type, such as
 // "name". A record matches if it matches any of the values.
 type Filter struct {
@@ -766,7 +968,7 @@ type Filter struct {
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_control_proto_msgTypes[6]
+	mi := &file_control_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -778,7 +980,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[6]
+	mi := &file_control_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -791,7 +993,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{6}
+	return file_control_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Filter) GetKey() string {
@@ -816,6 +1018,9 @@ type BrowseReply struct {
 	// In the first reply, true if any task in the whole list still has to be replaced, or if any
 	// listed service has such a task.
 	Outdated bool `protobuf:"varint,3,opt,name=outdated,proto3" json:"outdated,omitempty"`
+	// In the first reply of a list of the tasks of services, the published ports of these services
+	// that nodes withhold.
+	Warnings []string `protobuf:"bytes,41,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// True if the manager has honoured BrowseRequest.whole. Older managers ignore that field.
 	Whole         bool `protobuf:"varint,4,opt,name=whole,proto3" json:"whole,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -824,7 +1029,7 @@ type BrowseReply struct {
 
 func (x *BrowseReply) Reset() {
 	*x = BrowseReply{}
-	mi := &file_control_proto_msgTypes[7]
+	mi := &file_control_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -836,7 +1041,7 @@ func (x *BrowseReply) String() string {
 func (*BrowseReply) ProtoMessage() {}
 
 func (x *BrowseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[7]
+	mi := &file_control_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -849,7 +1054,7 @@ func (x *BrowseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrowseReply.ProtoReflect.Descriptor instead.
 func (*BrowseReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{7}
+	return file_control_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BrowseReply) GetLines() []*Line {
@@ -871,6 +1076,13 @@ func (x *BrowseReply) GetOutdated() bool {
 		return x.Outdated
 	}
 	return false
+}
+
+func (x *BrowseReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 func (x *BrowseReply) GetWhole() bool {
@@ -909,7 +1121,7 @@ type Line struct {
 
 func (x *Line) Reset() {
 	*x = Line{}
-	mi := &file_control_proto_msgTypes[8]
+	mi := &file_control_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1133,7 @@ func (x *Line) String() string {
 func (*Line) ProtoMessage() {}
 
 func (x *Line) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[8]
+	mi := &file_control_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1146,7 @@ func (x *Line) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Line.ProtoReflect.Descriptor instead.
 func (*Line) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{8}
+	return file_control_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Line) GetObject() *Object {
@@ -1019,7 +1231,7 @@ type Rollout struct {
 
 func (x *Rollout) Reset() {
 	*x = Rollout{}
-	mi := &file_control_proto_msgTypes[9]
+	mi := &file_control_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1243,7 @@ func (x *Rollout) String() string {
 func (*Rollout) ProtoMessage() {}
 
 func (x *Rollout) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[9]
+	mi := &file_control_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1256,7 @@ func (x *Rollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rollout.ProtoReflect.Descriptor instead.
 func (*Rollout) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{9}
+	return file_control_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Rollout) GetTotal() uint64 {
@@ -1091,7 +1303,7 @@ type SecretUsers struct {
 
 func (x *SecretUsers) Reset() {
 	*x = SecretUsers{}
-	mi := &file_control_proto_msgTypes[10]
+	mi := &file_control_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1315,7 @@ func (x *SecretUsers) String() string {
 func (*SecretUsers) ProtoMessage() {}
 
 func (x *SecretUsers) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[10]
+	mi := &file_control_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1328,7 @@ func (x *SecretUsers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretUsers.ProtoReflect.Descriptor instead.
 func (*SecretUsers) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{10}
+	return file_control_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SecretUsers) GetVersions() uint32 {
@@ -1184,14 +1396,17 @@ type NodeState struct {
 	// Absent unless the node has reported on the identities of its tasks.
 	Identity *IdentityState `protobuf:"bytes,140,opt,name=identity,proto3" json:"identity,omitempty"`
 	// Set only if the node is down.
-	Absence       Absence `protobuf:"varint,30,opt,name=absence,proto3,enum=warden.v1.Absence" json:"absence,omitempty"`
+	Absence Absence `protobuf:"varint,30,opt,name=absence,proto3,enum=warden.v1.Absence" json:"absence,omitempty"`
+	// For a node that is down and that a List call names, the secrets of which the node has a value
+	// that is still in use. Sorted by name; a registry login has the name of its registry.
+	KeptSecrets   []string `protobuf:"bytes,31,rep,name=kept_secrets,json=keptSecrets,proto3" json:"kept_secrets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeState) Reset() {
 	*x = NodeState{}
-	mi := &file_control_proto_msgTypes[11]
+	mi := &file_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1418,7 @@ func (x *NodeState) String() string {
 func (*NodeState) ProtoMessage() {}
 
 func (x *NodeState) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[11]
+	mi := &file_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1431,7 @@ func (x *NodeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeState.ProtoReflect.Descriptor instead.
 func (*NodeState) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{11}
+	return file_control_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NodeState) GetNodeId() string {
@@ -1352,6 +1567,13 @@ func (x *NodeState) GetAbsence() Absence {
 	return Absence_ABSENCE_UNSPECIFIED
 }
 
+func (x *NodeState) GetKeptSecrets() []string {
+	if x != nil {
+		return x.KeptSecrets
+	}
+	return nil
+}
+
 type ChangeReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1366,7 +1588,7 @@ type ChangeReply struct {
 
 func (x *ChangeReply) Reset() {
 	*x = ChangeReply{}
-	mi := &file_control_proto_msgTypes[12]
+	mi := &file_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1600,7 @@ func (x *ChangeReply) String() string {
 func (*ChangeReply) ProtoMessage() {}
 
 func (x *ChangeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[12]
+	mi := &file_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1613,7 @@ func (x *ChangeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReply.ProtoReflect.Descriptor instead.
 func (*ChangeReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{12}
+	return file_control_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeReply) GetId() string {
@@ -1438,7 +1660,7 @@ type ReferenceRequest struct {
 
 func (x *ReferenceRequest) Reset() {
 	*x = ReferenceRequest{}
-	mi := &file_control_proto_msgTypes[13]
+	mi := &file_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1450,7 +1672,7 @@ func (x *ReferenceRequest) String() string {
 func (*ReferenceRequest) ProtoMessage() {}
 
 func (x *ReferenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[13]
+	mi := &file_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1463,7 +1685,7 @@ func (x *ReferenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReferenceRequest.ProtoReflect.Descriptor instead.
 func (*ReferenceRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{13}
+	return file_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReferenceRequest) GetReference() string {
@@ -1485,6 +1707,9 @@ type UpdateClusterRequest struct {
 	AutoUnlock *bool `protobuf:"varint,110,opt,name=auto_unlock,json=autoUnlock,proto3,oneof" json:"auto_unlock,omitempty"`
 	// Set if the caller has split the new unlock key into shares.
 	UnlockShares *KeyShares `protobuf:"bytes,100,opt,name=unlock_shares,json=unlockShares,proto3" json:"unlock_shares,omitempty"`
+	// Whether the unlock key must be split into shares. False also accepts that the key has lost its
+	// shares. If absent, the setting is unchanged.
+	SharesRequired *bool `protobuf:"varint,101,opt,name=shares_required,json=sharesRequired,proto3,oneof" json:"shares_required,omitempty"`
 	// Additional IP prefixes for task addresses and virtual IPs.
 	AddressPoolsAdd []string `protobuf:"bytes,4,rep,name=address_pools_add,json=addressPoolsAdd,proto3" json:"address_pools_add,omitempty"`
 	// If unspecified, the strategy is unchanged.
@@ -1509,7 +1734,7 @@ type UpdateClusterRequest struct {
 
 func (x *UpdateClusterRequest) Reset() {
 	*x = UpdateClusterRequest{}
-	mi := &file_control_proto_msgTypes[14]
+	mi := &file_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1746,7 @@ func (x *UpdateClusterRequest) String() string {
 func (*UpdateClusterRequest) ProtoMessage() {}
 
 func (x *UpdateClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[14]
+	mi := &file_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1759,7 @@ func (x *UpdateClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateClusterRequest.ProtoReflect.Descriptor instead.
 func (*UpdateClusterRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{14}
+	return file_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UpdateClusterRequest) GetLeafTtlNs() int64 {
@@ -1570,6 +1795,13 @@ func (x *UpdateClusterRequest) GetUnlockShares() *KeyShares {
 		return x.UnlockShares
 	}
 	return nil
+}
+
+func (x *UpdateClusterRequest) GetSharesRequired() bool {
+	if x != nil && x.SharesRequired != nil {
+		return *x.SharesRequired
+	}
+	return false
 }
 
 func (x *UpdateClusterRequest) GetAddressPoolsAdd() []string {
@@ -1647,7 +1879,7 @@ type RotateUnlockKeyRequest struct {
 
 func (x *RotateUnlockKeyRequest) Reset() {
 	*x = RotateUnlockKeyRequest{}
-	mi := &file_control_proto_msgTypes[15]
+	mi := &file_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1659,7 +1891,7 @@ func (x *RotateUnlockKeyRequest) String() string {
 func (*RotateUnlockKeyRequest) ProtoMessage() {}
 
 func (x *RotateUnlockKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[15]
+	mi := &file_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1672,7 +1904,7 @@ func (x *RotateUnlockKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateUnlockKeyRequest.ProtoReflect.Descriptor instead.
 func (*RotateUnlockKeyRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{15}
+	return file_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RotateUnlockKeyRequest) GetUnlockRecipient() []byte {
@@ -1697,7 +1929,7 @@ type RotateDEKRequest struct {
 
 func (x *RotateDEKRequest) Reset() {
 	*x = RotateDEKRequest{}
-	mi := &file_control_proto_msgTypes[16]
+	mi := &file_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +1941,7 @@ func (x *RotateDEKRequest) String() string {
 func (*RotateDEKRequest) ProtoMessage() {}
 
 func (x *RotateDEKRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[16]
+	mi := &file_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1722,7 +1954,7 @@ func (x *RotateDEKRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateDEKRequest.ProtoReflect.Descriptor instead.
 func (*RotateDEKRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{16}
+	return file_control_proto_rawDescGZIP(), []int{19}
 }
 
 type RotateIssuingRequest struct {
@@ -1733,7 +1965,7 @@ type RotateIssuingRequest struct {
 
 func (x *RotateIssuingRequest) Reset() {
 	*x = RotateIssuingRequest{}
-	mi := &file_control_proto_msgTypes[17]
+	mi := &file_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1977,7 @@ func (x *RotateIssuingRequest) String() string {
 func (*RotateIssuingRequest) ProtoMessage() {}
 
 func (x *RotateIssuingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[17]
+	mi := &file_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1990,7 @@ func (x *RotateIssuingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateIssuingRequest.ProtoReflect.Descriptor instead.
 func (*RotateIssuingRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{17}
+	return file_control_proto_rawDescGZIP(), []int{20}
 }
 
 type RequestIssuingRequest struct {
@@ -1769,7 +2001,7 @@ type RequestIssuingRequest struct {
 
 func (x *RequestIssuingRequest) Reset() {
 	*x = RequestIssuingRequest{}
-	mi := &file_control_proto_msgTypes[18]
+	mi := &file_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1781,7 +2013,7 @@ func (x *RequestIssuingRequest) String() string {
 func (*RequestIssuingRequest) ProtoMessage() {}
 
 func (x *RequestIssuingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[18]
+	mi := &file_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1794,7 +2026,7 @@ func (x *RequestIssuingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestIssuingRequest.ProtoReflect.Descriptor instead.
 func (*RequestIssuingRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{18}
+	return file_control_proto_rawDescGZIP(), []int{21}
 }
 
 // RotateCARequest describes the new CA. The required fields depend on place. All certificates are
@@ -1829,7 +2061,7 @@ type RotateCARequest struct {
 
 func (x *RotateCARequest) Reset() {
 	*x = RotateCARequest{}
-	mi := &file_control_proto_msgTypes[19]
+	mi := &file_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +2073,7 @@ func (x *RotateCARequest) String() string {
 func (*RotateCARequest) ProtoMessage() {}
 
 func (x *RotateCARequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[19]
+	mi := &file_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +2086,7 @@ func (x *RotateCARequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateCARequest.ProtoReflect.Descriptor instead.
 func (*RotateCARequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{19}
+	return file_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RotateCARequest) GetPlace() RootPlace {
@@ -1935,7 +2167,7 @@ type RotateTunnelKeysRequest struct {
 
 func (x *RotateTunnelKeysRequest) Reset() {
 	*x = RotateTunnelKeysRequest{}
-	mi := &file_control_proto_msgTypes[20]
+	mi := &file_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1947,7 +2179,7 @@ func (x *RotateTunnelKeysRequest) String() string {
 func (*RotateTunnelKeysRequest) ProtoMessage() {}
 
 func (x *RotateTunnelKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[20]
+	mi := &file_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1960,7 +2192,7 @@ func (x *RotateTunnelKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateTunnelKeysRequest.ProtoReflect.Descriptor instead.
 func (*RotateTunnelKeysRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{20}
+	return file_control_proto_rawDescGZIP(), []int{23}
 }
 
 type ResetTimeRequest struct {
@@ -1974,7 +2206,7 @@ type ResetTimeRequest struct {
 
 func (x *ResetTimeRequest) Reset() {
 	*x = ResetTimeRequest{}
-	mi := &file_control_proto_msgTypes[21]
+	mi := &file_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1986,7 +2218,7 @@ func (x *ResetTimeRequest) String() string {
 func (*ResetTimeRequest) ProtoMessage() {}
 
 func (x *ResetTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[21]
+	mi := &file_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1999,7 +2231,7 @@ func (x *ResetTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTimeRequest.ProtoReflect.Descriptor instead.
 func (*ResetTimeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{21}
+	return file_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ResetTimeRequest) GetForce() bool {
@@ -2023,7 +2255,7 @@ type ResetTimeReply struct {
 
 func (x *ResetTimeReply) Reset() {
 	*x = ResetTimeReply{}
-	mi := &file_control_proto_msgTypes[22]
+	mi := &file_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2267,7 @@ func (x *ResetTimeReply) String() string {
 func (*ResetTimeReply) ProtoMessage() {}
 
 func (x *ResetTimeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[22]
+	mi := &file_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2280,7 @@ func (x *ResetTimeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTimeReply.ProtoReflect.Descriptor instead.
 func (*ResetTimeReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{22}
+	return file_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ResetTimeReply) GetFromNs() int64 {
@@ -2096,7 +2328,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_control_proto_msgTypes[23]
+	mi := &file_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2340,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[23]
+	mi := &file_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2353,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{23}
+	return file_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CreateTokenRequest) GetRole() Role {
@@ -2188,7 +2420,7 @@ type CreateTokenReply struct {
 
 func (x *CreateTokenReply) Reset() {
 	*x = CreateTokenReply{}
-	mi := &file_control_proto_msgTypes[24]
+	mi := &file_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2200,7 +2432,7 @@ func (x *CreateTokenReply) String() string {
 func (*CreateTokenReply) ProtoMessage() {}
 
 func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[24]
+	mi := &file_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2213,7 +2445,7 @@ func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateTokenReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{24}
+	return file_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CreateTokenReply) GetId() string {
@@ -2275,7 +2507,7 @@ type UpdateNodeRequest struct {
 
 func (x *UpdateNodeRequest) Reset() {
 	*x = UpdateNodeRequest{}
-	mi := &file_control_proto_msgTypes[25]
+	mi := &file_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2287,7 +2519,7 @@ func (x *UpdateNodeRequest) String() string {
 func (*UpdateNodeRequest) ProtoMessage() {}
 
 func (x *UpdateNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[25]
+	mi := &file_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2300,7 +2532,7 @@ func (x *UpdateNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodeRequest.ProtoReflect.Descriptor instead.
 func (*UpdateNodeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{25}
+	return file_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *UpdateNodeRequest) GetReference() string {
@@ -2377,7 +2609,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_control_proto_msgTypes[26]
+	mi := &file_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2389,7 +2621,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[26]
+	mi := &file_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2402,7 +2634,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{26}
+	return file_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RemoveNodeRequest) GetReference() string {
@@ -2446,13 +2678,17 @@ type RemoveNodeReply struct {
 	// The number of exposures that were omitted because they do not fit into one message. In that
 	// case, exposures lists the newest version of each secret.
 	OlderExposures uint32 `protobuf:"varint,10,opt,name=older_exposures,json=olderExposures,proto3" json:"older_exposures,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The node's credentials other than secrets. Set if the node was compromised or was a manager.
+	Credentials []*HostCredential `protobuf:"bytes,12,rep,name=credentials,proto3" json:"credentials,omitempty"`
+	// What the operator should know after a removal that prints no report.
+	Warnings      []string `protobuf:"bytes,13,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RemoveNodeReply) Reset() {
 	*x = RemoveNodeReply{}
-	mi := &file_control_proto_msgTypes[27]
+	mi := &file_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2700,7 @@ func (x *RemoveNodeReply) String() string {
 func (*RemoveNodeReply) ProtoMessage() {}
 
 func (x *RemoveNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[27]
+	mi := &file_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2713,7 @@ func (x *RemoveNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeReply.ProtoReflect.Descriptor instead.
 func (*RemoveNodeReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{27}
+	return file_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RemoveNodeReply) GetId() string {
@@ -2557,6 +2793,75 @@ func (x *RemoveNodeReply) GetOlderExposures() uint32 {
 	return 0
 }
 
+func (x *RemoveNodeReply) GetCredentials() []*HostCredential {
+	if x != nil {
+		return x.Credentials
+	}
+	return nil
+}
+
+func (x *RemoveNodeReply) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// HostCredential is a credential that the host of a removed node had.
+type HostCredential struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the credential is, such as "tunnel key".
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Whether the credential still works, and what ends it.
+	State         string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostCredential) Reset() {
+	*x = HostCredential{}
+	mi := &file_control_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostCredential) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostCredential) ProtoMessage() {}
+
+func (x *HostCredential) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostCredential.ProtoReflect.Descriptor instead.
+func (*HostCredential) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *HostCredential) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *HostCredential) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
 type CreateZoneRequest struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
 	Name                 string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2573,7 +2878,7 @@ type CreateZoneRequest struct {
 
 func (x *CreateZoneRequest) Reset() {
 	*x = CreateZoneRequest{}
-	mi := &file_control_proto_msgTypes[28]
+	mi := &file_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2890,7 @@ func (x *CreateZoneRequest) String() string {
 func (*CreateZoneRequest) ProtoMessage() {}
 
 func (x *CreateZoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[28]
+	mi := &file_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2903,7 @@ func (x *CreateZoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateZoneRequest.ProtoReflect.Descriptor instead.
 func (*CreateZoneRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{28}
+	return file_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CreateZoneRequest) GetName() string {
@@ -2683,7 +2988,7 @@ type UpdateZoneRequest struct {
 
 func (x *UpdateZoneRequest) Reset() {
 	*x = UpdateZoneRequest{}
-	mi := &file_control_proto_msgTypes[29]
+	mi := &file_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +3000,7 @@ func (x *UpdateZoneRequest) String() string {
 func (*UpdateZoneRequest) ProtoMessage() {}
 
 func (x *UpdateZoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[29]
+	mi := &file_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +3013,7 @@ func (x *UpdateZoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateZoneRequest.ProtoReflect.Descriptor instead.
 func (*UpdateZoneRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{29}
+	return file_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UpdateZoneRequest) GetReference() string {
@@ -2856,7 +3161,7 @@ type CreateNetworkRequest struct {
 
 func (x *CreateNetworkRequest) Reset() {
 	*x = CreateNetworkRequest{}
-	mi := &file_control_proto_msgTypes[30]
+	mi := &file_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2868,7 +3173,7 @@ func (x *CreateNetworkRequest) String() string {
 func (*CreateNetworkRequest) ProtoMessage() {}
 
 func (x *CreateNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[30]
+	mi := &file_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2881,7 +3186,7 @@ func (x *CreateNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateNetworkRequest.ProtoReflect.Descriptor instead.
 func (*CreateNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{30}
+	return file_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CreateNetworkRequest) GetName() string {
@@ -2944,7 +3249,7 @@ type DiagnoseNetworkRequest struct {
 
 func (x *DiagnoseNetworkRequest) Reset() {
 	*x = DiagnoseNetworkRequest{}
-	mi := &file_control_proto_msgTypes[31]
+	mi := &file_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2956,7 +3261,7 @@ func (x *DiagnoseNetworkRequest) String() string {
 func (*DiagnoseNetworkRequest) ProtoMessage() {}
 
 func (x *DiagnoseNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[31]
+	mi := &file_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2969,7 +3274,7 @@ func (x *DiagnoseNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseNetworkRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{31}
+	return file_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DiagnoseNetworkRequest) GetServices() []string {
@@ -2993,7 +3298,7 @@ type DiagnoseNetworkReply struct {
 
 func (x *DiagnoseNetworkReply) Reset() {
 	*x = DiagnoseNetworkReply{}
-	mi := &file_control_proto_msgTypes[32]
+	mi := &file_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3005,7 +3310,7 @@ func (x *DiagnoseNetworkReply) String() string {
 func (*DiagnoseNetworkReply) ProtoMessage() {}
 
 func (x *DiagnoseNetworkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[32]
+	mi := &file_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3018,7 +3323,7 @@ func (x *DiagnoseNetworkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseNetworkReply.ProtoReflect.Descriptor instead.
 func (*DiagnoseNetworkReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{32}
+	return file_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DiagnoseNetworkReply) GetFindings() []*NodeFinding {
@@ -3055,7 +3360,7 @@ type NodeFinding struct {
 
 func (x *NodeFinding) Reset() {
 	*x = NodeFinding{}
-	mi := &file_control_proto_msgTypes[33]
+	mi := &file_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3067,7 +3372,7 @@ func (x *NodeFinding) String() string {
 func (*NodeFinding) ProtoMessage() {}
 
 func (x *NodeFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[33]
+	mi := &file_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3080,7 +3385,7 @@ func (x *NodeFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFinding.ProtoReflect.Descriptor instead.
 func (*NodeFinding) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{33}
+	return file_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *NodeFinding) GetNodeId() string {
@@ -3116,7 +3421,7 @@ type CreateServiceRequest struct {
 
 func (x *CreateServiceRequest) Reset() {
 	*x = CreateServiceRequest{}
-	mi := &file_control_proto_msgTypes[34]
+	mi := &file_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3128,7 +3433,7 @@ func (x *CreateServiceRequest) String() string {
 func (*CreateServiceRequest) ProtoMessage() {}
 
 func (x *CreateServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[34]
+	mi := &file_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3141,7 +3446,7 @@ func (x *CreateServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServiceRequest.ProtoReflect.Descriptor instead.
 func (*CreateServiceRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{34}
+	return file_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CreateServiceRequest) GetSpec() *ServiceSpec {
@@ -3171,7 +3476,7 @@ type UpdateServiceRequest struct {
 
 func (x *UpdateServiceRequest) Reset() {
 	*x = UpdateServiceRequest{}
-	mi := &file_control_proto_msgTypes[35]
+	mi := &file_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3183,7 +3488,7 @@ func (x *UpdateServiceRequest) String() string {
 func (*UpdateServiceRequest) ProtoMessage() {}
 
 func (x *UpdateServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[35]
+	mi := &file_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3196,7 +3501,7 @@ func (x *UpdateServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateServiceRequest.ProtoReflect.Descriptor instead.
 func (*UpdateServiceRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{35}
+	return file_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UpdateServiceRequest) GetReference() string {
@@ -3230,7 +3535,7 @@ type ScaleServiceRequest struct {
 
 func (x *ScaleServiceRequest) Reset() {
 	*x = ScaleServiceRequest{}
-	mi := &file_control_proto_msgTypes[36]
+	mi := &file_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3242,7 +3547,7 @@ func (x *ScaleServiceRequest) String() string {
 func (*ScaleServiceRequest) ProtoMessage() {}
 
 func (x *ScaleServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[36]
+	mi := &file_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3255,7 +3560,7 @@ func (x *ScaleServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleServiceRequest.ProtoReflect.Descriptor instead.
 func (*ScaleServiceRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{36}
+	return file_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ScaleServiceRequest) GetReference() string {
@@ -3283,7 +3588,7 @@ type NodeImagesRequest struct {
 
 func (x *NodeImagesRequest) Reset() {
 	*x = NodeImagesRequest{}
-	mi := &file_control_proto_msgTypes[37]
+	mi := &file_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3295,7 +3600,7 @@ func (x *NodeImagesRequest) String() string {
 func (*NodeImagesRequest) ProtoMessage() {}
 
 func (x *NodeImagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[37]
+	mi := &file_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3308,7 +3613,7 @@ func (x *NodeImagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeImagesRequest.ProtoReflect.Descriptor instead.
 func (*NodeImagesRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{37}
+	return file_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *NodeImagesRequest) GetReference() string {
@@ -3337,7 +3642,7 @@ type ResolveImageRequest struct {
 
 func (x *ResolveImageRequest) Reset() {
 	*x = ResolveImageRequest{}
-	mi := &file_control_proto_msgTypes[38]
+	mi := &file_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3349,7 +3654,7 @@ func (x *ResolveImageRequest) String() string {
 func (*ResolveImageRequest) ProtoMessage() {}
 
 func (x *ResolveImageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[38]
+	mi := &file_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3362,7 +3667,7 @@ func (x *ResolveImageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveImageRequest.ProtoReflect.Descriptor instead.
 func (*ResolveImageRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{38}
+	return file_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ResolveImageRequest) GetImage() string {
@@ -3393,7 +3698,7 @@ type ResolveImageReply struct {
 
 func (x *ResolveImageReply) Reset() {
 	*x = ResolveImageReply{}
-	mi := &file_control_proto_msgTypes[39]
+	mi := &file_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3405,7 +3710,7 @@ func (x *ResolveImageReply) String() string {
 func (*ResolveImageReply) ProtoMessage() {}
 
 func (x *ResolveImageReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[39]
+	mi := &file_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3418,7 +3723,7 @@ func (x *ResolveImageReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveImageReply.ProtoReflect.Descriptor instead.
 func (*ResolveImageReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{39}
+	return file_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ResolveImageReply) GetImage() string {
@@ -3454,7 +3759,7 @@ type ExplainPlacementRequest struct {
 
 func (x *ExplainPlacementRequest) Reset() {
 	*x = ExplainPlacementRequest{}
-	mi := &file_control_proto_msgTypes[40]
+	mi := &file_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3771,7 @@ func (x *ExplainPlacementRequest) String() string {
 func (*ExplainPlacementRequest) ProtoMessage() {}
 
 func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[40]
+	mi := &file_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3784,7 @@ func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{40}
+	return file_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ExplainPlacementRequest) GetReference() string {
@@ -3509,7 +3814,7 @@ type ExplainPlacementReply struct {
 
 func (x *ExplainPlacementReply) Reset() {
 	*x = ExplainPlacementReply{}
-	mi := &file_control_proto_msgTypes[41]
+	mi := &file_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3521,7 +3826,7 @@ func (x *ExplainPlacementReply) String() string {
 func (*ExplainPlacementReply) ProtoMessage() {}
 
 func (x *ExplainPlacementReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[41]
+	mi := &file_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3534,7 +3839,7 @@ func (x *ExplainPlacementReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementReply.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{41}
+	return file_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ExplainPlacementReply) GetNodes() []*NodeVerdict {
@@ -3570,7 +3875,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_control_proto_msgTypes[42]
+	mi := &file_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3582,7 +3887,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[42]
+	mi := &file_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3595,7 +3900,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{42}
+	return file_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NodeVerdict) GetNodeId() string {
@@ -3657,7 +3962,7 @@ type CheckPlanRequest struct {
 
 func (x *CheckPlanRequest) Reset() {
 	*x = CheckPlanRequest{}
-	mi := &file_control_proto_msgTypes[43]
+	mi := &file_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3669,7 +3974,7 @@ func (x *CheckPlanRequest) String() string {
 func (*CheckPlanRequest) ProtoMessage() {}
 
 func (x *CheckPlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[43]
+	mi := &file_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3682,7 +3987,7 @@ func (x *CheckPlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckPlanRequest.ProtoReflect.Descriptor instead.
 func (*CheckPlanRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{43}
+	return file_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CheckPlanRequest) GetSteps() []*PlanStep {
@@ -3715,7 +4020,7 @@ type PlanStep struct {
 
 func (x *PlanStep) Reset() {
 	*x = PlanStep{}
-	mi := &file_control_proto_msgTypes[44]
+	mi := &file_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3727,7 +4032,7 @@ func (x *PlanStep) String() string {
 func (*PlanStep) ProtoMessage() {}
 
 func (x *PlanStep) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[44]
+	mi := &file_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3740,7 +4045,7 @@ func (x *PlanStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanStep.ProtoReflect.Descriptor instead.
 func (*PlanStep) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{44}
+	return file_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PlanStep) GetOf() isPlanStep_Of {
@@ -3891,7 +4196,7 @@ type CheckPlanReply struct {
 
 func (x *CheckPlanReply) Reset() {
 	*x = CheckPlanReply{}
-	mi := &file_control_proto_msgTypes[45]
+	mi := &file_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3903,7 +4208,7 @@ func (x *CheckPlanReply) String() string {
 func (*CheckPlanReply) ProtoMessage() {}
 
 func (x *CheckPlanReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[45]
+	mi := &file_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3916,7 +4221,7 @@ func (x *CheckPlanReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckPlanReply.ProtoReflect.Descriptor instead.
 func (*CheckPlanReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{45}
+	return file_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CheckPlanReply) GetVerdicts() []*StepVerdict {
@@ -3936,7 +4241,7 @@ type StepVerdict struct {
 
 func (x *StepVerdict) Reset() {
 	*x = StepVerdict{}
-	mi := &file_control_proto_msgTypes[46]
+	mi := &file_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3948,7 +4253,7 @@ func (x *StepVerdict) String() string {
 func (*StepVerdict) ProtoMessage() {}
 
 func (x *StepVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[46]
+	mi := &file_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3961,7 +4266,7 @@ func (x *StepVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepVerdict.ProtoReflect.Descriptor instead.
 func (*StepVerdict) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{46}
+	return file_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StepVerdict) GetEffect() StepEffect {
@@ -3996,7 +4301,7 @@ type StepFinding struct {
 
 func (x *StepFinding) Reset() {
 	*x = StepFinding{}
-	mi := &file_control_proto_msgTypes[47]
+	mi := &file_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4008,7 +4313,7 @@ func (x *StepFinding) String() string {
 func (*StepFinding) ProtoMessage() {}
 
 func (x *StepFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[47]
+	mi := &file_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4021,7 +4326,7 @@ func (x *StepFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepFinding.ProtoReflect.Descriptor instead.
 func (*StepFinding) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{47}
+	return file_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StepFinding) GetCode() string {
@@ -4077,7 +4382,7 @@ type CreateSecretRequest struct {
 
 func (x *CreateSecretRequest) Reset() {
 	*x = CreateSecretRequest{}
-	mi := &file_control_proto_msgTypes[48]
+	mi := &file_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4394,7 @@ func (x *CreateSecretRequest) String() string {
 func (*CreateSecretRequest) ProtoMessage() {}
 
 func (x *CreateSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[48]
+	mi := &file_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4407,7 @@ func (x *CreateSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecretRequest.ProtoReflect.Descriptor instead.
 func (*CreateSecretRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{48}
+	return file_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CreateSecretRequest) GetName() string {
@@ -4159,9 +4464,12 @@ type LogInRequest struct {
 	// The registry, written as for `docker login`. Empty means docker.io.
 	Registry string `protobuf:"bytes,1,opt,name=registry,proto3" json:"registry,omitempty"`
 	User     string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
-	// The zones whose nodes may receive the password. If empty, an existing login keeps its zones,
-	// and a new login allows all zones.
+	// The zones whose nodes may receive the password. If empty, the call replaces the caller's
+	// earlier login and keeps its zones. An admin's first login is for all zones that have none.
 	Zones []string `protobuf:"bytes,3,rep,name=zones,proto3" json:"zones,omitempty"`
+	// If true, the login is for all zones that have no login of their own, and zones must be empty.
+	// Requires apply version 13.
+	AllZones bool `protobuf:"varint,5,opt,name=all_zones,json=allZones,proto3" json:"all_zones,omitempty"`
 	// The password.
 	Data          []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4170,7 +4478,7 @@ type LogInRequest struct {
 
 func (x *LogInRequest) Reset() {
 	*x = LogInRequest{}
-	mi := &file_control_proto_msgTypes[49]
+	mi := &file_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4182,7 +4490,7 @@ func (x *LogInRequest) String() string {
 func (*LogInRequest) ProtoMessage() {}
 
 func (x *LogInRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[49]
+	mi := &file_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4195,7 +4503,7 @@ func (x *LogInRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInRequest.ProtoReflect.Descriptor instead.
 func (*LogInRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{49}
+	return file_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LogInRequest) GetRegistry() string {
@@ -4219,6 +4527,13 @@ func (x *LogInRequest) GetZones() []string {
 	return nil
 }
 
+func (x *LogInRequest) GetAllZones() bool {
+	if x != nil {
+		return x.AllZones
+	}
+	return false
+}
+
 func (x *LogInRequest) GetData() []byte {
 	if x != nil {
 		return x.Data
@@ -4240,7 +4555,7 @@ type RotateSecretRequest struct {
 
 func (x *RotateSecretRequest) Reset() {
 	*x = RotateSecretRequest{}
-	mi := &file_control_proto_msgTypes[50]
+	mi := &file_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4252,7 +4567,7 @@ func (x *RotateSecretRequest) String() string {
 func (*RotateSecretRequest) ProtoMessage() {}
 
 func (x *RotateSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[50]
+	mi := &file_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4265,7 +4580,7 @@ func (x *RotateSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateSecretRequest.ProtoReflect.Descriptor instead.
 func (*RotateSecretRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{50}
+	return file_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RotateSecretRequest) GetReference() string {
@@ -4313,7 +4628,7 @@ type RotateSecretReply struct {
 
 func (x *RotateSecretReply) Reset() {
 	*x = RotateSecretReply{}
-	mi := &file_control_proto_msgTypes[51]
+	mi := &file_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4325,7 +4640,7 @@ func (x *RotateSecretReply) String() string {
 func (*RotateSecretReply) ProtoMessage() {}
 
 func (x *RotateSecretReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[51]
+	mi := &file_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4338,7 +4653,7 @@ func (x *RotateSecretReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateSecretReply.ProtoReflect.Descriptor instead.
 func (*RotateSecretReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{51}
+	return file_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RotateSecretReply) GetId() string {
@@ -4403,7 +4718,7 @@ type UpdateSecretRequest struct {
 
 func (x *UpdateSecretRequest) Reset() {
 	*x = UpdateSecretRequest{}
-	mi := &file_control_proto_msgTypes[52]
+	mi := &file_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4415,7 +4730,7 @@ func (x *UpdateSecretRequest) String() string {
 func (*UpdateSecretRequest) ProtoMessage() {}
 
 func (x *UpdateSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[52]
+	mi := &file_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4428,7 +4743,7 @@ func (x *UpdateSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSecretRequest.ProtoReflect.Descriptor instead.
 func (*UpdateSecretRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{52}
+	return file_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *UpdateSecretRequest) GetReference() string {
@@ -4479,7 +4794,7 @@ type UpdateSecretReply struct {
 
 func (x *UpdateSecretReply) Reset() {
 	*x = UpdateSecretReply{}
-	mi := &file_control_proto_msgTypes[53]
+	mi := &file_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4491,7 +4806,7 @@ func (x *UpdateSecretReply) String() string {
 func (*UpdateSecretReply) ProtoMessage() {}
 
 func (x *UpdateSecretReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[53]
+	mi := &file_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4504,7 +4819,7 @@ func (x *UpdateSecretReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSecretReply.ProtoReflect.Descriptor instead.
 func (*UpdateSecretReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{53}
+	return file_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *UpdateSecretReply) GetId() string {
@@ -4551,7 +4866,7 @@ type CreateVolumeRequest struct {
 
 func (x *CreateVolumeRequest) Reset() {
 	*x = CreateVolumeRequest{}
-	mi := &file_control_proto_msgTypes[54]
+	mi := &file_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4563,7 +4878,7 @@ func (x *CreateVolumeRequest) String() string {
 func (*CreateVolumeRequest) ProtoMessage() {}
 
 func (x *CreateVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[54]
+	mi := &file_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4576,7 +4891,7 @@ func (x *CreateVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateVolumeRequest.ProtoReflect.Descriptor instead.
 func (*CreateVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{54}
+	return file_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CreateVolumeRequest) GetName() string {
@@ -4629,7 +4944,7 @@ type RemoveVolumeRequest struct {
 
 func (x *RemoveVolumeRequest) Reset() {
 	*x = RemoveVolumeRequest{}
-	mi := &file_control_proto_msgTypes[55]
+	mi := &file_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4641,7 +4956,7 @@ func (x *RemoveVolumeRequest) String() string {
 func (*RemoveVolumeRequest) ProtoMessage() {}
 
 func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[55]
+	mi := &file_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4654,7 +4969,7 @@ func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{55}
+	return file_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RemoveVolumeRequest) GetReference() string {
@@ -4686,7 +5001,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_control_proto_msgTypes[56]
+	mi := &file_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4698,7 +5013,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[56]
+	mi := &file_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4711,7 +5026,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{56}
+	return file_control_proto_rawDescGZIP(), []int{60}
 }
 
 type TaskProblem struct {
@@ -4727,7 +5042,7 @@ type TaskProblem struct {
 
 func (x *TaskProblem) Reset() {
 	*x = TaskProblem{}
-	mi := &file_control_proto_msgTypes[57]
+	mi := &file_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4739,7 +5054,7 @@ func (x *TaskProblem) String() string {
 func (*TaskProblem) ProtoMessage() {}
 
 func (x *TaskProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[57]
+	mi := &file_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4752,7 +5067,7 @@ func (x *TaskProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskProblem.ProtoReflect.Descriptor instead.
 func (*TaskProblem) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{57}
+	return file_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TaskProblem) GetTaskId() string {
@@ -4841,7 +5156,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_control_proto_msgTypes[58]
+	mi := &file_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4853,7 +5168,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[58]
+	mi := &file_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4866,7 +5181,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{58}
+	return file_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *StatusReply) GetClusterId() string {
@@ -5093,7 +5408,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_control_proto_msgTypes[59]
+	mi := &file_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5105,7 +5420,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[59]
+	mi := &file_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5118,7 +5433,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{59}
+	return file_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Facts) GetTimeNs() int64 {
@@ -5178,7 +5493,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_control_proto_msgTypes[60]
+	mi := &file_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5190,7 +5505,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[60]
+	mi := &file_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5203,7 +5518,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{60}
+	return file_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Histogram) GetBounds() []float64 {
@@ -5244,7 +5559,7 @@ type TaskCount struct {
 
 func (x *TaskCount) Reset() {
 	*x = TaskCount{}
-	mi := &file_control_proto_msgTypes[61]
+	mi := &file_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5256,7 +5571,7 @@ func (x *TaskCount) String() string {
 func (*TaskCount) ProtoMessage() {}
 
 func (x *TaskCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[61]
+	mi := &file_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5269,7 +5584,7 @@ func (x *TaskCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskCount.ProtoReflect.Descriptor instead.
 func (*TaskCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{61}
+	return file_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *TaskCount) GetState() string {
@@ -5300,7 +5615,7 @@ type RefusalCount struct {
 
 func (x *RefusalCount) Reset() {
 	*x = RefusalCount{}
-	mi := &file_control_proto_msgTypes[62]
+	mi := &file_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5312,7 +5627,7 @@ func (x *RefusalCount) String() string {
 func (*RefusalCount) ProtoMessage() {}
 
 func (x *RefusalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[62]
+	mi := &file_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5325,7 +5640,7 @@ func (x *RefusalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalCount.ProtoReflect.Descriptor instead.
 func (*RefusalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{62}
+	return file_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RefusalCount) GetDoor() string {
@@ -5362,7 +5677,7 @@ type RenewalCount struct {
 
 func (x *RenewalCount) Reset() {
 	*x = RenewalCount{}
-	mi := &file_control_proto_msgTypes[63]
+	mi := &file_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5374,7 +5689,7 @@ func (x *RenewalCount) String() string {
 func (*RenewalCount) ProtoMessage() {}
 
 func (x *RenewalCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[63]
+	mi := &file_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5387,7 +5702,7 @@ func (x *RenewalCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewalCount.ProtoReflect.Descriptor instead.
 func (*RenewalCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{63}
+	return file_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RenewalCount) GetReason() string {
@@ -5423,7 +5738,7 @@ type ReasonCount struct {
 
 func (x *ReasonCount) Reset() {
 	*x = ReasonCount{}
-	mi := &file_control_proto_msgTypes[64]
+	mi := &file_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5435,7 +5750,7 @@ func (x *ReasonCount) String() string {
 func (*ReasonCount) ProtoMessage() {}
 
 func (x *ReasonCount) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[64]
+	mi := &file_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5448,7 +5763,7 @@ func (x *ReasonCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReasonCount.ProtoReflect.Descriptor instead.
 func (*ReasonCount) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{64}
+	return file_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReasonCount) GetReason() string {
@@ -5483,9 +5798,12 @@ type NodeFacts struct {
 	// For managers, true if the key file holds a key that an unlock program has wrapped.
 	AutoUnlock bool `protobuf:"varint,110,opt,name=auto_unlock,json=autoUnlock,proto3" json:"auto_unlock,omitempty"`
 	// True if the last run of the unlock program failed.
-	UnlockProgramFailing bool  `protobuf:"varint,111,opt,name=unlock_program_failing,json=unlockProgramFailing,proto3" json:"unlock_program_failing,omitempty"`
-	LeafNotBeforeNs      int64 `protobuf:"varint,6,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`
-	LeafNotAfterNs       int64 `protobuf:"varint,7,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
+	UnlockProgramFailing bool `protobuf:"varint,111,opt,name=unlock_program_failing,json=unlockProgramFailing,proto3" json:"unlock_program_failing,omitempty"`
+	// The time when the unlock program last unwrapped the host key, or 0 if it has not done so since
+	// the daemon started.
+	UnlockProgramWorkedNs int64 `protobuf:"varint,112,opt,name=unlock_program_worked_ns,json=unlockProgramWorkedNs,proto3" json:"unlock_program_worked_ns,omitempty"`
+	LeafNotBeforeNs       int64 `protobuf:"varint,6,opt,name=leaf_not_before_ns,json=leafNotBeforeNs,proto3" json:"leaf_not_before_ns,omitempty"`
+	LeafNotAfterNs        int64 `protobuf:"varint,7,opt,name=leaf_not_after_ns,json=leafNotAfterNs,proto3" json:"leaf_not_after_ns,omitempty"`
 	// True if the node has a session with a manager.
 	Session        bool  `protobuf:"varint,8,opt,name=session,proto3" json:"session,omitempty"`
 	SessionSinceNs int64 `protobuf:"varint,9,opt,name=session_since_ns,json=sessionSinceNs,proto3" json:"session_since_ns,omitempty"`
@@ -5508,7 +5826,7 @@ type NodeFacts struct {
 
 func (x *NodeFacts) Reset() {
 	*x = NodeFacts{}
-	mi := &file_control_proto_msgTypes[65]
+	mi := &file_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5520,7 +5838,7 @@ func (x *NodeFacts) String() string {
 func (*NodeFacts) ProtoMessage() {}
 
 func (x *NodeFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[65]
+	mi := &file_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5533,7 +5851,7 @@ func (x *NodeFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFacts.ProtoReflect.Descriptor instead.
 func (*NodeFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{65}
+	return file_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *NodeFacts) GetState() string {
@@ -5583,6 +5901,13 @@ func (x *NodeFacts) GetUnlockProgramFailing() bool {
 		return x.UnlockProgramFailing
 	}
 	return false
+}
+
+func (x *NodeFacts) GetUnlockProgramWorkedNs() int64 {
+	if x != nil {
+		return x.UnlockProgramWorkedNs
+	}
+	return 0
 }
 
 func (x *NodeFacts) GetLeafNotBeforeNs() int64 {
@@ -5706,7 +6031,7 @@ type ManagerFacts struct {
 
 func (x *ManagerFacts) Reset() {
 	*x = ManagerFacts{}
-	mi := &file_control_proto_msgTypes[66]
+	mi := &file_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5718,7 +6043,7 @@ func (x *ManagerFacts) String() string {
 func (*ManagerFacts) ProtoMessage() {}
 
 func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[66]
+	mi := &file_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5731,7 +6056,7 @@ func (x *ManagerFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerFacts.ProtoReflect.Descriptor instead.
 func (*ManagerFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{66}
+	return file_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ManagerFacts) GetReady() bool {
@@ -5905,7 +6230,7 @@ type RaftFacts struct {
 
 func (x *RaftFacts) Reset() {
 	*x = RaftFacts{}
-	mi := &file_control_proto_msgTypes[67]
+	mi := &file_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5917,7 +6242,7 @@ func (x *RaftFacts) String() string {
 func (*RaftFacts) ProtoMessage() {}
 
 func (x *RaftFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[67]
+	mi := &file_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5930,7 +6255,7 @@ func (x *RaftFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftFacts.ProtoReflect.Descriptor instead.
 func (*RaftFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{67}
+	return file_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RaftFacts) GetTerm() uint64 {
@@ -6084,6 +6409,8 @@ type ClusterFacts struct {
 	DekGeneration     uint64                 `protobuf:"varint,6,opt,name=dek_generation,json=dekGeneration,proto3" json:"dek_generation,omitempty"`
 	Autolock          bool                   `protobuf:"varint,7,opt,name=autolock,proto3" json:"autolock,omitempty"`
 	UnlockKeyId       string                 `protobuf:"bytes,8,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
+	// How many shares make the unlock key. 1 means a whole key, and 0 means that autolock is off.
+	UnlockThreshold uint64 `protobuf:"varint,100,opt,name=unlock_threshold,json=unlockThreshold,proto3" json:"unlock_threshold,omitempty"`
 	// The number of leaf certificates that are past four fifths of their lifetime and have not been
 	// renewed.
 	LeavesNearExpiry uint64 `protobuf:"varint,9,opt,name=leaves_near_expiry,json=leavesNearExpiry,proto3" json:"leaves_near_expiry,omitempty"`
@@ -6117,7 +6444,7 @@ type ClusterFacts struct {
 
 func (x *ClusterFacts) Reset() {
 	*x = ClusterFacts{}
-	mi := &file_control_proto_msgTypes[68]
+	mi := &file_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6129,7 +6456,7 @@ func (x *ClusterFacts) String() string {
 func (*ClusterFacts) ProtoMessage() {}
 
 func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[68]
+	mi := &file_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6142,7 +6469,7 @@ func (x *ClusterFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFacts.ProtoReflect.Descriptor instead.
 func (*ClusterFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{68}
+	return file_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ClusterFacts) GetRootNotAfterNs() int64 {
@@ -6199,6 +6526,13 @@ func (x *ClusterFacts) GetUnlockKeyId() string {
 		return x.UnlockKeyId
 	}
 	return ""
+}
+
+func (x *ClusterFacts) GetUnlockThreshold() uint64 {
+	if x != nil {
+		return x.UnlockThreshold
+	}
+	return 0
 }
 
 func (x *ClusterFacts) GetLeavesNearExpiry() uint64 {
@@ -6334,6 +6668,8 @@ type LeaderFacts struct {
 	Alarms uint64 `protobuf:"varint,7,opt,name=alarms,proto3" json:"alarms,omitempty"`
 	// The number of nodes that are down, and whose tasks the brake keeps from being replaced.
 	NodesBraked uint64 `protobuf:"varint,8,opt,name=nodes_braked,json=nodesBraked,proto3" json:"nodes_braked,omitempty"`
+	// The number of nodes that are down, and that have received a secret value that is still in use.
+	NodesDownWithSecrets uint64 `protobuf:"varint,9,opt,name=nodes_down_with_secrets,json=nodesDownWithSecrets,proto3" json:"nodes_down_with_secrets,omitempty"`
 	// The earliest expiry of a task's SVID that a node has reported, or 0.
 	IdentityExpiresNs int64 `protobuf:"varint,140,opt,name=identity_expires_ns,json=identityExpiresNs,proto3" json:"identity_expires_ns,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -6342,7 +6678,7 @@ type LeaderFacts struct {
 
 func (x *LeaderFacts) Reset() {
 	*x = LeaderFacts{}
-	mi := &file_control_proto_msgTypes[69]
+	mi := &file_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6354,7 +6690,7 @@ func (x *LeaderFacts) String() string {
 func (*LeaderFacts) ProtoMessage() {}
 
 func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[69]
+	mi := &file_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6367,7 +6703,7 @@ func (x *LeaderFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderFacts.ProtoReflect.Descriptor instead.
 func (*LeaderFacts) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{69}
+	return file_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LeaderFacts) GetManagers() []*ManagerLock {
@@ -6426,6 +6762,13 @@ func (x *LeaderFacts) GetNodesBraked() uint64 {
 	return 0
 }
 
+func (x *LeaderFacts) GetNodesDownWithSecrets() uint64 {
+	if x != nil {
+		return x.NodesDownWithSecrets
+	}
+	return 0
+}
+
 func (x *LeaderFacts) GetIdentityExpiresNs() int64 {
 	if x != nil {
 		return x.IdentityExpiresNs
@@ -6446,7 +6789,7 @@ type ManagerLock struct {
 
 func (x *ManagerLock) Reset() {
 	*x = ManagerLock{}
-	mi := &file_control_proto_msgTypes[70]
+	mi := &file_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6458,7 +6801,7 @@ func (x *ManagerLock) String() string {
 func (*ManagerLock) ProtoMessage() {}
 
 func (x *ManagerLock) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[70]
+	mi := &file_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6471,7 +6814,7 @@ func (x *ManagerLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManagerLock.ProtoReflect.Descriptor instead.
 func (*ManagerLock) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{70}
+	return file_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ManagerLock) GetNodeId() string {
@@ -6517,7 +6860,7 @@ type ControlLogsRequest struct {
 
 func (x *ControlLogsRequest) Reset() {
 	*x = ControlLogsRequest{}
-	mi := &file_control_proto_msgTypes[71]
+	mi := &file_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6529,7 +6872,7 @@ func (x *ControlLogsRequest) String() string {
 func (*ControlLogsRequest) ProtoMessage() {}
 
 func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[71]
+	mi := &file_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6542,7 +6885,7 @@ func (x *ControlLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlLogsRequest.ProtoReflect.Descriptor instead.
 func (*ControlLogsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{71}
+	return file_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ControlLogsRequest) GetReferences() []string {
@@ -6598,7 +6941,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_control_proto_msgTypes[72]
+	mi := &file_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6610,7 +6953,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[72]
+	mi := &file_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6623,7 +6966,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{72}
+	return file_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *EventsRequest) GetKinds() []Kind {
@@ -6688,7 +7031,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_control_proto_msgTypes[73]
+	mi := &file_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6700,7 +7043,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[73]
+	mi := &file_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6713,7 +7056,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{73}
+	return file_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Event) GetTimeNs() int64 {
@@ -6785,7 +7128,7 @@ type EventChange struct {
 
 func (x *EventChange) Reset() {
 	*x = EventChange{}
-	mi := &file_control_proto_msgTypes[74]
+	mi := &file_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6797,7 +7140,7 @@ func (x *EventChange) String() string {
 func (*EventChange) ProtoMessage() {}
 
 func (x *EventChange) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[74]
+	mi := &file_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6810,7 +7153,7 @@ func (x *EventChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventChange.ProtoReflect.Descriptor instead.
 func (*EventChange) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{74}
+	return file_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *EventChange) GetName() string {
@@ -6845,7 +7188,7 @@ type RevocationListRequest struct {
 
 func (x *RevocationListRequest) Reset() {
 	*x = RevocationListRequest{}
-	mi := &file_control_proto_msgTypes[75]
+	mi := &file_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6857,7 +7200,7 @@ func (x *RevocationListRequest) String() string {
 func (*RevocationListRequest) ProtoMessage() {}
 
 func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[75]
+	mi := &file_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6870,7 +7213,7 @@ func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListRequest.ProtoReflect.Descriptor instead.
 func (*RevocationListRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{75}
+	return file_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RevocationListRequest) GetRoot() bool {
@@ -6890,7 +7233,7 @@ type RevocationListPart struct {
 
 func (x *RevocationListPart) Reset() {
 	*x = RevocationListPart{}
-	mi := &file_control_proto_msgTypes[76]
+	mi := &file_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6902,7 +7245,7 @@ func (x *RevocationListPart) String() string {
 func (*RevocationListPart) ProtoMessage() {}
 
 func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[76]
+	mi := &file_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6915,7 +7258,7 @@ func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListPart.ProtoReflect.Descriptor instead.
 func (*RevocationListPart) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{76}
+	return file_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RevocationListPart) GetData() []byte {
@@ -6931,7 +7274,7 @@ const file_control_proto_rawDesc = "" +
 	"\n" +
 	"\rcontrol.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
 	"exec.proto\x1a\vguard.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
-	"node.proto\"\x99\x01\n" +
+	"node.proto\"\xc7\x01\n" +
 	"\vListRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x1e\n" +
 	"\n" +
@@ -6939,7 +7282,20 @@ const file_control_proto_rawDesc = "" +
 	"references\x12\x14\n" +
 	"\x05local\x18\x03 \x01(\bR\x05local\x12\x16\n" +
 	"\x06states\x18\x04 \x01(\bR\x06states\x12\x17\n" +
-	"\ano_data\x18\x05 \x01(\bR\x06noData\"\xd7\x01\n" +
+	"\ano_data\x18\x05 \x01(\bR\x06noData\x12,\n" +
+	"\apurpose\x18\x1e \x01(\v2\x12.warden.v1.PurposeR\apurpose\"A\n" +
+	"\aPurpose\x12\x16\n" +
+	"\x06method\x18\x01 \x01(\tR\x06method\x12\x1e\n" +
+	"\n" +
+	"incidental\x18\x02 \x01(\bR\n" +
+	"incidental\"\x90\x01\n" +
+	"\x14ReportRefusalRequest\x12\x16\n" +
+	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
+	"\x04code\x18\x02 \x01(\tR\x04code\x12\x1c\n" +
+	"\treference\x18\x03 \x01(\tR\treference\x12\x12\n" +
+	"\x04zone\x18\x04 \x01(\tR\x04zone\x12\x1a\n" +
+	"\bsettings\x18\x05 \x03(\tR\bsettings\"\x14\n" +
+	"\x12ReportRefusalReply\"\xd7\x01\n" +
 	"\tListReply\x12+\n" +
 	"\aobjects\x18\x01 \x03(\v2\x11.warden.v1.ObjectR\aobjects\x12*\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x14.warden.v1.NodeStateR\x05nodes\x12\x14\n" +
@@ -6957,7 +7313,7 @@ const file_control_proto_rawDesc = "" +
 	"\fservice_name\x18\x02 \x01(\tR\vserviceName\x12\x1d\n" +
 	"\n" +
 	"virtual_ip\x18\x03 \x01(\tR\tvirtualIp\x12\x18\n" +
-	"\aaliases\x18\x04 \x03(\tR\aaliases\"\xcc\x01\n" +
+	"\aaliases\x18\x04 \x03(\tR\aaliases\"\xeb\x01\n" +
 	"\tSecretUse\x12\x1b\n" +
 	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1d\n" +
@@ -6967,7 +7323,9 @@ const file_control_proto_rawDesc = "" +
 	"size_bytes\x18\x04 \x01(\x04R\tsizeBytes\x12\x18\n" +
 	"\acurrent\x18\x05 \x01(\bR\acurrent\x12\x1a\n" +
 	"\bservices\x18\x06 \x03(\tR\bservices\x12\x14\n" +
-	"\x05tasks\x18\a \x01(\rR\x05tasks\"\xb1\x02\n" +
+	"\x05tasks\x18\a \x01(\rR\x05tasks\x12\x1d\n" +
+	"\n" +
+	"down_nodes\x18\b \x03(\tR\tdownNodes\"\xdf\x02\n" +
 	"\rBrowseRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12+\n" +
@@ -6980,14 +7338,16 @@ const file_control_proto_rawDesc = "" +
 	"\x06claims\x18\x14 \x01(\bR\x06claims\x12\x1e\n" +
 	"\n" +
 	"dependents\x18\x15 \x01(\bR\n" +
-	"dependents\"2\n" +
+	"dependents\x12,\n" +
+	"\apurpose\x18\x1e \x01(\v2\x12.warden.v1.PurposeR\apurpose\"2\n" +
 	"\x06Filter\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
-	"\x06values\x18\x02 \x03(\tR\x06values\"|\n" +
+	"\x06values\x18\x02 \x03(\tR\x06values\"\x98\x01\n" +
 	"\vBrowseReply\x12%\n" +
 	"\x05lines\x18\x01 \x03(\v2\x0f.warden.v1.LineR\x05lines\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
-	"\boutdated\x18\x03 \x01(\bR\boutdated\x12\x14\n" +
+	"\boutdated\x18\x03 \x01(\bR\boutdated\x12\x1a\n" +
+	"\bwarnings\x18) \x03(\tR\bwarnings\x12\x14\n" +
 	"\x05whole\x18\x04 \x01(\bR\x05whole\"\xd4\x02\n" +
 	"\x04Line\x12)\n" +
 	"\x06object\x18\x01 \x01(\v2\x11.warden.v1.ObjectR\x06object\x12(\n" +
@@ -7012,7 +7372,7 @@ const file_control_proto_rawDesc = "" +
 	"\bversions\x18\x01 \x01(\rR\bversions\x12\x1a\n" +
 	"\bservices\x18\x02 \x01(\rR\bservices\x12\x14\n" +
 	"\x05names\x18\x03 \x03(\tR\x05names\x12\x14\n" +
-	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xab\x05\n" +
+	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xce\x05\n" +
 	"\tNodeState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12/\n" +
 	"\bliveness\x18\x02 \x01(\x0e2\x13.warden.v1.LivenessR\bliveness\x12'\n" +
@@ -7038,7 +7398,8 @@ const file_control_proto_rawDesc = "" +
 	"renewError\x12\x18\n" +
 	"\anew_key\x18\x82\x01 \x01(\fR\x06newKey\x125\n" +
 	"\bidentity\x18\x8c\x01 \x01(\v2\x18.warden.v1.IdentityStateR\bidentity\x12,\n" +
-	"\aabsence\x18\x1e \x01(\x0e2\x12.warden.v1.AbsenceR\aabsence\"\x92\x01\n" +
+	"\aabsence\x18\x1e \x01(\x0e2\x12.warden.v1.AbsenceR\aabsence\x12!\n" +
+	"\fkept_secrets\x18\x1f \x03(\tR\vkeptSecrets\"\x92\x01\n" +
 	"\vChangeReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -7046,14 +7407,15 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\xfe\x04\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\xc0\x05\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
 	"\x10unlock_recipient\x18\x03 \x01(\fR\x0funlockRecipient\x12$\n" +
 	"\vauto_unlock\x18n \x01(\bH\x01R\n" +
 	"autoUnlock\x88\x01\x01\x129\n" +
-	"\runlock_shares\x18d \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\x12*\n" +
+	"\runlock_shares\x18d \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\x12,\n" +
+	"\x0fshares_required\x18e \x01(\bH\x02R\x0esharesRequired\x88\x01\x01\x12*\n" +
 	"\x11address_pools_add\x18\x04 \x03(\tR\x0faddressPoolsAdd\x12K\n" +
 	"\x12placement_strategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\x11placementStrategy\x12$\n" +
 	"\x0edata_path_port\x18\x06 \x01(\rR\fdataPathPort\x12,\n" +
@@ -7064,7 +7426,8 @@ const file_control_proto_rawDesc = "" +
 	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12$\n" +
 	"\rrelease_brake\x18\x97\x01 \x01(\bR\freleaseBrakeB\v\n" +
 	"\t_autolockB\x0e\n" +
-	"\f_auto_unlock\"~\n" +
+	"\f_auto_unlockB\x12\n" +
+	"\x10_shares_required\"~\n" +
 	"\x16RotateUnlockKeyRequest\x12)\n" +
 	"\x10unlock_recipient\x18\x01 \x01(\fR\x0funlockRecipient\x129\n" +
 	"\runlock_shares\x18d \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\"\x12\n" +
@@ -7127,7 +7490,7 @@ const file_control_proto_rawDesc = "" +
 	"\x11RemoveNodeRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12 \n" +
-	"\vcompromised\x18\x03 \x01(\bR\vcompromised\"\xe9\x02\n" +
+	"\vcompromised\x18\x03 \x01(\bR\vcompromised\"\xc2\x03\n" +
 	"\x0fRemoveNodeReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x12#\n" +
@@ -7141,7 +7504,12 @@ const file_control_proto_rawDesc = "" +
 	"\x04todo\x18\t \x03(\tR\x04todo\x12!\n" +
 	"\fsecrets_todo\x18\v \x01(\tR\vsecretsTodo\x12'\n" +
 	"\x0folder_exposures\x18\n" +
-	" \x01(\rR\x0eolderExposures\"\xa6\x02\n" +
+	" \x01(\rR\x0eolderExposures\x12;\n" +
+	"\vcredentials\x18\f \x03(\v2\x19.warden.v1.HostCredentialR\vcredentials\x12\x1a\n" +
+	"\bwarnings\x18\r \x03(\tR\bwarnings\":\n" +
+	"\x0eHostCredential\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\"\xa6\x02\n" +
 	"\x11CreateZoneRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bR\x14hostNetworkForbidden\x122\n" +
@@ -7273,11 +7641,12 @@ const file_control_proto_rawDesc = "" +
 	"\x0fguarded_version\x18\a \x01(\x04R\x0eguardedVersion\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"h\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x01\n" +
 	"\fLogInRequest\x12\x1a\n" +
 	"\bregistry\x18\x01 \x01(\tR\bregistry\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
-	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x12\n" +
+	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x1b\n" +
+	"\tall_zones\x18\x05 \x01(\bR\ballZones\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\"\xa5\x01\n" +
 	"\x13RotateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x12\n" +
@@ -7384,7 +7753,7 @@ const file_control_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\";\n" +
 	"\vReasonCount\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\x04R\x05count\"\xb9\x05\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\"\xf2\x05\n" +
 	"\tNodeFacts\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1d\n" +
@@ -7394,7 +7763,8 @@ const file_control_proto_rawDesc = "" +
 	"\x0edek_generation\x18\x05 \x01(\x04R\rdekGeneration\x12\x1f\n" +
 	"\vauto_unlock\x18n \x01(\bR\n" +
 	"autoUnlock\x124\n" +
-	"\x16unlock_program_failing\x18o \x01(\bR\x14unlockProgramFailing\x12+\n" +
+	"\x16unlock_program_failing\x18o \x01(\bR\x14unlockProgramFailing\x127\n" +
+	"\x18unlock_program_worked_ns\x18p \x01(\x03R\x15unlockProgramWorkedNs\x12+\n" +
 	"\x12leaf_not_before_ns\x18\x06 \x01(\x03R\x0fleafNotBeforeNs\x12)\n" +
 	"\x11leaf_not_after_ns\x18\a \x01(\x03R\x0eleafNotAfterNs\x12\x18\n" +
 	"\asession\x18\b \x01(\bR\asession\x12(\n" +
@@ -7457,7 +7827,7 @@ const file_control_proto_rawDesc = "" +
 	"\raudit_missing\x18\x12 \x01(\x04R\fauditMissing\x12#\n" +
 	"\raudit_failing\x18\x13 \x01(\bR\fauditFailing\x12\x1f\n" +
 	"\vaudit_bytes\x18\x14 \x01(\x04R\n" +
-	"auditBytes\"\xd8\a\n" +
+	"auditBytes\"\x83\b\n" +
 	"\fClusterFacts\x12)\n" +
 	"\x11root_not_after_ns\x18\x01 \x01(\x03R\x0erootNotAfterNs\x12/\n" +
 	"\x14issuing_not_after_ns\x18\x02 \x01(\x03R\x11issuingNotAfterNs\x12-\n" +
@@ -7466,7 +7836,8 @@ const file_control_proto_rawDesc = "" +
 	"\x0flock_generation\x18\x05 \x01(\x04R\x0elockGeneration\x12%\n" +
 	"\x0edek_generation\x18\x06 \x01(\x04R\rdekGeneration\x12\x1a\n" +
 	"\bautolock\x18\a \x01(\bR\bautolock\x12\"\n" +
-	"\runlock_key_id\x18\b \x01(\tR\vunlockKeyId\x12,\n" +
+	"\runlock_key_id\x18\b \x01(\tR\vunlockKeyId\x12)\n" +
+	"\x10unlock_threshold\x18d \x01(\x04R\x0funlockThreshold\x12,\n" +
 	"\x12leaves_near_expiry\x18\t \x01(\x04R\x10leavesNearExpiry\x12%\n" +
 	"\x0eleaves_expired\x18\n" +
 	" \x01(\x04R\rleavesExpired\x12*\n" +
@@ -7484,7 +7855,7 @@ const file_control_proto_rawDesc = "" +
 	"\bunplaced\x18\x16 \x03(\v2\x16.warden.v1.ReasonCountR\bunplaced\x12-\n" +
 	"\x13nodes_short_of_disk\x18\x17 \x01(\x04R\x10nodesShortOfDisk\x12$\n" +
 	"\x0elast_backup_ns\x18x \x01(\x03R\flastBackupNs\x12+\n" +
-	"\x11backup_recipients\x18y \x01(\x04R\x10backupRecipients\"\xdd\x02\n" +
+	"\x11backup_recipients\x18y \x01(\x04R\x10backupRecipients\"\x94\x03\n" +
 	"\vLeaderFacts\x122\n" +
 	"\bmanagers\x18\x01 \x03(\v2\x16.warden.v1.ManagerLockR\bmanagers\x12\x1a\n" +
 	"\bsessions\x18\x02 \x01(\x04R\bsessions\x12\x1f\n" +
@@ -7495,7 +7866,8 @@ const file_control_proto_rawDesc = "" +
 	"\rnodes_unknown\x18\x05 \x01(\x04R\fnodesUnknown\x12-\n" +
 	"\x12managers_reachable\x18\x06 \x01(\x04R\x11managersReachable\x12\x16\n" +
 	"\x06alarms\x18\a \x01(\x04R\x06alarms\x12!\n" +
-	"\fnodes_braked\x18\b \x01(\x04R\vnodesBraked\x12/\n" +
+	"\fnodes_braked\x18\b \x01(\x04R\vnodesBraked\x125\n" +
+	"\x17nodes_down_with_secrets\x18\t \x01(\x04R\x14nodesDownWithSecrets\x12/\n" +
 	"\x13identity_expires_ns\x18\x8c\x01 \x01(\x03R\x11identityExpiresNs\"\x90\x01\n" +
 	"\vManagerLock\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
@@ -7555,7 +7927,7 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xa1(\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xf2(\n" +
 	"\aControl\x124\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
@@ -7628,7 +8000,8 @@ const file_control_proto_rawDesc = "" +
 	"\vSearchAudit\x12\x1d.warden.v1.SearchAuditRequest\x1a\x1b.warden.v1.SearchAuditReply0\x01\x12E\n" +
 	"\vExportAudit\x12\x1d.warden.v1.ExportAuditRequest\x1a\x15.warden.v1.AuditLines0\x01\x12F\n" +
 	"\n" +
-	"CheckAudit\x12\x1c.warden.v1.CheckAuditRequest\x1a\x1a.warden.v1.CheckAuditReply\x12R\n" +
+	"CheckAudit\x12\x1c.warden.v1.CheckAuditRequest\x1a\x1a.warden.v1.CheckAuditReply\x12O\n" +
+	"\rReportRefusal\x12\x1f.warden.v1.ReportRefusalRequest\x1a\x1d.warden.v1.ReportRefusalReply\x12R\n" +
 	"\x12AddBackupRecipient\x12$.warden.v1.AddBackupRecipientRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
 	"\x15RemoveBackupRecipient\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12C\n" +
 	"\fCreateBackup\x12\x16.warden.v1.BackupInput\x1a\x17.warden.v1.BackupOutput(\x010\x01\x12R\n" +
@@ -7654,388 +8027,397 @@ func file_control_proto_rawDescGZIP() []byte {
 }
 
 var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
+var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_control_proto_goTypes = []any{
 	(Liveness)(0),                     // 0: warden.v1.Liveness
 	(Absence)(0),                      // 1: warden.v1.Absence
 	(ZoneStep)(0),                     // 2: warden.v1.ZoneStep
 	(StepEffect)(0),                   // 3: warden.v1.StepEffect
 	(*ListRequest)(nil),               // 4: warden.v1.ListRequest
-	(*ListReply)(nil),                 // 5: warden.v1.ListReply
-	(*NetworkUse)(nil),                // 6: warden.v1.NetworkUse
-	(*NetworkMember)(nil),             // 7: warden.v1.NetworkMember
-	(*SecretUse)(nil),                 // 8: warden.v1.SecretUse
-	(*BrowseRequest)(nil),             // 9: warden.v1.BrowseRequest
-	(*Filter)(nil),                    // 10: warden.v1.Filter
-	(*BrowseReply)(nil),               // 11: warden.v1.BrowseReply
-	(*Line)(nil),                      // 12: warden.v1.Line
-	(*Rollout)(nil),                   // 13: warden.v1.Rollout
-	(*SecretUsers)(nil),               // 14: warden.v1.SecretUsers
-	(*NodeState)(nil),                 // 15: warden.v1.NodeState
-	(*ChangeReply)(nil),               // 16: warden.v1.ChangeReply
-	(*ReferenceRequest)(nil),          // 17: warden.v1.ReferenceRequest
-	(*UpdateClusterRequest)(nil),      // 18: warden.v1.UpdateClusterRequest
-	(*RotateUnlockKeyRequest)(nil),    // 19: warden.v1.RotateUnlockKeyRequest
-	(*RotateDEKRequest)(nil),          // 20: warden.v1.RotateDEKRequest
-	(*RotateIssuingRequest)(nil),      // 21: warden.v1.RotateIssuingRequest
-	(*RequestIssuingRequest)(nil),     // 22: warden.v1.RequestIssuingRequest
-	(*RotateCARequest)(nil),           // 23: warden.v1.RotateCARequest
-	(*RotateTunnelKeysRequest)(nil),   // 24: warden.v1.RotateTunnelKeysRequest
-	(*ResetTimeRequest)(nil),          // 25: warden.v1.ResetTimeRequest
-	(*ResetTimeReply)(nil),            // 26: warden.v1.ResetTimeReply
-	(*CreateTokenRequest)(nil),        // 27: warden.v1.CreateTokenRequest
-	(*CreateTokenReply)(nil),          // 28: warden.v1.CreateTokenReply
-	(*UpdateNodeRequest)(nil),         // 29: warden.v1.UpdateNodeRequest
-	(*RemoveNodeRequest)(nil),         // 30: warden.v1.RemoveNodeRequest
-	(*RemoveNodeReply)(nil),           // 31: warden.v1.RemoveNodeReply
-	(*CreateZoneRequest)(nil),         // 32: warden.v1.CreateZoneRequest
-	(*UpdateZoneRequest)(nil),         // 33: warden.v1.UpdateZoneRequest
-	(*CreateNetworkRequest)(nil),      // 34: warden.v1.CreateNetworkRequest
-	(*DiagnoseNetworkRequest)(nil),    // 35: warden.v1.DiagnoseNetworkRequest
-	(*DiagnoseNetworkReply)(nil),      // 36: warden.v1.DiagnoseNetworkReply
-	(*NodeFinding)(nil),               // 37: warden.v1.NodeFinding
-	(*CreateServiceRequest)(nil),      // 38: warden.v1.CreateServiceRequest
-	(*UpdateServiceRequest)(nil),      // 39: warden.v1.UpdateServiceRequest
-	(*ScaleServiceRequest)(nil),       // 40: warden.v1.ScaleServiceRequest
-	(*NodeImagesRequest)(nil),         // 41: warden.v1.NodeImagesRequest
-	(*ResolveImageRequest)(nil),       // 42: warden.v1.ResolveImageRequest
-	(*ResolveImageReply)(nil),         // 43: warden.v1.ResolveImageReply
-	(*ExplainPlacementRequest)(nil),   // 44: warden.v1.ExplainPlacementRequest
-	(*ExplainPlacementReply)(nil),     // 45: warden.v1.ExplainPlacementReply
-	(*NodeVerdict)(nil),               // 46: warden.v1.NodeVerdict
-	(*CheckPlanRequest)(nil),          // 47: warden.v1.CheckPlanRequest
-	(*PlanStep)(nil),                  // 48: warden.v1.PlanStep
-	(*CheckPlanReply)(nil),            // 49: warden.v1.CheckPlanReply
-	(*StepVerdict)(nil),               // 50: warden.v1.StepVerdict
-	(*StepFinding)(nil),               // 51: warden.v1.StepFinding
-	(*CreateSecretRequest)(nil),       // 52: warden.v1.CreateSecretRequest
-	(*LogInRequest)(nil),              // 53: warden.v1.LogInRequest
-	(*RotateSecretRequest)(nil),       // 54: warden.v1.RotateSecretRequest
-	(*RotateSecretReply)(nil),         // 55: warden.v1.RotateSecretReply
-	(*UpdateSecretRequest)(nil),       // 56: warden.v1.UpdateSecretRequest
-	(*UpdateSecretReply)(nil),         // 57: warden.v1.UpdateSecretReply
-	(*CreateVolumeRequest)(nil),       // 58: warden.v1.CreateVolumeRequest
-	(*RemoveVolumeRequest)(nil),       // 59: warden.v1.RemoveVolumeRequest
-	(*StatusRequest)(nil),             // 60: warden.v1.StatusRequest
-	(*TaskProblem)(nil),               // 61: warden.v1.TaskProblem
-	(*StatusReply)(nil),               // 62: warden.v1.StatusReply
-	(*Facts)(nil),                     // 63: warden.v1.Facts
-	(*Histogram)(nil),                 // 64: warden.v1.Histogram
-	(*TaskCount)(nil),                 // 65: warden.v1.TaskCount
-	(*RefusalCount)(nil),              // 66: warden.v1.RefusalCount
-	(*RenewalCount)(nil),              // 67: warden.v1.RenewalCount
-	(*ReasonCount)(nil),               // 68: warden.v1.ReasonCount
-	(*NodeFacts)(nil),                 // 69: warden.v1.NodeFacts
-	(*ManagerFacts)(nil),              // 70: warden.v1.ManagerFacts
-	(*RaftFacts)(nil),                 // 71: warden.v1.RaftFacts
-	(*ClusterFacts)(nil),              // 72: warden.v1.ClusterFacts
-	(*LeaderFacts)(nil),               // 73: warden.v1.LeaderFacts
-	(*ManagerLock)(nil),               // 74: warden.v1.ManagerLock
-	(*ControlLogsRequest)(nil),        // 75: warden.v1.ControlLogsRequest
-	(*EventsRequest)(nil),             // 76: warden.v1.EventsRequest
-	(*Event)(nil),                     // 77: warden.v1.Event
-	(*EventChange)(nil),               // 78: warden.v1.EventChange
-	(*RevocationListRequest)(nil),     // 79: warden.v1.RevocationListRequest
-	(*RevocationListPart)(nil),        // 80: warden.v1.RevocationListPart
-	nil,                               // 81: warden.v1.UpdateNodeRequest.LabelsAddEntry
-	nil,                               // 82: warden.v1.CreateNetworkRequest.LabelsEntry
-	nil,                               // 83: warden.v1.CreateNetworkRequest.OptionsEntry
-	nil,                               // 84: warden.v1.CreateSecretRequest.LabelsEntry
-	nil,                               // 85: warden.v1.UpdateSecretRequest.LabelsEntry
-	nil,                               // 86: warden.v1.CreateVolumeRequest.LabelsEntry
-	(Kind)(0),                         // 87: warden.v1.Kind
-	(*Object)(nil),                    // 88: warden.v1.Object
-	(*KeyProtection)(nil),             // 89: warden.v1.KeyProtection
-	(*IdentityState)(nil),             // 90: warden.v1.IdentityState
-	(*KeyShares)(nil),                 // 91: warden.v1.KeyShares
-	(PlacementStrategy)(0),            // 92: warden.v1.PlacementStrategy
-	(RootPlace)(0),                    // 93: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 94: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 95: warden.v1.RootChain
-	(Role)(0),                         // 96: warden.v1.Role
-	(Availability)(0),                 // 97: warden.v1.Availability
-	(*Exposure)(nil),                  // 98: warden.v1.Exposure
-	(*HostPort)(nil),                  // 99: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 100: warden.v1.TaskPolicy
-	(Confinement)(0),                  // 101: warden.v1.Confinement
-	(*NetworkFinding)(nil),            // 102: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 103: warden.v1.ServiceSpec
-	(*SecretRecipe)(nil),              // 104: warden.v1.SecretRecipe
-	(*ResumeRequest)(nil),             // 105: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 106: warden.v1.ApproveKeyRequest
-	(*ExecInput)(nil),                 // 107: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 108: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 109: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 110: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 111: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 112: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 113: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 114: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 115: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 116: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 117: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 118: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 119: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 120: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 121: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 122: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 123: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 124: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 125: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 126: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 127: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 128: warden.v1.LogChunk
-	(*ExecOutput)(nil),                // 129: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 130: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 131: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 132: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 133: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 134: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 135: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 136: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 137: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 138: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 139: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 140: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 141: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 142: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 143: warden.v1.VerifyZoneReply
+	(*Purpose)(nil),                   // 5: warden.v1.Purpose
+	(*ReportRefusalRequest)(nil),      // 6: warden.v1.ReportRefusalRequest
+	(*ReportRefusalReply)(nil),        // 7: warden.v1.ReportRefusalReply
+	(*ListReply)(nil),                 // 8: warden.v1.ListReply
+	(*NetworkUse)(nil),                // 9: warden.v1.NetworkUse
+	(*NetworkMember)(nil),             // 10: warden.v1.NetworkMember
+	(*SecretUse)(nil),                 // 11: warden.v1.SecretUse
+	(*BrowseRequest)(nil),             // 12: warden.v1.BrowseRequest
+	(*Filter)(nil),                    // 13: warden.v1.Filter
+	(*BrowseReply)(nil),               // 14: warden.v1.BrowseReply
+	(*Line)(nil),                      // 15: warden.v1.Line
+	(*Rollout)(nil),                   // 16: warden.v1.Rollout
+	(*SecretUsers)(nil),               // 17: warden.v1.SecretUsers
+	(*NodeState)(nil),                 // 18: warden.v1.NodeState
+	(*ChangeReply)(nil),               // 19: warden.v1.ChangeReply
+	(*ReferenceRequest)(nil),          // 20: warden.v1.ReferenceRequest
+	(*UpdateClusterRequest)(nil),      // 21: warden.v1.UpdateClusterRequest
+	(*RotateUnlockKeyRequest)(nil),    // 22: warden.v1.RotateUnlockKeyRequest
+	(*RotateDEKRequest)(nil),          // 23: warden.v1.RotateDEKRequest
+	(*RotateIssuingRequest)(nil),      // 24: warden.v1.RotateIssuingRequest
+	(*RequestIssuingRequest)(nil),     // 25: warden.v1.RequestIssuingRequest
+	(*RotateCARequest)(nil),           // 26: warden.v1.RotateCARequest
+	(*RotateTunnelKeysRequest)(nil),   // 27: warden.v1.RotateTunnelKeysRequest
+	(*ResetTimeRequest)(nil),          // 28: warden.v1.ResetTimeRequest
+	(*ResetTimeReply)(nil),            // 29: warden.v1.ResetTimeReply
+	(*CreateTokenRequest)(nil),        // 30: warden.v1.CreateTokenRequest
+	(*CreateTokenReply)(nil),          // 31: warden.v1.CreateTokenReply
+	(*UpdateNodeRequest)(nil),         // 32: warden.v1.UpdateNodeRequest
+	(*RemoveNodeRequest)(nil),         // 33: warden.v1.RemoveNodeRequest
+	(*RemoveNodeReply)(nil),           // 34: warden.v1.RemoveNodeReply
+	(*HostCredential)(nil),            // 35: warden.v1.HostCredential
+	(*CreateZoneRequest)(nil),         // 36: warden.v1.CreateZoneRequest
+	(*UpdateZoneRequest)(nil),         // 37: warden.v1.UpdateZoneRequest
+	(*CreateNetworkRequest)(nil),      // 38: warden.v1.CreateNetworkRequest
+	(*DiagnoseNetworkRequest)(nil),    // 39: warden.v1.DiagnoseNetworkRequest
+	(*DiagnoseNetworkReply)(nil),      // 40: warden.v1.DiagnoseNetworkReply
+	(*NodeFinding)(nil),               // 41: warden.v1.NodeFinding
+	(*CreateServiceRequest)(nil),      // 42: warden.v1.CreateServiceRequest
+	(*UpdateServiceRequest)(nil),      // 43: warden.v1.UpdateServiceRequest
+	(*ScaleServiceRequest)(nil),       // 44: warden.v1.ScaleServiceRequest
+	(*NodeImagesRequest)(nil),         // 45: warden.v1.NodeImagesRequest
+	(*ResolveImageRequest)(nil),       // 46: warden.v1.ResolveImageRequest
+	(*ResolveImageReply)(nil),         // 47: warden.v1.ResolveImageReply
+	(*ExplainPlacementRequest)(nil),   // 48: warden.v1.ExplainPlacementRequest
+	(*ExplainPlacementReply)(nil),     // 49: warden.v1.ExplainPlacementReply
+	(*NodeVerdict)(nil),               // 50: warden.v1.NodeVerdict
+	(*CheckPlanRequest)(nil),          // 51: warden.v1.CheckPlanRequest
+	(*PlanStep)(nil),                  // 52: warden.v1.PlanStep
+	(*CheckPlanReply)(nil),            // 53: warden.v1.CheckPlanReply
+	(*StepVerdict)(nil),               // 54: warden.v1.StepVerdict
+	(*StepFinding)(nil),               // 55: warden.v1.StepFinding
+	(*CreateSecretRequest)(nil),       // 56: warden.v1.CreateSecretRequest
+	(*LogInRequest)(nil),              // 57: warden.v1.LogInRequest
+	(*RotateSecretRequest)(nil),       // 58: warden.v1.RotateSecretRequest
+	(*RotateSecretReply)(nil),         // 59: warden.v1.RotateSecretReply
+	(*UpdateSecretRequest)(nil),       // 60: warden.v1.UpdateSecretRequest
+	(*UpdateSecretReply)(nil),         // 61: warden.v1.UpdateSecretReply
+	(*CreateVolumeRequest)(nil),       // 62: warden.v1.CreateVolumeRequest
+	(*RemoveVolumeRequest)(nil),       // 63: warden.v1.RemoveVolumeRequest
+	(*StatusRequest)(nil),             // 64: warden.v1.StatusRequest
+	(*TaskProblem)(nil),               // 65: warden.v1.TaskProblem
+	(*StatusReply)(nil),               // 66: warden.v1.StatusReply
+	(*Facts)(nil),                     // 67: warden.v1.Facts
+	(*Histogram)(nil),                 // 68: warden.v1.Histogram
+	(*TaskCount)(nil),                 // 69: warden.v1.TaskCount
+	(*RefusalCount)(nil),              // 70: warden.v1.RefusalCount
+	(*RenewalCount)(nil),              // 71: warden.v1.RenewalCount
+	(*ReasonCount)(nil),               // 72: warden.v1.ReasonCount
+	(*NodeFacts)(nil),                 // 73: warden.v1.NodeFacts
+	(*ManagerFacts)(nil),              // 74: warden.v1.ManagerFacts
+	(*RaftFacts)(nil),                 // 75: warden.v1.RaftFacts
+	(*ClusterFacts)(nil),              // 76: warden.v1.ClusterFacts
+	(*LeaderFacts)(nil),               // 77: warden.v1.LeaderFacts
+	(*ManagerLock)(nil),               // 78: warden.v1.ManagerLock
+	(*ControlLogsRequest)(nil),        // 79: warden.v1.ControlLogsRequest
+	(*EventsRequest)(nil),             // 80: warden.v1.EventsRequest
+	(*Event)(nil),                     // 81: warden.v1.Event
+	(*EventChange)(nil),               // 82: warden.v1.EventChange
+	(*RevocationListRequest)(nil),     // 83: warden.v1.RevocationListRequest
+	(*RevocationListPart)(nil),        // 84: warden.v1.RevocationListPart
+	nil,                               // 85: warden.v1.UpdateNodeRequest.LabelsAddEntry
+	nil,                               // 86: warden.v1.CreateNetworkRequest.LabelsEntry
+	nil,                               // 87: warden.v1.CreateNetworkRequest.OptionsEntry
+	nil,                               // 88: warden.v1.CreateSecretRequest.LabelsEntry
+	nil,                               // 89: warden.v1.UpdateSecretRequest.LabelsEntry
+	nil,                               // 90: warden.v1.CreateVolumeRequest.LabelsEntry
+	(Kind)(0),                         // 91: warden.v1.Kind
+	(*Object)(nil),                    // 92: warden.v1.Object
+	(*KeyProtection)(nil),             // 93: warden.v1.KeyProtection
+	(*IdentityState)(nil),             // 94: warden.v1.IdentityState
+	(*KeyShares)(nil),                 // 95: warden.v1.KeyShares
+	(PlacementStrategy)(0),            // 96: warden.v1.PlacementStrategy
+	(RootPlace)(0),                    // 97: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 98: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 99: warden.v1.RootChain
+	(Role)(0),                         // 100: warden.v1.Role
+	(Availability)(0),                 // 101: warden.v1.Availability
+	(*Exposure)(nil),                  // 102: warden.v1.Exposure
+	(*HostPort)(nil),                  // 103: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 104: warden.v1.TaskPolicy
+	(Confinement)(0),                  // 105: warden.v1.Confinement
+	(*NetworkFinding)(nil),            // 106: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 107: warden.v1.ServiceSpec
+	(*SecretRecipe)(nil),              // 108: warden.v1.SecretRecipe
+	(*ResumeRequest)(nil),             // 109: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 110: warden.v1.ApproveKeyRequest
+	(*ExecInput)(nil),                 // 111: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 112: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 113: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 114: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 115: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 116: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 117: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 118: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 119: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 120: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 121: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 122: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 123: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 124: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 125: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 126: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 127: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 128: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 129: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 130: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 131: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 132: warden.v1.LogChunk
+	(*ExecOutput)(nil),                // 133: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 134: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 135: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 136: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 137: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 138: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 139: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 140: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 141: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 142: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 143: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 144: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 145: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 146: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 147: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
-	87,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
-	88,  // 1: warden.v1.ListReply.objects:type_name -> warden.v1.Object
-	15,  // 2: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
-	8,   // 3: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
-	6,   // 4: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
-	7,   // 5: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
-	87,  // 6: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
-	10,  // 7: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
-	12,  // 8: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
-	88,  // 9: warden.v1.Line.object:type_name -> warden.v1.Object
-	15,  // 10: warden.v1.Line.node:type_name -> warden.v1.NodeState
-	13,  // 11: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
-	14,  // 12: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
-	0,   // 13: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
-	89,  // 14: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
-	2,   // 15: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	90,  // 16: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
-	1,   // 17: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
-	91,  // 18: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	92,  // 19: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	91,  // 20: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	93,  // 21: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	94,  // 22: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	95,  // 23: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	96,  // 24: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	97,  // 25: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	81,  // 26: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	96,  // 27: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	96,  // 28: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	98,  // 29: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	99,  // 30: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	100, // 31: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	99,  // 32: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	99,  // 33: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	101, // 34: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	82,  // 35: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	83,  // 36: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	37,  // 37: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	37,  // 38: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	102, // 39: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	103, // 40: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	103, // 41: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	103, // 42: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	46,  // 43: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	48,  // 44: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	34,  // 45: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	52,  // 46: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	52,  // 47: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	54,  // 48: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	54,  // 49: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	38,  // 50: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	39,  // 51: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	17,  // 52: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	50,  // 53: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	3,   // 54: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	51,  // 55: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	84,  // 56: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	104, // 57: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	104, // 58: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	85,  // 59: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	55,  // 60: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	86,  // 61: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	61,  // 62: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	15,  // 63: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	63,  // 64: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	69,  // 65: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	70,  // 66: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	72,  // 67: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	73,  // 68: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	65,  // 69: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	67,  // 70: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	66,  // 71: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	67,  // 72: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	64,  // 73: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	64,  // 74: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	71,  // 75: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	64,  // 76: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	64,  // 77: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	64,  // 78: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	65,  // 79: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	68,  // 80: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	74,  // 81: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	87,  // 82: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	87,  // 83: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	78,  // 84: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	4,   // 85: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	9,   // 86: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	18,  // 87: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	19,  // 88: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	20,  // 89: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	21,  // 90: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	22,  // 91: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	23,  // 92: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	24,  // 93: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	25,  // 94: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	105, // 95: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	27,  // 96: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	17,  // 97: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	29,  // 98: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	17,  // 99: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	106, // 100: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	30,  // 101: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	32,  // 102: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	33,  // 103: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	17,  // 104: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	34,  // 105: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	17,  // 106: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	35,  // 107: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	38,  // 108: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	39,  // 109: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	40,  // 110: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	17,  // 111: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	17,  // 112: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	17,  // 113: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	42,  // 114: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	44,  // 115: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	47,  // 116: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	41,  // 117: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	52,  // 118: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	54,  // 119: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	17,  // 120: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	53,  // 121: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	52,  // 122: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	54,  // 123: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	17,  // 124: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	56,  // 125: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	56,  // 126: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	58,  // 127: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	17,  // 128: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	59,  // 129: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	60,  // 130: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	79,  // 131: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	75,  // 132: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	107, // 133: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	107, // 134: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	108, // 135: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	17,  // 136: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	76,  // 137: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	109, // 138: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	110, // 139: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	17,  // 140: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	111, // 141: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	112, // 142: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	113, // 143: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	114, // 144: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	115, // 145: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	116, // 146: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	117, // 147: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	118, // 148: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	17,  // 149: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	119, // 150: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	120, // 151: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	121, // 152: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	122, // 153: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	123, // 154: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	124, // 155: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	125, // 156: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	5,   // 157: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	11,  // 158: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	16,  // 159: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	16,  // 160: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	16,  // 161: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	16,  // 162: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	16,  // 163: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	16,  // 164: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	16,  // 165: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	26,  // 166: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	126, // 167: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	28,  // 168: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	16,  // 169: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	16,  // 170: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	16,  // 171: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	16,  // 172: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	31,  // 173: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	16,  // 174: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	16,  // 175: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	16,  // 176: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	16,  // 177: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	16,  // 178: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	36,  // 179: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	16,  // 180: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	16,  // 181: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	16,  // 182: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	16,  // 183: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	16,  // 184: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	16,  // 185: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	43,  // 186: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	45,  // 187: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	49,  // 188: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	127, // 189: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	16,  // 190: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	55,  // 191: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	16,  // 192: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	16,  // 193: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	16,  // 194: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	55,  // 195: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	16,  // 196: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	57,  // 197: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	57,  // 198: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	16,  // 199: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	16,  // 200: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	16,  // 201: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	62,  // 202: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	80,  // 203: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	128, // 204: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	129, // 205: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	129, // 206: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	130, // 207: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	16,  // 208: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	77,  // 209: warden.v1.Control.Events:output_type -> warden.v1.Event
-	131, // 210: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	16,  // 211: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	16,  // 212: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	132, // 213: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	133, // 214: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	16,  // 215: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	134, // 216: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	135, // 217: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	136, // 218: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	137, // 219: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	16,  // 220: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	16,  // 221: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	138, // 222: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	139, // 223: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	16,  // 224: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	140, // 225: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	141, // 226: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	142, // 227: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	143, // 228: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	157, // [157:229] is the sub-list for method output_type
-	85,  // [85:157] is the sub-list for method input_type
-	85,  // [85:85] is the sub-list for extension type_name
-	85,  // [85:85] is the sub-list for extension extendee
-	0,   // [0:85] is the sub-list for field type_name
+	91,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
+	5,   // 1: warden.v1.ListRequest.purpose:type_name -> warden.v1.Purpose
+	92,  // 2: warden.v1.ListReply.objects:type_name -> warden.v1.Object
+	18,  // 3: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
+	11,  // 4: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
+	9,   // 5: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
+	10,  // 6: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
+	91,  // 7: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
+	13,  // 8: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
+	5,   // 9: warden.v1.BrowseRequest.purpose:type_name -> warden.v1.Purpose
+	15,  // 10: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
+	92,  // 11: warden.v1.Line.object:type_name -> warden.v1.Object
+	18,  // 12: warden.v1.Line.node:type_name -> warden.v1.NodeState
+	16,  // 13: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
+	17,  // 14: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
+	0,   // 15: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
+	93,  // 16: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
+	2,   // 17: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
+	94,  // 18: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
+	1,   // 19: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
+	95,  // 20: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	96,  // 21: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	95,  // 22: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	97,  // 23: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	98,  // 24: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	99,  // 25: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	100, // 26: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	101, // 27: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	85,  // 28: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	100, // 29: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	100, // 30: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	102, // 31: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	35,  // 32: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
+	103, // 33: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	104, // 34: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	103, // 35: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	103, // 36: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	105, // 37: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	86,  // 38: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	87,  // 39: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	41,  // 40: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	41,  // 41: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	106, // 42: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	107, // 43: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	107, // 44: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	107, // 45: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	50,  // 46: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	52,  // 47: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	38,  // 48: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	56,  // 49: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	56,  // 50: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	58,  // 51: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	58,  // 52: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	42,  // 53: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	43,  // 54: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	20,  // 55: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	54,  // 56: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	3,   // 57: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	55,  // 58: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	88,  // 59: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	108, // 60: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	108, // 61: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	89,  // 62: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 63: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	90,  // 64: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	65,  // 65: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 66: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	67,  // 67: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	73,  // 68: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	74,  // 69: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	76,  // 70: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	77,  // 71: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	69,  // 72: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	71,  // 73: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	70,  // 74: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	71,  // 75: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	68,  // 76: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	68,  // 77: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	75,  // 78: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	68,  // 79: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	68,  // 80: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	68,  // 81: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	69,  // 82: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 83: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	78,  // 84: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	91,  // 85: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	91,  // 86: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	82,  // 87: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	4,   // 88: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 89: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 90: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 91: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 92: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 93: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 94: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 95: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 96: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 97: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	109, // 98: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 99: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 100: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 101: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 102: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	110, // 103: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 104: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 105: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 106: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 107: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 108: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 109: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 110: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 111: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 112: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 113: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 114: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 115: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 116: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 117: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 118: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 119: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 120: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 121: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 122: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 123: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 124: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 125: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 126: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 127: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	60,  // 128: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	60,  // 129: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	62,  // 130: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 131: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	63,  // 132: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	64,  // 133: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	83,  // 134: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 135: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	111, // 136: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	111, // 137: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	112, // 138: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 139: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	80,  // 140: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	113, // 141: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	114, // 142: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 143: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	115, // 144: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	116, // 145: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	117, // 146: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	118, // 147: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	119, // 148: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	120, // 149: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	121, // 150: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 151: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	122, // 152: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 153: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	123, // 154: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	124, // 155: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	125, // 156: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	126, // 157: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	127, // 158: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	128, // 159: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	129, // 160: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 161: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 162: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 163: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 164: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 165: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 166: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 167: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 168: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 169: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 170: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	130, // 171: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 172: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 173: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 174: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 175: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 176: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 177: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 178: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 179: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 180: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 181: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 182: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 183: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 184: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 185: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 186: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 187: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 188: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 189: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 190: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 191: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 192: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	131, // 193: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 194: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 195: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 196: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 197: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 198: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 199: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 200: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 201: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 202: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 203: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 204: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 205: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	66,  // 206: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	84,  // 207: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	132, // 208: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	133, // 209: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	133, // 210: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	134, // 211: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 212: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	81,  // 213: warden.v1.Control.Events:output_type -> warden.v1.Event
+	135, // 214: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 215: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 216: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	136, // 217: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	137, // 218: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 219: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	138, // 220: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	139, // 221: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	140, // 222: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	141, // 223: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 224: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 225: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 226: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	142, // 227: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	143, // 228: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 229: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	144, // 230: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	145, // 231: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	146, // 232: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	147, // 233: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	161, // [161:234] is the sub-list for method output_type
+	88,  // [88:161] is the sub-list for method input_type
+	88,  // [88:88] is the sub-list for extension type_name
+	88,  // [88:88] is the sub-list for extension extendee
+	0,   // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -8053,10 +8435,10 @@ func file_control_proto_init() {
 	file_restore_proto_init()
 	file_operator_proto_init()
 	file_node_proto_init()
-	file_control_proto_msgTypes[8].OneofWrappers = []any{}
-	file_control_proto_msgTypes[14].OneofWrappers = []any{}
-	file_control_proto_msgTypes[29].OneofWrappers = []any{}
-	file_control_proto_msgTypes[44].OneofWrappers = []any{
+	file_control_proto_msgTypes[11].OneofWrappers = []any{}
+	file_control_proto_msgTypes[17].OneofWrappers = []any{}
+	file_control_proto_msgTypes[33].OneofWrappers = []any{}
+	file_control_proto_msgTypes[48].OneofWrappers = []any{
 		(*PlanStep_CreateNetwork)(nil),
 		(*PlanStep_CreateSecret)(nil),
 		(*PlanStep_CreateConfig)(nil),
@@ -8072,7 +8454,7 @@ func file_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_control_proto_rawDesc), len(file_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   83,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -82,6 +82,7 @@ const (
 	Control_SearchAudit_FullMethodName           = "/warden.v1.Control/SearchAudit"
 	Control_ExportAudit_FullMethodName           = "/warden.v1.Control/ExportAudit"
 	Control_CheckAudit_FullMethodName            = "/warden.v1.Control/CheckAudit"
+	Control_ReportRefusal_FullMethodName         = "/warden.v1.Control/ReportRefusal"
 	Control_AddBackupRecipient_FullMethodName    = "/warden.v1.Control/AddBackupRecipient"
 	Control_RemoveBackupRecipient_FullMethodName = "/warden.v1.Control/RemoveBackupRecipient"
 	Control_CreateBackup_FullMethodName          = "/warden.v1.Control/CreateBackup"
@@ -186,8 +187,8 @@ type ControlClient interface {
 	// RemoveSecret removes a secret. With a reference of the form "NAME@VERSION", it removes a single
 	// unused version.
 	RemoveSecret(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
-	// LogIn stores the password for a registry and replaces any earlier password. The call fails if
-	// the registry rejects the password. Use RemoveSecret to remove a login.
+	// LogIn stores the password for a registry, and replaces the earlier password of its zones. The
+	// call fails if the registry rejects the password. Use RemoveSecret to remove a login.
 	LogIn(ctx context.Context, in *LogInRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// CreateConfig, RotateConfig and RemoveConfig work like the corresponding calls for secrets.
 	CreateConfig(ctx context.Context, in *CreateSecretRequest, opts ...grpc.CallOption) (*ChangeReply, error)
@@ -247,6 +248,9 @@ type ControlClient interface {
 	ExportAudit(ctx context.Context, in *ExportAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditLines], error)
 	// CheckAudit makes every manager check its copy of the audit log.
 	CheckAudit(ctx context.Context, in *CheckAuditRequest, opts ...grpc.CallOption) (*CheckAuditReply, error)
+	// ReportRefusal records in the audit log that Docker's API has refused a request of the caller
+	// before the request became a call. The reply is always empty.
+	ReportRefusal(ctx context.Context, in *ReportRefusalRequest, opts ...grpc.CallOption) (*ReportRefusalReply, error)
 	// AddBackupRecipient adds a key to which every later backup is encrypted.
 	AddBackupRecipient(ctx context.Context, in *AddBackupRecipientRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RemoveBackupRecipient(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
@@ -966,6 +970,16 @@ func (c *controlClient) CheckAudit(ctx context.Context, in *CheckAuditRequest, o
 	return out, nil
 }
 
+func (c *controlClient) ReportRefusal(ctx context.Context, in *ReportRefusalRequest, opts ...grpc.CallOption) (*ReportRefusalReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportRefusalReply)
+	err := c.cc.Invoke(ctx, Control_ReportRefusal_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) AddBackupRecipient(ctx context.Context, in *AddBackupRecipientRequest, opts ...grpc.CallOption) (*ChangeReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeReply)
@@ -1161,8 +1175,8 @@ type ControlServer interface {
 	// RemoveSecret removes a secret. With a reference of the form "NAME@VERSION", it removes a single
 	// unused version.
 	RemoveSecret(context.Context, *ReferenceRequest) (*ChangeReply, error)
-	// LogIn stores the password for a registry and replaces any earlier password. The call fails if
-	// the registry rejects the password. Use RemoveSecret to remove a login.
+	// LogIn stores the password for a registry, and replaces the earlier password of its zones. The
+	// call fails if the registry rejects the password. Use RemoveSecret to remove a login.
 	LogIn(context.Context, *LogInRequest) (*ChangeReply, error)
 	// CreateConfig, RotateConfig and RemoveConfig work like the corresponding calls for secrets.
 	CreateConfig(context.Context, *CreateSecretRequest) (*ChangeReply, error)
@@ -1222,6 +1236,9 @@ type ControlServer interface {
 	ExportAudit(*ExportAuditRequest, grpc.ServerStreamingServer[AuditLines]) error
 	// CheckAudit makes every manager check its copy of the audit log.
 	CheckAudit(context.Context, *CheckAuditRequest) (*CheckAuditReply, error)
+	// ReportRefusal records in the audit log that Docker's API has refused a request of the caller
+	// before the request became a call. The reply is always empty.
+	ReportRefusal(context.Context, *ReportRefusalRequest) (*ReportRefusalReply, error)
 	// AddBackupRecipient adds a key to which every later backup is encrypted.
 	AddBackupRecipient(context.Context, *AddBackupRecipientRequest) (*ChangeReply, error)
 	RemoveBackupRecipient(context.Context, *ReferenceRequest) (*ChangeReply, error)
@@ -1439,6 +1456,9 @@ func (UnimplementedControlServer) ExportAudit(*ExportAuditRequest, grpc.ServerSt
 }
 func (UnimplementedControlServer) CheckAudit(context.Context, *CheckAuditRequest) (*CheckAuditReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckAudit not implemented")
+}
+func (UnimplementedControlServer) ReportRefusal(context.Context, *ReportRefusalRequest) (*ReportRefusalReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportRefusal not implemented")
 }
 func (UnimplementedControlServer) AddBackupRecipient(context.Context, *AddBackupRecipientRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method AddBackupRecipient not implemented")
@@ -2558,6 +2578,24 @@ func _Control_CheckAudit_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_ReportRefusal_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportRefusalRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ReportRefusal(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ReportRefusal_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ReportRefusal(ctx, req.(*ReportRefusalRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_AddBackupRecipient_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AddBackupRecipientRequest)
 	if err := dec(in); err != nil {
@@ -2928,6 +2966,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CheckAudit",
 			Handler:    _Control_CheckAudit_Handler,
+		},
+		{
+			MethodName: "ReportRefusal",
+			Handler:    _Control_ReportRefusal_Handler,
 		},
 		{
 			MethodName: "AddBackupRecipient",

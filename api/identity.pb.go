@@ -125,6 +125,9 @@ type WorkloadCA struct {
 	Rotation *IdentityRotation `protobuf:"bytes,7,opt,name=rotation,proto3" json:"rotation,omitempty"`
 	// No node that was removed up to this raft index calls for a further rotation.
 	RemovalsIndex uint64 `protobuf:"varint,8,opt,name=removals_index,json=removalsIndex,proto3" json:"removals_index,omitempty"`
+	// The IDs of the nodes whose removal by a maintainer has recently started an urgent rotation.
+	// Requires apply version 13.
+	UrgentRemovals []string `protobuf:"bytes,73,rep,name=urgent_removals,json=urgentRemovals,proto3" json:"urgent_removals,omitempty"`
 	// The newest certificate of each host outside the cluster, sorted by name.
 	Externals     []*ExternalIdentity `protobuf:"bytes,9,rep,name=externals,proto3" json:"externals,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -217,6 +220,13 @@ func (x *WorkloadCA) GetRemovalsIndex() uint64 {
 	return 0
 }
 
+func (x *WorkloadCA) GetUrgentRemovals() []string {
+	if x != nil {
+		return x.UrgentRemovals
+	}
+	return nil
+}
+
 func (x *WorkloadCA) GetExternals() []*ExternalIdentity {
 	if x != nil {
 		return x.Externals
@@ -236,6 +246,9 @@ type IdentityRotation struct {
 	// True if an attacker may hold a certificate or the key of the old CA. Such a rotation has no
 	// overlap, and each of its steps waits only a minute for late nodes.
 	Compromised bool `protobuf:"varint,4,opt,name=compromised,proto3" json:"compromised,omitempty"`
+	// True if the rotation has an overlap although a node was removed as compromised, because the
+	// maintainer had started too many urgent rotations. Requires apply version 13.
+	Slowed bool `protobuf:"varint,73,opt,name=slowed,proto3" json:"slowed,omitempty"`
 	// How long leaders have waited for late nodes after the present step was due. Requires apply
 	// version 13.
 	OvertimeNs    int64 `protobuf:"varint,5,opt,name=overtime_ns,json=overtimeNs,proto3" json:"overtime_ns,omitempty"`
@@ -297,6 +310,13 @@ func (x *IdentityRotation) GetOverlapNs() int64 {
 func (x *IdentityRotation) GetCompromised() bool {
 	if x != nil {
 		return x.Compromised
+	}
+	return false
+}
+
+func (x *IdentityRotation) GetSlowed() bool {
+	if x != nil {
+		return x.Slowed
 	}
 	return false
 }
@@ -1113,7 +1133,7 @@ const file_identity_proto_rawDesc = "" +
 	"\x06signal\x18\x04 \x01(\tR\x06signal\x12\x1b\n" +
 	"\tdns_names\x18\x05 \x03(\tR\bdnsNamesB\x06\n" +
 	"\x04_uidB\x06\n" +
-	"\x04_gid\"\xd8\x02\n" +
+	"\x04_gid\"\x81\x03\n" +
 	"\n" +
 	"WorkloadCA\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x12\n" +
@@ -1124,14 +1144,16 @@ const file_identity_proto_rawDesc = "" +
 	"\x0fsealed_next_key\x18\x05 \x01(\fR\rsealedNextKey\x12\x1b\n" +
 	"\told_certs\x18\x06 \x03(\fR\boldCerts\x127\n" +
 	"\brotation\x18\a \x01(\v2\x1b.warden.v1.IdentityRotationR\brotation\x12%\n" +
-	"\x0eremovals_index\x18\b \x01(\x04R\rremovalsIndex\x129\n" +
-	"\texternals\x18\t \x03(\v2\x1b.warden.v1.ExternalIdentityR\texternals\"\xa5\x01\n" +
+	"\x0eremovals_index\x18\b \x01(\x04R\rremovalsIndex\x12'\n" +
+	"\x0furgent_removals\x18I \x03(\tR\x0eurgentRemovals\x129\n" +
+	"\texternals\x18\t \x03(\v2\x1b.warden.v1.ExternalIdentityR\texternals\"\xbd\x01\n" +
 	"\x10IdentityRotation\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x17\n" +
 	"\astep_ns\x18\x02 \x01(\x03R\x06stepNs\x12\x1d\n" +
 	"\n" +
 	"overlap_ns\x18\x03 \x01(\x03R\toverlapNs\x12 \n" +
-	"\vcompromised\x18\x04 \x01(\bR\vcompromised\x12\x1f\n" +
+	"\vcompromised\x18\x04 \x01(\bR\vcompromised\x12\x16\n" +
+	"\x06slowed\x18I \x01(\bR\x06slowed\x12\x1f\n" +
 	"\vovertime_ns\x18\x05 \x01(\x03R\n" +
 	"overtimeNs\"\xbc\x01\n" +
 	"\x10ExternalIdentity\x12\x12\n" +

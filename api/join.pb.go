@@ -52,7 +52,10 @@ type JoinRequest struct {
 	Login bool `protobuf:"varint,23,opt,name=login,proto3" json:"login,omitempty"`
 	// The pin of a host that joins a guarded zone. The manager can then refuse a token for another
 	// zone before the token is used up.
-	GuardPin      []byte `protobuf:"bytes,24,opt,name=guard_pin,json=guardPin,proto3" json:"guard_pin,omitempty"`
+	GuardPin []byte `protobuf:"bytes,24,opt,name=guard_pin,json=guardPin,proto3" json:"guard_pin,omitempty"`
+	// The pin that a guarded host has from before this join, if it differs from guard_pin. The host
+	// accepts only a chain that contains both pins.
+	KeptGuardPin  []byte `protobuf:"bytes,40,opt,name=kept_guard_pin,json=keptGuardPin,proto3" json:"kept_guard_pin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +184,13 @@ func (x *JoinRequest) GetLogin() bool {
 func (x *JoinRequest) GetGuardPin() []byte {
 	if x != nil {
 		return x.GuardPin
+	}
+	return nil
+}
+
+func (x *JoinRequest) GetKeptGuardPin() []byte {
+	if x != nil {
+		return x.KeptGuardPin
 	}
 	return nil
 }
@@ -445,7 +455,7 @@ const file_join_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"join.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"node.proto\"\xa2\x03\n" +
+	"node.proto\"\xc8\x03\n" +
 	"\vJoinRequest\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x10\n" +
 	"\x03csr\x18\x02 \x01(\fR\x03csr\x12\x14\n" +
@@ -460,7 +470,8 @@ const file_join_proto_rawDesc = "" +
 	"\bwithdraw\x18\x15 \x01(\bR\bwithdraw\x12\x18\n" +
 	"\aapprove\x18\x16 \x01(\bR\aapprove\x12\x14\n" +
 	"\x05login\x18\x17 \x01(\bR\x05login\x12\x1b\n" +
-	"\tguard_pin\x18\x18 \x01(\fR\bguardPin\"a\n" +
+	"\tguard_pin\x18\x18 \x01(\fR\bguardPin\x12$\n" +
+	"\x0ekept_guard_pin\x18( \x01(\fR\fkeptGuardPin\"a\n" +
 	"\tJoinReply\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\fR\x05grant\x12\x10\n" +
 	"\x03mac\x18\x02 \x01(\fR\x03mac\x12,\n" +

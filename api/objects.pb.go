@@ -336,6 +336,62 @@ func (OnDeadline) EnumDescriptor() ([]byte, []int) {
 	return file_objects_proto_rawDescGZIP(), []int{4}
 }
 
+// PortHolder says for whom a node keeps a port.
+type PortHolder int32
+
+const (
+	PortHolder_PORT_HOLDER_UNSPECIFIED PortHolder = 0
+	// Warden itself listens on the port.
+	PortHolder_PORT_HOLDER_WARDEN PortHolder = 1
+	// A program of the host uses the port.
+	PortHolder_PORT_HOLDER_PROGRAM PortHolder = 2
+	// A program of the host had the port, and may come back.
+	PortHolder_PORT_HOLDER_ABSENT_PROGRAM PortHolder = 3
+)
+
+// Enum value maps for PortHolder.
+var (
+	PortHolder_name = map[int32]string{
+		0: "PORT_HOLDER_UNSPECIFIED",
+		1: "PORT_HOLDER_WARDEN",
+		2: "PORT_HOLDER_PROGRAM",
+		3: "PORT_HOLDER_ABSENT_PROGRAM",
+	}
+	PortHolder_value = map[string]int32{
+		"PORT_HOLDER_UNSPECIFIED":    0,
+		"PORT_HOLDER_WARDEN":         1,
+		"PORT_HOLDER_PROGRAM":        2,
+		"PORT_HOLDER_ABSENT_PROGRAM": 3,
+	}
+)
+
+func (x PortHolder) Enum() *PortHolder {
+	p := new(PortHolder)
+	*p = x
+	return p
+}
+
+func (x PortHolder) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PortHolder) Descriptor() protoreflect.EnumDescriptor {
+	return file_objects_proto_enumTypes[5].Descriptor()
+}
+
+func (PortHolder) Type() protoreflect.EnumType {
+	return &file_objects_proto_enumTypes[5]
+}
+
+func (x PortHolder) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PortHolder.Descriptor instead.
+func (PortHolder) EnumDescriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{5}
+}
+
 type Protocol int32
 
 const (
@@ -369,11 +425,11 @@ func (x Protocol) String() string {
 }
 
 func (Protocol) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[5].Descriptor()
+	return file_objects_proto_enumTypes[6].Descriptor()
 }
 
 func (Protocol) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[5]
+	return &file_objects_proto_enumTypes[6]
 }
 
 func (x Protocol) Number() protoreflect.EnumNumber {
@@ -382,7 +438,7 @@ func (x Protocol) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Protocol.Descriptor instead.
 func (Protocol) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{5}
+	return file_objects_proto_rawDescGZIP(), []int{6}
 }
 
 // OnChange says how a running task gets a new version of a secret or config that its service
@@ -427,11 +483,11 @@ func (x OnChange) String() string {
 }
 
 func (OnChange) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[6].Descriptor()
+	return file_objects_proto_enumTypes[7].Descriptor()
 }
 
 func (OnChange) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[6]
+	return &file_objects_proto_enumTypes[7]
 }
 
 func (x OnChange) Number() protoreflect.EnumNumber {
@@ -440,7 +496,7 @@ func (x OnChange) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OnChange.Descriptor instead.
 func (OnChange) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{6}
+	return file_objects_proto_rawDescGZIP(), []int{7}
 }
 
 type RestartCondition int32
@@ -479,11 +535,11 @@ func (x RestartCondition) String() string {
 }
 
 func (RestartCondition) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[7].Descriptor()
+	return file_objects_proto_enumTypes[8].Descriptor()
 }
 
 func (RestartCondition) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[7]
+	return &file_objects_proto_enumTypes[8]
 }
 
 func (x RestartCondition) Number() protoreflect.EnumNumber {
@@ -492,7 +548,7 @@ func (x RestartCondition) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RestartCondition.Descriptor instead.
 func (RestartCondition) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{7}
+	return file_objects_proto_rawDescGZIP(), []int{8}
 }
 
 type MountType int32
@@ -534,11 +590,11 @@ func (x MountType) String() string {
 }
 
 func (MountType) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[8].Descriptor()
+	return file_objects_proto_enumTypes[9].Descriptor()
 }
 
 func (MountType) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[8]
+	return &file_objects_proto_enumTypes[9]
 }
 
 func (x MountType) Number() protoreflect.EnumNumber {
@@ -547,7 +603,7 @@ func (x MountType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MountType.Descriptor instead.
 func (MountType) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{8}
+	return file_objects_proto_rawDescGZIP(), []int{9}
 }
 
 // Confinement says how tightly a task's program is restricted.
@@ -588,11 +644,11 @@ func (x Confinement) String() string {
 }
 
 func (Confinement) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[9].Descriptor()
+	return file_objects_proto_enumTypes[10].Descriptor()
 }
 
 func (Confinement) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[9]
+	return &file_objects_proto_enumTypes[10]
 }
 
 func (x Confinement) Number() protoreflect.EnumNumber {
@@ -601,7 +657,7 @@ func (x Confinement) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Confinement.Descriptor instead.
 func (Confinement) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{9}
+	return file_objects_proto_rawDescGZIP(), []int{10}
 }
 
 // Stdin says whether attached clients can write to the standard input of a task's program.
@@ -641,11 +697,11 @@ func (x Stdin) String() string {
 }
 
 func (Stdin) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[10].Descriptor()
+	return file_objects_proto_enumTypes[11].Descriptor()
 }
 
 func (Stdin) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[10]
+	return &file_objects_proto_enumTypes[11]
 }
 
 func (x Stdin) Number() protoreflect.EnumNumber {
@@ -654,7 +710,7 @@ func (x Stdin) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Stdin.Descriptor instead.
 func (Stdin) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 // Init says which program is process 1 of a task.
@@ -695,11 +751,11 @@ func (x Init) String() string {
 }
 
 func (Init) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[11].Descriptor()
+	return file_objects_proto_enumTypes[12].Descriptor()
 }
 
 func (Init) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[11]
+	return &file_objects_proto_enumTypes[12]
 }
 
 func (x Init) Number() protoreflect.EnumNumber {
@@ -708,7 +764,7 @@ func (x Init) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Init.Descriptor instead.
 func (Init) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 type NetworkMode int32
@@ -750,11 +806,11 @@ func (x NetworkMode) String() string {
 }
 
 func (NetworkMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[12].Descriptor()
+	return file_objects_proto_enumTypes[13].Descriptor()
 }
 
 func (NetworkMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[12]
+	return &file_objects_proto_enumTypes[13]
 }
 
 func (x NetworkMode) Number() protoreflect.EnumNumber {
@@ -763,7 +819,7 @@ func (x NetworkMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NetworkMode.Descriptor instead.
 func (NetworkMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 type PublishMode int32
@@ -802,11 +858,11 @@ func (x PublishMode) String() string {
 }
 
 func (PublishMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[13].Descriptor()
+	return file_objects_proto_enumTypes[14].Descriptor()
 }
 
 func (PublishMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[13]
+	return &file_objects_proto_enumTypes[14]
 }
 
 func (x PublishMode) Number() protoreflect.EnumNumber {
@@ -815,7 +871,7 @@ func (x PublishMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PublishMode.Descriptor instead.
 func (PublishMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 type EndpointMode int32
@@ -854,11 +910,11 @@ func (x EndpointMode) String() string {
 }
 
 func (EndpointMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[14].Descriptor()
+	return file_objects_proto_enumTypes[15].Descriptor()
 }
 
 func (EndpointMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[14]
+	return &file_objects_proto_enumTypes[15]
 }
 
 func (x EndpointMode) Number() protoreflect.EnumNumber {
@@ -867,7 +923,7 @@ func (x EndpointMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use EndpointMode.Descriptor instead.
 func (EndpointMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 // FailureAction says what happens to an update when too many new tasks fail.
@@ -909,11 +965,11 @@ func (x FailureAction) String() string {
 }
 
 func (FailureAction) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[15].Descriptor()
+	return file_objects_proto_enumTypes[16].Descriptor()
 }
 
 func (FailureAction) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[15]
+	return &file_objects_proto_enumTypes[16]
 }
 
 func (x FailureAction) Number() protoreflect.EnumNumber {
@@ -922,7 +978,7 @@ func (x FailureAction) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FailureAction.Descriptor instead.
 func (FailureAction) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 type UpdateOrder int32
@@ -960,11 +1016,11 @@ func (x UpdateOrder) String() string {
 }
 
 func (UpdateOrder) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[16].Descriptor()
+	return file_objects_proto_enumTypes[17].Descriptor()
 }
 
 func (UpdateOrder) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[16]
+	return &file_objects_proto_enumTypes[17]
 }
 
 func (x UpdateOrder) Number() protoreflect.EnumNumber {
@@ -973,7 +1029,7 @@ func (x UpdateOrder) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateOrder.Descriptor instead.
 func (UpdateOrder) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 type PlacementStrategy int32
@@ -1016,11 +1072,11 @@ func (x PlacementStrategy) String() string {
 }
 
 func (PlacementStrategy) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[17].Descriptor()
+	return file_objects_proto_enumTypes[18].Descriptor()
 }
 
 func (PlacementStrategy) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[17]
+	return &file_objects_proto_enumTypes[18]
 }
 
 func (x PlacementStrategy) Number() protoreflect.EnumNumber {
@@ -1029,7 +1085,7 @@ func (x PlacementStrategy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementStrategy.Descriptor instead.
 func (PlacementStrategy) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 // ServiceMode determines how many tasks a service has. The mode and the fields that depend on it
@@ -1077,11 +1133,11 @@ func (x ServiceMode) String() string {
 }
 
 func (ServiceMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[18].Descriptor()
+	return file_objects_proto_enumTypes[19].Descriptor()
 }
 
 func (ServiceMode) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[18]
+	return &file_objects_proto_enumTypes[19]
 }
 
 func (x ServiceMode) Number() protoreflect.EnumNumber {
@@ -1090,7 +1146,7 @@ func (x ServiceMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ServiceMode.Descriptor instead.
 func (ServiceMode) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 type UpdateState int32
@@ -1142,11 +1198,11 @@ func (x UpdateState) String() string {
 }
 
 func (UpdateState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[19].Descriptor()
+	return file_objects_proto_enumTypes[20].Descriptor()
 }
 
 func (UpdateState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[19]
+	return &file_objects_proto_enumTypes[20]
 }
 
 func (x UpdateState) Number() protoreflect.EnumNumber {
@@ -1155,7 +1211,7 @@ func (x UpdateState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use UpdateState.Descriptor instead.
 func (UpdateState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 type TaskState int32
@@ -1221,11 +1277,11 @@ func (x TaskState) String() string {
 }
 
 func (TaskState) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[20].Descriptor()
+	return file_objects_proto_enumTypes[21].Descriptor()
 }
 
 func (TaskState) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[20]
+	return &file_objects_proto_enumTypes[21]
 }
 
 func (x TaskState) Number() protoreflect.EnumNumber {
@@ -1234,7 +1290,7 @@ func (x TaskState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TaskState.Descriptor instead.
 func (TaskState) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 // Health is the result of a task's health checks. A task with a health check stays in the state
@@ -1277,11 +1333,11 @@ func (x Health) String() string {
 }
 
 func (Health) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[21].Descriptor()
+	return file_objects_proto_enumTypes[22].Descriptor()
 }
 
 func (Health) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[21]
+	return &file_objects_proto_enumTypes[22]
 }
 
 func (x Health) Number() protoreflect.EnumNumber {
@@ -1290,7 +1346,7 @@ func (x Health) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Health.Descriptor instead.
 func (Health) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 type LossCause int32
@@ -1333,11 +1389,11 @@ func (x LossCause) String() string {
 }
 
 func (LossCause) Descriptor() protoreflect.EnumDescriptor {
-	return file_objects_proto_enumTypes[22].Descriptor()
+	return file_objects_proto_enumTypes[23].Descriptor()
 }
 
 func (LossCause) Type() protoreflect.EnumType {
-	return &file_objects_proto_enumTypes[22]
+	return &file_objects_proto_enumTypes[23]
 }
 
 func (x LossCause) Number() protoreflect.EnumNumber {
@@ -1346,7 +1402,7 @@ func (x LossCause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LossCause.Descriptor instead.
 func (LossCause) EnumDescriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 // Meta holds the version and the timestamps of a record. The store sets Meta when it applies a
@@ -1454,6 +1510,12 @@ type Cluster struct {
 	AutoUnlock bool `protobuf:"varint,110,opt,name=auto_unlock,json=autoUnlock,proto3" json:"auto_unlock,omitempty"`
 	// Set if the unlock key was split into shares.
 	UnlockShares *KeyShares `protobuf:"bytes,100,opt,name=unlock_shares,json=unlockShares,proto3" json:"unlock_shares,omitempty"`
+	// True if the unlock key must be split into shares. This field and the next require apply version
+	// 13.
+	SharesRequired bool `protobuf:"varint,101,opt,name=shares_required,json=sharesRequired,proto3" json:"shares_required,omitempty"`
+	// The time when a whole key or no key took the place of shares, or 0. The store sets the time.
+	// New shares reset it, and so does an admin who accepts the change.
+	SharesDroppedNs int64 `protobuf:"varint,102,opt,name=shares_dropped_ns,json=sharesDroppedNs,proto3" json:"shares_dropped_ns,omitempty"`
 	// The Tink AEAD keyset. Only managers can read the keyset, because all state on disk is sealed.
 	Keyset           []byte `protobuf:"bytes,13,opt,name=keyset,proto3" json:"keyset,omitempty"`
 	KeysetGeneration uint64 `protobuf:"varint,14,opt,name=keyset_generation,json=keysetGeneration,proto3" json:"keyset_generation,omitempty"`
@@ -1685,6 +1747,20 @@ func (x *Cluster) GetUnlockShares() *KeyShares {
 		return x.UnlockShares
 	}
 	return nil
+}
+
+func (x *Cluster) GetSharesRequired() bool {
+	if x != nil {
+		return x.SharesRequired
+	}
+	return false
+}
+
+func (x *Cluster) GetSharesDroppedNs() int64 {
+	if x != nil {
+		return x.SharesDroppedNs
+	}
+	return 0
 }
 
 func (x *Cluster) GetKeyset() []byte {
@@ -2607,6 +2683,9 @@ type NodeDescription struct {
 	Executor     string                 `protobuf:"bytes,8,opt,name=executor,proto3" json:"executor,omitempty"`
 	// How secrets are mounted into a task on this kernel: "detached" or "bind".
 	SecretMounts string `protobuf:"bytes,9,opt,name=secret_mounts,json=secretMounts,proto3" json:"secret_mounts,omitempty"`
+	// The TCP ports on which the node listens while it is a manager: that of the cluster, and that of
+	// Docker's API. Requires apply version 13.
+	ManagerPorts []uint32 `protobuf:"varint,41,rep,packed,name=manager_ports,json=managerPorts,proto3" json:"manager_ports,omitempty"`
 	// The address at which the node would serve as a manager, as host:port or :port.
 	Advertise string `protobuf:"bytes,10,opt,name=advertise,proto3" json:"advertise,omitempty"`
 	// The newest apply version that the node supports. 0 means 1.
@@ -2723,6 +2802,13 @@ func (x *NodeDescription) GetSecretMounts() string {
 		return x.SecretMounts
 	}
 	return ""
+}
+
+func (x *NodeDescription) GetManagerPorts() []uint32 {
+	if x != nil {
+		return x.ManagerPorts
+	}
+	return nil
 }
 
 func (x *NodeDescription) GetAdvertise() string {
@@ -2872,7 +2958,9 @@ type NetworkReport struct {
 	// The WireGuard implementation in use: "kernel" or "userspace".
 	Tunnel string `protobuf:"bytes,3,opt,name=tunnel,proto3" json:"tunnel,omitempty"`
 	// The IPv4 addresses of the host, as reported by the node.
-	Ips           []string `protobuf:"bytes,4,rep,name=ips,proto3" json:"ips,omitempty"`
+	Ips []string `protobuf:"bytes,4,rep,name=ips,proto3" json:"ips,omitempty"`
+	// The published ports that the node keeps from their services. Requires apply version 13.
+	Withheld      []*WithheldPort `protobuf:"bytes,5,rep,name=withheld,proto3" json:"withheld,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2935,6 +3023,66 @@ func (x *NetworkReport) GetIps() []string {
 	return nil
 }
 
+func (x *NetworkReport) GetWithheld() []*WithheldPort {
+	if x != nil {
+		return x.Withheld
+	}
+	return nil
+}
+
+// WithheldPort is a published port on which a node does not let the service answer.
+type WithheldPort struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Port          *HostPort              `protobuf:"bytes,1,opt,name=port,proto3" json:"port,omitempty"`
+	Holder        PortHolder             `protobuf:"varint,2,opt,name=holder,proto3,enum=warden.v1.PortHolder" json:"holder,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WithheldPort) Reset() {
+	*x = WithheldPort{}
+	mi := &file_objects_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WithheldPort) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WithheldPort) ProtoMessage() {}
+
+func (x *WithheldPort) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WithheldPort.ProtoReflect.Descriptor instead.
+func (*WithheldPort) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *WithheldPort) GetPort() *HostPort {
+	if x != nil {
+		return x.Port
+	}
+	return nil
+}
+
+func (x *WithheldPort) GetHolder() PortHolder {
+	if x != nil {
+		return x.Holder
+	}
+	return PortHolder_PORT_HOLDER_UNSPECIFIED
+}
+
 // TunnelKey is a node's WireGuard public key, together with the UDP port on which the node receives
 // the traffic for that key.
 type TunnelKey struct {
@@ -2950,7 +3098,7 @@ type TunnelKey struct {
 
 func (x *TunnelKey) Reset() {
 	*x = TunnelKey{}
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2962,7 +3110,7 @@ func (x *TunnelKey) String() string {
 func (*TunnelKey) ProtoMessage() {}
 
 func (x *TunnelKey) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2975,7 +3123,7 @@ func (x *TunnelKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TunnelKey.ProtoReflect.Descriptor instead.
 func (*TunnelKey) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TunnelKey) GetEpoch() uint64 {
@@ -3015,7 +3163,7 @@ type NodeNetwork struct {
 
 func (x *NodeNetwork) Reset() {
 	*x = NodeNetwork{}
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3027,7 +3175,7 @@ func (x *NodeNetwork) String() string {
 func (*NodeNetwork) ProtoMessage() {}
 
 func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3040,7 +3188,7 @@ func (x *NodeNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeNetwork.ProtoReflect.Descriptor instead.
 func (*NodeNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NodeNetwork) GetNumber() uint32 {
@@ -3097,7 +3245,7 @@ type Ability struct {
 
 func (x *Ability) Reset() {
 	*x = Ability{}
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3109,7 +3257,7 @@ func (x *Ability) String() string {
 func (*Ability) ProtoMessage() {}
 
 func (x *Ability) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[15]
+	mi := &file_objects_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3122,7 +3270,7 @@ func (x *Ability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ability.ProtoReflect.Descriptor instead.
 func (*Ability) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{15}
+	return file_objects_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Ability) GetKind() string {
@@ -3274,7 +3422,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3434,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[16]
+	mi := &file_objects_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +3447,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{16}
+	return file_objects_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Node) GetId() string {
@@ -3529,7 +3677,7 @@ type IssuedCertificate struct {
 
 func (x *IssuedCertificate) Reset() {
 	*x = IssuedCertificate{}
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3689,7 @@ func (x *IssuedCertificate) String() string {
 func (*IssuedCertificate) ProtoMessage() {}
 
 func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[17]
+	mi := &file_objects_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3702,7 @@ func (x *IssuedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedCertificate.ProtoReflect.Descriptor instead.
 func (*IssuedCertificate) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{17}
+	return file_objects_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *IssuedCertificate) GetSerial() []byte {
@@ -3598,7 +3746,10 @@ type Tombstone struct {
 	// The hashes of the node's keys. No node may join with one of these keys.
 	KeyHashes   [][]byte `protobuf:"bytes,6,rep,name=key_hashes,json=keyHashes,proto3" json:"key_hashes,omitempty"`
 	Compromised bool     `protobuf:"varint,7,opt,name=compromised,proto3" json:"compromised,omitempty"`
-	RemovedNs   int64    `protobuf:"varint,8,opt,name=removed_ns,json=removedNs,proto3" json:"removed_ns,omitempty"`
+	// The ID of the operator who removed the node as compromised, if that operator was not an admin.
+	// Set by the store from apply version 13 on.
+	Maintainer string `protobuf:"bytes,73,opt,name=maintainer,proto3" json:"maintainer,omitempty"`
+	RemovedNs  int64  `protobuf:"varint,8,opt,name=removed_ns,json=removedNs,proto3" json:"removed_ns,omitempty"`
 	// A copy of Node.was_manager.
 	WasManager bool `protobuf:"varint,9,opt,name=was_manager,json=wasManager,proto3" json:"was_manager,omitempty"`
 	// A copy of Node.issued. Set by the store.
@@ -3615,7 +3766,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3627,7 +3778,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[18]
+	mi := &file_objects_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3640,7 +3791,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{18}
+	return file_objects_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Tombstone) GetId() string {
@@ -3690,6 +3841,13 @@ func (x *Tombstone) GetCompromised() bool {
 		return x.Compromised
 	}
 	return false
+}
+
+func (x *Tombstone) GetMaintainer() string {
+	if x != nil {
+		return x.Maintainer
+	}
+	return ""
 }
 
 func (x *Tombstone) GetRemovedNs() int64 {
@@ -3753,7 +3911,7 @@ type Zone struct {
 
 func (x *Zone) Reset() {
 	*x = Zone{}
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3765,7 +3923,7 @@ func (x *Zone) String() string {
 func (*Zone) ProtoMessage() {}
 
 func (x *Zone) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[19]
+	mi := &file_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3778,7 +3936,7 @@ func (x *Zone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Zone.ProtoReflect.Descriptor instead.
 func (*Zone) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{19}
+	return file_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Zone) GetId() string {
@@ -3855,7 +4013,7 @@ type ZoneGuard struct {
 
 func (x *ZoneGuard) Reset() {
 	*x = ZoneGuard{}
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3867,7 +4025,7 @@ func (x *ZoneGuard) String() string {
 func (*ZoneGuard) ProtoMessage() {}
 
 func (x *ZoneGuard) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[20]
+	mi := &file_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3880,7 +4038,7 @@ func (x *ZoneGuard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneGuard.ProtoReflect.Descriptor instead.
 func (*ZoneGuard) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{20}
+	return file_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ZoneGuard) GetLength() uint64 {
@@ -3914,7 +4072,7 @@ type CharterItem struct {
 
 func (x *CharterItem) Reset() {
 	*x = CharterItem{}
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3926,7 +4084,7 @@ func (x *CharterItem) String() string {
 func (*CharterItem) ProtoMessage() {}
 
 func (x *CharterItem) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[21]
+	mi := &file_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,7 +4097,7 @@ func (x *CharterItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CharterItem.ProtoReflect.Descriptor instead.
 func (*CharterItem) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{21}
+	return file_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CharterItem) GetId() string {
@@ -3995,7 +4153,7 @@ type GuardReport struct {
 
 func (x *GuardReport) Reset() {
 	*x = GuardReport{}
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4007,7 +4165,7 @@ func (x *GuardReport) String() string {
 func (*GuardReport) ProtoMessage() {}
 
 func (x *GuardReport) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[22]
+	mi := &file_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4020,7 +4178,7 @@ func (x *GuardReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuardReport.ProtoReflect.Descriptor instead.
 func (*GuardReport) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{22}
+	return file_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GuardReport) GetLength() uint64 {
@@ -4092,7 +4250,7 @@ type TaskPolicy struct {
 
 func (x *TaskPolicy) Reset() {
 	*x = TaskPolicy{}
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4104,7 +4262,7 @@ func (x *TaskPolicy) String() string {
 func (*TaskPolicy) ProtoMessage() {}
 
 func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[23]
+	mi := &file_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4117,7 +4275,7 @@ func (x *TaskPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskPolicy.ProtoReflect.Descriptor instead.
 func (*TaskPolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{23}
+	return file_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TaskPolicy) GetConfinement() Confinement {
@@ -4194,7 +4352,7 @@ type HostPort struct {
 
 func (x *HostPort) Reset() {
 	*x = HostPort{}
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4206,7 +4364,7 @@ func (x *HostPort) String() string {
 func (*HostPort) ProtoMessage() {}
 
 func (x *HostPort) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[24]
+	mi := &file_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4219,7 +4377,7 @@ func (x *HostPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostPort.ProtoReflect.Descriptor instead.
 func (*HostPort) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{24}
+	return file_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HostPort) GetProtocol() Protocol {
@@ -4252,6 +4410,9 @@ type Network struct {
 	// The prefix from which the network's virtual IPs are allocated. If empty, they come from the
 	// cluster's address pools.
 	Subnet string `protobuf:"bytes,7,opt,name=subnet,proto3" json:"subnet,omitempty"`
+	// True if an operator who is not an admin chose the subnet. The store sets this field. Requires
+	// apply version 13.
+	DeployerSubnet bool `protobuf:"varint,41,opt,name=deployer_subnet,json=deployerSubnet,proto3" json:"deployer_subnet,omitempty"`
 	// Recorded for Docker's clients, and without effect: only tasks join networks. Requires apply
 	// version 6.
 	Attachable bool `protobuf:"varint,8,opt,name=attachable,proto3" json:"attachable,omitempty"`
@@ -4264,7 +4425,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4276,7 +4437,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[25]
+	mi := &file_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4289,7 +4450,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{25}
+	return file_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Network) GetId() string {
@@ -4341,6 +4502,13 @@ func (x *Network) GetSubnet() string {
 	return ""
 }
 
+func (x *Network) GetDeployerSubnet() bool {
+	if x != nil {
+		return x.DeployerSubnet
+	}
+	return false
+}
+
 func (x *Network) GetAttachable() bool {
 	if x != nil {
 		return x.Attachable
@@ -4374,7 +4542,7 @@ type AddressBlock struct {
 
 func (x *AddressBlock) Reset() {
 	*x = AddressBlock{}
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4386,7 +4554,7 @@ func (x *AddressBlock) String() string {
 func (*AddressBlock) ProtoMessage() {}
 
 func (x *AddressBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[26]
+	mi := &file_objects_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4399,7 +4567,7 @@ func (x *AddressBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBlock.ProtoReflect.Descriptor instead.
 func (*AddressBlock) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{26}
+	return file_objects_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AddressBlock) GetId() string {
@@ -4482,7 +4650,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4494,7 +4662,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[27]
+	mi := &file_objects_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4507,7 +4675,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{27}
+	return file_objects_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Token) GetId() string {
@@ -4649,7 +4817,7 @@ type SecretReference struct {
 
 func (x *SecretReference) Reset() {
 	*x = SecretReference{}
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4661,7 +4829,7 @@ func (x *SecretReference) String() string {
 func (*SecretReference) ProtoMessage() {}
 
 func (x *SecretReference) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[28]
+	mi := &file_objects_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4674,7 +4842,7 @@ func (x *SecretReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretReference.ProtoReflect.Descriptor instead.
 func (*SecretReference) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{28}
+	return file_objects_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SecretReference) GetSecretId() string {
@@ -4763,7 +4931,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4775,7 +4943,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[29]
+	mi := &file_objects_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4788,7 +4956,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{29}
+	return file_objects_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Resources) GetReserveNanoCpus() int64 {
@@ -4890,7 +5058,7 @@ type TaskSpec struct {
 
 func (x *TaskSpec) Reset() {
 	*x = TaskSpec{}
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4902,7 +5070,7 @@ func (x *TaskSpec) String() string {
 func (*TaskSpec) ProtoMessage() {}
 
 func (x *TaskSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[30]
+	mi := &file_objects_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4915,7 +5083,7 @@ func (x *TaskSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpec.ProtoReflect.Descriptor instead.
 func (*TaskSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{30}
+	return file_objects_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TaskSpec) GetImage() string {
@@ -5106,7 +5274,7 @@ type LogLimits struct {
 
 func (x *LogLimits) Reset() {
 	*x = LogLimits{}
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5118,7 +5286,7 @@ func (x *LogLimits) String() string {
 func (*LogLimits) ProtoMessage() {}
 
 func (x *LogLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[31]
+	mi := &file_objects_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5131,7 +5299,7 @@ func (x *LogLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLimits.ProtoReflect.Descriptor instead.
 func (*LogLimits) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{31}
+	return file_objects_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LogLimits) GetFileBytes() int64 {
@@ -5164,7 +5332,7 @@ type ImagePlatforms struct {
 
 func (x *ImagePlatforms) Reset() {
 	*x = ImagePlatforms{}
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5176,7 +5344,7 @@ func (x *ImagePlatforms) String() string {
 func (*ImagePlatforms) ProtoMessage() {}
 
 func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[32]
+	mi := &file_objects_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5189,7 +5357,7 @@ func (x *ImagePlatforms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePlatforms.ProtoReflect.Descriptor instead.
 func (*ImagePlatforms) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{32}
+	return file_objects_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ImagePlatforms) GetImage() string {
@@ -5230,7 +5398,7 @@ type HealthCheck struct {
 
 func (x *HealthCheck) Reset() {
 	*x = HealthCheck{}
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5242,7 +5410,7 @@ func (x *HealthCheck) String() string {
 func (*HealthCheck) ProtoMessage() {}
 
 func (x *HealthCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[33]
+	mi := &file_objects_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5255,7 +5423,7 @@ func (x *HealthCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthCheck.ProtoReflect.Descriptor instead.
 func (*HealthCheck) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{33}
+	return file_objects_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *HealthCheck) GetTest() []string {
@@ -5334,7 +5502,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5514,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[34]
+	mi := &file_objects_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5527,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{34}
+	return file_objects_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Mount) GetType() MountType {
@@ -5493,7 +5661,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5505,7 +5673,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[35]
+	mi := &file_objects_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5518,7 +5686,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{35}
+	return file_objects_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Container) GetConfinement() Confinement {
@@ -5681,7 +5849,7 @@ type Ulimit struct {
 
 func (x *Ulimit) Reset() {
 	*x = Ulimit{}
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5693,7 +5861,7 @@ func (x *Ulimit) String() string {
 func (*Ulimit) ProtoMessage() {}
 
 func (x *Ulimit) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[36]
+	mi := &file_objects_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5706,7 +5874,7 @@ func (x *Ulimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ulimit.ProtoReflect.Descriptor instead.
 func (*Ulimit) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{36}
+	return file_objects_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Ulimit) GetName() string {
@@ -5740,7 +5908,7 @@ type HostEntry struct {
 
 func (x *HostEntry) Reset() {
 	*x = HostEntry{}
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5752,7 +5920,7 @@ func (x *HostEntry) String() string {
 func (*HostEntry) ProtoMessage() {}
 
 func (x *HostEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[37]
+	mi := &file_objects_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5765,7 +5933,7 @@ func (x *HostEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostEntry.ProtoReflect.Descriptor instead.
 func (*HostEntry) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{37}
+	return file_objects_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HostEntry) GetName() string {
@@ -5795,7 +5963,7 @@ type TaskNetwork struct {
 
 func (x *TaskNetwork) Reset() {
 	*x = TaskNetwork{}
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5807,7 +5975,7 @@ func (x *TaskNetwork) String() string {
 func (*TaskNetwork) ProtoMessage() {}
 
 func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[38]
+	mi := &file_objects_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5820,7 +5988,7 @@ func (x *TaskNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNetwork.ProtoReflect.Descriptor instead.
 func (*TaskNetwork) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{38}
+	return file_objects_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TaskNetwork) GetMode() NetworkMode {
@@ -5849,7 +6017,7 @@ type NetworkAttachment struct {
 
 func (x *NetworkAttachment) Reset() {
 	*x = NetworkAttachment{}
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5861,7 +6029,7 @@ func (x *NetworkAttachment) String() string {
 func (*NetworkAttachment) ProtoMessage() {}
 
 func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[39]
+	mi := &file_objects_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5874,7 +6042,7 @@ func (x *NetworkAttachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkAttachment.ProtoReflect.Descriptor instead.
 func (*NetworkAttachment) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{39}
+	return file_objects_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *NetworkAttachment) GetNetworkId() string {
@@ -5916,7 +6084,7 @@ type PortConfig struct {
 
 func (x *PortConfig) Reset() {
 	*x = PortConfig{}
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5928,7 +6096,7 @@ func (x *PortConfig) String() string {
 func (*PortConfig) ProtoMessage() {}
 
 func (x *PortConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[40]
+	mi := &file_objects_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5941,7 +6109,7 @@ func (x *PortConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortConfig.ProtoReflect.Descriptor instead.
 func (*PortConfig) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{40}
+	return file_objects_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PortConfig) GetProtocol() Protocol {
@@ -6001,7 +6169,7 @@ type UpdatePolicy struct {
 
 func (x *UpdatePolicy) Reset() {
 	*x = UpdatePolicy{}
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6013,7 +6181,7 @@ func (x *UpdatePolicy) String() string {
 func (*UpdatePolicy) ProtoMessage() {}
 
 func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[41]
+	mi := &file_objects_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6026,7 +6194,7 @@ func (x *UpdatePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePolicy.ProtoReflect.Descriptor instead.
 func (*UpdatePolicy) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{41}
+	return file_objects_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UpdatePolicy) GetParallelism() uint32 {
@@ -6099,7 +6267,7 @@ type ServiceSpec struct {
 
 func (x *ServiceSpec) Reset() {
 	*x = ServiceSpec{}
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6111,7 +6279,7 @@ func (x *ServiceSpec) String() string {
 func (*ServiceSpec) ProtoMessage() {}
 
 func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[42]
+	mi := &file_objects_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6124,7 +6292,7 @@ func (x *ServiceSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSpec.ProtoReflect.Descriptor instead.
 func (*ServiceSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{42}
+	return file_objects_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ServiceSpec) GetName() string {
@@ -6236,7 +6404,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6248,7 +6416,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[43]
+	mi := &file_objects_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6261,7 +6429,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{43}
+	return file_objects_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Run) GetStopped() bool {
@@ -6307,7 +6475,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6319,7 +6487,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[44]
+	mi := &file_objects_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6332,7 +6500,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{44}
+	return file_objects_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Placement) GetSpreads() []string {
@@ -6389,6 +6557,9 @@ type Service struct {
 	Ports []*PortConfig `protobuf:"bytes,8,rep,name=ports,proto3" json:"ports,omitempty"`
 	// For a global service, the number of eligible nodes. Set by the store.
 	Nodes uint64 `protobuf:"varint,9,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// Who created the service: the ID of an operator, or "local" for anybody else. Set by the store
+	// from apply version 13 on, and empty for an older service.
+	Author string `protobuf:"bytes,73,opt,name=author,proto3" json:"author,omitempty"`
 	// The losses that no operator has accepted yet, oldest first. Set by the store from apply version
 	// 13 on.
 	LostVolumes []*LostVolume `protobuf:"bytes,20,rep,name=lost_volumes,json=lostVolumes,proto3" json:"lost_volumes,omitempty"`
@@ -6402,7 +6573,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6414,7 +6585,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[45]
+	mi := &file_objects_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6427,7 +6598,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{45}
+	return file_objects_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Service) GetId() string {
@@ -6493,6 +6664,13 @@ func (x *Service) GetNodes() uint64 {
 	return 0
 }
 
+func (x *Service) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
 func (x *Service) GetLostVolumes() []*LostVolume {
 	if x != nil {
 		return x.LostVolumes
@@ -6517,7 +6695,7 @@ type VirtualIP struct {
 
 func (x *VirtualIP) Reset() {
 	*x = VirtualIP{}
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6529,7 +6707,7 @@ func (x *VirtualIP) String() string {
 func (*VirtualIP) ProtoMessage() {}
 
 func (x *VirtualIP) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[46]
+	mi := &file_objects_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6542,7 +6720,7 @@ func (x *VirtualIP) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualIP.ProtoReflect.Descriptor instead.
 func (*VirtualIP) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{46}
+	return file_objects_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *VirtualIP) GetNetworkId() string {
@@ -6584,7 +6762,7 @@ type UpdateStatus struct {
 
 func (x *UpdateStatus) Reset() {
 	*x = UpdateStatus{}
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6596,7 +6774,7 @@ func (x *UpdateStatus) String() string {
 func (*UpdateStatus) ProtoMessage() {}
 
 func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[47]
+	mi := &file_objects_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6609,7 +6787,7 @@ func (x *UpdateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStatus.ProtoReflect.Descriptor instead.
 func (*UpdateStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{47}
+	return file_objects_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UpdateStatus) GetState() UpdateState {
@@ -6675,7 +6853,7 @@ type PreviousSpec struct {
 
 func (x *PreviousSpec) Reset() {
 	*x = PreviousSpec{}
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6687,7 +6865,7 @@ func (x *PreviousSpec) String() string {
 func (*PreviousSpec) ProtoMessage() {}
 
 func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[48]
+	mi := &file_objects_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6700,7 +6878,7 @@ func (x *PreviousSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousSpec.ProtoReflect.Descriptor instead.
 func (*PreviousSpec) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{48}
+	return file_objects_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PreviousSpec) GetSpec() *ServiceSpec {
@@ -6758,7 +6936,7 @@ type TaskStatus struct {
 
 func (x *TaskStatus) Reset() {
 	*x = TaskStatus{}
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6770,7 +6948,7 @@ func (x *TaskStatus) String() string {
 func (*TaskStatus) ProtoMessage() {}
 
 func (x *TaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[49]
+	mi := &file_objects_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6783,7 +6961,7 @@ func (x *TaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskStatus.ProtoReflect.Descriptor instead.
 func (*TaskStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{49}
+	return file_objects_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TaskStatus) GetState() TaskState {
@@ -6937,7 +7115,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6949,7 +7127,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[50]
+	mi := &file_objects_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6962,7 +7140,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{50}
+	return file_objects_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Task) GetId() string {
@@ -7167,7 +7345,7 @@ type TaskNode struct {
 
 func (x *TaskNode) Reset() {
 	*x = TaskNode{}
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7179,7 +7357,7 @@ func (x *TaskNode) String() string {
 func (*TaskNode) ProtoMessage() {}
 
 func (x *TaskNode) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[51]
+	mi := &file_objects_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7192,7 +7370,7 @@ func (x *TaskNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskNode.ProtoReflect.Descriptor instead.
 func (*TaskNode) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{51}
+	return file_objects_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TaskNode) GetHostname() string {
@@ -7228,7 +7406,7 @@ type StateTime struct {
 
 func (x *StateTime) Reset() {
 	*x = StateTime{}
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7240,7 +7418,7 @@ func (x *StateTime) String() string {
 func (*StateTime) ProtoMessage() {}
 
 func (x *StateTime) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[52]
+	mi := &file_objects_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7253,7 +7431,7 @@ func (x *StateTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateTime.ProtoReflect.Descriptor instead.
 func (*StateTime) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{52}
+	return file_objects_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StateTime) GetState() TaskState {
@@ -7284,6 +7462,8 @@ type Secret struct {
 	CurrentVersion uint64   `protobuf:"varint,6,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
 	// True if the record is a config.
 	Config bool `protobuf:"varint,7,opt,name=config,proto3" json:"config,omitempty"`
+	// Like Service.author. For a registry login, this is who stored the current password.
+	Author string `protobuf:"bytes,73,opt,name=author,proto3" json:"author,omitempty"`
 	// Set if the secret is a registry password. Nodes use it to pull images, and tasks never receive
 	// it. Requires apply version 4.
 	Login *RegistryLogin `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`
@@ -7301,7 +7481,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7313,7 +7493,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[53]
+	mi := &file_objects_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7326,7 +7506,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{53}
+	return file_objects_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Secret) GetId() string {
@@ -7378,6 +7558,13 @@ func (x *Secret) GetConfig() bool {
 	return false
 }
 
+func (x *Secret) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
 func (x *Secret) GetLogin() *RegistryLogin {
 	if x != nil {
 		return x.Login
@@ -7420,7 +7607,7 @@ type SecretRecipe struct {
 
 func (x *SecretRecipe) Reset() {
 	*x = SecretRecipe{}
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7432,7 +7619,7 @@ func (x *SecretRecipe) String() string {
 func (*SecretRecipe) ProtoMessage() {}
 
 func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[54]
+	mi := &file_objects_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7445,7 +7632,7 @@ func (x *SecretRecipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretRecipe.ProtoReflect.Descriptor instead.
 func (*SecretRecipe) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{54}
+	return file_objects_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SecretRecipe) GetLength() uint32 {
@@ -7475,7 +7662,7 @@ type RegistryLogin struct {
 
 func (x *RegistryLogin) Reset() {
 	*x = RegistryLogin{}
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7487,7 +7674,7 @@ func (x *RegistryLogin) String() string {
 func (*RegistryLogin) ProtoMessage() {}
 
 func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[55]
+	mi := &file_objects_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7500,7 +7687,7 @@ func (x *RegistryLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryLogin.ProtoReflect.Descriptor instead.
 func (*RegistryLogin) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{55}
+	return file_objects_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RegistryLogin) GetRegistry() string {
@@ -7542,7 +7729,7 @@ type SecretVersion struct {
 
 func (x *SecretVersion) Reset() {
 	*x = SecretVersion{}
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7554,7 +7741,7 @@ func (x *SecretVersion) String() string {
 func (*SecretVersion) ProtoMessage() {}
 
 func (x *SecretVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[56]
+	mi := &file_objects_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7567,7 +7754,7 @@ func (x *SecretVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretVersion.ProtoReflect.Descriptor instead.
 func (*SecretVersion) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{56}
+	return file_objects_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SecretVersion) GetId() string {
@@ -7665,7 +7852,7 @@ type Exposure struct {
 
 func (x *Exposure) Reset() {
 	*x = Exposure{}
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7677,7 +7864,7 @@ func (x *Exposure) String() string {
 func (*Exposure) ProtoMessage() {}
 
 func (x *Exposure) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[57]
+	mi := &file_objects_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7690,7 +7877,7 @@ func (x *Exposure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exposure.ProtoReflect.Descriptor instead.
 func (*Exposure) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{57}
+	return file_objects_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Exposure) GetId() string {
@@ -7793,7 +7980,7 @@ type LostVolume struct {
 
 func (x *LostVolume) Reset() {
 	*x = LostVolume{}
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7805,7 +7992,7 @@ func (x *LostVolume) String() string {
 func (*LostVolume) ProtoMessage() {}
 
 func (x *LostVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[58]
+	mi := &file_objects_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7818,7 +8005,7 @@ func (x *LostVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostVolume.ProtoReflect.Descriptor instead.
 func (*LostVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{58}
+	return file_objects_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *LostVolume) GetSlot() uint64 {
@@ -7896,7 +8083,7 @@ type ClaimedVolume struct {
 
 func (x *ClaimedVolume) Reset() {
 	*x = ClaimedVolume{}
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7908,7 +8095,7 @@ func (x *ClaimedVolume) String() string {
 func (*ClaimedVolume) ProtoMessage() {}
 
 func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[59]
+	mi := &file_objects_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7921,7 +8108,7 @@ func (x *ClaimedVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimedVolume.ProtoReflect.Descriptor instead.
 func (*ClaimedVolume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{59}
+	return file_objects_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ClaimedVolume) GetName() string {
@@ -7974,7 +8161,7 @@ type Volume struct {
 
 func (x *Volume) Reset() {
 	*x = Volume{}
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7986,7 +8173,7 @@ func (x *Volume) String() string {
 func (*Volume) ProtoMessage() {}
 
 func (x *Volume) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[60]
+	mi := &file_objects_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7999,7 +8186,7 @@ func (x *Volume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Volume.ProtoReflect.Descriptor instead.
 func (*Volume) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{60}
+	return file_objects_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Volume) GetId() string {
@@ -8108,7 +8295,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8120,7 +8307,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[61]
+	mi := &file_objects_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8133,7 +8320,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{61}
+	return file_objects_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Object) GetOf() isObject_Of {
@@ -8413,7 +8600,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xa3\x12\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xf8\x12\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -8430,7 +8617,9 @@ const file_objects_proto_rawDesc = "" +
 	"\runlock_key_id\x18\f \x01(\tR\vunlockKeyId\x12\x1f\n" +
 	"\vauto_unlock\x18n \x01(\bR\n" +
 	"autoUnlock\x129\n" +
-	"\runlock_shares\x18d \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\x12\x16\n" +
+	"\runlock_shares\x18d \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\x12'\n" +
+	"\x0fshares_required\x18e \x01(\bR\x0esharesRequired\x12*\n" +
+	"\x11shares_dropped_ns\x18f \x01(\x03R\x0fsharesDroppedNs\x12\x16\n" +
 	"\x06keyset\x18\r \x01(\fR\x06keyset\x12+\n" +
 	"\x11keyset_generation\x18\x0e \x01(\x04R\x10keysetGeneration\x12#\n" +
 	"\rapply_version\x18\x0f \x01(\rR\fapplyVersion\x12#\n" +
@@ -8533,7 +8722,7 @@ const file_objects_proto_rawDesc = "" +
 	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\x12\x1f\n" +
 	"\vovertime_ns\x18\n" +
 	" \x01(\x03R\n" +
-	"overtimeNs\"\x89\a\n" +
+	"overtimeNs\"\xae\a\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -8543,7 +8732,8 @@ const file_objects_proto_rawDesc = "" +
 	"\rengine_labels\x18\x06 \x03(\v2,.warden.v1.NodeDescription.EngineLabelsEntryR\fengineLabels\x12\x18\n" +
 	"\aversion\x18\a \x01(\tR\aversion\x12\x1a\n" +
 	"\bexecutor\x18\b \x01(\tR\bexecutor\x12#\n" +
-	"\rsecret_mounts\x18\t \x01(\tR\fsecretMounts\x12\x1c\n" +
+	"\rsecret_mounts\x18\t \x01(\tR\fsecretMounts\x12#\n" +
+	"\rmanager_ports\x18) \x03(\rR\fmanagerPorts\x12\x1c\n" +
 	"\tadvertise\x18\n" +
 	" \x01(\tR\tadvertise\x12#\n" +
 	"\rapply_version\x18\v \x01(\rR\fapplyVersion\x120\n" +
@@ -8567,12 +8757,16 @@ const file_objects_proto_rawDesc = "" +
 	"free_bytes\x18\x02 \x01(\x03R\tfreeBytes\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\x12\x16\n" +
-	"\x06inodes\x18\x04 \x01(\bR\x06inodes\"}\n" +
+	"\x06inodes\x18\x04 \x01(\bR\x06inodes\"\xb2\x01\n" +
 	"\rNetworkReport\x12(\n" +
 	"\x04keys\x18\x01 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\x12\x18\n" +
 	"\atrouble\x18\x02 \x01(\tR\atrouble\x12\x16\n" +
 	"\x06tunnel\x18\x03 \x01(\tR\x06tunnel\x12\x10\n" +
-	"\x03ips\x18\x04 \x03(\tR\x03ips\"T\n" +
+	"\x03ips\x18\x04 \x03(\tR\x03ips\x123\n" +
+	"\bwithheld\x18\x05 \x03(\v2\x17.warden.v1.WithheldPortR\bwithheld\"f\n" +
+	"\fWithheldPort\x12'\n" +
+	"\x04port\x18\x01 \x01(\v2\x13.warden.v1.HostPortR\x04port\x12-\n" +
+	"\x06holder\x18\x02 \x01(\x0e2\x15.warden.v1.PortHolderR\x06holder\"T\n" +
 	"\tTunnelKey\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1d\n" +
 	"\n" +
@@ -8643,7 +8837,7 @@ const file_objects_proto_rawDesc = "" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x12\x1d\n" +
 	"\n" +
-	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\x91\x03\n" +
+	"revoked_ns\x18\x04 \x01(\x03R\trevokedNs\"\xb1\x03\n" +
 	"\tTombstone\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1a\n" +
@@ -8652,7 +8846,10 @@ const file_objects_proto_rawDesc = "" +
 	"\x04zone\x18\x05 \x01(\tR\x04zone\x12\x1d\n" +
 	"\n" +
 	"key_hashes\x18\x06 \x03(\fR\tkeyHashes\x12 \n" +
-	"\vcompromised\x18\a \x01(\bR\vcompromised\x12\x1d\n" +
+	"\vcompromised\x18\a \x01(\bR\vcompromised\x12\x1e\n" +
+	"\n" +
+	"maintainer\x18I \x01(\tR\n" +
+	"maintainer\x12\x1d\n" +
 	"\n" +
 	"removed_ns\x18\b \x01(\x03R\tremovedNs\x12\x1f\n" +
 	"\vwas_manager\x18\t \x01(\bR\n" +
@@ -8706,7 +8903,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fidentity_dns\x18\t \x03(\tR\videntityDns\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
-	"\x04port\x18\x02 \x01(\rR\x04port\"\xa6\x03\n" +
+	"\x04port\x18\x02 \x01(\rR\x04port\"\xcf\x03\n" +
 	"\aNetwork\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -8714,7 +8911,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06labels\x18\x04 \x03(\v2\x1e.warden.v1.Network.LabelsEntryR\x06labels\x12\x14\n" +
 	"\x05zones\x18\x05 \x03(\tR\x05zones\x12\x1a\n" +
 	"\binternal\x18\x06 \x01(\bR\binternal\x12\x16\n" +
-	"\x06subnet\x18\a \x01(\tR\x06subnet\x12\x1e\n" +
+	"\x06subnet\x18\a \x01(\tR\x06subnet\x12'\n" +
+	"\x0fdeployer_subnet\x18) \x01(\bR\x0edeployerSubnet\x12\x1e\n" +
 	"\n" +
 	"attachable\x18\b \x01(\bR\n" +
 	"attachable\x129\n" +
@@ -8939,7 +9137,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xd7\x03\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xef\x03\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -8950,7 +9148,8 @@ const file_objects_proto_rawDesc = "" +
 	"\vvirtual_ips\x18\a \x03(\v2\x14.warden.v1.VirtualIPR\n" +
 	"virtualIps\x12+\n" +
 	"\x05ports\x18\b \x03(\v2\x15.warden.v1.PortConfigR\x05ports\x12\x14\n" +
-	"\x05nodes\x18\t \x01(\x04R\x05nodes\x128\n" +
+	"\x05nodes\x18\t \x01(\x04R\x05nodes\x12\x16\n" +
+	"\x06author\x18I \x01(\tR\x06author\x128\n" +
 	"\flost_volumes\x18\x14 \x03(\v2\x15.warden.v1.LostVolumeR\vlostVolumes\x12!\n" +
 	"\fvolumes_held\x18\x15 \x01(\bR\vvolumesHeld\"D\n" +
 	"\tVirtualIP\x12\x1d\n" +
@@ -9024,7 +9223,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x04arch\x18\x03 \x01(\tR\x04arch\"P\n" +
 	"\tStateTime\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x17\n" +
-	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xbe\x03\n" +
+	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xd6\x03\n" +
 	"\x06Secret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9032,7 +9231,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06labels\x18\x04 \x03(\v2\x1d.warden.v1.Secret.LabelsEntryR\x06labels\x12\x14\n" +
 	"\x05zones\x18\x05 \x03(\tR\x05zones\x12'\n" +
 	"\x0fcurrent_version\x18\x06 \x01(\x04R\x0ecurrentVersion\x12\x16\n" +
-	"\x06config\x18\a \x01(\bR\x06config\x12.\n" +
+	"\x06config\x18\a \x01(\bR\x06config\x12\x16\n" +
+	"\x06author\x18I \x01(\tR\x06author\x12.\n" +
 	"\x05login\x18\x14 \x01(\v2\x18.warden.v1.RegistryLoginR\x05login\x12'\n" +
 	"\x0ftemplate_driver\x18\x15 \x01(\tR\x0etemplateDriver\x12/\n" +
 	"\x06recipe\x18\x16 \x01(\v2\x17.warden.v1.SecretRecipeR\x06recipe\x12\x18\n" +
@@ -9166,7 +9366,13 @@ const file_objects_proto_rawDesc = "" +
 	"OnDeadline\x12\x18\n" +
 	"\x14ON_DEADLINE_RE_ENROL\x10\x00\x12\x15\n" +
 	"\x11ON_DEADLINE_EXPEL\x10\x01\x12\x14\n" +
-	"\x10ON_DEADLINE_WAIT\x10\x02*H\n" +
+	"\x10ON_DEADLINE_WAIT\x10\x02*z\n" +
+	"\n" +
+	"PortHolder\x12\x1b\n" +
+	"\x17PORT_HOLDER_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12PORT_HOLDER_WARDEN\x10\x01\x12\x17\n" +
+	"\x13PORT_HOLDER_PROGRAM\x10\x02\x12\x1e\n" +
+	"\x1aPORT_HOLDER_ABSENT_PROGRAM\x10\x03*H\n" +
 	"\bProtocol\x12\x18\n" +
 	"\x14PROTOCOL_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPROTOCOL_TCP\x10\x01\x12\x10\n" +
@@ -9282,256 +9488,261 @@ func file_objects_proto_rawDescGZIP() []byte {
 	return file_objects_proto_rawDescData
 }
 
-var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 23)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
 	(Availability)(0),         // 2: warden.v1.Availability
 	(RootPlace)(0),            // 3: warden.v1.RootPlace
 	(OnDeadline)(0),           // 4: warden.v1.OnDeadline
-	(Protocol)(0),             // 5: warden.v1.Protocol
-	(OnChange)(0),             // 6: warden.v1.OnChange
-	(RestartCondition)(0),     // 7: warden.v1.RestartCondition
-	(MountType)(0),            // 8: warden.v1.MountType
-	(Confinement)(0),          // 9: warden.v1.Confinement
-	(Stdin)(0),                // 10: warden.v1.Stdin
-	(Init)(0),                 // 11: warden.v1.Init
-	(NetworkMode)(0),          // 12: warden.v1.NetworkMode
-	(PublishMode)(0),          // 13: warden.v1.PublishMode
-	(EndpointMode)(0),         // 14: warden.v1.EndpointMode
-	(FailureAction)(0),        // 15: warden.v1.FailureAction
-	(UpdateOrder)(0),          // 16: warden.v1.UpdateOrder
-	(PlacementStrategy)(0),    // 17: warden.v1.PlacementStrategy
-	(ServiceMode)(0),          // 18: warden.v1.ServiceMode
-	(UpdateState)(0),          // 19: warden.v1.UpdateState
-	(TaskState)(0),            // 20: warden.v1.TaskState
-	(Health)(0),               // 21: warden.v1.Health
-	(LossCause)(0),            // 22: warden.v1.LossCause
-	(*Meta)(nil),              // 23: warden.v1.Meta
-	(*Cluster)(nil),           // 24: warden.v1.Cluster
-	(*KeyShares)(nil),         // 25: warden.v1.KeyShares
-	(*AuditKey)(nil),          // 26: warden.v1.AuditKey
-	(*Operator)(nil),          // 27: warden.v1.Operator
-	(*Grant)(nil),             // 28: warden.v1.Grant
-	(*OperatorKey)(nil),       // 29: warden.v1.OperatorKey
-	(*RootChain)(nil),         // 30: warden.v1.RootChain
-	(*OldRoot)(nil),           // 31: warden.v1.OldRoot
-	(*RootRotation)(nil),      // 32: warden.v1.RootRotation
-	(*NodeDescription)(nil),   // 33: warden.v1.NodeDescription
-	(*ShortDisk)(nil),         // 34: warden.v1.ShortDisk
-	(*NetworkReport)(nil),     // 35: warden.v1.NetworkReport
-	(*TunnelKey)(nil),         // 36: warden.v1.TunnelKey
-	(*NodeNetwork)(nil),       // 37: warden.v1.NodeNetwork
-	(*Ability)(nil),           // 38: warden.v1.Ability
-	(*Node)(nil),              // 39: warden.v1.Node
-	(*IssuedCertificate)(nil), // 40: warden.v1.IssuedCertificate
-	(*Tombstone)(nil),         // 41: warden.v1.Tombstone
-	(*Zone)(nil),              // 42: warden.v1.Zone
-	(*ZoneGuard)(nil),         // 43: warden.v1.ZoneGuard
-	(*CharterItem)(nil),       // 44: warden.v1.CharterItem
-	(*GuardReport)(nil),       // 45: warden.v1.GuardReport
-	(*TaskPolicy)(nil),        // 46: warden.v1.TaskPolicy
-	(*HostPort)(nil),          // 47: warden.v1.HostPort
-	(*Network)(nil),           // 48: warden.v1.Network
-	(*AddressBlock)(nil),      // 49: warden.v1.AddressBlock
-	(*Token)(nil),             // 50: warden.v1.Token
-	(*SecretReference)(nil),   // 51: warden.v1.SecretReference
-	(*Resources)(nil),         // 52: warden.v1.Resources
-	(*TaskSpec)(nil),          // 53: warden.v1.TaskSpec
-	(*LogLimits)(nil),         // 54: warden.v1.LogLimits
-	(*ImagePlatforms)(nil),    // 55: warden.v1.ImagePlatforms
-	(*HealthCheck)(nil),       // 56: warden.v1.HealthCheck
-	(*Mount)(nil),             // 57: warden.v1.Mount
-	(*Container)(nil),         // 58: warden.v1.Container
-	(*Ulimit)(nil),            // 59: warden.v1.Ulimit
-	(*HostEntry)(nil),         // 60: warden.v1.HostEntry
-	(*TaskNetwork)(nil),       // 61: warden.v1.TaskNetwork
-	(*NetworkAttachment)(nil), // 62: warden.v1.NetworkAttachment
-	(*PortConfig)(nil),        // 63: warden.v1.PortConfig
-	(*UpdatePolicy)(nil),      // 64: warden.v1.UpdatePolicy
-	(*ServiceSpec)(nil),       // 65: warden.v1.ServiceSpec
-	(*Run)(nil),               // 66: warden.v1.Run
-	(*Placement)(nil),         // 67: warden.v1.Placement
-	(*Service)(nil),           // 68: warden.v1.Service
-	(*VirtualIP)(nil),         // 69: warden.v1.VirtualIP
-	(*UpdateStatus)(nil),      // 70: warden.v1.UpdateStatus
-	(*PreviousSpec)(nil),      // 71: warden.v1.PreviousSpec
-	(*TaskStatus)(nil),        // 72: warden.v1.TaskStatus
-	(*Task)(nil),              // 73: warden.v1.Task
-	(*TaskNode)(nil),          // 74: warden.v1.TaskNode
-	(*StateTime)(nil),         // 75: warden.v1.StateTime
-	(*Secret)(nil),            // 76: warden.v1.Secret
-	(*SecretRecipe)(nil),      // 77: warden.v1.SecretRecipe
-	(*RegistryLogin)(nil),     // 78: warden.v1.RegistryLogin
-	(*SecretVersion)(nil),     // 79: warden.v1.SecretVersion
-	(*Exposure)(nil),          // 80: warden.v1.Exposure
-	(*LostVolume)(nil),        // 81: warden.v1.LostVolume
-	(*ClaimedVolume)(nil),     // 82: warden.v1.ClaimedVolume
-	(*Volume)(nil),            // 83: warden.v1.Volume
-	(*Object)(nil),            // 84: warden.v1.Object
-	nil,                       // 85: warden.v1.NodeDescription.EngineLabelsEntry
-	nil,                       // 86: warden.v1.NodeDescription.GenericResourcesEntry
-	nil,                       // 87: warden.v1.Node.LabelsEntry
-	nil,                       // 88: warden.v1.Network.LabelsEntry
-	nil,                       // 89: warden.v1.Network.OptionsEntry
-	nil,                       // 90: warden.v1.Resources.GenericEntry
-	nil,                       // 91: warden.v1.TaskSpec.LabelsEntry
-	nil,                       // 92: warden.v1.TaskSpec.ServiceLabelsEntry
-	nil,                       // 93: warden.v1.Mount.LabelsEntry
-	nil,                       // 94: warden.v1.Container.SysctlsEntry
-	nil,                       // 95: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 96: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 97: warden.v1.Secret.LabelsEntry
-	nil,                       // 98: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 99: warden.v1.BackupRecipient
-	(*Restore)(nil),           // 100: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 101: warden.v1.WorkloadCA
-	(*TaskIdentity)(nil),      // 102: warden.v1.TaskIdentity
+	(PortHolder)(0),           // 5: warden.v1.PortHolder
+	(Protocol)(0),             // 6: warden.v1.Protocol
+	(OnChange)(0),             // 7: warden.v1.OnChange
+	(RestartCondition)(0),     // 8: warden.v1.RestartCondition
+	(MountType)(0),            // 9: warden.v1.MountType
+	(Confinement)(0),          // 10: warden.v1.Confinement
+	(Stdin)(0),                // 11: warden.v1.Stdin
+	(Init)(0),                 // 12: warden.v1.Init
+	(NetworkMode)(0),          // 13: warden.v1.NetworkMode
+	(PublishMode)(0),          // 14: warden.v1.PublishMode
+	(EndpointMode)(0),         // 15: warden.v1.EndpointMode
+	(FailureAction)(0),        // 16: warden.v1.FailureAction
+	(UpdateOrder)(0),          // 17: warden.v1.UpdateOrder
+	(PlacementStrategy)(0),    // 18: warden.v1.PlacementStrategy
+	(ServiceMode)(0),          // 19: warden.v1.ServiceMode
+	(UpdateState)(0),          // 20: warden.v1.UpdateState
+	(TaskState)(0),            // 21: warden.v1.TaskState
+	(Health)(0),               // 22: warden.v1.Health
+	(LossCause)(0),            // 23: warden.v1.LossCause
+	(*Meta)(nil),              // 24: warden.v1.Meta
+	(*Cluster)(nil),           // 25: warden.v1.Cluster
+	(*KeyShares)(nil),         // 26: warden.v1.KeyShares
+	(*AuditKey)(nil),          // 27: warden.v1.AuditKey
+	(*Operator)(nil),          // 28: warden.v1.Operator
+	(*Grant)(nil),             // 29: warden.v1.Grant
+	(*OperatorKey)(nil),       // 30: warden.v1.OperatorKey
+	(*RootChain)(nil),         // 31: warden.v1.RootChain
+	(*OldRoot)(nil),           // 32: warden.v1.OldRoot
+	(*RootRotation)(nil),      // 33: warden.v1.RootRotation
+	(*NodeDescription)(nil),   // 34: warden.v1.NodeDescription
+	(*ShortDisk)(nil),         // 35: warden.v1.ShortDisk
+	(*NetworkReport)(nil),     // 36: warden.v1.NetworkReport
+	(*WithheldPort)(nil),      // 37: warden.v1.WithheldPort
+	(*TunnelKey)(nil),         // 38: warden.v1.TunnelKey
+	(*NodeNetwork)(nil),       // 39: warden.v1.NodeNetwork
+	(*Ability)(nil),           // 40: warden.v1.Ability
+	(*Node)(nil),              // 41: warden.v1.Node
+	(*IssuedCertificate)(nil), // 42: warden.v1.IssuedCertificate
+	(*Tombstone)(nil),         // 43: warden.v1.Tombstone
+	(*Zone)(nil),              // 44: warden.v1.Zone
+	(*ZoneGuard)(nil),         // 45: warden.v1.ZoneGuard
+	(*CharterItem)(nil),       // 46: warden.v1.CharterItem
+	(*GuardReport)(nil),       // 47: warden.v1.GuardReport
+	(*TaskPolicy)(nil),        // 48: warden.v1.TaskPolicy
+	(*HostPort)(nil),          // 49: warden.v1.HostPort
+	(*Network)(nil),           // 50: warden.v1.Network
+	(*AddressBlock)(nil),      // 51: warden.v1.AddressBlock
+	(*Token)(nil),             // 52: warden.v1.Token
+	(*SecretReference)(nil),   // 53: warden.v1.SecretReference
+	(*Resources)(nil),         // 54: warden.v1.Resources
+	(*TaskSpec)(nil),          // 55: warden.v1.TaskSpec
+	(*LogLimits)(nil),         // 56: warden.v1.LogLimits
+	(*ImagePlatforms)(nil),    // 57: warden.v1.ImagePlatforms
+	(*HealthCheck)(nil),       // 58: warden.v1.HealthCheck
+	(*Mount)(nil),             // 59: warden.v1.Mount
+	(*Container)(nil),         // 60: warden.v1.Container
+	(*Ulimit)(nil),            // 61: warden.v1.Ulimit
+	(*HostEntry)(nil),         // 62: warden.v1.HostEntry
+	(*TaskNetwork)(nil),       // 63: warden.v1.TaskNetwork
+	(*NetworkAttachment)(nil), // 64: warden.v1.NetworkAttachment
+	(*PortConfig)(nil),        // 65: warden.v1.PortConfig
+	(*UpdatePolicy)(nil),      // 66: warden.v1.UpdatePolicy
+	(*ServiceSpec)(nil),       // 67: warden.v1.ServiceSpec
+	(*Run)(nil),               // 68: warden.v1.Run
+	(*Placement)(nil),         // 69: warden.v1.Placement
+	(*Service)(nil),           // 70: warden.v1.Service
+	(*VirtualIP)(nil),         // 71: warden.v1.VirtualIP
+	(*UpdateStatus)(nil),      // 72: warden.v1.UpdateStatus
+	(*PreviousSpec)(nil),      // 73: warden.v1.PreviousSpec
+	(*TaskStatus)(nil),        // 74: warden.v1.TaskStatus
+	(*Task)(nil),              // 75: warden.v1.Task
+	(*TaskNode)(nil),          // 76: warden.v1.TaskNode
+	(*StateTime)(nil),         // 77: warden.v1.StateTime
+	(*Secret)(nil),            // 78: warden.v1.Secret
+	(*SecretRecipe)(nil),      // 79: warden.v1.SecretRecipe
+	(*RegistryLogin)(nil),     // 80: warden.v1.RegistryLogin
+	(*SecretVersion)(nil),     // 81: warden.v1.SecretVersion
+	(*Exposure)(nil),          // 82: warden.v1.Exposure
+	(*LostVolume)(nil),        // 83: warden.v1.LostVolume
+	(*ClaimedVolume)(nil),     // 84: warden.v1.ClaimedVolume
+	(*Volume)(nil),            // 85: warden.v1.Volume
+	(*Object)(nil),            // 86: warden.v1.Object
+	nil,                       // 87: warden.v1.NodeDescription.EngineLabelsEntry
+	nil,                       // 88: warden.v1.NodeDescription.GenericResourcesEntry
+	nil,                       // 89: warden.v1.Node.LabelsEntry
+	nil,                       // 90: warden.v1.Network.LabelsEntry
+	nil,                       // 91: warden.v1.Network.OptionsEntry
+	nil,                       // 92: warden.v1.Resources.GenericEntry
+	nil,                       // 93: warden.v1.TaskSpec.LabelsEntry
+	nil,                       // 94: warden.v1.TaskSpec.ServiceLabelsEntry
+	nil,                       // 95: warden.v1.Mount.LabelsEntry
+	nil,                       // 96: warden.v1.Container.SysctlsEntry
+	nil,                       // 97: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 98: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 99: warden.v1.Secret.LabelsEntry
+	nil,                       // 100: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 101: warden.v1.BackupRecipient
+	(*Restore)(nil),           // 102: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 103: warden.v1.WorkloadCA
+	(*TaskIdentity)(nil),      // 104: warden.v1.TaskIdentity
 }
 var file_objects_proto_depIdxs = []int32{
-	23,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
-	25,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
-	17,  // 2: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	40,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
+	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
+	26,  // 1: warden.v1.Cluster.unlock_shares:type_name -> warden.v1.KeyShares
+	18,  // 2: warden.v1.Cluster.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	42,  // 3: warden.v1.Cluster.old_issuers:type_name -> warden.v1.IssuedCertificate
 	3,   // 4: warden.v1.Cluster.root_place:type_name -> warden.v1.RootPlace
-	31,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
-	32,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
-	30,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
-	26,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	99,  // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	100, // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	101, // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
-	23,  // 12: warden.v1.Operator.meta:type_name -> warden.v1.Meta
-	28,  // 13: warden.v1.Operator.grants:type_name -> warden.v1.Grant
-	29,  // 14: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
+	32,  // 5: warden.v1.Cluster.old_roots:type_name -> warden.v1.OldRoot
+	33,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
+	31,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
+	27,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
+	101, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	102, // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	103, // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	24,  // 12: warden.v1.Operator.meta:type_name -> warden.v1.Meta
+	29,  // 13: warden.v1.Operator.grants:type_name -> warden.v1.Grant
+	30,  // 14: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
 	4,   // 15: warden.v1.RootRotation.on_deadline:type_name -> warden.v1.OnDeadline
-	85,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
-	38,  // 17: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
-	35,  // 18: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
-	86,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
-	45,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
-	34,  // 21: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	82,  // 22: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
-	36,  // 23: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	36,  // 24: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	23,  // 25: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 26: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 27: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 28: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	87,  // 29: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	33,  // 30: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 31: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	37,  // 32: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	40,  // 33: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	23,  // 34: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 35: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	40,  // 36: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	23,  // 37: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	47,  // 38: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	46,  // 39: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	43,  // 40: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	23,  // 41: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	9,   // 42: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	5,   // 43: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	23,  // 44: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	88,  // 45: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	89,  // 46: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	23,  // 47: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	23,  // 48: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 49: warden.v1.Token.role:type_name -> warden.v1.Role
-	6,   // 50: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	90,  // 51: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	91,  // 52: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	51,  // 53: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	52,  // 54: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	7,   // 55: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	61,  // 56: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	58,  // 57: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	51,  // 58: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	57,  // 59: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	56,  // 60: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	55,  // 61: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	54,  // 62: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	92,  // 63: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	102, // 64: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	8,   // 65: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	93,  // 66: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	9,   // 67: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	94,  // 68: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	59,  // 69: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	60,  // 70: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	11,  // 71: warden.v1.Container.init:type_name -> warden.v1.Init
-	10,  // 72: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	12,  // 73: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	62,  // 74: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	5,   // 75: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	13,  // 76: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	15,  // 77: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	16,  // 78: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	95,  // 79: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	53,  // 80: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	64,  // 81: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	63,  // 82: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	14,  // 83: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	64,  // 84: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	18,  // 85: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	67,  // 86: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	96,  // 87: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	66,  // 88: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	17,  // 89: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	23,  // 90: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	65,  // 91: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	70,  // 92: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	71,  // 93: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	69,  // 94: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	63,  // 95: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	81,  // 96: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	19,  // 97: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	65,  // 98: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	20,  // 99: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	21,  // 100: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	47,  // 101: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	47,  // 102: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	23,  // 103: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	20,  // 104: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	72,  // 105: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	53,  // 106: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	51,  // 107: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	75,  // 108: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	74,  // 109: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	20,  // 110: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	23,  // 111: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	97,  // 112: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	78,  // 113: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	77,  // 114: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	23,  // 115: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	23,  // 116: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	22,  // 117: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	23,  // 118: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	98,  // 119: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	24,  // 120: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	39,  // 121: warden.v1.Object.node:type_name -> warden.v1.Node
-	41,  // 122: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	42,  // 123: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	50,  // 124: warden.v1.Object.token:type_name -> warden.v1.Token
-	68,  // 125: warden.v1.Object.service:type_name -> warden.v1.Service
-	73,  // 126: warden.v1.Object.task:type_name -> warden.v1.Task
-	76,  // 127: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	79,  // 128: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	80,  // 129: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	48,  // 130: warden.v1.Object.network:type_name -> warden.v1.Network
-	49,  // 131: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	76,  // 132: warden.v1.Object.config:type_name -> warden.v1.Secret
-	79,  // 133: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	83,  // 134: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	27,  // 135: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	44,  // 136: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	137, // [137:137] is the sub-list for method output_type
-	137, // [137:137] is the sub-list for method input_type
-	137, // [137:137] is the sub-list for extension type_name
-	137, // [137:137] is the sub-list for extension extendee
-	0,   // [0:137] is the sub-list for field type_name
+	87,  // 16: warden.v1.NodeDescription.engine_labels:type_name -> warden.v1.NodeDescription.EngineLabelsEntry
+	40,  // 17: warden.v1.NodeDescription.abilities:type_name -> warden.v1.Ability
+	36,  // 18: warden.v1.NodeDescription.network:type_name -> warden.v1.NetworkReport
+	88,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
+	47,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
+	35,  // 21: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
+	84,  // 22: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	38,  // 23: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	37,  // 24: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
+	49,  // 25: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
+	5,   // 26: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
+	38,  // 27: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	24,  // 28: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 29: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 30: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 31: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	89,  // 32: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	34,  // 33: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 34: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	39,  // 35: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	42,  // 36: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	24,  // 37: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 38: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	42,  // 39: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	24,  // 40: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	49,  // 41: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	48,  // 42: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	45,  // 43: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	24,  // 44: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	10,  // 45: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	6,   // 46: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	24,  // 47: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	90,  // 48: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	91,  // 49: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	24,  // 50: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	24,  // 51: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 52: warden.v1.Token.role:type_name -> warden.v1.Role
+	7,   // 53: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	92,  // 54: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	93,  // 55: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	53,  // 56: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	54,  // 57: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	8,   // 58: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	63,  // 59: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	60,  // 60: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	53,  // 61: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	59,  // 62: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	58,  // 63: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	57,  // 64: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	56,  // 65: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	94,  // 66: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	104, // 67: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	9,   // 68: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	95,  // 69: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	10,  // 70: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	96,  // 71: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	61,  // 72: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	62,  // 73: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	12,  // 74: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 75: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	13,  // 76: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	64,  // 77: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	6,   // 78: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	14,  // 79: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	16,  // 80: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	17,  // 81: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	97,  // 82: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	55,  // 83: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	66,  // 84: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	65,  // 85: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	15,  // 86: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	66,  // 87: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	19,  // 88: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	69,  // 89: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	98,  // 90: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	68,  // 91: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	18,  // 92: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	24,  // 93: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	67,  // 94: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	72,  // 95: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	73,  // 96: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	71,  // 97: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	65,  // 98: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	83,  // 99: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	20,  // 100: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	67,  // 101: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 102: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 103: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	49,  // 104: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	49,  // 105: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 106: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 107: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	74,  // 108: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	55,  // 109: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	53,  // 110: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	77,  // 111: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	76,  // 112: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 113: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 114: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	99,  // 115: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	80,  // 116: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	79,  // 117: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 118: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	24,  // 119: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	23,  // 120: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 121: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	100, // 122: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	25,  // 123: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 124: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 125: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 126: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 127: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 128: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 129: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 130: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 131: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 132: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 133: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 134: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 135: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 136: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	85,  // 137: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 138: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 139: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	140, // [140:140] is the sub-list for method output_type
+	140, // [140:140] is the sub-list for method input_type
+	140, // [140:140] is the sub-list for extension type_name
+	140, // [140:140] is the sub-list for extension extendee
+	0,   // [0:140] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -9542,7 +9753,7 @@ func file_objects_proto_init() {
 	file_backup_proto_init()
 	file_identity_proto_init()
 	file_restore_proto_init()
-	file_objects_proto_msgTypes[61].OneofWrappers = []any{
+	file_objects_proto_msgTypes[62].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),
 		(*Object_Tombstone)(nil),
@@ -9566,8 +9777,8 @@ func file_objects_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
-			NumEnums:      23,
-			NumMessages:   76,
+			NumEnums:      24,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

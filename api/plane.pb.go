@@ -252,6 +252,50 @@ func (x *PlaneCharter) GetPresharedKey() []byte {
 	return nil
 }
 
+type PlanePorts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ports         []*HostPort            `protobuf:"bytes,1,rep,name=ports,proto3" json:"ports,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanePorts) Reset() {
+	*x = PlanePorts{}
+	mi := &file_plane_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanePorts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanePorts) ProtoMessage() {}
+
+func (x *PlanePorts) ProtoReflect() protoreflect.Message {
+	mi := &file_plane_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanePorts.ProtoReflect.Descriptor instead.
+func (*PlanePorts) Descriptor() ([]byte, []int) {
+	return file_plane_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PlanePorts) GetPorts() []*HostPort {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
+}
+
 type TaskReady struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -268,7 +312,7 @@ type TaskReady struct {
 
 func (x *TaskReady) Reset() {
 	*x = TaskReady{}
-	mi := &file_plane_proto_msgTypes[3]
+	mi := &file_plane_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -280,7 +324,7 @@ func (x *TaskReady) String() string {
 func (*TaskReady) ProtoMessage() {}
 
 func (x *TaskReady) ProtoReflect() protoreflect.Message {
-	mi := &file_plane_proto_msgTypes[3]
+	mi := &file_plane_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -293,7 +337,7 @@ func (x *TaskReady) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskReady.ProtoReflect.Descriptor instead.
 func (*TaskReady) Descriptor() ([]byte, []int) {
-	return file_plane_proto_rawDescGZIP(), []int{3}
+	return file_plane_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TaskReady) GetTaskId() string {
@@ -336,7 +380,7 @@ type AttachRequest struct {
 
 func (x *AttachRequest) Reset() {
 	*x = AttachRequest{}
-	mi := &file_plane_proto_msgTypes[4]
+	mi := &file_plane_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -348,7 +392,7 @@ func (x *AttachRequest) String() string {
 func (*AttachRequest) ProtoMessage() {}
 
 func (x *AttachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plane_proto_msgTypes[4]
+	mi := &file_plane_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -361,7 +405,7 @@ func (x *AttachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachRequest.ProtoReflect.Descriptor instead.
 func (*AttachRequest) Descriptor() ([]byte, []int) {
-	return file_plane_proto_rawDescGZIP(), []int{4}
+	return file_plane_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AttachRequest) GetTask() *Task {
@@ -386,7 +430,7 @@ type AttachReply struct {
 
 func (x *AttachReply) Reset() {
 	*x = AttachReply{}
-	mi := &file_plane_proto_msgTypes[5]
+	mi := &file_plane_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -398,7 +442,7 @@ func (x *AttachReply) String() string {
 func (*AttachReply) ProtoMessage() {}
 
 func (x *AttachReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plane_proto_msgTypes[5]
+	mi := &file_plane_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -411,7 +455,7 @@ func (x *AttachReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachReply.ProtoReflect.Descriptor instead.
 func (*AttachReply) Descriptor() ([]byte, []int) {
-	return file_plane_proto_rawDescGZIP(), []int{5}
+	return file_plane_proto_rawDescGZIP(), []int{6}
 }
 
 type DetachRequest struct {
@@ -423,7 +467,7 @@ type DetachRequest struct {
 
 func (x *DetachRequest) Reset() {
 	*x = DetachRequest{}
-	mi := &file_plane_proto_msgTypes[6]
+	mi := &file_plane_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -435,7 +479,7 @@ func (x *DetachRequest) String() string {
 func (*DetachRequest) ProtoMessage() {}
 
 func (x *DetachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plane_proto_msgTypes[6]
+	mi := &file_plane_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -448,7 +492,7 @@ func (x *DetachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachRequest.ProtoReflect.Descriptor instead.
 func (*DetachRequest) Descriptor() ([]byte, []int) {
-	return file_plane_proto_rawDescGZIP(), []int{6}
+	return file_plane_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DetachRequest) GetTaskId() string {
@@ -466,7 +510,7 @@ type DetachReply struct {
 
 func (x *DetachReply) Reset() {
 	*x = DetachReply{}
-	mi := &file_plane_proto_msgTypes[7]
+	mi := &file_plane_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -478,7 +522,7 @@ func (x *DetachReply) String() string {
 func (*DetachReply) ProtoMessage() {}
 
 func (x *DetachReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plane_proto_msgTypes[7]
+	mi := &file_plane_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -491,7 +535,7 @@ func (x *DetachReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachReply.ProtoReflect.Descriptor instead.
 func (*DetachReply) Descriptor() ([]byte, []int) {
-	return file_plane_proto_rawDescGZIP(), []int{7}
+	return file_plane_proto_rawDescGZIP(), []int{8}
 }
 
 var File_plane_proto protoreflect.FileDescriptor
@@ -521,7 +565,10 @@ const file_plane_proto_rawDesc = "" +
 	"host_ports\x18\x03 \x03(\v2\x13.warden.v1.HostPortR\thostPorts\x122\n" +
 	"\bnetworks\x18\x04 \x03(\v2\x16.warden.v1.NetworkLineR\bnetworks\x12.\n" +
 	"\x06orders\x18\x05 \x03(\v2\x16.warden.v1.ServiceSpecR\x06orders\x12#\n" +
-	"\rpreshared_key\x18\x06 \x01(\fR\fpresharedKey\"\x81\x01\n" +
+	"\rpreshared_key\x18\x06 \x01(\fR\fpresharedKey\"7\n" +
+	"\n" +
+	"PlanePorts\x12)\n" +
+	"\x05ports\x18\x01 \x03(\v2\x13.warden.v1.HostPortR\x05ports\"\x81\x01\n" +
 	"\tTaskReady\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12+\n" +
@@ -533,7 +580,7 @@ const file_plane_proto_rawDesc = "" +
 	"\vAttachReply\"(\n" +
 	"\rDetachRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\"\r\n" +
-	"\vDetachReply2\x91\x05\n" +
+	"\vDetachReply2\x85\x06\n" +
 	"\x05Plane\x126\n" +
 	"\x05Hello\x12\x15.warden.v1.PlaneHello\x1a\x16.warden.v1.PlaneStatus\x12:\n" +
 	"\x06Update\x12\x15.warden.v1.NetworkSet\x1a\x15.warden.v1.NetworkAck(\x010\x01\x128\n" +
@@ -541,7 +588,9 @@ const file_plane_proto_rawDesc = "" +
 	"\x06Attach\x12\x18.warden.v1.AttachRequest\x1a\x16.warden.v1.AttachReply\x12:\n" +
 	"\x06Detach\x12\x18.warden.v1.DetachRequest\x1a\x16.warden.v1.DetachReply\x129\n" +
 	"\x05Drain\x12\x18.warden.v1.DetachRequest\x1a\x16.warden.v1.DetachReply\x128\n" +
-	"\x05Watch\x12\x15.warden.v1.PlaneHello\x1a\x16.warden.v1.PlaneStatus0\x01\x12E\n" +
+	"\x05Watch\x12\x15.warden.v1.PlaneHello\x1a\x16.warden.v1.PlaneStatus0\x01\x128\n" +
+	"\aReserve\x12\x15.warden.v1.PlanePorts\x1a\x16.warden.v1.DetachReply\x128\n" +
+	"\aRelease\x12\x15.warden.v1.PlanePorts\x1a\x16.warden.v1.DetachReply\x12E\n" +
 	"\x05Check\x12\x1e.warden.v1.CheckNetworkRequest\x1a\x1c.warden.v1.CheckNetworkReply\x127\n" +
 	"\x05State\x12\x15.warden.v1.PlaneHello\x1a\x15.warden.v1.NetworkSet0\x01\x124\n" +
 	"\x03End\x12\x15.warden.v1.PlaneHello\x1a\x16.warden.v1.DetachReply\x127\n" +
@@ -560,63 +609,69 @@ func file_plane_proto_rawDescGZIP() []byte {
 	return file_plane_proto_rawDescData
 }
 
-var file_plane_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_plane_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_plane_proto_goTypes = []any{
 	(*PlaneHello)(nil),          // 0: warden.v1.PlaneHello
 	(*PlaneStatus)(nil),         // 1: warden.v1.PlaneStatus
 	(*PlaneCharter)(nil),        // 2: warden.v1.PlaneCharter
-	(*TaskReady)(nil),           // 3: warden.v1.TaskReady
-	(*AttachRequest)(nil),       // 4: warden.v1.AttachRequest
-	(*AttachReply)(nil),         // 5: warden.v1.AttachReply
-	(*DetachRequest)(nil),       // 6: warden.v1.DetachRequest
-	(*DetachReply)(nil),         // 7: warden.v1.DetachReply
-	nil,                         // 8: warden.v1.PlaneStatus.HaveEntry
-	(*NetworkReport)(nil),       // 9: warden.v1.NetworkReport
-	(*HostPort)(nil),            // 10: warden.v1.HostPort
-	(*NetworkLine)(nil),         // 11: warden.v1.NetworkLine
-	(*ServiceSpec)(nil),         // 12: warden.v1.ServiceSpec
-	(*Task)(nil),                // 13: warden.v1.Task
-	(*NetworkSet)(nil),          // 14: warden.v1.NetworkSet
-	(*CheckNetworkRequest)(nil), // 15: warden.v1.CheckNetworkRequest
-	(*NetworkAck)(nil),          // 16: warden.v1.NetworkAck
-	(*CheckNetworkReply)(nil),   // 17: warden.v1.CheckNetworkReply
+	(*PlanePorts)(nil),          // 3: warden.v1.PlanePorts
+	(*TaskReady)(nil),           // 4: warden.v1.TaskReady
+	(*AttachRequest)(nil),       // 5: warden.v1.AttachRequest
+	(*AttachReply)(nil),         // 6: warden.v1.AttachReply
+	(*DetachRequest)(nil),       // 7: warden.v1.DetachRequest
+	(*DetachReply)(nil),         // 8: warden.v1.DetachReply
+	nil,                         // 9: warden.v1.PlaneStatus.HaveEntry
+	(*NetworkReport)(nil),       // 10: warden.v1.NetworkReport
+	(*HostPort)(nil),            // 11: warden.v1.HostPort
+	(*NetworkLine)(nil),         // 12: warden.v1.NetworkLine
+	(*ServiceSpec)(nil),         // 13: warden.v1.ServiceSpec
+	(*Task)(nil),                // 14: warden.v1.Task
+	(*NetworkSet)(nil),          // 15: warden.v1.NetworkSet
+	(*CheckNetworkRequest)(nil), // 16: warden.v1.CheckNetworkRequest
+	(*NetworkAck)(nil),          // 17: warden.v1.NetworkAck
+	(*CheckNetworkReply)(nil),   // 18: warden.v1.CheckNetworkReply
 }
 var file_plane_proto_depIdxs = []int32{
-	8,  // 0: warden.v1.PlaneStatus.have:type_name -> warden.v1.PlaneStatus.HaveEntry
-	9,  // 1: warden.v1.PlaneStatus.report:type_name -> warden.v1.NetworkReport
-	3,  // 2: warden.v1.PlaneStatus.tasks:type_name -> warden.v1.TaskReady
-	10, // 3: warden.v1.PlaneCharter.host_ports:type_name -> warden.v1.HostPort
-	11, // 4: warden.v1.PlaneCharter.networks:type_name -> warden.v1.NetworkLine
-	12, // 5: warden.v1.PlaneCharter.orders:type_name -> warden.v1.ServiceSpec
-	10, // 6: warden.v1.TaskReady.silent:type_name -> warden.v1.HostPort
-	13, // 7: warden.v1.AttachRequest.task:type_name -> warden.v1.Task
-	0,  // 8: warden.v1.Plane.Hello:input_type -> warden.v1.PlaneHello
-	14, // 9: warden.v1.Plane.Update:input_type -> warden.v1.NetworkSet
-	2,  // 10: warden.v1.Plane.Guard:input_type -> warden.v1.PlaneCharter
-	4,  // 11: warden.v1.Plane.Attach:input_type -> warden.v1.AttachRequest
-	6,  // 12: warden.v1.Plane.Detach:input_type -> warden.v1.DetachRequest
-	6,  // 13: warden.v1.Plane.Drain:input_type -> warden.v1.DetachRequest
-	0,  // 14: warden.v1.Plane.Watch:input_type -> warden.v1.PlaneHello
-	15, // 15: warden.v1.Plane.Check:input_type -> warden.v1.CheckNetworkRequest
-	0,  // 16: warden.v1.Plane.State:input_type -> warden.v1.PlaneHello
-	0,  // 17: warden.v1.Plane.End:input_type -> warden.v1.PlaneHello
-	0,  // 18: warden.v1.Plane.Remove:input_type -> warden.v1.PlaneHello
-	1,  // 19: warden.v1.Plane.Hello:output_type -> warden.v1.PlaneStatus
-	16, // 20: warden.v1.Plane.Update:output_type -> warden.v1.NetworkAck
-	7,  // 21: warden.v1.Plane.Guard:output_type -> warden.v1.DetachReply
-	5,  // 22: warden.v1.Plane.Attach:output_type -> warden.v1.AttachReply
-	7,  // 23: warden.v1.Plane.Detach:output_type -> warden.v1.DetachReply
-	7,  // 24: warden.v1.Plane.Drain:output_type -> warden.v1.DetachReply
-	1,  // 25: warden.v1.Plane.Watch:output_type -> warden.v1.PlaneStatus
-	17, // 26: warden.v1.Plane.Check:output_type -> warden.v1.CheckNetworkReply
-	14, // 27: warden.v1.Plane.State:output_type -> warden.v1.NetworkSet
-	7,  // 28: warden.v1.Plane.End:output_type -> warden.v1.DetachReply
-	7,  // 29: warden.v1.Plane.Remove:output_type -> warden.v1.DetachReply
-	19, // [19:30] is the sub-list for method output_type
-	8,  // [8:19] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	9,  // 0: warden.v1.PlaneStatus.have:type_name -> warden.v1.PlaneStatus.HaveEntry
+	10, // 1: warden.v1.PlaneStatus.report:type_name -> warden.v1.NetworkReport
+	4,  // 2: warden.v1.PlaneStatus.tasks:type_name -> warden.v1.TaskReady
+	11, // 3: warden.v1.PlaneCharter.host_ports:type_name -> warden.v1.HostPort
+	12, // 4: warden.v1.PlaneCharter.networks:type_name -> warden.v1.NetworkLine
+	13, // 5: warden.v1.PlaneCharter.orders:type_name -> warden.v1.ServiceSpec
+	11, // 6: warden.v1.PlanePorts.ports:type_name -> warden.v1.HostPort
+	11, // 7: warden.v1.TaskReady.silent:type_name -> warden.v1.HostPort
+	14, // 8: warden.v1.AttachRequest.task:type_name -> warden.v1.Task
+	0,  // 9: warden.v1.Plane.Hello:input_type -> warden.v1.PlaneHello
+	15, // 10: warden.v1.Plane.Update:input_type -> warden.v1.NetworkSet
+	2,  // 11: warden.v1.Plane.Guard:input_type -> warden.v1.PlaneCharter
+	5,  // 12: warden.v1.Plane.Attach:input_type -> warden.v1.AttachRequest
+	7,  // 13: warden.v1.Plane.Detach:input_type -> warden.v1.DetachRequest
+	7,  // 14: warden.v1.Plane.Drain:input_type -> warden.v1.DetachRequest
+	0,  // 15: warden.v1.Plane.Watch:input_type -> warden.v1.PlaneHello
+	3,  // 16: warden.v1.Plane.Reserve:input_type -> warden.v1.PlanePorts
+	3,  // 17: warden.v1.Plane.Release:input_type -> warden.v1.PlanePorts
+	16, // 18: warden.v1.Plane.Check:input_type -> warden.v1.CheckNetworkRequest
+	0,  // 19: warden.v1.Plane.State:input_type -> warden.v1.PlaneHello
+	0,  // 20: warden.v1.Plane.End:input_type -> warden.v1.PlaneHello
+	0,  // 21: warden.v1.Plane.Remove:input_type -> warden.v1.PlaneHello
+	1,  // 22: warden.v1.Plane.Hello:output_type -> warden.v1.PlaneStatus
+	17, // 23: warden.v1.Plane.Update:output_type -> warden.v1.NetworkAck
+	8,  // 24: warden.v1.Plane.Guard:output_type -> warden.v1.DetachReply
+	6,  // 25: warden.v1.Plane.Attach:output_type -> warden.v1.AttachReply
+	8,  // 26: warden.v1.Plane.Detach:output_type -> warden.v1.DetachReply
+	8,  // 27: warden.v1.Plane.Drain:output_type -> warden.v1.DetachReply
+	1,  // 28: warden.v1.Plane.Watch:output_type -> warden.v1.PlaneStatus
+	8,  // 29: warden.v1.Plane.Reserve:output_type -> warden.v1.DetachReply
+	8,  // 30: warden.v1.Plane.Release:output_type -> warden.v1.DetachReply
+	18, // 31: warden.v1.Plane.Check:output_type -> warden.v1.CheckNetworkReply
+	15, // 32: warden.v1.Plane.State:output_type -> warden.v1.NetworkSet
+	8,  // 33: warden.v1.Plane.End:output_type -> warden.v1.DetachReply
+	8,  // 34: warden.v1.Plane.Remove:output_type -> warden.v1.DetachReply
+	22, // [22:35] is the sub-list for method output_type
+	9,  // [9:22] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_plane_proto_init() }
@@ -633,7 +688,7 @@ func file_plane_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plane_proto_rawDesc), len(file_plane_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

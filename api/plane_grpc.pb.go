@@ -19,17 +19,19 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Plane_Hello_FullMethodName  = "/warden.v1.Plane/Hello"
-	Plane_Update_FullMethodName = "/warden.v1.Plane/Update"
-	Plane_Guard_FullMethodName  = "/warden.v1.Plane/Guard"
-	Plane_Attach_FullMethodName = "/warden.v1.Plane/Attach"
-	Plane_Detach_FullMethodName = "/warden.v1.Plane/Detach"
-	Plane_Drain_FullMethodName  = "/warden.v1.Plane/Drain"
-	Plane_Watch_FullMethodName  = "/warden.v1.Plane/Watch"
-	Plane_Check_FullMethodName  = "/warden.v1.Plane/Check"
-	Plane_State_FullMethodName  = "/warden.v1.Plane/State"
-	Plane_End_FullMethodName    = "/warden.v1.Plane/End"
-	Plane_Remove_FullMethodName = "/warden.v1.Plane/Remove"
+	Plane_Hello_FullMethodName   = "/warden.v1.Plane/Hello"
+	Plane_Update_FullMethodName  = "/warden.v1.Plane/Update"
+	Plane_Guard_FullMethodName   = "/warden.v1.Plane/Guard"
+	Plane_Attach_FullMethodName  = "/warden.v1.Plane/Attach"
+	Plane_Detach_FullMethodName  = "/warden.v1.Plane/Detach"
+	Plane_Drain_FullMethodName   = "/warden.v1.Plane/Drain"
+	Plane_Watch_FullMethodName   = "/warden.v1.Plane/Watch"
+	Plane_Reserve_FullMethodName = "/warden.v1.Plane/Reserve"
+	Plane_Release_FullMethodName = "/warden.v1.Plane/Release"
+	Plane_Check_FullMethodName   = "/warden.v1.Plane/Check"
+	Plane_State_FullMethodName   = "/warden.v1.Plane/State"
+	Plane_End_FullMethodName     = "/warden.v1.Plane/End"
+	Plane_Remove_FullMethodName  = "/warden.v1.Plane/Remove"
 )
 
 // PlaneClient is the client API for Plane service.
@@ -59,6 +61,11 @@ type PlaneClient interface {
 	// Watch streams the status of the process and the readiness of tasks: first the full status, then
 	// each change. While nothing changes, the process sends a heartbeat every few seconds.
 	Watch(ctx context.Context, in *PlaneHello, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PlaneStatus], error)
+	// Reserve names all ports on which the daemon listens. When Reserve returns, the daemon can open
+	// these ports, and no service answers on them.
+	Reserve(ctx context.Context, in *PlanePorts, opts ...grpc.CallOption) (*DetachReply, error)
+	// Release forgets that programs of the host had the ports, so that services can have them.
+	Release(ctx context.Context, in *PlanePorts, opts ...grpc.CallOption) (*DetachReply, error)
 	Check(ctx context.Context, in *CheckNetworkRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error)
 	// State returns the network state of the process, so that the daemon can hand the state to the
 	// next network process.
@@ -161,6 +168,26 @@ func (c *planeClient) Watch(ctx context.Context, in *PlaneHello, opts ...grpc.Ca
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Plane_WatchClient = grpc.ServerStreamingClient[PlaneStatus]
 
+func (c *planeClient) Reserve(ctx context.Context, in *PlanePorts, opts ...grpc.CallOption) (*DetachReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DetachReply)
+	err := c.cc.Invoke(ctx, Plane_Reserve_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *planeClient) Release(ctx context.Context, in *PlanePorts, opts ...grpc.CallOption) (*DetachReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DetachReply)
+	err := c.cc.Invoke(ctx, Plane_Release_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *planeClient) Check(ctx context.Context, in *CheckNetworkRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CheckNetworkReply)
@@ -237,6 +264,11 @@ type PlaneServer interface {
 	// Watch streams the status of the process and the readiness of tasks: first the full status, then
 	// each change. While nothing changes, the process sends a heartbeat every few seconds.
 	Watch(*PlaneHello, grpc.ServerStreamingServer[PlaneStatus]) error
+	// Reserve names all ports on which the daemon listens. When Reserve returns, the daemon can open
+	// these ports, and no service answers on them.
+	Reserve(context.Context, *PlanePorts) (*DetachReply, error)
+	// Release forgets that programs of the host had the ports, so that services can have them.
+	Release(context.Context, *PlanePorts) (*DetachReply, error)
 	Check(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error)
 	// State returns the network state of the process, so that the daemon can hand the state to the
 	// next network process.
@@ -277,6 +309,12 @@ func (UnimplementedPlaneServer) Drain(context.Context, *DetachRequest) (*DetachR
 }
 func (UnimplementedPlaneServer) Watch(*PlaneHello, grpc.ServerStreamingServer[PlaneStatus]) error {
 	return status.Error(codes.Unimplemented, "method Watch not implemented")
+}
+func (UnimplementedPlaneServer) Reserve(context.Context, *PlanePorts) (*DetachReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Reserve not implemented")
+}
+func (UnimplementedPlaneServer) Release(context.Context, *PlanePorts) (*DetachReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Release not implemented")
 }
 func (UnimplementedPlaneServer) Check(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Check not implemented")
@@ -419,6 +457,42 @@ func _Plane_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Plane_WatchServer = grpc.ServerStreamingServer[PlaneStatus]
 
+func _Plane_Reserve_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanePorts)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlaneServer).Reserve(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Plane_Reserve_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlaneServer).Reserve(ctx, req.(*PlanePorts))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Plane_Release_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanePorts)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlaneServer).Release(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Plane_Release_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlaneServer).Release(ctx, req.(*PlanePorts))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Plane_Check_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CheckNetworkRequest)
 	if err := dec(in); err != nil {
@@ -510,6 +584,14 @@ var Plane_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Drain",
 			Handler:    _Plane_Drain_Handler,
+		},
+		{
+			MethodName: "Reserve",
+			Handler:    _Plane_Reserve_Handler,
+		},
+		{
+			MethodName: "Release",
+			Handler:    _Plane_Release_Handler,
 		},
 		{
 			MethodName: "Check",

@@ -34,8 +34,11 @@ type Restore struct {
 	KnownNs int64 `protobuf:"varint,2,opt,name=known_ns,json=knownNs,proto3" json:"known_ns,omitempty"`
 	// The SHA-256 sums of the certificate and of the public key (SPKI) of the backup's issuing CA.
 	IssuerSums [][]byte `protobuf:"bytes,3,rep,name=issuer_sums,json=issuerSums,proto3" json:"issuer_sums,omitempty"`
-	// The secrets and configs that were rotated after the backup. Empty once the hold has ended.
-	Outdated      []*OutdatedFile `protobuf:"bytes,4,rep,name=outdated,proto3" json:"outdated,omitempty"`
+	// The secrets and configs that were rotated after the backup. The list outlasts the hold.
+	Outdated []*OutdatedFile `protobuf:"bytes,4,rep,name=outdated,proto3" json:"outdated,omitempty"`
+	// True if the restore had an export of the audit log, and so knew which nodes were removed after
+	// the backup.
+	Exported      bool `protobuf:"varint,5,opt,name=exported,proto3" json:"exported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -96,6 +99,13 @@ func (x *Restore) GetOutdated() []*OutdatedFile {
 		return x.Outdated
 	}
 	return nil
+}
+
+func (x *Restore) GetExported() bool {
+	if x != nil {
+		return x.Exported
+	}
+	return false
 }
 
 // OutdatedFile is a secret or config whose newest value was lost.
@@ -211,7 +221,9 @@ type ResumeRequest struct {
 	// If true, the cluster stays held.
 	DryRun bool `protobuf:"varint,1,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// If true, the hold ends even though active nodes, or nodes with tasks, are not ready.
-	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
+	Force bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
+	// The hold ends even though these guarded zones need a `zone push`.
+	WithoutPush   []string `protobuf:"bytes,3,rep,name=without_push,json=withoutPush,proto3" json:"without_push,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -258,6 +270,13 @@ func (x *ResumeRequest) GetForce() bool {
 		return x.Force
 	}
 	return false
+}
+
+func (x *ResumeRequest) GetWithoutPush() []string {
+	if x != nil {
+		return x.WithoutPush
+	}
+	return nil
 }
 
 type ResumeReply struct {
@@ -568,22 +587,24 @@ var File_restore_proto protoreflect.FileDescriptor
 
 const file_restore_proto_rawDesc = "" +
 	"\n" +
-	"\rrestore.proto\x12\twarden.v1\"\x8e\x01\n" +
+	"\rrestore.proto\x12\twarden.v1\"\xaa\x01\n" +
 	"\aRestore\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\bR\x04held\x12\x19\n" +
 	"\bknown_ns\x18\x02 \x01(\x03R\aknownNs\x12\x1f\n" +
 	"\vissuer_sums\x18\x03 \x03(\fR\n" +
 	"issuerSums\x123\n" +
-	"\boutdated\x18\x04 \x03(\v2\x17.warden.v1.OutdatedFileR\boutdated\"8\n" +
+	"\boutdated\x18\x04 \x03(\v2\x17.warden.v1.OutdatedFileR\boutdated\x12\x1a\n" +
+	"\bexported\x18\x05 \x01(\bR\bexported\"8\n" +
 	"\fOutdatedFile\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\"L\n" +
 	"\x11ApproveKeyRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x19\n" +
-	"\bkey_hash\x18\x02 \x01(\fR\akeyHash\">\n" +
+	"\bkey_hash\x18\x02 \x01(\fR\akeyHash\"a\n" +
 	"\rResumeRequest\x12\x17\n" +
 	"\adry_run\x18\x01 \x01(\bR\x06dryRun\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"\xa6\x01\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\x12!\n" +
+	"\fwithout_push\x18\x03 \x03(\tR\vwithoutPush\"\xa6\x01\n" +
 	"\vResumeReply\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\bR\x04held\x12/\n" +
 	"\aeffects\x18\x02 \x03(\v2\x15.warden.v1.TaskEffectR\aeffects\x12\x18\n" +
