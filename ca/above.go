@@ -2,6 +2,7 @@ package ca
 
 import (
 	"bytes"
+	"cmp"
 	"crypto"
 	"crypto/x509"
 	"errors"
@@ -70,7 +71,8 @@ func (a *Authority) CheckAbove(above []*x509.Certificate, now time.Time) error {
 			return err
 		}
 		if !signedBy(path[i-1], path[i]) {
-			return warden.Errorf(warden.CodeInvalid, op, "%q has not signed %q", nameOf(path[i]), nameOf(path[i-1]))
+			return cmp.Or(ExplainPSS(path[i-1], path[i]),
+				warden.Errorf(warden.CodeInvalid, op, "%q has not signed %q", nameOf(path[i]), nameOf(path[i-1])))
 		}
 		for _, leaf := range leaves {
 			if err := verifyUnder(leaf, path[:i], path[i], now, true); err != nil {

@@ -2,6 +2,7 @@ package ca
 
 import (
 	"bytes"
+	"cmp"
 	"crypto"
 	"crypto/rand"
 	"crypto/x509"
@@ -148,7 +149,7 @@ func CheckIssuing(clusterID string, rootDER, issuingDER []byte, key crypto.Signe
 	case !SameKey(issuing.PublicKey, key.Public()):
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is not for the key of the cluster's CSR"), "have the output of `wardenctl swarm ca csr` signed")
 	case err != nil:
-		return warden.Errorf(warden.CodeInvalid, op, "its signature by %q does not hold: %w", nameOf(root), err)
+		return cmp.Or(ExplainPSS(issuing), warden.Errorf(warden.CodeInvalid, op, "its signature by %q does not hold: %w", nameOf(root), err))
 	case !issuing.IsCA || !issuing.MaxPathLenZero:
 		return lacks("basicConstraints CA:TRUE with pathlen:0")
 	case issuing.KeyUsage&usage != usage:
@@ -216,7 +217,8 @@ func SortChain(certs []*x509.Certificate, now time.Time) ([]*x509.Certificate, e
 			return nil, loop
 		}
 		if err := last.CheckSignatureFrom(certs[i]); err != nil {
-			return nil, warden.Errorf(warden.CodeInvalid, op, "the signature of %q by %q does not hold: %w", nameOf(last), nameOf(certs[i]), err)
+			return nil, cmp.Or(ExplainPSS(last, certs[i]),
+				warden.Errorf(warden.CodeInvalid, op, "the signature of %q by %q does not hold: %w", nameOf(last), nameOf(certs[i]), err))
 		}
 		chain = append(chain, certs[i])
 	}

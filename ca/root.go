@@ -1,6 +1,7 @@
 package ca
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -71,7 +72,7 @@ func ParseRoot(der []byte, now time.Time) (*x509.Certificate, error) {
 	case root.MaxPathLen == 0:
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q has path length 0, so it may not sign an issuing CA", nameOf(root)), "use a CA with path length 1 or more")
 	}
-	if err := checkRootKey(root.PublicKey); err != nil {
+	if err := cmp.Or(refusePSSKey(root.RawSubjectPublicKeyInfo), checkRootKey(root.PublicKey)); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	return root, checkCATime(op, root, now)

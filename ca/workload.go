@@ -1,6 +1,7 @@
 package ca
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/rand"
 	"crypto/rsa"
@@ -70,13 +71,13 @@ func ParseOutsideCSR(der []byte) (crypto.PublicKey, error) {
 	const op = "parsing CSR"
 	req, err := parseRequest(der)
 	if err == nil {
-		err = checkRootKey(req.PublicKey)
+		err = cmp.Or(refusePSSKey(req.RawSubjectPublicKeyInfo), checkRootKey(req.PublicKey))
+	}
+	if err == nil {
+		err = checkRequestSignature(req)
 	}
 	if err != nil {
 		return nil, warden.Wrap(op, err)
-	}
-	if err := req.CheckSignature(); err != nil {
-		return nil, warden.Errorf(warden.CodeUnauthentic, op, "the signature is not valid: %v", err)
 	}
 	return req.PublicKey, nil
 }

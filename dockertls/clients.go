@@ -41,6 +41,9 @@ func (f *Files) Vouch(chain []*x509.Certificate, now time.Time) (door.Voucher, e
 	}
 	chains, err := leaf.Verify(x509.VerifyOptions{Roots: f.loaded.Load().pool, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 	if err != nil { // The error's text can name the manager's trust anchors.
+		if why := ca.ExplainPSS(chain...); why != nil {
+			return door.Voucher{}, warden.Hint(warden.Errorf(warden.CodeDenied, "", "%v", why), warden.HintOf(why))
+		}
 		return refuse(warden.CodeDenied, exportHint+"; cert.pem must include any intermediate CA", "it has no valid chain for clients to a CA that this manager trusts")
 	}
 	i := slices.IndexFunc(chains, func(path []*x509.Certificate) bool { return !slices.ContainsFunc(path, signsForNodes) })

@@ -152,10 +152,15 @@ func TestVouch(t *testing.T) {
 	serversOnly := root.Issue("servers", testca.CA, testca.Server("10.0.0.1"))
 	issuing := root.Issue("issuing", testca.CA, func(c *x509.Certificate) { c.Subject.Organization = []string{warden.NewID()} })
 	renamed := root.Issue("renamed", testca.CA, func(c *x509.Certificate) { c.PermittedURIDomains = []string{warden.NewID()} })
+	// RSA-PSS with all default parameters is a form that crypto/x509 does not know.
+	pss := root.Issue("alice")
+	pss.Cert = &x509.Certificate{NotAfter: soon, RawSubject: pss.Cert.RawSubject,
+		Raw: []byte("\x30\x11\x30\x00\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0a\x30\x00")}
 	for _, c := range []struct {
 		want  string
 		chain []testca.Holder
 	}{
+		{"RSA-PSS signature", []testca.Holder{pss}},
 		{"CA of a cluster's nodes", []testca.Holder{issuing.Issue("alice"), issuing}},
 		{"CA of a cluster's nodes", []testca.Holder{renamed.Issue("alice"), renamed}},
 		{"no valid chain", []testca.Holder{alice}},

@@ -109,7 +109,11 @@ func (r *rotation) readCA(ctx context.Context) error {
 	} else if certs, err = ca.SortChain(certs, time.Now()); err != nil {
 		return warden.Wrap(r.caCert, err)
 	}
-	r.request.RootCert, r.request.RootChain = certs[0].Raw, rootChain(ca.Above(certs[0], all))
+	above := ca.Above(certs[0], all)
+	if why := ca.ExplainPSS(append(certs[:1:1], above...)...); why != nil && len(all) > 1+len(above) {
+		r.c.warn("the cluster ignores the higher CAs in %s: %v; %s", r.caCert, why, warden.HintOf(why))
+	}
+	r.request.RootCert, r.request.RootChain = certs[0].Raw, rootChain(above)
 	_, err = ca.ParseRoot(certs[0].Raw, time.Now())
 	return warden.Wrap(r.caCert, err)
 }
