@@ -122,6 +122,7 @@ setup: ## what the demo and the tests run as services
 	@$(call INSTALL,age,age)
 	@$(call INSTALL,gcc,gcc libc6-dev)
 	@$(call INSTALL,haproxy,haproxy)
+	@$(call INSTALL,javac,default-jdk-headless)
 	@$(call INSTALL,ping,iputils-ping)
 	@$(call INSTALL,busybox,busybox-static)
 	@$(call INSTALL,sudo,sudo)

@@ -12,6 +12,17 @@ import (
 type IdentityFiles struct {
 	SVID, Bundle []byte
 	Key          sensitive.Bytes // PKCS #8
+	// Derive returns further files that hold the same contents in other formats. It may be nil. The
+	// executor calls Derive before it writes a version, and wipes the results. As a function, it
+	// keeps the code for certificates out of each task's supervisor.
+	Derive func(IdentityFiles) ([]DerivedFile, error)
+}
+
+// DerivedFile is a further file in warden.IdentityDir.
+type DerivedFile struct {
+	Name   string
+	Data   sensitive.Bytes
+	Public bool // every user may read the file; otherwise it has the mode of the key
 }
 
 // Identity describes the folder warden.IdentityDir of a task. The task can only read the folder.

@@ -20,9 +20,14 @@ import (
 // Identity runs the cases for identities that depend on how the executor maps users.
 func Identity(t *testing.T, e executor.Executor, h Host) { testIdentity(t, suite{Host: h, e: e}) }
 
-// numbered returns files that contain sN, kN and bN.
+// numbered returns files that contain sN, kN and bN. The derived files both.pem and trust.pem
+// contain kN and bN.
 func numbered(n int) executor.IdentityFiles {
-	return executor.IdentityFiles{SVID: fmt.Appendf(nil, "s%d\n", n), Key: sensitive.New(fmt.Appendf(nil, "k%d\n", n)), Bundle: fmt.Appendf(nil, "b%d\n", n)}
+	return executor.IdentityFiles{SVID: fmt.Appendf(nil, "s%d\n", n), Key: sensitive.New(fmt.Appendf(nil, "k%d\n", n)), Bundle: fmt.Appendf(nil, "b%d\n", n),
+		Derive: func(f executor.IdentityFiles) ([]executor.DerivedFile, error) {
+			return []executor.DerivedFile{{Name: "both.pem", Data: f.Key.Clone()},
+				{Name: "trust.pem", Data: sensitive.New(slices.Clone(f.Bundle)), Public: true}}, nil
+		}}
 }
 
 // identify returns the spec with an identity. Its files contain s0, k0 and b0, and its socket says
@@ -121,7 +126,10 @@ func (s suite) checkIdentity(t *testing.T, spec executor.Spec, owner string) {
 		}
 		says(t, task, `cd /run/identity; ls; stat -L -c %a key.pem svid.pem bundle.pem api.sock; stat -L -c %u:%g *.pem | grep -vx `+owner+`
 			grep ' /run/identity' /proc/mounts | grep -c 'tmpfs ro,nosuid,nodev,noexec'; chmod 644 key.pem 2>&1 | grep -o Read-only`,
-			fmt.Sprintf("api.sock bundle.pem current key.pem svid.pem %o 444 444 666 1 Read-only", spec.Identity.Mode))
+			fmt.Sprintf("api.sock both.pem bundle.pem current key.pem svid.pem trust.pem %o 444 444 666 1 Read-only", spec.Identity.Mode))
+		words := strings.Fields(want)
+		says(t, task, `cd /run/identity; cat both.pem trust.pem; stat -L -c %a both.pem trust.pem`,
+			fmt.Sprintf("%s %s %o 444", words[1], words[2], spec.Identity.Mode))
 	}
 	check("s0 k0 b0 first")
 	health(t, task, executor.HealthHealthy)

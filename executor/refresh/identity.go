@@ -61,7 +61,11 @@ func CheckIdentity(id *executor.Identity, method string) error {
 // The executor must seal the folder, and attach it with mounts.Targets.AttachIdentity.
 func NewIdentity(dir string, id *executor.Identity) (tmpfsmount.Folder, error) {
 	const op = "giving the task its identity"
-	folder, err := tmpfsmount.NewFolder(filesOf(id.Files(), tmpfsmount.File{Mode: id.Mode}))
+	var folder tmpfsmount.Folder
+	err := withFiles(id.Files(), tmpfsmount.File{Mode: id.Mode}, func(files []tmpfsmount.File) (err error) {
+		folder, err = tmpfsmount.NewFolder(files)
+		return err
+	})
 	if err != nil {
 		return folder, warden.Wrap(op, err)
 	}
@@ -81,13 +85,30 @@ func NewIdentity(dir string, id *executor.Identity) (tmpfsmount.Folder, error) {
 	return folder, nil
 }
 
-// filesOf returns the files of an identity. All have the owner of key, and the key has its mode.
-func filesOf(id executor.IdentityFiles, key tmpfsmount.File) []tmpfsmount.File {
+// withFiles calls write with the files of an identity. All have the owner of key, and those that
+// hold the key have its mode.
+func withFiles(id executor.IdentityFiles, key tmpfsmount.File, write func([]tmpfsmount.File) error) error {
 	key.Name, key.Data = keyFile, id.Key
 	public := func(name string, data []byte) tmpfsmount.File {
 		return tmpfsmount.File{Name: name, UID: key.UID, GID: key.GID, Mode: 0o444, Data: sensitive.New(slices.Clone(data))}
 	}
-	return []tmpfsmount.File{key, public(svidFile, id.SVID), public(bundleFile, id.Bundle)}
+	files := []tmpfsmount.File{key, public(svidFile, id.SVID), public(bundleFile, id.Bundle)}
+	if id.Derive == nil {
+		return write(files)
+	}
+	derived, err := id.Derive(id)
+	if err != nil {
+		return err
+	}
+	for _, d := range derived {
+		defer d.Data.Wipe()
+		file := key
+		if file.Name, file.Data = d.Name, d.Data; d.Public {
+			file.Mode = 0o444
+		}
+		files = append(files, file)
+	}
+	return write(files)
 }
 
 // Identity does the work of executor.Identified for one task. Its methods return CodeNotFound if
@@ -152,7 +173,9 @@ func update(folder tmpfsmount.Folder, files executor.IdentityFiles, signal strin
 		return string(earlier), err
 	}
 	owed = cmp.Or(signal, string(earlier))
-	return owed, folder.Update(append(filesOf(files, key), tmpfsmount.File{Name: owedFile, Mode: 0o444, Data: sensitive.New([]byte(owed))}))
+	return owed, withFiles(files, key, func(all []tmpfsmount.File) error {
+		return folder.Update(append(all, tmpfsmount.File{Name: owedFile, Mode: 0o444, Data: sensitive.New([]byte(owed))}))
+	})
 }
 
 // readIdentity returns the current files, and the key with its owner and mode. The caller must wipe

@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/internal/keystore"
 	"warden/internal/sensitive"
 )
 
@@ -156,5 +157,5 @@ func (t *Task) wake() {
 }
 
 func (f files) contents() executor.IdentityFiles {
-	return executor.IdentityFiles{SVID: f.svid.cert, Bundle: f.bundle, Key: f.svid.key.Clone()}
+	return executor.IdentityFiles{SVID: f.svid.cert, Bundle: f.bundle, Key: f.svid.key.Clone(), Derive: keystore.Derive}
 }

@@ -1,0 +1,69 @@
+package keystore
+
+import (
+	"crypto/tls"
+	"encoding/pem"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"warden"
+	"warden/executor"
+	"warden/internal/sensitive"
+	"warden/test/testca"
+)
+
+// TestDerive has Java and OpenSSL read the files during a rotation, when two CAs have one subject.
+func TestDerive(t *testing.T) {
+	old, next := testca.New(t, "CA"), testca.New(t, "CA")
+	task := old.Issue("web")
+	id := executor.IdentityFiles{SVID: task.CertPEM(), Key: sensitive.New(task.KeyPEM()), Bundle: slices.Concat(old.CertPEM(), next.CertPEM())}
+	files, err := Derive(id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	for _, f := range files {
+		if err := f.Data.Use(func(b []byte) error { return os.WriteFile(filepath.Join(dir, f.Name), b, 0o600) }); err != nil {
+			t.Fatal(err)
+		}
+		if f.Public != (f.Name == "truststore.p12") {
+			t.Errorf("%s: Public = %v", f.Name, f.Public)
+		}
+	}
+	run := func(line string) []byte {
+		t.Helper()
+		words := strings.Fields(line)
+		if _, err := exec.LookPath(words[0]); err != nil {
+			t.Skip(err)
+		}
+		cmd := exec.Command(words[0], words[1:]...)
+		cmd.Dir = dir
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", line, err, out)
+		}
+		return out
+	}
+	for _, line := range []string{"cat combined.pem", "openssl pkcs12 -in keystore.p12 -passin pass:changeit -nodes"} {
+		text := run(line)
+		if pair, err := tls.X509KeyPair(text, text); err != nil || !pair.Leaf.Equal(task.Cert) {
+			t.Errorf("%s does not print the task's certificate and key: %v", line, err)
+		}
+	}
+	const list = "keytool -J-Duser.language=en -list -storepass changeit -keystore "
+	if out := run(list + "truststore.p12"); strings.Count(string(out), "trustedCertEntry") != 2 {
+		t.Errorf("keytool lists\n%s\nwant two trusted CAs", out)
+	}
+	if out := run(list + "keystore.p12 -alias 1"); !strings.Contains(string(out), "PrivateKeyEntry") {
+		t.Errorf("keytool lists\n%s\nwant a key", out)
+	}
+
+	id.Key = sensitive.New(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte("damaged")}))
+	if files, err := Derive(id); files != nil || warden.CodeOf(err) != warden.CodeInvalid {
+		t.Errorf("Derive(a damaged key) = %d files, %v, want %s", len(files), err, warden.CodeInvalid)
+	}
+}
