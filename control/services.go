@@ -329,6 +329,9 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if err := checkTaskIdentity(v, op, spec); err != nil {
 		return err
 	}
+	if err := checkReservedNames(op, spec, now); err != nil {
+		return err
+	}
 	if rules < warden.GatewayVersion && t.Values(rules).Container.NamesNode() {
 		return upgradeFirst(op, "older managers would give tasks with %s to nodes that do not know it", taskspec.HostGateway)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"warden/api"
+	"warden/internal/servicehost"
 )
 
 // Service shows a service and the progress of its last update.
@@ -20,7 +21,8 @@ func Service(s *api.Service, r *api.Rollout) Object {
 		{"UpdateStatus", Object{{"State", state}, {"Replicas", r.GetTotal()}, {"UpToDate", r.GetUpdated()}, {"Running", r.GetRunning()}, {"Completed", r.GetDone()},
 			{"StartedAt", Stamp(st.GetStartedNs())}, {"CompletedAt", Stamp(ended)}, {"Message", st.GetMessage()}, {"Index", st.GetIndex()}}},
 		{"SpecVersion", s.GetSpecVersion()},
-		{"Endpoint", Object{{"Spec", endpointSpec(s.GetSpec())}, {"Ports", portViews(s.GetPorts())}, {"VirtualIPs", virtualIPs(s)}}},
+		{"Endpoint", Object{{"Spec", endpointSpec(s.GetSpec())}, {"Ports", portViews(s.GetPorts())}, {"VirtualIPs", virtualIPs(s)},
+			{"Hostname", servicehost.Of(s.GetSpec().GetName())}}},
 	}
 	if p := s.GetPrevious(); p != nil {
 		spec := api.Clone(p.GetSpec())

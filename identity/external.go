@@ -14,6 +14,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/internal/servicehost"
 	"warden/taskspec"
 )
 
@@ -70,6 +71,10 @@ func checkExternal(name string, dns []string, ttl time.Duration) error {
 	for _, n := range dns {
 		if err := taskspec.CheckIdentityDNS(n); err != nil {
 			return err
+		}
+		if servicehost.Reserved(n) {
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the name %s is reserved for the host names of services", n),
+				"choose a name without "+servicehost.Domain)
 		}
 	}
 	if err := warden.CheckName("host", name); err != nil {

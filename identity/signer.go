@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/internal/servicehost"
 	"warden/secrets"
 	"warden/taskspec"
 )
@@ -81,7 +82,7 @@ type Records interface {
 }
 
 // Sign returns the SVID for a key that a node has sent. The SVID lacks the further DNS names that
-// the zone has stopped allowing.
+// the zone has stopped allowing, and those that could be the host name of another service.
 //
 // Errors: CodeForeign if the node has no such task; CodeDenied if the task has no identity;
 // CodeConflict if the task must stop, which an honest node may not know yet; CodeInvalid.
@@ -111,11 +112,11 @@ func (s *Signer) Sign(v Records, nodeID string, k *api.TaskKey, now time.Time) (
 	names := ca.SVIDNames{
 		Path:    "/zone/" + zone.GetName() + "/service/" + name,
 		Subject: pkix.Name{CommonName: name, OrganizationalUnit: []string{zone.GetName()}},
-		DNS:     []string{strings.ToLower(name)},
+		DNS:     []string{strings.ToLower(name), servicehost.Of(name)},
 	}
 	policy := zone.GetTaskPolicy().Values()
 	for _, dns := range task.GetSpec().GetIdentity().GetDnsNames() {
-		if policy.AllowsIdentityDNS(dns) && !slices.Contains(names.DNS, dns) {
+		if policy.AllowsIdentityDNS(dns) && !servicehost.Reserved(dns) && !slices.Contains(names.DNS, dns) {
 			names.DNS = append(names.DNS, dns)
 		}
 	}

@@ -85,7 +85,20 @@ func TestSign(t *testing.T) {
 	w := newWorld()
 	w.zone.TaskPolicy = &api.TaskPolicy{IdentityDns: []string{"*.shop.example.org"}}
 	w.task.Spec.Identity.DnsNames = []string{"db.shop.example.org", "withdrawn.example.org"}
-	w.wantSVID(t, must(w.sign()), "spiffe://example.org/zone/pci/service/Shop_db", "CN=Shop_db,OU=pci", "shop_db", "db.shop.example.org")
+	w.wantSVID(t, must(w.sign()), "spiffe://example.org/zone/pci/service/Shop_db", "CN=Shop_db,OU=pci", "shop_db", "db.shop.svc.warden.internal", "db.shop.example.org")
+}
+
+func TestNobodyElseGetsAHostName(t *testing.T) {
+	w := newWorld()
+	w.zone.TaskPolicy = &api.TaskPolicy{IdentityDns: []string{"*.internal"}}
+	w.task.Spec.Identity.DnsNames = []string{"api.bank.svc.warden.internal", "db.internal"}
+	w.wantSVID(t, must(w.sign()), "spiffe://example.org/zone/pci/service/Shop_db", "CN=Shop_db,OU=pci",
+		"shop_db", "db.shop.svc.warden.internal", "db.internal")
+
+	r := &api.IssueIdentityRequest{Name: "erp", Csr: must(ca.NewCSR(must(ca.NewKey()))), DnsNames: w.task.Spec.Identity.DnsNames}
+	if _, err := identity.IssueExternal(w.cluster, r, 11, time.Now()); err == nil || !strings.Contains(err.Error(), "reserved") {
+		t.Errorf("IssueExternal(the host name of a service) = %v, want a refusal", err)
+	}
 }
 
 func TestSignRefuses(t *testing.T) {

@@ -57,6 +57,7 @@ var (
 		{label: "Log Driver", path: "Spec.TaskTemplate.LogDriver", below: []fact{{path: "Name"}, {label: "LogOpts", path: "Options"}}},
 		{label: "Resources", path: "Spec.TaskTemplate.Resources", below: []fact{{path: "Reservations", below: resourceFacts}, {path: "Limits", below: resourceFacts}}},
 		{label: "Networks", path: "Spec.TaskTemplate.Networks.Name"},
+		{label: "Host Name", path: "Endpoint.Hostname"},
 		{label: "Endpoint Mode", path: "Spec.EndpointSpec.Mode"},
 		{label: "Ports", path: "Endpoint.Ports", shorten: portRanges, below: []fact{{path: "PublishedPort"}, {path: "Protocol"}, {path: "TargetPort"}, {path: "PublishMode"}, {path: "Zones"}}},
 		{label: "Healthcheck", path: "Spec.TaskTemplate.ContainerSpec.Healthcheck", below: []fact{{path: "Interval"}, {path: "Retries", text: notZero},

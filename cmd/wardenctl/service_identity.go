@@ -15,7 +15,8 @@ import (
 
 const taskIdentityHelp = `
 
-With --identity, each task gets a certificate for its service's name. Warden renews the certificate while the task runs. The task finds svid.pem, key.pem, bundle.pem
+With --identity, each task gets a certificate for its service's name and host name, such as shop_api and api.shop.svc.warden.internal.
+Warden renews the certificate while the task runs. The task finds svid.pem, key.pem, bundle.pem, combined.pem, keystore.p12, truststore.p12
 and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `. --identity-files and --identity-dns imply --identity.`
 
 // identityChange holds the flags for the identity of a service's tasks.

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/miekg/dns"
+
+	"warden/internal/servicehost"
 )
 
 // verdict says how to answer a query. If both fields are nil, the query is dropped.
@@ -85,7 +87,7 @@ func (t *client) judge(query []byte, room int) verdict {
 	if x.closed(t.networks) {
 		return refuse(&q, dns.RcodeRefused)
 	}
-	if is := t.server.isReserved; is != nil && is(name, t.networks, t.searches) {
+	if is := t.server.isReserved; servicehost.Reserved(name) || is != nil && is(name, t.networks, t.searches) {
 		return refuse(&q, dns.RcodeNameError)
 	}
 	return verdict{outside: &q}

@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/servicehost"
 	"warden/network"
 )
 
@@ -21,7 +22,7 @@ type index struct {
 type members struct {
 	name     string
 	internal bool
-	names    [2]map[string][]*service // names[own] is keyed by service name, names[alias] by alias
+	names    [3]map[string][]*service // by the kind of name, then by name
 	services map[string]*service      // by ID
 	tasks    map[string]*task         // by ID
 	hosts    map[string]*task         // by default host name
@@ -30,10 +31,11 @@ type members struct {
 	holders  map[netip.Addr]*task     // the task of each address
 }
 
-// A service has two kinds of names. These constants index members.names.
+// A service has three kinds of names. These constants index members.names.
 const (
 	own = iota
 	alias
+	certified // the host name from package servicehost
 )
 
 type service struct {
@@ -89,7 +91,7 @@ func (x *index) setNetwork(id string, scope *network.Scope) {
 	m := x.networks[id]
 	if m == nil {
 		m = &members{
-			names:    [2]map[string][]*service{{}, {}},
+			names:    [3]map[string][]*service{{}, {}, {}},
 			services: map[string]*service{},
 			tasks:    map[string]*task{},
 			hosts:    map[string]*task{},
@@ -111,6 +113,7 @@ func (m *members) setService(id string, e *api.ServiceEndpoint) {
 	s := m.services[id]
 	if s != nil && s.known {
 		remove(m.names[own], s.name, s)
+		remove(m.names[certified], servicehost.Of(s.name), s)
 		for _, a := range s.aliases {
 			remove(m.names[alias], a, s)
 		}
@@ -127,6 +130,8 @@ func (m *members) setService(id string, e *api.ServiceEndpoint) {
 	}
 	s.known, s.name, s.aliases = true, strings.ToLower(e.GetName()), nil
 	m.names[own][s.name] = append(m.names[own][s.name], s)
+	host := servicehost.Of(s.name)
+	m.names[certified][host] = append(m.names[certified][host], s)
 	for _, a := range e.GetAliases() {
 		if a = strings.ToLower(a); !slices.Contains(s.aliases, a) {
 			s.aliases = append(s.aliases, a)
@@ -216,9 +221,14 @@ func remove(from map[string][]*service, name string, s *service) {
 // random order. known reports whether the name exists; an existing name may have no address.
 //
 // It tries each kind of name with and without a network suffix before it tries the next kind. A
-// host name that a service chose therefore shadows no other name.
+// host name that a service chose therefore shadows no other name. A reserved name can only be the
+// certified name of a service.
 func (x *index) lookup(networks []string, name string, most int) (found []netip.Addr, known bool) {
-	for _, find := range [...]func(*index, []string, string, int) ([]netip.Addr, bool){(*index).within, (*index).peers, (*index).chosenHosts} {
+	finders := []finder{(*index).within, (*index).peers, (*index).chosenHosts}
+	if servicehost.Reserved(name) {
+		finders = []finder{(*index).certifiedNames}
+	}
+	for _, find := range finders {
 		if found, known = find(x, networks, name, most); known {
 			return found, true
 		}
@@ -235,6 +245,29 @@ func (x *index) lookup(networks []string, name string, most int) (found []netip.
 	return nil, false
 }
 
+// finder resolves one kind of name. Its results are those of lookup.
+type finder func(x *index, networks []string, name string, most int) ([]netip.Addr, bool)
+
+// certifiedNames resolves the host names that the certificates of services have.
+func (x *index) certifiedNames(networks []string, name string, most int) ([]netip.Addr, bool) {
+	for _, id := range networks {
+		if m := x.networks[id]; m != nil && len(m.names[certified][name]) > 0 {
+			return entrances(m.names[certified][name], most), true
+		}
+	}
+	return nil, false
+}
+
+// entrances returns the virtual IP of each service, or its ready tasks if it has no virtual IP.
+func entrances(of []*service, most int) []netip.Addr {
+	return addresses(of, most, func(list []netip.Addr, s *service) []netip.Addr {
+		if s.virtual.IsValid() {
+			return append(list, s.virtual)
+		}
+		return sample(list, s.ready, most)
+	})
+}
+
 // within resolves the names of services and the default host names of tasks. It tries the form
 // tasks.NAME first, so that a service called "tasks.NAME" cannot shadow the tasks of the service
 // NAME.
@@ -246,12 +279,7 @@ func (x *index) within(networks []string, name string, most int) ([]netip.Addr, 
 		}
 	}
 	if s := x.services(networks, name); len(s) > 0 {
-		return addresses(s, most, func(list []netip.Addr, s *service) []netip.Addr {
-			if s.virtual.IsValid() {
-				return append(list, s.virtual)
-			}
-			return ready(list, s)
-		}), true
+		return entrances(s, most), true
 	}
 	for _, id := range networks {
 		if m := x.networks[id]; m != nil && m.hosts[name] != nil {
@@ -264,7 +292,7 @@ func (x *index) within(networks []string, name string, most int) ([]netip.Addr, 
 // services returns the services with the given name from the first network that has any. If no
 // service has the name, it searches the aliases in the same way.
 func (x *index) services(networks []string, name string) []*service {
-	for kind := range 2 {
+	for _, kind := range [...]int{own, alias} {
 		for _, id := range networks {
 			if m := x.networks[id]; m != nil && len(m.names[kind][name]) > 0 {
 				return m.names[kind][name]

@@ -8,6 +8,8 @@
 //     has no virtual IP (endpoint mode dnsrr). An alias works like a name. If a name and an alias
 //     are equal, the name wins. If several services share an alias, the answer includes all of
 //     them.
+//   - The host name from package servicehost, which Docker lacks, resolves like NAME. Nothing else
+//     in its domain resolves, and no such query is forwarded.
 //   - tasks.NAME resolves to the addresses of the ready tasks.
 //   - tasks.all.NAME, which Docker lacks, resolves to the addresses of all tasks that were not told
 //     to stop, ready or not.

@@ -1,0 +1,55 @@
+package servicehost
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"warden"
+)
+
+func TestOf(t *testing.T) {
+	for name, want := range map[string]string{
+		"web": "web", "Shop_API": "api.shop", "shop-api": "shop-api", "my-shop_db_2": "2.db.my-shop",
+		"api.shop": "x--5c63b77fad2e37a6c153be3f816d6300", "Shop__api": "x--4b0ccba381b28d7aba8c63c3d9602fb0",
+	} {
+		if got := Of(name); got != want+".svc.warden.internal" {
+			t.Errorf("Of(%q) = %s, want %s in the domain", name, got, want)
+		}
+	}
+}
+
+// TestHostNamesAreValidAndDistinct tries all short names, the longest names, and names that imitate
+// the host name of another service.
+func TestHostNamesAreValidAndDistinct(t *testing.T) {
+	imitation, _, _ := strings.Cut(Of("x.x"), ".")
+	names := []string{"", imitation, "xn--a", strings.Repeat("x", warden.NameMax), strings.Repeat("x_", warden.NameMax/2) + "x"}
+	for i := 0; i < len(names); i++ {
+		if name := names[i]; len(name) < 6 {
+			names = append(names, name+"x", name+"1", name+"-", name+"_", name+".")
+		}
+	}
+	valid := regexp.MustCompile(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)+internal$`)
+	owners := map[string]string{}
+	for _, name := range names[1:] {
+		host := Of(name)
+		if !valid.MatchString(host) || len(host) > warden.HostnameMax || strings.Contains("."+host, ".xn--") || !Reserved(host) {
+			t.Errorf("Of(%q) = %s, want a valid and reserved host name", name, host)
+		}
+		if other, taken := owners[host]; taken {
+			t.Errorf("Of(%q) = Of(%q) = %s", name, other, host)
+		}
+		owners[host] = name
+	}
+}
+
+func TestReserved(t *testing.T) {
+	for name, want := range map[string]bool{
+		"DB.svc.Warden.internal.": true, "svc.warden.internal": true, "db.svc.warden.internal.example.org": true,
+		"db.warden.internal": false, "mysvc.warden.internal": false, "db.svc.warden.internals": false,
+	} {
+		if got := Reserved(name); got != want {
+			t.Errorf("Reserved(%q) = %v, want %v", name, got, want)
+		}
+	}
+}
