@@ -131,7 +131,7 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 		return nil, warden.Hint(warden.Errorf(warden.CodeUsedUp, op, "the token allows %d uses, and all of them are used up", t.UsesMax),
 			"create another with `wardenctl swarm join-token "+t.Role.Word()+"`")
 	}
-	if err := checkGuard(v, t, a.GuardPin); err != nil {
+	if err := checkGuard(v, t, a.GuardPin, a.KeptGuardPin); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	if a.ApplyVersion < warden.RootsVersion && v.Cluster().GetRootRotation().UnderWay() {

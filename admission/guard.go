@@ -10,8 +10,9 @@ import (
 )
 
 // checkGuard refuses a host whose pin does not fit the token's zone, before the token is used up.
-// The host makes its own checks, and does not rely on this one.
-func checkGuard(v *store.View, t *api.Token, pin guard.Hash) error {
+// The host makes its own checks, and does not rely on this one. kept is the pin that the host has
+// from before the join, or zero.
+func checkGuard(v *store.View, t *api.Token, pin, kept guard.Hash) error {
 	zone := cmp.Or(t.Zone, warden.DefaultZone)
 	head := v.Zone(zone).GetGuard()
 	switch {
@@ -23,11 +24,22 @@ func checkGuard(v *store.View, t *api.Token, pin guard.Hash) error {
 	case pin == guard.Hash{}:
 		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s is guarded", zone), "join with --guard PIN and --guard-key FILE, which you get from an owner of the zone")
 	}
-	for n := head.Length; n > 0; n-- {
-		if guard.Sum(v.CharterEntry(zone, n).GetBody()) == pin {
-			return nil
+	has := func(pin guard.Hash) bool {
+		for n := head.Length; n > 0; n-- {
+			if guard.Sum(v.CharterEntry(zone, n).GetBody()) == pin {
+				return true
+			}
 		}
+		return false
 	}
-	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "no entry that the managers have of zone %s has the pin %s", zone, pin.Short()),
-		"check the pin with `wardenctl zone charter "+zone+"`; if the pin is right, run `wardenctl zone push "+zone+"`")
+	switch {
+	case !has(pin):
+		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "no entry that the managers have of zone %s has the pin %s", zone, pin.Short()),
+			"check the pin with `wardenctl zone charter "+zone+"`; if the pin is right, run `wardenctl zone push "+zone+"`")
+	case kept != guard.Hash{} && !has(kept):
+		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "",
+			"the host has the pin %s of another chain of zone %s, and a join never moves a host to another chain", kept.Short(), zone),
+			"ask the owners for the newest pin, run `wardenctl swarm guard PIN` on the host, and join with that pin")
+	}
+	return nil
 }

@@ -92,7 +92,7 @@ func (d *Daemon) joinAsWorker(ctx context.Context, token tokens.Token, request *
 	}
 	d.op.Lock()
 	if err = d.fresh(""); err == nil {
-		request.GuardPin, err = d.beginJoin(g)
+		err = d.beginJoin(g, request)
 	}
 	d.op.Unlock()
 	if err != nil {

@@ -38,7 +38,7 @@ func (d *Daemon) hostGuard() *api.HostGuard {
 	}
 	g := &api.HostGuard{}
 	if p, err := d.dir.readPins(); err == nil { // The next start or join reports the error.
-		g.Zone, g.Pin = p.zone, p.current().Bytes()
+		g.Zone, g.Pin = p.zone, p.newest().Bytes()
 	}
 	if l != nil {
 		g.Zone, g.KeyIds, g.Report = l.Keys().Zone(), l.Keys().IDs(), l.Report()

@@ -18,6 +18,8 @@ const (
 	guardDir  = "guard"
 	pinFile   = "guard/pin"
 	ledgerDir = "guard/ledger"
+	// joinPinsFile has the format of pinFile. It exists once a repeated join has brought a new pin.
+	joinPinsFile = "guard/join-pins"
 	// zoneKeyFile is in identityDir, so every wipe removes it.
 	zoneKeyFile = "identity/zone.key"
 )
@@ -29,19 +31,38 @@ const pinFileMax = 1 << 20
 type pins struct {
 	zone string
 	all  []guard.Hash
+	// joined has the pins of joinPinsFile that are not in all. The chain must contain them, too.
+	joined []guard.Hash
 }
 
 func (p pins) current() guard.Hash { return p.all[len(p.all)-1] }
 
-// with returns p with the pin in force.
+// newest returns the pin of the last join that brought a new one, or else the pin in force.
+func (p pins) newest() guard.Hash {
+	if len(p.joined) > 0 {
+		return p.joined[len(p.joined)-1]
+	}
+	return p.current()
+}
+
+// with returns p with only this pin in force.
 func (p pins) with(pin guard.Hash) pins {
-	others := slices.DeleteFunc(slices.Clone(p.all), func(h guard.Hash) bool { return h == pin })
-	return pins{p.zone, append(others, pin)}
+	others := slices.DeleteFunc(slices.Concat(p.all, p.joined), func(h guard.Hash) bool { return h == pin })
+	return pins{zone: p.zone, all: append(others, pin)}
 }
 
 // readPins returns at least one pin. Errors: CodeCorrupt, CodePermissions.
 func (s stateDir) readPins() (pins, error) {
-	path := s.file(pinFile)
+	p, err := readPinFile(s.file(pinFile))
+	if err != nil || !s.has(joinPinsFile) {
+		return p, err
+	}
+	joins, err := readPinFile(s.file(joinPinsFile))
+	p.joined = slices.DeleteFunc(joins.all, func(pin guard.Hash) bool { return slices.Contains(p.all, pin) })
+	return p, err
+}
+
+func readPinFile(path string) (pins, error) {
 	hint := "write the name of the zone and its newest pin to " + path + ", on two lines and with mode 0600"
 	data, err := durable.ReadPrivate(path, pinFileMax)
 	if err != nil {
@@ -63,15 +84,29 @@ func (s stateDir) readPins() (pins, error) {
 	return p, nil
 }
 
+// writePins stores p. Each change takes effect with one write: a join changes only joinPinsFile,
+// and a new pin in force moves the pins of that file to pinFile.
 func (s stateDir) writePins(p pins) error {
-	lines := []string{p.zone}
-	for _, pin := range p.all {
-		lines = append(lines, pin.String())
-	}
 	if err := durable.MkdirPrivate(s.file(guardDir)); err != nil {
 		return err
 	}
-	return durable.WriteFile(s.file(pinFile), []byte(strings.Join(lines, "\n")+"\n"), 0o600)
+	switch err := writePinFile(s.file(pinFile), p.zone, p.all); {
+	case err != nil:
+		return err
+	case len(p.joined) > 0:
+		return writePinFile(s.file(joinPinsFile), p.zone, p.joined)
+	case s.has(joinPinsFile):
+		return durable.RemoveAll(s.file(joinPinsFile))
+	}
+	return nil
+}
+
+func writePinFile(path, zone string, all []guard.Hash) error {
+	lines := []string{zone}
+	for _, pin := range all {
+		lines = append(lines, pin.String())
+	}
+	return durable.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o600)
 }
 
 func (s stateDir) writeZoneKeys(keys *guard.Keys) error {
@@ -102,7 +137,9 @@ func (s stateDir) openLedger(zone string) (*ledger.Ledger, error) {
 		err := warden.Errorf(warden.CodeCorrupt, "", "the node is in zone %s, but has the pin of zone %s and the key of zone %s", zone, p.zone, keys.Zone())
 		return nil, unusableGuard(err, "correct "+s.file(pinFile)+", or "+hint)
 	}
-	return ledger.Open(s.file(ledgerDir), p.current(), keys), nil
+	l := ledger.Open(s.file(ledgerDir), p.current(), keys)
+	l.Expect(p.joined...)
+	return l, nil
 }
 
 // unusableGuard returns the error for a file that a guarded host cannot do without.

@@ -10,6 +10,7 @@ import (
 	"warden/guard"
 	"warden/guard/ledger"
 	"warden/internal/textfile"
+	"warden/join"
 )
 
 // joinGuard holds the pin and the zone keys of one join. It is nil if the join is not guarded.
@@ -76,17 +77,18 @@ func (d *Daemon) checkUnguardedMember() error {
 	return nil
 }
 
-// beginJoin refuses a join that does not fit the host's past, and returns the pin to tell the
-// manager. A fresh host is guarded from here on, even if the join fails. d.op is held.
-func (d *Daemon) beginJoin(g *joinGuard) (pin guard.Hash, err error) {
+// beginJoin refuses a join that does not fit the host's past, and puts the host's pins into the
+// request. A fresh host is guarded from here on, even if the join fails. d.op is held.
+func (d *Daemon) beginJoin(g *joinGuard, request *join.Request) error {
 	p, err := d.pinsFor(g)
 	if err != nil || g == nil {
-		return pin, err
+		return err
 	}
-	if !d.dir.wasMember() {
-		err = d.dir.writePins(p)
+	request.GuardPin, request.KeptGuardPin = p.newest(), p.current()
+	if d.dir.wasMember() {
+		return nil
 	}
-	return p.current(), err
+	return d.dir.writePins(p)
 }
 
 func (s stateDir) wasMember() bool { return s.has(joinedFile) || s.has(ledgerDir) }
@@ -110,12 +112,13 @@ func (d *Daemon) pinsFor(g *joinGuard) (pins, error) {
 	if err := p.checkKeys(g.keys); err != nil {
 		return p, err
 	}
-	// Managers can evict a node at any time, and a script may then repeat the first join. That join
-	// must not undo `swarm guard PIN`.
-	if slices.Contains(p.all, g.pin) || ledger.Open(d.dir.file(ledgerDir), g.pin, g.keys).Charter().Length() > 0 {
-		return p, nil
+	// Managers can evict a node at any time, and a script may then repeat the join with an outdated
+	// pin. The host cannot tell to which chain an unknown pin belongs, so that pin replaces none.
+	known := slices.Contains(p.all, g.pin) || slices.Contains(p.joined, g.pin)
+	if !known && ledger.Open(d.dir.file(ledgerDir), g.pin, g.keys).Charter().Length() == 0 {
+		p.joined = append(p.joined, g.pin)
 	}
-	return p.with(g.pin), nil
+	return p, nil
 }
 
 // checkKeys refuses the keys of another zone.

@@ -15,6 +15,7 @@ import (
 	"warden/ca"
 	"warden/guard"
 	"warden/internal/durable"
+	"warden/join"
 	"warden/test/guardtest"
 	"warden/test/testcluster"
 )
@@ -147,7 +148,7 @@ func TestAJoinAfterAnEvictionNeverGoesBack(t *testing.T) {
 		if err := h.d.dir.checkVacant(); warden.CodeOf(err) != warden.CodeDenied {
 			t.Errorf("restoring on the evicted host = %v, want [denied]", err)
 		}
-		if _, err := h.d.beginJoin(&joinGuard{given, guardtest.New(t, "dmz").Keys}); warden.CodeOf(err) != warden.CodeDenied {
+		if err := h.d.beginJoin(&joinGuard{given, guardtest.New(t, "dmz").Keys}, &join.Request{}); warden.CodeOf(err) != warden.CodeDenied {
 			t.Errorf("joining another guarded zone = %v, want [denied]", err)
 		}
 		h.check(h.enter(given, api.Role_ROLE_WORKER, "pci"))

@@ -69,7 +69,7 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 	request := join.Request{
 		Key: key, Hostname: d.cfg.hostname(), Advertise: address, Availability: r.Availability, Version: d.cfg.Version, Answers: true,
 	}
-	if request.GuardPin, err = d.beginJoin(g); err != nil {
+	if err := d.beginJoin(g, &request); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
 	grant, err := d.askReady(ctx, r, token, request)

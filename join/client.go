@@ -37,8 +37,10 @@ type Request struct {
 	// node. The grant then has no chain.
 	Approve  bool
 	GuardPin [32]byte // zero unless the host is guarded
-	withdraw bool
-	login    bool
+	// KeptGuardPin is the pin that a guarded host has from before this join, or zero.
+	KeptGuardPin [32]byte
+	withdraw     bool
+	login        bool
 }
 
 // Join asks the manager at addr for an identity. It waits at most JoinTimeout, and does not retry
@@ -228,6 +230,7 @@ func exchange(conn *tls.Conn, t tokens.Token, req Request, csr []byte, applyVers
 		TokenId: t.ID, Csr: csr, Proof: tokens.Prove(key, export, csr), Hostname: req.Hostname, Advertise: req.Advertise,
 		Availability: req.Availability, TimeNs: time.Now().UnixNano(), Version: req.Version, ApplyVersion: applyVersion,
 		Answers: newer && req.Answers, Withdraw: newer && req.withdraw, Approve: req.Approve, Login: req.login, GuardPin: req.pin(),
+		KeptGuardPin: req.keptPin(),
 	}, warden.JoinFrameMax)
 	if err != nil {
 		return nil, err
@@ -343,4 +346,12 @@ func (r Request) pin() []byte {
 		return nil
 	}
 	return r.GuardPin[:]
+}
+
+// keptPin returns the value of JoinRequest.kept_guard_pin.
+func (r Request) keptPin() []byte {
+	if r.KeptGuardPin == [32]byte{} || r.KeptGuardPin == r.GuardPin {
+		return nil
+	}
+	return r.KeptGuardPin[:]
 }

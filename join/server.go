@@ -35,6 +35,7 @@ type Admission struct {
 	Answers      bool     // the joining node runs Answer, so Reach can check its address
 	Withdraw     bool     // asks Admit to undo the join, and to confirm that in the grant
 	GuardPin     [32]byte // the pin of a host that joins a guarded zone; otherwise zero
+	KeptGuardPin [32]byte // a second pin that the host's chain must contain, or zero
 	// asks Admit to approve an existing node, and to confirm that in the grant
 	Approve bool
 	Login   bool // the key is an operator's; such a request goes to Server.Login
@@ -181,6 +182,7 @@ func (s *Server) judge(ctx context.Context, t *attempt) (*api.JoinGrant, error) 
 	t.a.TokenID, t.a.Hostname, t.a.Availability, t.a.Version = r.TokenId, r.Hostname, r.Availability, r.Version
 	t.a.ApplyVersion, t.a.Answers, t.a.Withdraw, t.a.Approve = max(1, r.ApplyVersion), r.Answers, r.Withdraw, r.Approve
 	copy(t.a.GuardPin[:], r.GuardPin)
+	copy(t.a.KeptGuardPin[:], r.KeptGuardPin)
 	t.a.Login = r.Login
 	rule, err := s.prove(t, r)
 	if err != nil && s.CatchUp != nil {

@@ -10,6 +10,7 @@ package ledger
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -31,6 +32,7 @@ type Ledger struct {
 
 	mu      sync.Mutex // guards the fields below
 	pin     guard.Hash
+	also    []guard.Hash // the further pins that a whole charter has; see Expect
 	keys    *guard.Keys
 	charter *guard.Charter
 	damage  error // why the stored chain cannot be read
@@ -56,7 +58,27 @@ func (l *Ledger) load(pin guard.Hash) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.pin, l.charter, l.damage, l.tooOld = pin, c, err, nil
+	l.pin, l.also, l.charter, l.damage, l.tooOld = pin, nil, c, err, nil
+}
+
+// Expect makes the node wait for a chain that contains these pins as well as the node's own pin and
+// its stored entries. The pins can only take the node further along its chain. Repin ends the wait.
+func (l *Ledger) Expect(pins ...guard.Hash) {
+	l.changing.Lock()
+	defer l.changing.Unlock()
+	l.mu.Lock()
+	if c := l.charter; !containsAll(c, pins) {
+		if c.Length() > 0 {
+			l.also = append(l.also, c.Pin())
+		}
+		l.also, l.charter = append(l.also, pins...), guard.New(c.Zone())
+	}
+	l.mu.Unlock()
+	l.notify()
+}
+
+func containsAll(c *guard.Charter, pins []guard.Hash) bool {
+	return !slices.ContainsFunc(pins, func(pin guard.Hash) bool { return !c.Contains(pin) })
 }
 
 // Charter returns the charter in force, which the caller must not change. The charter is empty
@@ -125,6 +147,11 @@ func (l *Ledger) Trouble() error {
 		return warden.Hint(warden.Recode(warden.CodeCorrupt, "reading the node's charter", l.damage), "run `wardenctl swarm guard PIN` on the node, with the newest pin")
 	case l.tooOld != nil:
 		return l.tooOld
+	case key == nil && len(l.also) > 0:
+		err := warden.Errorf(warden.CodeUnavailable, "",
+			"no manager has sent the node a charter that continues its own chain and contains the pin %s of its join", l.also[len(l.also)-1].Short())
+		return warden.Hint(err, "let a signer run `wardenctl zone push "+l.keys.Zone()+
+			"`, or run `wardenctl swarm guard PIN` on the node with the owners' newest pin")
 	case key == nil:
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "no manager has sent the node a charter that contains its pin %s", l.pin.Short()),
 			"let a signer run `wardenctl zone push "+l.keys.Zone()+"`, or correct the pin with `wardenctl swarm guard PIN` on the node")

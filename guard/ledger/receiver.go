@@ -26,7 +26,7 @@ func (r *Receiver) Take(part *api.CharterPart) (*api.CharterProgress, error) {
 	l.changing.Lock()
 	defer l.changing.Unlock()
 	l.mu.Lock()
-	current, pin, damaged := l.charter, l.pin, l.damage != nil
+	current, pin, also, damaged := l.charter, l.pin, l.also, l.damage != nil
 	l.mu.Unlock()
 	if damaged {
 		return nil, l.Trouble()
@@ -44,7 +44,7 @@ func (r *Receiver) Take(part *api.CharterPart) (*api.CharterProgress, error) {
 	}
 	r.entries = append(r.entries, part.GetEntries()...)
 	progress := r.pending.Progress()
-	if len(r.entries) == 0 || len(progress.MissingSpecs) > 0 || !r.pending.Contains(pin) {
+	if len(r.entries) == 0 || len(progress.MissingSpecs) > 0 || !r.pending.Contains(pin) || !containsAll(r.pending, also) {
 		return progress, nil
 	}
 	r.base = nil // The next part must not change the charter that comes into force.
