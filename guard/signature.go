@@ -25,10 +25,14 @@ const (
 )
 
 // Sign adds the signer's signature to the entry, in place of an earlier one by the same key.
+// Errors: CodeDenied, CodeUnauthentic if a FIDO token has signed without a touch.
 func Sign(entry *api.SignedEntry, signer ssh.Signer) error {
 	sig, err := sshsig.Sign(bytes.NewReader(entry.GetBody()), signer, sshsig.HashSHA512, namespace)
 	if err != nil {
 		return warden.Recode(warden.CodeDenied, "signing with key "+ssh.FingerprintSHA256(signer.PublicKey()), err)
+	}
+	if err := checkTouched(signer.PublicKey(), sig.Signature); err != nil {
+		return err
 	}
 	entry.Signatures = append(slices.DeleteFunc(slices.Clone(entry.Signatures), func(old []byte) bool {
 		parsed, err := sshsig.ParseSignature(old)
@@ -75,11 +79,13 @@ func count(entry *api.SignedEntry, rules *api.CharterRules, need Tally) (Tally, 
 		if signer == nil {
 			signer = deployer
 		}
-		switch {
+		switch untouched := checkTouched(sig.PublicKey, sig.Signature); {
 		case signer == nil:
 			return Tally{}, unauthentic("key %s is neither an owner's nor a deployer's", ssh.FingerprintSHA256(sig.PublicKey))
 		case slices.Contains(need.Signed, signer):
 			return Tally{}, unauthentic("key %s has signed twice", ssh.FingerprintSHA256(sig.PublicKey))
+		case untouched != nil:
+			return Tally{}, untouched
 		// The format ssh-rsa uses SHA-1, which SSHSIG forbids.
 		case sig.Signature.Format == ssh.KeyAlgoRSA, sshsig.Verify(bytes.NewReader(entry.GetBody()), sig, sig.PublicKey, sig.HashAlgorithm, namespace) != nil:
 			return Tally{}, unauthentic("the signature of key %s is wrong", ssh.FingerprintSHA256(sig.PublicKey))
