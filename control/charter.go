@@ -18,6 +18,8 @@ type charters struct {
 
 	mu     sync.Mutex // guards byZone
 	byZone map[string]cachedCharter
+
+	sealings sealings
 }
 
 type cachedCharter struct {

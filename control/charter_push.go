@@ -52,6 +52,10 @@ func (s *call) pushCharter(ctx context.Context, r *api.PushCharterRequest) (*api
 		zone := p.zone()
 		ops := slices.Insert(p.ops, 0, store.Put(zone, zone.Meta.GetVersion()))
 		if err := s.authorise(v, ops...); err != nil {
+			if stored.Length() > 0 && !r.Replace && s.authorise(v, ops[0]) != nil {
+				err = warden.Hint(err, "an entry changes the zone's policy: let an admin run `wardenctl zone push "+r.Zone+
+					"` with your guard folder, or let an owner sign the reverse change with `wardenctl zone update`")
+			}
 			return nil, warden.Wrap(op, err)
 		}
 		_, err = s.cfg.Store.Propose(ctx, store.NamedCommand("push charter", s.actor, ops...))

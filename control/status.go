@@ -104,6 +104,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	r.Unwell = append(r.Unwell, pausedUpdates(v)...)
 	r.Notes = append(r.Notes, sharedRoots(v)...)
 	r.Notes = append(r.Notes, tunnelNotes(c, v.Nodes())...)
+	r.Notes = append(r.Notes, s.charterNotes(v)...)
 	report{r}.volumes(v)
 	report{r}.identities(v, now)
 	report{r}.engines(v)

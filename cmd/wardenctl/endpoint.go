@@ -24,6 +24,8 @@ type endpoint struct {
 	dialMax time.Duration
 	// close, if not nil, ends the processes that dial has started.
 	close func()
+	// checkHost, if not nil, makes dial check who answers. See willSendKey.
+	checkHost func(mayTrust func(context.Context) error)
 }
 
 // endpoint returns the endpoint that the flags and the environment select.

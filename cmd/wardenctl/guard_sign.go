@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"time"
@@ -42,6 +41,9 @@ func (c *cli) sign(ctx context.Context, d *daemon, z *signer.Zone, draft *guard.
 		return false, warden.Hint(warden.Errorf(warden.CodeDenied, "", "besides you, %s must sign this change of zone %s", rest.Lacks(), z.Name()),
 			"repeat the command with --propose FILE, and let the others run `wardenctl zone sign FILE`")
 	}
+	if err := d.checkPushable(ctx, r.After); err != nil {
+		return false, err
+	}
 	if err := c.showAndSign(ctx, z, r, p, key); err != nil {
 		return false, err
 	}
@@ -65,11 +67,14 @@ func reviewDraft(base *guard.Charter, draft *guard.Draft) (*api.Proposal, *guard
 // showAndSign is the only place where wardenctl signs an entry. r is the review of p.
 func (c *cli) showAndSign(ctx context.Context, z *signer.Zone, r *guard.Review, p *api.Proposal, key *signer.Key) error {
 	defer c.signing.deadline.pause()()
-	if _, err := io.WriteString(c.stderr, z.Show(r)); err != nil {
-		return writeFailed(err)
+	if err := c.showEntry(z, r); err != nil {
+		return err
 	}
 	if err := c.confirm(ctx, "Sign as "+signer.Names(key.Signer())+"?"); err != nil {
 		return err
+	}
+	if guard.NeedsTouch(key.Public) {
+		fmt.Fprintln(c.stderr, "Touch your FIDO token to sign.")
 	}
 	return key.Sign(ctx, p.Entry, c.passphrase)
 }
@@ -85,6 +90,8 @@ func pushStored(ctx context.Context, d *daemon, z *signer.Zone, replace bool) er
 		hint += " --replace`"
 	case warden.CodeOf(err) == warden.CodeConflict:
 		hint += "`, or, if another signer was faster, give the entry up with `wardenctl zone pull --discard " + z.Name() + "`"
+	case warden.CodeOf(err) == warden.CodeDenied:
+		hint += "`; if you lack the role, " + unpushedHint(z.Name())
 	default:
 		hint += "`"
 	}
@@ -107,7 +114,9 @@ func (c *cli) writeProposal(ctx context.Context, z *signer.Zone, r *guard.Review
 		c.warn("the proposal has no signature: %v", err)
 		fallthrough
 	case tallyWith(r, key).Complete():
-		fmt.Fprint(c.stderr, z.Show(r))
+		if err := c.showEntry(z, r); err != nil {
+			return err
+		}
 	default:
 		if err := c.showAndSign(ctx, z, r, p, key); err != nil {
 			return err

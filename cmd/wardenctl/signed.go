@@ -127,13 +127,13 @@ func (c *cli) refusePropose() error {
 
 // prepareUnsigned precedes the change of an object that no charter lists. It refuses --propose. It
 // tells a signer that nothing is signed, because a manager may report success for a mistyped name
-// or an ID while the object stays listed. It pushes the charters, because an interrupted command
-// may have signed the object's removal.
+// or an ID while the object stays listed. It completes the chains that the managers have, because
+// an interrupted command may have signed the object's removal.
 func (c *cli) prepareUnsigned(ctx context.Context, d *daemon, ref string) error {
 	if folder, _ := c.guarded(); folder != nil && !c.proposes() {
 		fmt.Fprintf(c.stderr, "wardenctl: note: no guarded zone lists the name %q, so nothing is signed; guarded objects go by their exact names\n", ref)
 		for _, z := range folder.Zones() {
-			z.Push(ctx, d.control, false) // After a failure, the managers refuse the ordinary call.
+			z.CatchUp(ctx, d.control) // After a failure, the managers refuse the ordinary call.
 		}
 	}
 	return c.refusePropose()

@@ -39,6 +39,8 @@ type desk struct {
 	store *store.Store
 	keys  *guard.Keys
 
+	server *control.Server
+
 	leaked atomic.Bool                     // A request contained plaintext.
 	fails  atomic.Value                    // the name of a call that fails
 	lie    atomic.Pointer[func(reply any)] // changes each reply
@@ -66,14 +68,24 @@ func (k *desk) check(err error) {
 
 func (k *desk) write(name, content string) { k.check(os.WriteFile(name, []byte(content), 0o600)) }
 
-func (k *desk) serve(socket string) {
+func (k *desk) serve(socket string, more ...*api.Object) {
 	self, cluster := warden.NewID(), storetest.Cluster(warden.NewID())
 	cluster.ApplyVersion = warden.ApplyVersion
 	keyset, err := secrets.NewKeyset()
 	k.check(err)
 	cluster.Keyset, err = keyset.Bytes()
 	k.check(err)
-	k.store = storetest.Open(k.t, cluster.Id, self, store.Wrap(cluster), store.Wrap(storetest.Zone(warden.DefaultZone)), store.Wrap(storetest.Manager(self)))
+	k.store = storetest.Open(k.t, cluster.Id, self,
+		append([]*api.Object{store.Wrap(cluster), store.Wrap(storetest.Zone(warden.DefaultZone)), store.Wrap(storetest.Manager(self))}, more...)...)
+	k.server = control.New(control.Config{NodeID: self, ClusterID: cluster.Id, Store: k.store, Cluster: deskCluster{}, Logger: slog.New(slog.DiscardHandler),
+		Attest: func(context.Context, string, *api.AttestRequest) (*api.SignedStatement, error) {
+			return nil, os.ErrClosed
+		}})
+	k.listen(socket, &api.Actor{Kind: "uid", Name: "0", Via: self})
+}
+
+// listen serves the manager to one actor, and points WARDEN_HOST at the socket.
+func (k *desk) listen(socket string, actor *api.Actor) {
 	server := grpc.NewServer(grpc.UnaryInterceptor(func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 		if sent, _ := proto.Marshal(request.(proto.Message)); bytes.Contains(sent, []byte(plaintext)) {
 			k.leaked.Store(true)
@@ -89,13 +101,18 @@ func (k *desk) serve(socket string) {
 	}), grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 		return handle(srv, deskStream{s, k})
 	}))
-	api.RegisterControlServer(server, control.New(control.Config{NodeID: self, ClusterID: cluster.Id, Store: k.store, Cluster: noSessions{}, Logger: slog.New(slog.DiscardHandler)}).As(&api.Actor{Kind: "uid", Name: "0", Via: self}))
+	api.RegisterControlServer(server, k.server.As(actor))
 	l, err := net.Listen("unix", socket)
 	k.check(err)
 	go server.Serve(l) // ends with Stop
 	k.t.Cleanup(server.Stop)
 	k.t.Setenv("WARDEN_HOST", "unix://"+socket)
 }
+
+// deskCluster also serves WhoAmI.
+type deskCluster struct{ noSessions }
+
+func (deskCluster) Managers() *api.ManagerList { return nil }
 
 type deskStream struct {
 	grpc.ServerStream

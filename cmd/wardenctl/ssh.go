@@ -93,7 +93,10 @@ func sshEndpoint(address string, notices io.Writer) (endpoint, error) {
 	args, err := sshArguments(address)
 	d := &sshDialer{args: args, op: "connecting to the daemon at " + address, notices: notices}
 	d.life, d.end = context.WithCancel(context.Background())
-	return endpoint{name: "the daemon at " + address, dial: d.dial, dialMax: sshLoginMax, unreachable: func(err error) error { return err }, close: d.close}, err
+	return endpoint{
+		name: "the daemon at " + address, dial: d.dial, dialMax: sshLoginMax, unreachable: func(err error) error { return err },
+		close: d.close, checkHost: d.checkHost,
+	}, err
 }
 
 // sshDialer starts ssh for each connection of one run.
@@ -108,6 +111,8 @@ type sshDialer struct {
 	running sync.WaitGroup
 	worked  bool
 	refused error // the first dial's error; gRPC redials, but ssh must not prompt again
+
+	mayTrust func(context.Context) error // see checkHost
 }
 
 // close ends every ssh process, and waits until they have exited.
@@ -125,23 +130,29 @@ func (d *sshDialer) dial(ctx context.Context) (net.Conn, error) {
 	if d.refused != nil {
 		return nil, d.refused
 	}
-	conn, err := d.start()
-	if err == nil {
-		if err = d.await(ctx, conn); err == nil {
-			d.worked = true
-			return conn, nil
-		}
-		conn.Close()
-	}
-	if !d.worked {
+	conn, err := d.logInChecked(ctx)
+	if d.worked = d.worked || err == nil; !d.worked {
 		d.refused = err
 	}
-	return nil, err
+	return conn, err
 }
 
-func (d *sshDialer) start() (*sshConn, error) {
+// logIn runs ssh once. d.mu is held.
+func (d *sshDialer) logIn(ctx context.Context, args []string) (net.Conn, error) {
+	conn, err := d.start(args)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.await(ctx, conn); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+func (d *sshDialer) start(args []string) (*sshConn, error) {
 	ctx, stop := context.WithCancel(d.life)
-	c := &sshConn{cmd: exec.CommandContext(ctx, "ssh", d.args...), stop: stop, exited: make(chan struct{})}
+	c := &sshConn{cmd: exec.CommandContext(ctx, "ssh", args...), stop: stop, exited: make(chan struct{})}
 	stdin, to, err1 := os.Pipe()
 	from, stdout, err2 := os.Pipe()
 	defer stdin.Close()

@@ -84,7 +84,12 @@ func startSSHD(ts *testscript.TestScript, _ bool, _ []string) {
 	for name, text := range map[string]string{
 		"near/ssh":    "#!/bin/sh\nexec " + ssh + " -F $WORK/ssh_config \"$@\"\n",
 		"known_hosts": "m1 " + ts.ReadFile("host.pub"),
+
+		"known_hosts.good":    "m1 " + ts.ReadFile("host.pub"),
+		"known_hosts.changed": "m1 " + ts.ReadFile("host.pub") + "lax " + ts.ReadFile("stranger.pub"),
+
 		"ssh_config": "Host stranger\nIdentityFile $WORK/stranger\nHost unknown\nHostKeyAlias unknown\nHost * !stranger\nIdentityFile $WORK/user\n" +
+			"Host lax\nHostKeyAlias lax\nStrictHostKeyChecking no\nLogLevel QUIET\n" +
 			"Host *\nHostName 127.0.0.1\nHostKeyAlias m1\nUserKnownHostsFile $WORK/known_hosts\nIdentitiesOnly yes\nBatchMode yes\nKexAlgorithms curve25519-sha256\n",
 		"sshd_config": "HostKey $WORK/host\nAuthorizedKeysFile $WORK/user.pub\nStrictModes no\nPasswordAuthentication no\nKbdInteractiveAuthentication no\nPermitUserRC no\n" +
 			"SetEnv HOME=$WORK PATH=$WORK/far WARDEN_HOST=unix://$WORK/s.sock GORACE=atexit_sleep_ms=0 REAL=" + wardenctl + "\n",

@@ -130,7 +130,7 @@ func (h *health) unwell(now time.Time) (reasons []string) {
 
 // notes returns the notes about the cluster, and those about this daemon that the leader lacks.
 func (h *health) notes() []string {
-	notes := slices.Clone(h.cluster.GetNotes())
+	notes := slices.Concat(h.cluster.GetNotes(), unusedKeyNotes(h.info.GetGuard()))
 	for _, note := range h.info.GetNotes() {
 		if id := h.info.GetNodeId(); id != "" {
 			note = clusterhealth.AboutNode(&api.Node{Id: id, Hostname: h.info.GetHostname()}) + ": " + note

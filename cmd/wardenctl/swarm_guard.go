@@ -44,6 +44,9 @@ such a chain. Take the pin from a signer, never from a manager.
 }
 
 func (c *cli) swarmGuard(ctx context.Context, d *daemon, args []string, keyFile string) error {
+	if keyFile != "" {
+		c.willSendKey(d, "the zone key")
+	}
 	info, err := d.local.Info(ctx, &api.InfoRequest{})
 	if err != nil {
 		return err
@@ -64,6 +67,9 @@ func (c *cli) swarmGuard(ctx context.Context, d *daemon, args []string, keyFile 
 			return err
 		}
 		defer clear(request.Keys)
+		if err := checkHostZone(g, request.Keys); err != nil {
+			return err
+		}
 	}
 	if request.Pin != nil || request.Keys != nil {
 		if g, err = d.local.SetGuard(ctx, request); err != nil {
@@ -152,8 +158,21 @@ func (d *daemon) mayGetGuard(ctx context.Context, settings *api.GuardSettings) e
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "joining", "the daemon runs a version that does not know guarded zones"), "restart the daemon with the version of this wardenctl")
 	case info.GetNodeId() != "" && info.GetGuard() == nil:
 		return warden.Hint(warden.Errorf(warden.CodeInitialized, "joining", "this node belongs to a cluster already, and a member cannot become guarded"), onlyFreshHosts)
+	case info.GetNodeId() != "":
+		return checkHostZone(info.Guard, settings.Keys)
 	}
 	return nil
+}
+
+// checkHostZone keeps the keys of one zone from a host of another zone. The host would refuse them,
+// but only after it has seen them. Pure.
+func checkHostZone(host *api.HostGuard, file []byte) error {
+	keys, err := guard.ParseKeys(file)
+	if err != nil || keys.Zone() == host.GetZone() {
+		return err
+	}
+	return warden.Hint(warden.Errorf(warden.CodeDenied, "", "this host is guarded for zone %s, but the key file is for zone %s",
+		warden.Clip(host.GetZone()), keys.Zone()), "the key was not sent: check the host's address and the name of the file")
 }
 
 // reportGuard says with which pin a host has joined, if the join had settings.

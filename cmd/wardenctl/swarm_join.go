@@ -30,7 +30,8 @@ Other users of this host can read command lines. --token-file reads the token fr
 terminal does not show it.
 
 With --guard and --guard-key, a fresh host joins the guarded zone of the key file, and runs only what the zone's signers have signed. The host
-stays guarded until "wardenctl swarm leave --unguard", even if the join fails.
+stays guarded until "wardenctl swarm leave --unguard", even if the join fails. A later join never moves the host to another chain: only
+"wardenctl swarm guard PIN" does.
 
 ` + addressForms,
 		Example: "  wardenctl swarm join --token WDNTKN-1-... 192.0.2.1:2377\n  wardenctl swarm join --token-file - 192.0.2.1:2377 192.0.2.2:2377 < token\n  wardenctl swarm join --token-file token etcd://192.0.2.7,192.0.2.8/prod",
@@ -61,6 +62,9 @@ stays guarded until "wardenctl swarm leave --unguard", even if the join fails.
 			}
 			request.Token, request.Addresses, request.Guard = token, addresses, settings
 			return c.with(func(ctx context.Context, d *daemon, _ []string) error {
+				if settings != nil {
+					c.willSendKey(d, "the zone key")
+				}
 				if err := d.knowsListen(ctx, request.Listen); err != nil {
 					return err
 				}

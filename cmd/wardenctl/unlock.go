@@ -53,6 +53,9 @@ the last one arrived. A restart or --reset also discards them. The exit code is 
 				}
 			}
 			return c.onHosts(cmd, hosts, func(ctx context.Context, d *daemon) (string, error) {
+				if !reset {
+					c.willSendKey(d, "the unlock key or share")
+				}
 				info, err := d.local.Info(ctx, &api.InfoRequest{})
 				if err != nil {
 					return "", err

@@ -26,6 +26,7 @@ of a service. Secrets that are sealed to an old zone key are marked. The command
 				fmt.Fprint(c.stdout, z.Log())
 			default:
 				fmt.Fprint(c.stdout, z.Describe())
+				c.warnOfCharter(z, z.Charter())
 			}
 			return nil
 		},

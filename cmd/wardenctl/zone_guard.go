@@ -43,14 +43,15 @@ The command writes the first entry of the zone's charter to the folder --guard-d
 with the pin and the zone key. The context remembers the folder and --sign-key.
 
 Owners sign the rules: the signers, the policy and the zone key. Deployers sign services, secrets, configs and networks. Your own key gets both roles,
-and --owner and --deployer add others. Keep a spare owner's key offline. The policy comes only from the flags, which "wardenctl zone create --help"
-explains. A guarded zone has no exec and no read-only API.
+and --owner and --deployer add others. Keep a spare owner's key offline. Owners choose the deployers, so raise --owner-threshold together with
+--deployer-threshold. The policy comes only from the flags, which "wardenctl zone create --help" explains. A guarded zone has no exec and no
+read-only API.
 
 --replace is for lost or stolen keys of owners. It starts a new charter with the zone key, the policy and the lines that the folder has, but with only
 the signers that you name. Each node then needs "wardenctl swarm guard PIN". The folder may have pulled a thief's entries, so read
 "wardenctl zone charter --log" first, and pass your own copy of the zone key with --key.`,
 		Example: `  wardenctl zone guard --guard-dir ./charters --sign-key ~/.ssh/warden --key-out pci.key pci
-  wardenctl zone guard --key-out pci.key --owner spare.pub --deployer bob.pub --deployer-threshold 2 pci
+  wardenctl zone guard --key-out pci.key --owner bob.pub --owner carol.pub --owner-threshold 2 --deployer bob.pub --deployer-threshold 2 pci
   wardenctl zone guard --replace --key pci.key --sign-key ~/.ssh/warden-new --deployer ci.pub pci`,
 		Args:              takes(1, 1),
 		ValidArgsFunction: name(c, api.Kind_KIND_ZONE, noFiles),
@@ -99,6 +100,9 @@ func (f *founding) run(ctx context.Context, d *daemon, args []string) error {
 		return err
 	}
 	if err := d.needs(ctx, warden.GuardVersion, "zone guard"); err != nil {
+		return err
+	}
+	if err := d.needsAdmin(ctx, "start a charter", "ask for that role, or let an admin run the command and name your key with --owner"); err != nil {
 		return err
 	}
 	steps := replacedSteps
@@ -154,6 +158,9 @@ func (f *founding) start(ctx context.Context, d *daemon, z *signer.Zone, dir str
 	if rules.TaskPolicy, err = f.policy.Normalized(); err != nil {
 		return err
 	}
+	if err := checkHostPortCount(rules); err != nil {
+		return err
+	}
 	if rules.AddressPools, err = f.addressPools(ctx, d); err != nil {
 		return err
 	}
@@ -193,6 +200,7 @@ func (f *founding) restart(ctx context.Context, d *daemon, z *signer.Zone) error
 	for _, why := range leftOut {
 		f.c.warn("the new charter leaves out %v", why)
 	}
+	f.c.warnOfReplacement(ctx, d, z.Charter(), rules)
 	zones, _ := listed(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, z.Name())
 	if len(zones) == 1 && zones[0].GetGuard().GetLength() > z.Charter().Length() {
 		f.c.warn("the new charter undoes entries that the managers have and your folder lacks; do not pull those entries, because a thief may have signed them; to keep genuine ones, first copy them from another signer's folder")

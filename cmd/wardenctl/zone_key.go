@@ -58,7 +58,7 @@ const rotatedSteps = `%[2]s has a new key, which zone %[1]s does not use yet. Ne
   4. Give each secret a new value: wardenctl secret rotate NAME FILE
   5. Remove the old versions: wardenctl zone tidy %[1]s
   6. Give the file and the newest pin to the hosts that join by themselves: wardenctl zone charter -q %[1]s
-"wardenctl zone charter %[1]s" marks the secrets that are still sealed to an old key.
+"wardenctl zone verify %[1]s" and "wardenctl status" warn until no listed secret is sealed to an old key.
 `
 
 func readKeyFile(path string) (*guard.Keys, error) {

@@ -1,8 +1,8 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -34,7 +34,7 @@ and fails, unless you pass --yes. If the zone gets another entry before the last
 			if err != nil {
 				return err
 			}
-			rest, err := c.cosign(ctx, z, r, p)
+			rest, err := c.cosign(ctx, d, z, r, p)
 			if err != nil {
 				return err
 			}
@@ -83,16 +83,23 @@ func (c *cli) reviewProposal(ctx context.Context, d *daemon, p *api.Proposal) (*
 
 // cosign shows a proposal, also to a user who cannot sign it, and adds the user's signature. It
 // returns the signatures that are still missing.
-func (c *cli) cosign(ctx context.Context, z *signer.Zone, r *guard.Review, p *api.Proposal) (guard.Tally, error) {
+func (c *cli) cosign(ctx context.Context, d *daemon, z *signer.Zone, r *guard.Review, p *api.Proposal) (guard.Tally, error) {
 	err := c.needsAnswer()
-	if err == nil && !r.Tally.Complete() {
-		var key *signer.Key
+	var key *signer.Key
+	rest := r.Tally
+	if err == nil && !rest.Complete() {
 		if key, err = c.keyFor(ctx, r); err == nil {
-			return tallyWith(r, key), c.showAndSign(ctx, z, r, p, key)
+			rest = tallyWith(r, key)
 		}
 	}
+	if err == nil && rest.Complete() {
+		err = d.checkPushable(ctx, r.After)
+	}
+	if err == nil && key != nil {
+		return rest, c.showAndSign(ctx, z, r, p, key)
+	}
 	defer c.signing.deadline.pause()()
-	if fmt.Fprint(c.stderr, z.Show(r)); err != nil {
+	if err := cmp.Or(c.showEntry(z, r), err); err != nil {
 		return r.Tally, err
 	}
 	return r.Tally, c.confirm(ctx, "The entry has all its signatures. Carry it out?")

@@ -65,6 +65,8 @@ The states:
 		if err := verdictListing(verdicts).write(c.stdout, format); err != nil {
 			return err
 		}
+		c.warnOfCharter(z, z.Charter())
+		c.warnOfUnusedKey(z.Name(), verdicts)
 		if older := len(z.Charter().AllOrders()) - len(z.Charter().Services()); older > 0 {
 			fmt.Fprintf(c.stderr, "wardenctl: note: the charter lists %s; managers can keep an older order's ports open until `wardenctl zone tidy %s` removes the order\n", plural(older, "older order", "older orders"), z.Name())
 		}

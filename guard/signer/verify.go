@@ -41,6 +41,8 @@ type Verdict struct {
 	// Running names the orders and versions of the host's tasks.
 	Running  []string
 	Problems []string
+	// NewerKey is true if the host has a newer zone key than the one that the charter names.
+	NewerKey bool
 }
 
 // Well reports whether the host has the newest entry and no problems, such as outdated tasks.
@@ -78,6 +80,10 @@ func judge(c *guard.Charter, nonce []byte, reply *api.VerifyZoneReply) *Verdict 
 		return &Verdict{Host: claimed, State: Unsigned, Problems: []string{err.Error()}}
 	}
 	v := &Verdict{Host: s.Hostname, State: Current, Statement: s}
+	// A node signs with each of its keys, and with the newest key last.
+	signatures := reply.Statement.Signatures
+	_, err = c.Statement(&api.SignedStatement{Body: reply.Statement.Body, Signatures: signatures[len(signatures)-1:]}, nonce)
+	v.NewerKey = err != nil
 	switch length := s.Report.GetLength(); {
 	case length > c.Length():
 		v.State = Ahead

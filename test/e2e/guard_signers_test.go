@@ -173,7 +173,10 @@ func TestSignersRecover(t *testing.T) {
 	alice.does("zone rotate-key --new other", foreign)
 	alice.says(3, "key of zone other", "zone update pci --key", foreign)
 	w.Ctl("swarm", "guard", "--key", z.key)
+	alice.says(0, "newer key on w1", "zone verify pci")
+	testcluster.AwaitOutput(t, w, "newer key on this host", "status")
 	alice.does("zone update pci --key", z.key)
+	testcluster.AwaitOutput(t, alice, "sealed to a replaced zone key.*token", "status")
 	alice.says(3, "already replaced", "zone update pci --key", stolen)
 	alice.says(0, "secret token[^\n]*NOT THE CURRENT KEY", "zone charter pci")
 	alice.does("secret rotate token -")
@@ -186,7 +189,14 @@ func TestSignersRecover(t *testing.T) {
 	alice.says(3, "must sign", "network create --zone pci front")
 	pin := alice.says(0, "add service web.*swarm guard", "zone guard --replace pci --key", z.key)
 	alice.says(1, "w1", "zone verify pci")
+	w.Ctl("swarm", "leave")
+	rejoin := []string{"swarm", "join", "--guard", pin, "--guard-key", z.key, "--token", z.m.Token("--zone", "pci", "worker"), z.m.Address}
+	if _, stderr, code := w.Try(rejoin...); code == 0 || !strings.Contains(stderr, "never moves a host to another chain") {
+		t.Fatalf("a join with the new chain's pin = exit %d, want a refusal:\n%s", code, stderr)
+	}
+	z.m.Try("node", "rm", "--force", "w1")
 	w.Ctl("swarm", "guard", pin)
+	w.Ctl(rejoin...)
 	alice.verifies("token@2")
 
 	// The folder fills a new cluster.

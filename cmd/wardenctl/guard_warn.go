@@ -1,0 +1,96 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"golang.org/x/crypto/ssh"
+	"google.golang.org/protobuf/proto"
+
+	"warden/api"
+	"warden/guard"
+	"warden/guard/signer"
+	"warden/internal/charterwarn"
+)
+
+// showEntry shows all that an entry changes, and warns of the weaknesses of new rules.
+func (c *cli) showEntry(z *signer.Zone, r *guard.Review) error {
+	if _, err := io.WriteString(c.stderr, z.Show(r)); err != nil {
+		return writeFailed(err)
+	}
+	if r.Entry.Rules != nil {
+		c.noteTokens(r.Before.Rules(), r.Entry.Rules)
+		c.warnOfCharter(z, r.After)
+		if now := r.Entry.Rules.Owners; now.Threshold > 1 && !proto.Equal(now, r.Before.Rules().GetOwners()) {
+			fmt.Fprintln(c.stderr, "wardenctl: note: a threshold counts keys, not people: check that no owner has a second key, such as a spare")
+		}
+	}
+	return nil
+}
+
+// warnOfCharter warns if a charter protects less than it seems to. The folder has the values.
+func (c *cli) warnOfCharter(z *signer.Zone, charter *guard.Charter) {
+	sealedTo := func(v *api.ValueLine) string {
+		stored, _ := z.Value(guard.HashOf(v.Hash)) // `zone pull` reports a missing value.
+		return guard.SealedTo(stored)
+	}
+	for _, text := range charterwarn.All(charter, sealedTo) {
+		c.warn("%s", text)
+	}
+}
+
+// noteTokens states the rule for each FIDO key that gets a role, because the public key does not
+// show whether the key can follow the rule.
+func (c *cli) noteTokens(old, next *api.CharterRules) {
+	var added []*api.Signer
+	for _, role := range []func(*api.CharterRules) *api.Signers{(*api.CharterRules).GetOwners, (*api.CharterRules).GetDeployers} {
+		for _, s := range role(next).GetKeys() {
+			key, err := ssh.ParsePublicKey(s.Key)
+			if err == nil && guard.NeedsTouch(key) && !hasSigner(role(old).GetKeys(), s) && !hasSigner(added, s) {
+				added = append(added, s)
+				c.warn("key %s is on a FIDO token, whose signatures count only with a touch; a key that was made with "+
+					"`-O no-touch-required` cannot sign, so try this key before you remove another", signer.Names(s))
+			}
+		}
+	}
+}
+
+// warnOfUnusedKey warns if hosts have got a new zone key that the owners have not signed.
+func (c *cli) warnOfUnusedKey(zone string, verdicts []*signer.Verdict) {
+	var hosts []string
+	for _, v := range verdicts {
+		if v.NewerKey && v.State == signer.Current {
+			hosts = append(hosts, v.Host)
+		}
+	}
+	if len(hosts) > 0 {
+		c.warn("%s", unusedKeyText(zone, strings.Join(hosts[:min(len(hosts), 5)], ", ")))
+	}
+}
+
+// unusedKeyNotes is warnOfUnusedKey for the status of one host. g may be nil. Pure.
+func unusedKeyNotes(g *api.HostGuard) []string {
+	if i := slices.Index(g.GetKeyIds(), g.GetCharterKeyId()); i < 0 || i == len(g.KeyIds)-1 {
+		return nil
+	}
+	return []string{unusedKeyText(g.Zone, "this host")}
+}
+
+func unusedKeyText(zone, where string) string {
+	return fmt.Sprintf("zone %[1]s still seals its secrets to the old zone key, although there is a newer key on %[2]s: "+
+		"when all nodes have that key, an owner runs `wardenctl zone update --key FILE %[1]s`", zone, where)
+}
+
+// warnOfReplacement says what `zone guard --replace` does besides replacing the signers.
+func (c *cli) warnOfReplacement(ctx context.Context, d *daemon, old *guard.Charter, next *api.CharterRules) {
+	if was := old.Rules(); next.Owners.Threshold < was.Owners.Threshold || next.Deployers.Threshold < was.Deployers.Threshold {
+		c.warn("the new charter lowers a threshold; to keep both, add --owner-threshold %d --deployer-threshold %d",
+			was.Owners.Threshold, was.Deployers.Threshold)
+	}
+	if zone, err := d.zoneNamed(ctx, old.Zone()); err == nil && zone.GetGuard() == nil {
+		c.warn("this cluster has no charter of zone %s, and the command uploads the new one: check that this is the right cluster", old.Zone())
+	}
+}

@@ -1,0 +1,230 @@
+package main
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"golang.org/x/crypto/ssh"
+	"golang.org/x/crypto/ssh/agent"
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/api"
+	"warden/guard"
+	"warden/guard/signer"
+	"warden/store"
+	"warden/store/storetest"
+	"warden/test/guardtest"
+)
+
+// notes returns the notes of the manager's status.
+func (k *desk) notes() string {
+	d, err := new(cli).connect()
+	k.check(err)
+	defer d.close()
+	reply, err := d.control.Status(k.t.Context(), &api.StatusRequest{})
+	k.check(err)
+	return strings.Join(reply.Notes, "\n")
+}
+
+// warns checks whether status, zone charter and zone verify have the text.
+func (k *desk) warns(want bool, text string) {
+	k.t.Helper()
+	var verified strings.Builder
+	run(k.t.Context(), strings.Fields("zone verify pci"), strings.NewReader(""), &verified, &verified)
+	for command, out := range map[string]string{"status": k.notes(), "zone charter": k.output("zone charter pci"), "zone verify": verified.String()} {
+		if strings.Contains(out, text) != want {
+			k.t.Errorf("%s prints %q, want %q: %t", command, out, text, want)
+		}
+	}
+}
+
+func TestSignedRecipeForTwoPeopleNeedsBoth(t *testing.T) {
+	page, err := os.ReadFile("../../docs/zone-signers.md")
+	k := newDesk(t)
+	k.check(err)
+	_, recipe, _ := strings.Cut(string(page), "alice$ wardenctl ")
+	recipe, _, _ = strings.Cut(recipe, "\n")
+	bob := guardtest.KeyFile(t, "bob")
+	k.check(os.Symlink(bob+".pub", "bob.pub"))
+	for _, name := range []string{"spare.pub", "carol.pub"} {
+		k.write(name, string(ssh.MarshalAuthorizedKey(guardtest.NewSigner(t).PublicKey())))
+	}
+	const alone = "one owner can lower that threshold"
+	k.signs("zone update --owner-add spare.pub pci", "")
+	k.warns(false, alone)
+	k.passes("zone update --deployer-add bob.pub --deployer-threshold 2 --propose p pci", alone)
+	k.signs("zone sign --yes p", alone)
+	k.warns(true, alone)
+
+	k.signs(recipe, "counts keys, not people")
+	k.warns(false, alone)
+	k.refuses("zone update --deployer-threshold 1 pci", "1 more owner must sign")
+	k.refuses("network create --zone pci back", "1 more deployer must sign")
+	if owners := k.zone().Charter().Rules().Owners.Keys; len(owners) != 3 || strings.Contains(signer.Names(owners...), "spare") {
+		t.Errorf("the owners after the recipe = %s, want three, and no spare key", signer.Names(owners...))
+	}
+	k.passes("network create --zone pci back --propose q", "")
+	k.signs("zone sign --yes q --sign-key "+bob, "created network back")
+	if out := k.output("zone guard --replace pci"); !strings.Contains(out, "--owner-threshold 2 --deployer-threshold 2") {
+		t.Errorf("zone guard --replace prints %q, want a warning of the lower thresholds", out)
+	}
+}
+
+func TestSignedSecretsOfAReplacedKeyAreNamed(t *testing.T) {
+	const newest, older = "a thief of that key knows them: ", "tasks can still get them: "
+	k := newDesk(t)
+	k.signs("secret create --zone pci db --generate", "")
+	k.signs("secret create --zone pci api --generate", "")
+	k.signs("config create --zone pci site charters/pci/.gitignore", "")
+	k.warns(false, "replaced zone key")
+	k.write("new.key", string(k.keys.Encode()))
+	k.passes("zone rotate-key new.key", "")
+	k.signs("zone update pci --key new.key", newest+"api, db;")
+	k.warns(true, newest+"api, db;")
+	k.signs("secret rotate db --generate", "")
+	k.output("zone guard --replace --key new.key pci")
+	k.warns(true, newest+"api;")
+	k.warns(true, older+"db@1;")
+	k.signs("secret rotate api --generate", "")
+	k.warns(false, newest)
+	k.signs("zone tidy pci", "")
+	k.warns(false, "replaced zone key")
+}
+
+func TestSignedChartersStayOffOtherClusters(t *testing.T) {
+	k := newDesk(t)
+	k.signs("secret create --zone pci db --generate", "")
+	k.serve(filepath.Join(t.TempDir(), "s"))
+	k.passes("service create --name open host true", "")
+	k.passes("config create site charters/pci/.gitignore", "")
+	for _, command := range []string{"service update --force open", "config rotate site charters/pci/entries/00000001", "service rm open", "stack rm shop", "secret rm db"} {
+		var out strings.Builder
+		run(t.Context(), strings.Fields(command), strings.NewReader(""), &out, &out)
+		if k.store.View().Zone("pci") != nil {
+			t.Fatalf("wardenctl %s has uploaded the charter:\n%s", command, &out)
+		}
+	}
+	if out := k.output("zone guard --replace pci"); !strings.Contains(out, "check that this is the right cluster") {
+		t.Errorf("zone guard --replace on another cluster prints %q, want a warning", out)
+	}
+}
+
+// asDeployer moves the zone to a cluster in which the desk's user has only the role deployer. It
+// returns the flag with which a command runs as an admin.
+func (k *desk) asDeployer() (admin string) {
+	o := &api.Operator{Id: warden.NewID(), Meta: &api.Meta{Version: 1}, Name: "dana", Grants: []*api.Grant{{Role: "deployer", Zones: []string{"pci"}}},
+		Keys: []*api.OperatorKey{{Id: warden.NewID(), Hash: storetest.Hash(), ExpiresNs: 1 << 62}}}
+	k.serve(filepath.Join(k.t.TempDir(), "s"), store.Wrap(storetest.Zone("pci")), store.Wrap(o))
+	k.passes("zone push pci", "")
+	admin = " --host " + os.Getenv("WARDEN_HOST")
+	k.listen(filepath.Join(k.t.TempDir(), "s"), &api.Actor{Kind: "operator", Id: o.Id, Name: o.Name, KeyId: o.Keys[0].Id})
+	return admin
+}
+
+func TestSignedEntriesCanBePushedByTheirSigner(t *testing.T) {
+	const needsAdmin = "you need the role admin"
+	k := newDesk(t)
+	admin := k.asDeployer()
+	k.refuses("zone update --host-port-add 53/udp pci", needsAdmin)
+	k.passes("zone update --cap-add NET_RAW --propose p pci", "")
+	k.refuses("zone sign --yes p", needsAdmin)
+	k.refuses("zone guard --replace pci", needsAdmin)
+	k.refuses("zone guard --key-out other.key other", needsAdmin)
+	k.signs("zone update --address-pool-add 172.20.0.0/16 pci", "")
+
+	// An entry that the managers lack has two ways out.
+	stuck := func() {
+		t.Helper()
+		k.fails.Store("PushCharter")
+		k.try(false, 1, "zone update --host-port-add 53/udp pci"+admin, "")
+		k.fails.Store("")
+		k.refuses("network create --zone pci back", "sign the reverse change")
+		k.refuses("zone push pci", "sign the reverse change")
+	}
+	stuck()
+	k.signs("zone update --host-port-rm 53/udp pci", "")
+	stuck()
+	k.passes("zone push pci"+admin, "")
+	k.signs("network create --zone pci back", "")
+
+	many := "zone update pci" + admin
+	for port := range warden.HostPortsMax {
+		many += " --host-port-add " + strconv.Itoa(1000+port)
+	}
+	k.refuses(many, "host ports; the limit is")
+}
+
+// tokenAgent is an ssh-agent with one FIDO key.
+type tokenAgent struct {
+	agent.Agent
+	key ssh.Signer
+}
+
+func (a tokenAgent) List() ([]*agent.Key, error) {
+	return []*agent.Key{{Format: a.key.PublicKey().Type(), Blob: a.key.PublicKey().Marshal()}}, nil
+}
+
+func (a tokenAgent) Sign(_ ssh.PublicKey, data []byte) (*ssh.Signature, error) {
+	return a.key.Sign(nil, data)
+}
+
+// plugIn serves the key from a new agent, and writes the public key to token.pub.
+func (k *desk) plugIn(key ssh.Signer) {
+	k.write("token.pub", string(ssh.MarshalAuthorizedKey(key.PublicKey())))
+	l, err := net.Listen("unix", filepath.Join(k.t.TempDir(), "s"))
+	k.check(err)
+	context.AfterFunc(k.t.Context(), func() { l.Close() })
+	go func() { // ends with the test
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			agent.ServeAgent(tokenAgent{key: key}, conn)
+			conn.Close()
+		}
+	}()
+	k.t.Setenv("SSH_AUTH_SOCK", l.Addr().String())
+}
+
+func TestSignedWithAFIDOToken(t *testing.T) {
+	k := newDesk(t)
+	k.plugIn(guardtest.NewToken(t, false))
+	k.signs("zone update --owner-add token.pub pci", "`-O no-touch-required` cannot sign")
+	k.refuses("zone update --host-port-add 53/udp --sign-key token.pub pci", "has signed without a touch")
+	k.plugIn(guardtest.NewToken(t, true))
+	k.signs("zone update --deployer-add token.pub pci", "count only with a touch")
+	k.signs("network create --zone pci back --sign-key token.pub", "Touch your FIDO token")
+	if out := k.output("zone update --host-port-add 53/udp pci"); strings.Contains(out, "FIDO") {
+		t.Errorf("a change without a token prints %q, want nothing about tokens", out)
+	}
+}
+
+func TestAZoneKeyGoesToNoHostOfAnotherZone(t *testing.T) {
+	keys, err := guard.NewKeys("pci")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The daemon has no other call than Info, so the test panics if the key is sent.
+	d := &daemon{local: guardedMember{zone: "dmz"}}
+	c := &cli{console: console{stdin: strings.NewReader(string(keys.Encode()))}}
+	for command, err := range map[string]error{
+		"swarm guard": c.swarmGuard(t.Context(), d, nil, "-"),
+		"swarm join":  d.mayGetGuard(t.Context(), &api.GuardSettings{Keys: keys.Encode()}),
+	} {
+		if warden.CodeOf(err) != warden.CodeDenied {
+			t.Errorf("%s on a host of another zone = %v, want [denied]", command, err)
+		}
+	}
+}
+
+type guardedMember struct {
+	api.LocalClient
+	zone string
+}
+
+func (m guardedMember) Info(context.Context, *api.InfoRequest, ...grpc.CallOption) (*api.InfoReply, error) {
+	return &api.InfoReply{NodeId: "n", ApplyVersion: warden.ApplyVersion, Guard: &api.HostGuard{Zone: m.zone}}, nil
+}

@@ -1,0 +1,62 @@
+package main
+
+import (
+	"context"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+
+	"warden"
+)
+
+// The host key is the only proof of which host gets a key over ssh://. ssh's configuration may
+// accept any host key, and ssh says so only on a standard error that wardenctl does not show.
+
+// knownHostsOnly overrides ssh's configuration. The log level keeps the reason for a refusal.
+var knownHostsOnly = []string{"-o", "StrictHostKeyChecking=yes", "-o", "LogLevel=ERROR"}
+
+// unknownHost matches the last words of ssh about a host that known_hosts lacks. Earlier words may
+// quote the host.
+var unknownHost = regexp.MustCompile(`host key is known for \S+ and you have requested strict checking\. Host key verification failed\.$`)
+
+// willSendKey must precede the first call of a command that sends a key to the daemon. Over ssh://,
+// a host whose host key has changed is then refused. For a host that ssh does not know, the user
+// gets a warning, and a question at a terminal.
+func (c *cli) willSendKey(d *daemon, key string) {
+	if d.to.checkHost == nil {
+		return
+	}
+	d.to.checkHost(func(ctx context.Context) error {
+		c.warn("%s has a host key that ssh does not know, so whichever host answers there gets %s; "+
+			"first check the host key and add it to known_hosts. `StrictHostKeyChecking yes` in ~/.ssh/config refuses such hosts", d.to.name, key)
+		return c.confirm(ctx, "Send "+key+" to this host?")
+	})
+}
+
+// checkHost makes each later dial insist on a known host key, unless the host is unknown and
+// mayTrust returns nil.
+func (d *sshDialer) checkHost(mayTrust func(context.Context) error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mayTrust = mayTrust
+}
+
+// logInChecked is like logIn, and applies checkHost. d.mu is held.
+func (d *sshDialer) logInChecked(ctx context.Context) (net.Conn, error) {
+	if d.mayTrust == nil {
+		return d.logIn(ctx, d.args)
+	}
+	conn, err := d.logIn(ctx, slices.Concat(knownHostsOnly, d.args))
+	switch {
+	case err == nil || !strings.Contains(err.Error(), "Host key verification failed"):
+		return conn, err
+	case !unknownHost.MatchString(err.Error()):
+		return nil, warden.Hint(err, "another host may be posing as that host, so no key was sent. "+
+			"If the host was installed anew, check its new host key, and remove the old one with `ssh-keygen -R HOST`")
+	}
+	if err := d.mayTrust(d.life); err != nil {
+		return nil, err
+	}
+	return d.logIn(ctx, d.args)
+}
