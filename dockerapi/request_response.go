@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"warden/internal/safejson"
 )
 
 // response writes an answer in pieces, each with its own deadline. A long answer therefore reaches
@@ -84,7 +86,9 @@ func (a jsonAnswer) Write(body []byte) (int, error) {
 		a.w.Header().Set("Content-Type", "application/json")
 		a.w.WriteHeader(a.status)
 	}
-	return a.w.Write(body)
+	// `docker inspect` prints the answer as it gets it.
+	_, err := a.w.Write(safejson.Escape(body))
+	return len(body), err
 }
 
 // stream sends the headers of an answer that has no known end, and returns a function that sends

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+
+	"warden/internal/safejson"
 )
 
 // Member is one field of an Object.
@@ -61,7 +63,8 @@ func (o Object) Plain() map[string]any {
 	return out
 }
 
-// JSON returns a value as JSON on one line. "<", ">" and "&" stay as they are.
+// JSON returns a value as JSON on one line. "<", ">" and "&" stay as they are. Characters that
+// could control a terminal are escaped.
 func JSON(v any) (string, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
@@ -69,5 +72,5 @@ func JSON(v any) (string, error) {
 	if err := enc.Encode(v); err != nil {
 		return "", err
 	}
-	return strings.TrimSuffix(b.String(), "\n"), nil
+	return strings.TrimSuffix(string(safejson.Escape(b.Bytes())), "\n"), nil
 }
