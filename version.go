@@ -142,4 +142,6 @@ const (
 	PruneVersionsVersion = 13
 	// OvertimeVersion records how long the leaders have waited after the deadline of a rotation.
 	OvertimeVersion = 13
+	// WithholdVersion keeps tokens and keys that were pasted into a name out of the audit log.
+	WithholdVersion = 13
 )

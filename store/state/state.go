@@ -90,10 +90,10 @@ func (s *State) ApplyWithCause(index uint64, data []byte) (_ *api.Result, _ []Ke
 	if cause = x.run(); cause != nil {
 		txn = s.db.edit()
 		result = failed(index, cause)
-		s.record(x.refusalRecords(cause))
+		s.record(x.withoutKeys(x.refusalRecords(cause)))
 	} else {
 		s.log.age = x.age
-		s.record(x.changeRecords())
+		s.record(x.withoutKeys(x.changeRecords()))
 		maps.DeleteFunc(x.written, func(k Key, _ Record) bool { return x.quiet[k] })
 		result.Versions, keys, s.cursors, s.time = x.versions, sortedKeys(x.written), x.cursors, x.now
 		for kind, n := range x.added {
