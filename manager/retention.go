@@ -45,10 +45,13 @@ func (a *auditAger) step(ctx context.Context) error {
 		}
 	}
 	v := a.store.View()
-	if v.AuditDue() <= v.AuditFirst() {
+	// The newest record that is due stays. Its time shows an auditor that the pruned records were
+	// old enough, however long the cluster was idle after it.
+	first := v.AuditDue() - 1
+	if first <= v.AuditFirst() {
 		return nil
 	}
-	prune := &api.Operation{Of: &api.Operation_PruneAudit{PruneAudit: &api.PruneAudit{First: v.AuditDue()}}}
+	prune := &api.Operation{Of: &api.Operation_PruneAudit{PruneAudit: &api.PruneAudit{First: first}}}
 	_, err := a.store.Propose(ctx, store.NamedCommand("prune audit log", a.actor, prune))
 	return err
 }

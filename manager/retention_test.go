@@ -19,6 +19,7 @@ func TestOnlyWitnessedTimePrunes(t *testing.T) {
 	cluster.AuditRetentionNs = int64(api.AuditRetentionMin)
 	s := storetest.Configured(t, store.Config{ClusterID: cluster.Id, NodeID: warden.NewID(),
 		Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }}, store.Wrap(cluster))
+	storetest.Propose(t, s, store.Put(storetest.Zone("pruned"), 0))
 	storetest.Propose(t, s, store.Put(storetest.Zone("old"), 0))
 	newLeader := func() *auditAger {
 		a := &auditAger{store: s, actor: store.System("housekeeping", "")}
@@ -56,7 +57,9 @@ func TestOnlyWitnessedTimePrunes(t *testing.T) {
 		}
 		pass(a, time.Hour)
 	}
-	if tree := s.View().AuditTree(); s.View().AuditFirst() != 2 || tree.Size() != 4 {
-		t.Errorf("after 7 days the log has the records %d to %d, want 2 to 4", s.View().AuditFirst(), tree.Size())
+	pass(a, 0)
+	// Record 2 is due as well. It stays as the proof that record 1 was old enough.
+	if tree := s.View().AuditTree(); s.View().AuditFirst() != 2 || tree.Size() != 5 {
+		t.Errorf("after 7 days the log has the records %d to %d, want 2 to 5", s.View().AuditFirst(), tree.Size())
 	}
 }

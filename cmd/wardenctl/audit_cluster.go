@@ -19,7 +19,7 @@ import (
 
 // verifyCluster verifies the log of the manager that d leads to, and compares it with the kept
 // checkpoint and with the other managers.
-func (c *cli) verifyCluster(ctx context.Context, d *daemon, accept bool) error {
+func (c *cli) verifyCluster(ctx context.Context, d *daemon, accept, strict bool) error {
 	cluster, err := d.ownCluster(ctx)
 	if err != nil {
 		return err
@@ -32,18 +32,27 @@ func (c *cli) verifyCluster(ctx context.Context, d *daemon, accept bool) error {
 	if err != nil && (!accept || warden.CodeOf(err) != warden.CodeCorrupt) {
 		return err
 	}
-	result, err := d.verifyLog(ctx, cluster, w.kept)
+	var pruning audit.Pruning
+	result, err := d.verifyLog(ctx, cluster, w.kept, &pruning)
 	if err != nil {
 		return err
 	}
 	writeVerified(c.stdout, result)
 	broken := result.Extends()
 	w.describe(c.stdout, result, broken, accept)
+	if pruning.Restored(result) {
+		fmt.Fprintf(c.stdout, "The cluster was restored from a backup without the records before %d.\n", result.First)
+	}
+	var early error
+	if why := pruning.Early(result, cluster.AuditRetention(), time.Now()); why != "" {
+		early = c.doubt(strict, why, "compare the log with your exports, which alone have the pruned records")
+	}
 	copies, err := d.auditCopies(ctx, result.Last.Size)
 	if err != nil {
-		return join(w.explain(broken), err)
+		return join(w.explain(broken), early, err)
 	}
 	failed, disputed := writeCopies(c.stdout, copies, result.Last)
+	failed = join(early, failed)
 	switch {
 	case broken != nil && !accept:
 		return join(w.explain(broken), failed)
@@ -66,7 +75,7 @@ func (d *daemon) ownCluster(ctx context.Context) (*api.Cluster, error) {
 }
 
 // verifyLog verifies an export while it arrives. It trusts the keys in the cluster's record.
-func (d *daemon) verifyLog(ctx context.Context, cluster *api.Cluster, kept *audit.Checkpoint) (audit.Result, error) {
+func (d *daemon) verifyLog(ctx context.Context, cluster *api.Cluster, kept *audit.Checkpoint, pruning *audit.Pruning) (audit.Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	from, to := io.Pipe()
 	var exporting sync.WaitGroup
@@ -81,7 +90,7 @@ func (d *daemon) verifyLog(ctx context.Context, cluster *api.Cluster, kept *audi
 	})
 	id, asked := cluster.GetId(), false
 	var lookup error
-	result, err := audit.Verify(from, audit.Options{Kept: kept, Trust: func(key audit.Key) bool {
+	result, err := audit.Verify(from, audit.Options{Kept: kept, Record: pruning.Record, Trust: func(key audit.Key) bool {
 		known := func() bool {
 			return slices.ContainsFunc(cluster.GetAuditKeys(), func(k *api.AuditKey) bool { return k.GetVerifier() == key.String() })
 		}

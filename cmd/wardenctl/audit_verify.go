@@ -17,7 +17,7 @@ import (
 
 func auditVerifyCommand(c *cli) *cobra.Command {
 	var keys []string
-	var accept bool
+	var accept, strict bool
 	cmd := &cobra.Command{
 		Use:   "verify [FILE --key KEY]",
 		Short: "Verify the audit log on all managers, or an exported file",
@@ -25,7 +25,7 @@ func auditVerifyCommand(c *cli) *cobra.Command {
 
 With FILE, verify the output of "wardenctl audit export". This needs no daemon. "-" is standard input.
 
-The exit code is 0 only if everything was verified.`,
+The exit code is 0 only if everything was verified. The command warns if managers may have pruned records earlier than the retention allows, or if FILE ends with a key that was replaced. With --strict, it fails instead.`,
 		Example: "  wardenctl audit verify\n  wardenctl audit verify audit.jsonl --key audit.key\n  zcat audit.jsonl.gz | wardenctl audit verify - --key audit.key",
 		Args:    takes(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -33,7 +33,9 @@ The exit code is 0 only if everything was verified.`,
 			case len(args) == 0 && len(keys) > 0:
 				return usage(cmd, "--key needs a FILE to verify, or - for standard input")
 			case len(args) == 0:
-				return c.reading(func(ctx context.Context, d *daemon, _ []string) error { return c.verifyCluster(ctx, d, accept) })(cmd, args)
+				return c.reading(func(ctx context.Context, d *daemon, _ []string) error {
+					return c.verifyCluster(ctx, d, accept, strict)
+				})(cmd, args)
 			case accept:
 				return usage(cmd, "--accept applies to the cluster's log, not to a FILE")
 			case len(keys) == 0:
@@ -44,12 +46,22 @@ The exit code is 0 only if everything was verified.`,
 			if err != nil {
 				return err
 			}
-			return c.verifyExport(cmd.Context(), args[0], trusted)
+			return c.verifyExport(cmd.Context(), args[0], trusted, strict)
 		},
 	}
 	cmd.Flags().StringArrayVar(&keys, "key", nil, "trust this `KEY`, or the keys in this file (repeatable, oldest first)")
 	cmd.Flags().BoolVar(&accept, "accept", false, "keep the new checkpoint although the log does not extend the one that was kept")
+	cmd.Flags().BoolVar(&strict, "strict", false, "fail instead of warning, as when records were pruned earlier than the retention allows")
 	return cmd
+}
+
+// doubt prints a warning about a log that has verified. With strict, it returns an error instead.
+func (c *cli) doubt(strict bool, why, advice string) error {
+	if strict {
+		return warden.Hint(warden.Errorf(warden.CodeCorrupt, "verifying the audit log with --strict", "%s", why), advice)
+	}
+	c.warn("%s. %s", why, title(advice))
+	return nil
 }
 
 // exportHints says what to do about a fault of an export.
@@ -61,7 +73,7 @@ var exportHints = map[audit.Fault]string{
 }
 
 // verifyExport verifies the file at path, or standard input if path is "-".
-func (c *cli) verifyExport(ctx context.Context, path string, keys []audit.Key) error {
+func (c *cli) verifyExport(ctx context.Context, path string, keys []audit.Key, strict bool) error {
 	op := "verifying " + path
 	if path == "-" {
 		op = "verifying standard input"
@@ -101,7 +113,8 @@ func (c *cli) verifyExport(ctx context.Context, path string, keys []audit.Key) e
 	writeVerified(c.stdout, result)
 	fmt.Fprintln(c.stdout, "The manager had no later record at that time. Records after that time may have been cut off.")
 	if rank(result.Last.Key) < rank(keys[len(keys)-1]) {
-		c.warn("the file ends with a key that was replaced, and a former manager knows that key. To cover the file with the newest key, append `wardenctl audit export --from %d`", result.Last.Size+1)
+		return c.doubt(strict, "the file ends with a key that was replaced, and a former manager knows that key",
+			fmt.Sprintf("to cover the file with the newest key, append `wardenctl audit export --from %d`", result.Last.Size+1))
 	}
 	return nil
 }

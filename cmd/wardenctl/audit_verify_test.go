@@ -168,6 +168,7 @@ func TestAuditVerifyFile(t *testing.T) {
 	newKey, all := m.audit("", "key", 0), m.save("keys", m.audit("", "key --all", 0, key))
 	m.audit(export, "verify - --key "+newKey, 3, "records 1 to 5 are not verified", "audit key --all")
 	m.audit(export, "verify - --key "+all, 0, "a key that was replaced", "audit export --from 6")
+	m.audit(export, "verify - --strict --key "+all, 1, "a key that was replaced", "audit export --from 6")
 	m.audit(export+m.audit("", "export --from 6", 0), "verify - --key "+newKey, 0, "Verified records 1 to 7")
 
 	m.change(func() { m.keys = nil })
@@ -211,6 +212,27 @@ func TestAuditVerifyIsAWitness(t *testing.T) {
 	m.save("audit/c1.json", "{}")
 	m.audit("", "verify", 1, "does not hold a valid checkpoint")
 	m.audit("", "verify --accept", 0, "no earlier checkpoint")
+}
+
+func TestAuditVerifyDoubtsAnEarlyPruning(t *testing.T) {
+	m := newAuditManager(t)
+	m.audit("", "verify --strict", 0, "Verified records 1 to 5")
+	// prune keeps only a record of the age, and the record of the pruning.
+	prune := func(age time.Duration) {
+		m.pruned = len(m.records)
+		first := &api.AuditField{Name: "first", Values: []string{fmt.Sprint(m.pruned + 1)}}
+		for _, r := range []*api.AuditRecord{{TimeNs: time.Now().Add(-age).UnixNano(), Action: "a"},
+			{TimeNs: time.Now().UnixNano(), Action: "prune audit log", Objects: []*api.AuditObject{{Fields: []*api.AuditField{first}}}}} {
+			tree := m.tree(len(m.records))
+			r.Number, r.Previous = tree.Size()+1, tree.Message().GetLast()
+			m.records = append(m.records, audit.AppendRecord(nil, r))
+		}
+	}
+	m.change(func() { prune(api.AuditRetentionDefault) })
+	m.audit("", "verify --strict", 0, "Verified records 6 to 7")
+	m.change(func() { prune(api.AuditRetentionDefault / 2) })
+	m.audit("", "verify --strict", 1, "error:", "records 1 to 7 are pruned, perhaps earlier than the retention of 400 days")
+	m.audit("", "verify", 0, "warning: records 1 to 7 are pruned", "extends the checkpoint for record 9")
 }
 
 func TestAuditFollowResumes(t *testing.T) {
