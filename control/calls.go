@@ -271,6 +271,10 @@ func (c caller) CheckAudit(ctx context.Context, r *api.CheckAuditRequest) (*api.
 	return answer(ctx, c, api.Control_CheckAudit_FullMethodName, r, (*call).checkAudit)
 }
 
+func (c caller) ReportRefusal(ctx context.Context, r *api.ReportRefusalRequest) (*api.ReportRefusalReply, error) {
+	return answer(ctx, c, api.Control_ReportRefusal_FullMethodName, r, (*call).reportRefusal)
+}
+
 func (c caller) SearchAudit(r *api.SearchAuditRequest, to grpc.ServerStreamingServer[api.SearchAuditReply]) error {
 	return stream(c, api.Control_SearchAudit_FullMethodName, r, to, (*call).searchAudit)
 }

@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/pasted"
 	"warden/store"
 )
 
@@ -93,7 +94,8 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 			}
 		}
 		if err != nil {
-			log.Info("refused a change", "action", c.action, "resource", c.id, "code", string(warden.CodeOf(err)), "reason", err.Error())
+			log.Info("refused a change", "action", pasted.Redact(c.action), "resource", pasted.Redact(c.id),
+				"code", string(warden.CodeOf(err)), "reason", pasted.Redact(err.Error()))
 			return nil, err
 		}
 		if c.already != nil {

@@ -160,7 +160,7 @@ func here(method string, req any) bool {
 	return method == api.Control_Status_FullMethodName || method == api.Control_DiagnoseNetwork_FullMethodName || method == api.Control_ResolveImage_FullMethodName ||
 		method == api.Control_Images_FullMethodName || method == api.Control_ExplainPlacement_FullMethodName ||
 		method == api.Control_WhoAmI_FullMethodName || method == api.Control_CheckAudit_FullMethodName || method == api.Control_CheckPlan_FullMethodName ||
-		method == api.Control_SignalTask_FullMethodName
+		method == api.Control_SignalTask_FullMethodName || method == api.Control_ReportRefusal_FullMethodName
 }
 
 // wipe clears the value of a secret in a request.

@@ -173,6 +173,10 @@ func (s *call) images(ctx context.Context, r *api.NodeImagesRequest) (*api.Image
 		if err := s.owns(v, v.Node(id)); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
+		// No command records a pruning, because it changes nothing in the state.
+		if err := s.note(ctx, "prune images", describeStored(store.Wrap(v.Node(id)))); err != nil {
+			return nil, warden.Wrap(op, err)
+		}
 	}
 	reply, err := s.cfg.Cluster.NodeImages(ctx, id, ask)
 	return reply, warden.Wrap(op, err)

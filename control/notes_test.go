@@ -153,37 +153,6 @@ func TestNoteWithoutAnAnswer(t *testing.T) {
 	}
 }
 
-// TestRefusalHoldsNoPastedSecret: a viewer pastes a secret where a name or an ID belongs.
-func TestRefusalHoldsNoPastedSecret(t *testing.T) {
-	alice := &api.Operator{Id: "alice", Name: "alice", Grants: []*api.Grant{{Role: "viewer", Zones: []string{"prod"}}},
-		Keys: []*api.OperatorKey{{Id: "key", Hash: storetest.Hash(), ExpiresNs: time.Now().Add(time.Hour).UnixNano()}}}
-	st := storetest.New(t, store.Wrap(storetest.Cluster(warden.NewID())), store.Wrap(storetest.Zone("prod")), store.Wrap(alice))
-	for typed, want := range map[string]string{
-		"7kq0d2m4x1zz":                        "7kq0d2m4x1zz",
-		"registry.example:5000":               "registry.example:5000",
-		"WDNTKN-1-hash-id-secret-sum":         withheld,
-		"WDNINV-1-hash-id-secret-sum":         withheld,
-		"WDNKEY-1-secret":                     withheld,
-		"SWMTKN-1-hash-secret":                withheld,
-		"user:password@registry.example":      withheld,
-		"PASSWORD=secret":                     withheld,
-		strings.Repeat("0123456789abcdef", 4): withheld,
-	} {
-		s := New(Config{Store: st, Logger: slog.New(slog.DiscardHandler)})
-		s.As(operatorNamed("alice")).RevokeToken(t.Context(), &api.ReferenceRequest{Reference: typed})
-		s.As(operatorNamed("alice")).RemoveOperator(t.Context(), &api.ReferenceRequest{Reference: typed})
-		cmd, _ := s.notes.next(time.Now(), store.System("audit", ""))
-		if len(cmd.GetOperations()) != 2 {
-			t.Fatalf("the notes are %v, want two refusals", cmd)
-		}
-		for _, op := range cmd.Operations {
-			if got := op.GetNote().Objects[0].Name; got != want {
-				t.Errorf("the refusal to %s %q has the name %q, want %q", op.GetNote().Action, typed, got, want)
-			}
-		}
-	}
-}
-
 // TestLocalReadOfManyObjects: a read whose note does not fit into a command still gets a record.
 func TestLocalReadOfManyObjects(t *testing.T) {
 	st := storetest.New(t, store.Wrap(storetest.Cluster(warden.NewID())))

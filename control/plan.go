@@ -229,7 +229,7 @@ func (p *rehearsal) audit(step *api.PlanStep, err error) {
 	case code == warden.CodeDenied, code == warden.CodeExists, ruled:
 		s.refused(action, err, s.named(kind, req))
 	case code == warden.CodeNotFound:
-		if objects := s.hiddenNamed(kind, req); len(objects) > 0 {
+		if objects := s.hidden(referencesOf(kind, req)); len(objects) > 0 {
 			s.refused(action, err, objects...)
 		}
 	}

@@ -4,12 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"path"
-	"regexp"
-	"slices"
 
-	"warden"
 	"warden/api"
-	"warden/store"
 )
 
 // attempted says how the audit log names a refused call: by the action that its success would have,
@@ -63,9 +59,9 @@ var attempts = map[string]attempted{
 	"UpdateNode":         {"update node", api.Kind_KIND_NODE},
 	"ApproveNode":        {"approve node", api.Kind_KIND_NODE},
 	"RemoveNode":         {"remove node", api.Kind_KIND_NODE},
-	"PushCharter":        {action: "push charter"},
-	"ReadCharter":        {action: "read charter"},
-	"VerifyZone":         {action: "verify zone"},
+	"PushCharter":        {"push charter", api.Kind_KIND_ZONE},
+	"ReadCharter":        {"read charter", api.Kind_KIND_ZONE},
+	"VerifyZone":         {"verify zone", api.Kind_KIND_ZONE},
 	"CreateZone":         {"create zone", api.Kind_KIND_ZONE},
 	"UpdateZone":         {"update zone", api.Kind_KIND_ZONE},
 	"RemoveZone":         {"remove zone", api.Kind_KIND_ZONE},
@@ -87,6 +83,7 @@ var attempts = map[string]attempted{
 	"SearchAudit":        {action: "read audit log"},
 	"ExportAudit":        {action: "export audit log"},
 	"CheckAudit":         {action: "verify audit log"},
+	"ReportRefusal":      {action: "report refusal"},
 
 	"CreateBackup":          {action: "create backup"},
 	"AddBackupRecipient":    {action: "add backup recipient"},
@@ -97,21 +94,14 @@ var attempts = map[string]attempted{
 	"IssueIdentity":  {action: "issue identity"},
 }
 
-// recordDenial queues a note for the audit log if err is a denial or hides an object, and returns
-// err. Only the manager that made the decision sees a denial, because forwarding keeps only an
-// error's code and texts. The apply records its own refusals. Each refusal therefore gets one
-// record.
+// recordDenial queues a note for the audit log if err is a denial, or if the call has met an object
+// that is hidden from the caller. It returns err, so the caller's answer never depends on the note.
+// Only the manager that made the decision sees a denial, because forwarding keeps only an error's
+// code and texts. The apply records its own refusals. Each refusal therefore gets one record.
 func (s *call) recordDenial(method string, req any, err error) error {
-	if err == nil {
-		return nil
-	}
 	a := attempts[path.Base(method)]
 	if _, ok := errors.AsType[denial](err); !ok {
-		if warden.CodeOf(err) == warden.CodeNotFound && s.limited() && a.kind != api.Kind_KIND_UNSPECIFIED {
-			if objects := s.hiddenNamed(a.kind, req); len(objects) > 0 {
-				s.refused(a.action, err, objects...)
-			}
-		}
+		s.recordHidden(a, req, err)
 		return err
 	}
 	if r, ok := req.(*api.ListRequest); ok && r.Kind == api.Kind_KIND_CONFIG_VERSION {
@@ -121,75 +111,13 @@ func (s *call) recordDenial(method string, req any, err error) error {
 	if r, ok := req.(interface{ GetReferences() []string }); ok && len(r.GetReferences()) > 0 {
 		req = &api.ReferenceRequest{Reference: r.GetReferences()[0]}
 	}
+	if a.kind == api.Kind_KIND_ZONE && resourceOf(req) == "" { // a call about a charter
+		req = &api.ReferenceRequest{Reference: zoneOf(req)}
+	}
 	var objects []*api.AuditObject
 	if a.kind != api.Kind_KIND_UNSPECIFIED {
 		objects = append(objects, s.named(a.kind, req))
 	}
 	s.refused(cmp.Or(a.action, "call"), err, objects...)
 	return err
-}
-
-// hiddenNamed describes the objects that the request names and that the caller may not view.
-func (s *call) hiddenNamed(kind api.Kind, req any) (objects []*api.AuditObject) {
-	var references []string
-	switch r := req.(type) {
-	case interface{ GetReference() string }:
-		references = []string{r.GetReference()}
-	case interface{ GetReferences() []string }:
-		references = r.GetReferences()
-	}
-	v := s.view()
-	whole := v.Whole()
-	for _, reference := range references[:min(len(references), noteObjectsMax)] {
-		if id, err := whole.Resolve(kind, reference); err == nil && v.Object(kind, id) == nil {
-			objects = append(objects, describeStored(whole.Object(kind, id), &api.AuditObject{Kind: kind, Name: reference}))
-		}
-	}
-	return objects
-}
-
-// withheld replaces a text that a caller typed and that may be a secret.
-const withheld = "[withheld]"
-
-var (
-	// namePattern matches names, IDs and registries, but no URL with a password.
-	namePattern = regexp.MustCompile(`^[0-9A-Za-z._:/-]{0,63}$`)
-	// keyPattern finds tokens, invitations and unlock keys, including those of Docker.
-	keyPattern = regexp.MustCompile(`(?i)(WDN|SWM)(TKN|INV|KEY)-`)
-)
-
-// named describes the object that the request names. The description never reaches the caller.
-func (s *call) named(kind api.Kind, req any) *api.AuditObject {
-	o := &api.AuditObject{Kind: kind, Name: resourceOf(req)}
-	v := s.view().Whole()
-	if _, existing := req.(interface{ GetReference() string }); existing {
-		if id, err := v.Resolve(kind, o.Name); err == nil {
-			o = describeStored(v.Object(kind, id), o)
-		}
-	}
-	// No rule has checked the name yet, and people paste a token where its ID belongs.
-	if o.Id == "" && (!namePattern.MatchString(o.Name) || keyPattern.MatchString(o.Name)) {
-		o.Name = withheld
-	}
-	if zone := zoneOf(req); v.Zone(zone) != nil && !slices.Contains(o.Zones, zone) {
-		o.Zones = append(slices.Clone(o.Zones), zone)
-	}
-	return o
-}
-
-// describeStored completes o with the ID, the name and the zones of the stored object.
-func describeStored(stored *api.Object, o *api.AuditObject) *api.AuditObject {
-	_, record := store.Unwrap(stored)
-	o.Id, o.Name = record.GetId(), cmp.Or(nameOf(stored), stored.GetNode().GetHostname(), stored.GetTask().GetServiceName(), o.Name)
-	switch r := record.(type) {
-	case *api.Service:
-		o.Zones = []string{r.GetSpec().GetTask().GetZone()}
-	case *api.Task:
-		o.Zones = []string{r.GetSpec().GetZone()}
-	case *api.Node:
-		o.Zones = []string{r.GetZone()}
-	case interface{ GetZones() []string }:
-		o.Zones = r.GetZones()
-	}
-	return o
 }

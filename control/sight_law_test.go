@@ -253,6 +253,10 @@ func drawField(t *rapid.T, method string, kind api.Kind, f protoreflect.FieldDes
 		return protoreflect.EnumNumber(oneOf(t, 1, 1, 2))
 	case name == "version", name == "replicas":
 		return uint64(oneOf(t, 1, 1, 2))
+	case name == "method":
+		return api.Control_UpdateService_FullMethodName
+	case name == "code":
+		return string(warden.CodeInvalid)
 	case name == "signal":
 		return "HUP"
 	case name == "since_ns":

@@ -30,7 +30,7 @@ var wholeViews = map[string]string{
 	"commitNote":      "reads the apply version",
 	"sendNotes":       "reads the apply version",
 	"named":           "describes a refusal for the audit log, not for the caller",
-	"hiddenNamed":     "describes hidden objects for the audit log, never for the caller",
+	"hidden":          "describes hidden objects for the audit log, never for the caller",
 	"seer":            "reads the caller's own grants",
 	"whoAmI":          "names the manager",
 	"status":          "names the managers",

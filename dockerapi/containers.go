@@ -139,7 +139,7 @@ func inspectContainer(r *request) error {
 		view.Previous = tasks[1]
 	}
 	if id := cmp.Or(c.task.GetNodeId(), view.Previous.GetNodeId()); id != "" {
-		for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Reference: id, Local: true}) {
+		for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Reference: id, Local: true, Purpose: incidental}) {
 			if err != nil {
 				return err
 			}

@@ -38,8 +38,10 @@ func (r *request) createExec() error {
 	case len(asked.Cmd) == 0:
 		return dockerError(http.StatusBadRequest, "No exec command specified")
 	case asked.Privileged:
+		r.reportRefusal(warden.CodeDenied, c.task.GetId(), "", "--privileged")
 		return dockerError(http.StatusForbidden, "--privileged is refused: a command has the same confinement as its container's program")
 	case asked.User != "" && asked.User != c.task.GetSpec().GetContainer().GetUser():
+		r.reportRefusal(warden.CodeDenied, c.task.GetId(), "", "--user")
 		return dockerError(http.StatusForbidden, "--user is refused: a command runs as the user of its container's program")
 	case asked.Detach:
 		return errExecDetached

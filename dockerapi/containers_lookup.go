@@ -70,7 +70,7 @@ func (r *request) containersOf(name string) (found []*container, err error) {
 	}
 	// This read makes the replica catch up with the leader, so all later reads are local.
 	var prefixed []*api.Service
-	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Reference: name}) {
+	for line, err := range r.lookUp(api.Kind_KIND_SERVICE, name, false) {
 		s := line.GetObject().GetService()
 		exact := s.GetId() == name || s.GetSpec().GetName() == name
 		switch {
@@ -103,7 +103,7 @@ func (r *request) containersOf(name string) (found []*container, err error) {
 	if len(name) < taskPrefixMin {
 		return found, nil
 	}
-	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Reference: name, Local: true}) {
+	for line, err := range r.lookUp(api.Kind_KIND_TASK, name, true) {
 		if err != nil || len(found) > 1 {
 			return found, err
 		}
@@ -165,7 +165,7 @@ func (r *request) slotContainer(name string) ([]*container, error) {
 	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Local: true}
 	slot, err := strconv.ParseUint(last, 10, 32)
 	if warden.ValidID(last) {
-		for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Reference: last, Local: true}) {
+		for line, err := range r.lookUp(api.Kind_KIND_TASK, last, true) {
 			if err != nil {
 				return nil, err
 			}
@@ -178,7 +178,7 @@ func (r *request) slotContainer(name string) ([]*container, error) {
 		return nil, nil
 	}
 	var service *api.Service
-	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Reference: serviceName, Local: true}) {
+	for line, err := range r.lookUp(api.Kind_KIND_SERVICE, serviceName, true) {
 		if err != nil {
 			return nil, err
 		}

@@ -30,7 +30,7 @@ func (r *request) neighbour(ref string) (*api.Service, *api.Task, error) {
 	if e, ok := errors.AsType[*exactError](err); !ok || e.status != http.StatusNotFound {
 		return nil, nil, err
 	}
-	line, _ := r.find(api.Kind_KIND_SERVICE, ref)
+	line, _ := r.peek(api.Kind_KIND_SERVICE, ref)
 	if s := line.GetObject().GetService(); s.GetSpec().GetName() == ref {
 		return s, nil, nil
 	}

@@ -47,7 +47,7 @@ func (r *request) containerSpec(op, name string, posted *dockercontainer.CreateR
 			"upgrade all managers first, or use `docker service create`")
 	}
 	spec, found := dockerspec.ParseContainer(name, posted, opt)
-	if err := found.Err(op); err != nil {
+	if err := r.refuseSettings(found, op, name, spec, opt.Options); err != nil {
 		return nil, nil, err
 	}
 	if spec.Name == "" {
@@ -69,7 +69,7 @@ func (r *request) containerSpec(op, name string, posted *dockercontainer.CreateR
 
 // errNameInUse returns Docker's error for a name that a container or a service has.
 func (r *request) errNameInUse(name string) error {
-	line, _ := r.find(api.Kind_KIND_SERVICE, name)
+	line, _ := r.peek(api.Kind_KIND_SERVICE, name)
 	other := line.GetObject().GetService()
 	if other.GetSpec().GetRun() == nil {
 		return dockerError(http.StatusConflict, "Conflict. The container name \"/%s\" is already in use by service %q. Containers and services share their names, so choose another name.", name, other.GetId())

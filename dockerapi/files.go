@@ -76,14 +76,16 @@ func (f files) list(r *request) error {
 	if err != nil {
 		return err
 	}
-	shown := []any{}
+	shown, missed := []any{}, missesOf(wanted)
 	for _, line := range lines {
 		s := f.record(line.Object)
+		missed.saw(s.Id, s.Name)
 		if s.Login == nil && wanted.prefix("id", s.Id) && wanted.prefix("name", s.Name) && wanted.equal("names", s.Name) &&
 			wanted.labels("label", dockerspec.FormatSecret(s).Spec.Labels) {
 			shown = append(shown, f.format(s, nil))
 		}
 	}
+	r.reportMisses(f.kind, missed)
 	return r.reply(http.StatusOK, shown)
 }
 

@@ -245,7 +245,7 @@ func (r *request) swarmObject(ref string) string {
 		if strings.ContainsAny(ref, ":/@") {
 			break
 		}
-		line, err := r.find(kind, ref)
+		line, err := r.peek(kind, ref)
 		o := line.GetObject()
 		names := []string{o.GetService().GetSpec().GetName(), o.GetNode().GetHostname(), o.GetNetwork().GetName(), o.GetSecret().GetName(), o.GetConfig().GetName()}
 		if err == nil && (len(ref) >= taskPrefixMin || slices.Contains(names, ref)) {

@@ -14,10 +14,19 @@ func nounOf(kind api.Kind) string { return strings.ToLower(strings.TrimPrefix(ki
 // find returns the record that ref names: by ID, by name, or by a unique prefix of its ID. Its
 // errors have Docker's words.
 func (r *request) find(kind api.Kind, ref string) (*api.Line, error) {
+	return r.findFor(r.purpose(), kind, ref)
+}
+
+// peek is like find, but the audit log does not record an attempt if the object is hidden.
+func (r *request) peek(kind api.Kind, ref string) (*api.Line, error) {
+	return r.findFor(incidental, kind, ref)
+}
+
+func (r *request) findFor(purpose *api.Purpose, kind api.Kind, ref string) (*api.Line, error) {
 	var found *api.Line
 	matches := 0
 	if ref != "" {
-		for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: kind, Reference: strings.ToValidUTF8(ref, "?")}) {
+		for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: kind, Reference: strings.ToValidUTF8(ref, "?"), Purpose: purpose}) {
 			if err != nil {
 				return nil, err
 			}

@@ -16,7 +16,7 @@ func (r *request) taken(kind api.Kind, name string, err error) bool {
 	if warden.CodeOf(api.FromError(err)) != warden.CodeExists {
 		return false
 	}
-	line, err := r.find(kind, name)
+	line, err := r.peek(kind, name)
 	return err == nil && line.Object.GetSecret().GetLogin() == nil
 }
 

@@ -55,7 +55,7 @@ func updateNode(r *request) error {
 // a node right after its join, and managers promote only a node that is ready.
 func (r *request) awaitReport(ref string) {
 	for end := time.Now().Add(readyPatience); time.Now().Before(end); {
-		line, err := r.find(api.Kind_KIND_NODE, ref)
+		line, err := r.peek(api.Kind_KIND_NODE, ref)
 		if err != nil || line.GetObject().GetNode().GetDesiredRole() == api.Role_ROLE_MANAGER || hasReported(line) || !warden.Sleep(r.ctx, readyLook) {
 			return
 		}

@@ -26,12 +26,13 @@ func listServices(r *request) error {
 		return err
 	}
 	status := r.version >= listsHaveStatus && r.flag("status")
-	list := r.list()
+	list, missed := r.list(), missesOf(wanted)
 	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE}) {
 		if err != nil {
 			return err
 		}
 		s := line.GetObject().GetService()
+		missed.saw(s.GetId(), s.GetSpec().GetName())
 		if !wanted.prefix("id", s.GetId()) || !wanted.prefix("name", s.GetSpec().GetName()) || !wanted.equal("mode", s.GetSpec().GetMode().Word()) || !wanted.equal("runtime", "container") ||
 			len(wanted["label"]) > 0 && !wanted.labels("label", shownLabels(s)) {
 			continue
@@ -47,6 +48,7 @@ func listServices(r *request) error {
 			return err
 		}
 	}
+	r.reportMisses(api.Kind_KIND_SERVICE, missed)
 	return list.end()
 }
 

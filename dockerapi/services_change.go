@@ -33,7 +33,7 @@ func createService(r *request) error {
 	case "":
 		return r.reply(http.StatusCreated, swarm.ServiceCreateResponse{ID: reply.Id, Warnings: plainTexts(warnings, reply.Warnings)})
 	case warden.CodeExists:
-		if _, absent := r.find(api.Kind_KIND_SERVICE, spec.Name); absent == nil {
+		if _, absent := r.peek(api.Kind_KIND_SERVICE, spec.Name); absent == nil {
 			return dockerError(http.StatusConflict, "name conflicts with an existing object: service %s already exists", spec.Name)
 		}
 	}
@@ -157,7 +157,7 @@ func (r *request) serviceSpec(op string, posted *wireSpec, current *api.ServiceS
 		return nil, nil, err
 	}
 	spec, found := dockerspec.ParseService(posted.fromVersion(r.version, current), current, opt)
-	if err := found.Err(op); err != nil {
+	if err := r.refuseSettings(found, op, posted.Name, spec, opt); err != nil {
 		return nil, nil, err
 	}
 	complete := servicespec.Options{ApplyVersion: opt.ApplyVersion, Current: current, Nodes: clusterOf{r}}
@@ -178,7 +178,7 @@ func (r *request) serviceSpec(op string, posted *wireSpec, current *api.ServiceS
 
 // newestVersion returns the newest version of a secret or config, or 0 if it cannot be read.
 func (r *request) newestVersion(kind api.Kind, name string) uint64 {
-	line, _ := r.find(kind, name)
+	line, _ := r.peek(kind, name)
 	return cmp.Or(line.GetObject().GetSecret(), line.GetObject().GetConfig()).GetCurrentVersion()
 }
 

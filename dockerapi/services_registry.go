@@ -80,7 +80,7 @@ func declineLogin(r *request) error {
 
 // storedLogin returns the cluster's login for a registry, or nil if the caller can see none.
 func (r *request) storedLogin(host string) *api.Secret {
-	line, _ := r.find(api.Kind_KIND_SECRET, taskspec.LoginName(host))
+	line, _ := r.peek(api.Kind_KIND_SECRET, taskspec.LoginName(host))
 	if s := line.GetObject().GetSecret(); s.GetLogin() != nil {
 		return s
 	}

@@ -17,6 +17,7 @@ import (
 func onOwnNode(action string, handle func(*request) error) func(*request) error {
 	return func(r *request) error {
 		if r.Local == nil {
+			r.reportRefusal(warden.CodeDenied, "", "")
 			return warden.Hint(warden.Errorf(warden.CodeDenied, "", "only a user at the node's own socket may %s", action),
 				"run the command on the node, with DOCKER_HOST set to the daemon's --docker-socket")
 		}

@@ -120,7 +120,7 @@ func showVersion(r *request) error {
 // ownNode returns the record of the node that answers, or nil if the caller cannot see it.
 func (r *request) ownNode(ctx context.Context, h host) *api.Node {
 	if h.GetNodeId() != "" {
-		for line := range r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Reference: h.GetNodeId(), Local: true}) {
+		for line := range r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Reference: h.GetNodeId(), Local: true, Purpose: incidental}) {
 			return line.GetObject().GetNode()
 		}
 	}

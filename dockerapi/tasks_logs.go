@@ -159,7 +159,7 @@ func (r *request) appendChunk(b []byte, f logFormat, c *api.LogChunk) []byte {
 	}
 	// The docker command looks up the task in the details of each line, and ends if that fails.
 	if c.GetNotice() && f.details {
-		if _, err := r.find(api.Kind_KIND_TASK, c.GetTaskId()); err != nil {
+		if _, err := r.peek(api.Kind_KIND_TASK, c.GetTaskId()); err != nil {
 			return b
 		}
 	}

@@ -71,6 +71,7 @@ func inspectVolume(r *request) error {
 	}
 	switch len(found) {
 	case 0:
+		r.reportMisses(api.Kind_KIND_VOLUME, []string{ref})
 		return dockerError(http.StatusNotFound, "get %s: no such volume", warden.Clip(ref))
 	case 1:
 		return r.reply(http.StatusOK, volumeOf(found[0]))

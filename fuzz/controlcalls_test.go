@@ -122,6 +122,9 @@ func init() {
 		{1, "CreateOperator", createOperator, nil, never},
 		{1, "ExportKey", exportKey, nil, never},
 		{1, "CheckAudit", func(*controlled) proto.Message { return &api.CheckAuditRequest{} }, nil, never},
+		{1, "ReportRefusal", func(c *controlled) proto.Message {
+			return &api.ReportRefusalRequest{Method: api.Control_Exec_FullMethodName, Code: "denied", Reference: c.ref(api.Kind_KIND_TASK)}
+		}, nil, never},
 		{2, "List", list, nil, never},
 		{1, "Status", func(*controlled) proto.Message { return &api.StatusRequest{} }, nil, never},
 	}

@@ -46,6 +46,8 @@ var table = map[string]need{
 	control + "RenewKey":  {anyOperator, "", "renew a key"},
 	control + "ExportKey": {anyOperator, "", "export a key"},
 
+	control + "ReportRefusal": {anyOperator, "", "report a refusal"},
+
 	control + "List":             {inZone, View, "list or inspect anything"},
 	control + "Browse":           {inZone, View, "list or inspect anything"},
 	control + "Status":           {inZone, View, "see the cluster's status"},

@@ -43,7 +43,7 @@ func grant(text string) *api.Grant {
 // Each call is listed with the roles that may make it, apart from those that only admins may make.
 func TestWhoMayCallWhat(t *testing.T) {
 	want := map[string]string{
-		"none viewer deployer maintainer backup auditor admin": "ExportKey RenewKey WhoAmI",
+		"none viewer deployer maintainer backup auditor admin": "ExportKey RenewKey ReportRefusal WhoAmI",
 		"viewer deployer maintainer auditor admin":             "Browse Events ExplainPlacement IdentityStatus Images List Status VerifyZone",
 		"deployer maintainer admin": "AcceptEmptyVolumes Attach CheckPlan CreateConfig CreateNetwork CreateSecret CreateService " +
 			"CreateVolume DiagnoseNetwork Exec LogIn Logs PushCharter ReadCharter RebalanceService " +

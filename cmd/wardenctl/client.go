@@ -180,7 +180,7 @@ func (c *cli) call(f action, by bound) func(*cobra.Command, []string) error {
 		if d.reads = by == eachAnswer; d.remote != nil {
 			run = c.maintaining(f, by == nothing)
 		}
-		err = run(ctx, d, args)
+		err = run(lookingUpFor(ctx, cmd), d, args)
 		if err != nil && by == nothing && (ctx.Err() != nil || cmd.Flags().Changed("timeout") && warden.CodeOf(api.FromError(err)) == warden.CodeTimeout) {
 			return nil // the daemon may notice the deadline before this process does
 		}

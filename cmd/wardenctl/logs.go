@@ -182,11 +182,11 @@ func (o *origins) of(ctx context.Context, chunk *api.LogChunk) origin {
 		return known
 	}
 	var task *api.Task
-	if tasks, err := listed(ctx, o.d, api.Kind_KIND_TASK, true, (*api.Object).GetTask, id); err == nil && len(tasks) == 1 {
+	if tasks, err := listed(incidentally(ctx), o.d, api.Kind_KIND_TASK, true, (*api.Object).GetTask, id); err == nil && len(tasks) == 1 {
 		task = tasks[0]
 	}
 	hostname := ""
-	if nodes, err := listed(ctx, o.d, api.Kind_KIND_NODE, true, (*api.Object).GetNode, chunk.GetNodeId()); err == nil && len(nodes) == 1 {
+	if nodes, err := listed(incidentally(ctx), o.d, api.Kind_KIND_NODE, true, (*api.Object).GetNode, chunk.GetNodeId()); err == nil && len(nodes) == 1 {
 		hostname = nodes[0].GetHostname()
 	}
 	o.known[id] = origin{clean(o.writer(chunk, task, hostname)), clean(labelText(task.GetSpec().GetLabels()))}

@@ -12,7 +12,7 @@ import (
 
 // list returns the records of a kind that the references name, or all where there are none.
 func (d *daemon) list(ctx context.Context, kind api.Kind, local bool, references ...string) (*api.ListReply, error) {
-	return d.control.List(ctx, &api.ListRequest{Kind: kind, Local: local, References: references})
+	return d.control.List(ctx, &api.ListRequest{Kind: kind, Local: local, References: references, Purpose: purposeOf(ctx)})
 }
 
 // pick takes the records of one kind out of a reply.
@@ -56,7 +56,7 @@ func (d *daemon) self(ctx context.Context, reference string) (string, error) {
 		return "", clusterhealth.NotServing(info)
 	}
 	if d.remote != nil {
-		if _, err := d.list(ctx, api.Kind_KIND_NODE, true, info.GetNodeId()); warden.CodeOf(api.FromError(err)) == warden.CodeNotFound {
+		if _, err := d.list(incidentally(ctx), api.Kind_KIND_NODE, true, info.GetNodeId()); warden.CodeOf(api.FromError(err)) == warden.CodeNotFound {
 			return "", warden.Hint(warden.Errorf(warden.CodeNotFound, "", "in context %s, \"self\" is the manager %s, which is outside your zones", d.context, info.GetHostname()), "name a node; see `wardenctl node ls`")
 		}
 	}

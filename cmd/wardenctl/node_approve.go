@@ -79,7 +79,7 @@ func (c *cli) approve(ctx context.Context, d *daemon, ref string, key []byte, na
 		if !named || warden.CodeOf(api.FromError(refusal)) != warden.CodeWrongKey {
 			return reply, refusal
 		}
-		found, err := d.control.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_NODE, References: []string{ref}})
+		found, err := d.list(ctx, api.Kind_KIND_NODE, false, ref)
 		if err != nil || len(found.Nodes) != 1 || len(found.Nodes[0].NewKey) == 0 {
 			return nil, cmp.Or(err, refusal)
 		}

@@ -144,6 +144,9 @@ func registryLogoutCommand(c *cli) *cobra.Command {
 			}
 			return c.each(args, func(ref string) (string, error) {
 				registry, err := taskspec.RegistryHost(ref)
+				if err == nil && logins[registry] == nil {
+					d.reportMiss(ctx, api.Kind_KIND_SECRET, taskspec.LoginName(registry))
+				}
 				if err != nil {
 					return "", warden.Recode(warden.CodeUsage, "", err)
 				}

@@ -120,7 +120,7 @@ func isChange(method string) bool {
 	switch method {
 	case api.Control_List_FullMethodName, api.Control_Status_FullMethodName, api.Control_DiagnoseNetwork_FullMethodName, api.Control_ResolveImage_FullMethodName, api.Control_Images_FullMethodName,
 		api.Control_ExplainPlacement_FullMethodName, api.Control_CheckPlan_FullMethodName, api.Control_CheckAudit_FullMethodName, api.Control_WhoAmI_FullMethodName,
-		api.Control_IdentityStatus_FullMethodName, api.Control_ReadCharter_FullMethodName:
+		api.Control_IdentityStatus_FullMethodName, api.Control_ReadCharter_FullMethodName, api.Control_ReportRefusal_FullMethodName:
 		return false
 	}
 	return strings.HasPrefix(method, "/"+api.Control_ServiceDesc.ServiceName+"/")

@@ -17,7 +17,7 @@ func (d *daemon) guardFlagsFor(ctx context.Context, folder *signer.Folder, zone 
 		return "--guard " + folder.Zone(zone).Charter().Pin().String() + " --guard-key FILE"
 	}
 	// The token is shown only once, so it must be printed even if this call fails.
-	if zones, _ := listed(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, zone); len(zones) > 0 && zones[0].GetGuard() != nil {
+	if zones, _ := listed(incidentally(ctx), d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, zone); len(zones) > 0 && zones[0].GetGuard() != nil {
 		return "--guard PIN --guard-key FILE"
 	}
 	return ""

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -140,6 +141,7 @@ func volumeInspectCommand(c *cli) *cobra.Command {
 				}
 			}
 			if len(views) == 0 {
+				d.reportMiss(ctx, api.Kind_KIND_VOLUME, path.Join(node, ref))
 				return nil, warden.Hint(noObject("volume", ref), "see `wardenctl volume ls`")
 			}
 			return views, nil

@@ -1,0 +1,145 @@
+package control
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+)
+
+// This file records the attempts on objects that are hidden from an operator. Most clients look an
+// object up before they act on it, so the lookup is often the only call that the manager gets.
+
+// recordHidden queues a note if the request names hidden objects, and the call has ended with err
+// because of that.
+func (s *call) recordHidden(a attempted, req any, err error) {
+	if !s.limited() {
+		return
+	}
+	code := warden.CodeOf(err)
+	if _, ok := req.(*api.BrowseRequest); ok { // Browse answers with an empty list instead.
+		code = warden.CodeNotFound
+	}
+	var references []reference
+	switch code {
+	case warden.CodeNotFound:
+		references = referencesOf(a.kind, req)
+	case warden.CodeExists:
+		references = []reference{{a.kind, resourceOf(req)}}
+	}
+	if lookup, ok := req.(interface{ GetPurpose() *api.Purpose }); ok {
+		if lookup.GetPurpose().GetIncidental() {
+			return
+		}
+		a.action = cmp.Or(attempts[path.Base(lookup.GetPurpose().GetMethod())].action, "inspect")
+	}
+	if objects := s.hidden(references); len(objects) > 0 {
+		s.Note(s.actor, &api.AuditNote{Action: a.action, Code: string(code), Objects: objects})
+	}
+}
+
+// hidden describes the objects that the references name and that the caller may not view. It skips
+// a reference that also names a visible object.
+func (s *call) hidden(references []reference) (objects []*api.AuditObject) {
+	v := s.view()
+	for _, r := range references[:min(len(references), 2*referencesMax)] {
+		if len(r.objects(v)) > 0 {
+			continue
+		}
+		for _, stored := range r.objects(v.Whole()) {
+			o := describeStored(stored)
+			if len(objects) < noteObjectsMax && !slices.ContainsFunc(objects, func(b *api.AuditObject) bool { return b.Id == o.Id }) {
+				objects = append(objects, o)
+			}
+		}
+	}
+	return objects
+}
+
+// reference is a text with which a request names an object of a kind.
+type reference struct {
+	kind api.Kind
+	text string
+}
+
+// objects returns the objects of v that the reference names.
+func (r reference) objects(v *store.View) (found []*api.Object) {
+	switch r.kind {
+	case api.Kind_KIND_VOLUME:
+		if volumes, err := volumesOf(v, r.text, ""); err == nil {
+			return wrap(volumes)
+		}
+	case api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG:
+		r.text, _, _ = strings.Cut(r.text, "@")
+	}
+	if _, err := v.Resolve(r.kind, r.text); err != nil && warden.CodeOf(err) != warden.CodeAmbiguous {
+		return nil
+	}
+	for _, id := range v.Candidates(r.kind, r.text) {
+		found = append(found, v.Object(r.kind, id))
+	}
+	return found
+}
+
+// referencesOf returns all references to existing objects in a request. kind is the kind of object
+// that the call is about. A zone in a request is no reference, because the call is denied unless
+// the caller has a grant for that zone. Pure.
+func referencesOf(kind api.Kind, req any) (all []reference) {
+	add := func(kind api.Kind, texts ...string) {
+		for _, text := range texts {
+			if text != "" {
+				all = append(all, reference{kind, text})
+			}
+		}
+	}
+	switch r := req.(type) {
+	case *api.ListRequest:
+		switch r.Kind {
+		case api.Kind_KIND_SECRET_VERSION:
+			add(api.Kind_KIND_SECRET, r.References...)
+		case api.Kind_KIND_CONFIG_VERSION:
+			add(api.Kind_KIND_CONFIG, r.References...)
+		case api.Kind_KIND_EXPOSURE:
+			add(api.Kind_KIND_NODE, r.References...)
+			add(api.Kind_KIND_TOMBSTONE, r.References...)
+		default:
+			add(r.Kind, r.References...)
+		}
+	case *api.BrowseRequest:
+		add(r.Kind, r.Reference)
+	case *api.ControlLogsRequest:
+		add(api.Kind_KIND_SERVICE, r.References...)
+		add(api.Kind_KIND_TASK, r.References...)
+	case *api.DiagnoseNetworkRequest:
+		add(api.Kind_KIND_SERVICE, r.Services...)
+	case *api.CreateVolumeRequest:
+		add(api.Kind_KIND_NODE, r.Node)
+		add(api.Kind_KIND_SERVICE, r.Owner, strings.TrimSuffix(r.Owner, path.Ext(r.Owner))) // SERVICE or SERVICE.SLOT
+	case *api.RemoveVolumeRequest:
+		node, volume, both := strings.Cut(r.Reference, "/")
+		if !both {
+			node, volume = r.Node, r.Reference
+		}
+		add(api.Kind_KIND_VOLUME, strings.TrimPrefix(node+"/"+volume, "/"))
+		add(api.Kind_KIND_NODE, node)
+	case interface{ GetReference() string }:
+		add(kind, r.GetReference())
+	}
+	if r, ok := req.(interface{ GetSpec() *api.ServiceSpec }); ok {
+		t := r.GetSpec().GetTask()
+		for _, file := range t.GetSecrets() {
+			add(api.Kind_KIND_SECRET, cmp.Or(file.GetSecretName(), file.GetSecretId()))
+		}
+		for _, file := range t.GetConfigs() {
+			add(api.Kind_KIND_CONFIG, cmp.Or(file.GetSecretName(), file.GetSecretId()))
+		}
+		for _, a := range t.GetNetwork().GetNetworks() {
+			add(api.Kind_KIND_NETWORK, cmp.Or(a.GetNetworkName(), a.GetNetworkId()))
+		}
+	}
+	return all
+}

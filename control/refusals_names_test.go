@@ -1,0 +1,91 @@
+package control
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/store"
+	"warden/store/storetest"
+)
+
+// serverOf returns a server at which alice has the role in zone prod, and the server's own log.
+func serverOf(t *testing.T, role string) (*Server, *strings.Builder) {
+	alice := &api.Operator{Id: "alice", Name: "alice", Grants: []*api.Grant{{Role: role, Zones: []string{"prod"}}},
+		Keys: []*api.OperatorKey{{Id: "key", Hash: storetest.Hash(), ExpiresNs: time.Now().Add(time.Hour).UnixNano()}}}
+	st := storetest.New(t, store.Wrap(storetest.Cluster(warden.NewID())), store.Wrap(storetest.Zone("prod")), store.Wrap(alice),
+		store.Wrap(storetest.Secret("db", "prod")))
+	var log strings.Builder
+	return New(Config{Store: st, Logger: slog.New(slog.NewTextHandler(&log, nil))}), &log
+}
+
+// onlyObject takes the one queued note, and returns its object.
+func onlyObject(t *testing.T, s *Server) *api.AuditObject {
+	t.Helper()
+	cmd, _ := s.notes.next(time.Now(), store.System("audit", ""))
+	s.notes.queues, s.notes.byActor = nil, nil // a new budget
+	if ops := cmd.GetOperations(); len(ops) != 1 || len(ops[0].GetNote().GetObjects()) != 1 {
+		t.Fatalf("the notes are %v, want one with one object", ops)
+	}
+	return cmd.Operations[0].GetNote().Objects[0]
+}
+
+// A viewer pastes a secret where a name or an ID belongs.
+func TestRefusalHoldsNoPastedSecret(t *testing.T) {
+	s, _ := serverOf(t, "viewer")
+	alice, ctx := s.As(operatorNamed("alice")), t.Context()
+	secrets := []string{"WDNTKN-1-hash-id-secret-sum", "WDNINV-1-hash-id-secret-sum", "WDNKEY-1-secret", "wdnshr-1-a-b-secret", "AGE-SECRET-KEY-1ABC",
+		"SWMTKN-1-hash-secret", "user:password@registry.example", "PASSWORD=secret", "ghp_q7Zr2LmX9vKd4TnB8wYc", strings.Repeat("0123456789abcdef", 2)}
+	for name, c := range map[string]struct {
+		call         func(typed string)
+		kept, hidden []string
+	}{
+		"RemoveSecret": {func(typed string) { alice.RemoveSecret(ctx, &api.ReferenceRequest{Reference: typed}) }, []string{"db"}, []string{"hunter2"}},
+		"RevokeToken":  {func(typed string) { alice.RevokeToken(ctx, &api.ReferenceRequest{Reference: typed}) }, nil, []string{"hunter2"}},
+		"CreateSecret": {func(typed string) { alice.CreateSecret(ctx, &api.CreateSecretRequest{Name: typed}) }, []string{"db"}, []string{"hunter2"}},
+		"LogIn": {func(typed string) { alice.LogIn(ctx, &api.LogInRequest{Registry: typed}) },
+			[]string{"registry.example:5000", "docker.io"}, []string{"hunter2"}},
+		"CreateNetwork": {func(typed string) { alice.CreateNetwork(ctx, &api.CreateNetworkRequest{Name: typed}) },
+			[]string{"shop_Front-2", "internationalization"}, nil},
+	} {
+		for _, typed := range c.kept {
+			if c.call(typed); onlyObject(t, s).Name != typed {
+				t.Errorf("the refusal of %s(%q) lacks the name", name, typed)
+			}
+		}
+		for _, typed := range append(c.hidden, secrets...) {
+			if c.call(typed); onlyObject(t, s).Name != withheld {
+				t.Errorf("the refusal of %s(%q) does not withhold the name", name, typed)
+			}
+		}
+	}
+}
+
+func TestTheDaemonsLogHoldsNoPastedKey(t *testing.T) {
+	s, log := serverOf(t, "deployer")
+	s.As(operatorNamed("alice")).RemoveService(t.Context(), &api.ReferenceRequest{Reference: "WDNKEY-1-sesame"})
+	if got := log.String(); !strings.Contains(got, "WDNKEY-REDACTED") || strings.Contains(got, "sesame") {
+		t.Errorf("the log is %q, want a refusal without the key", got)
+	}
+}
+
+// Any operator may report a refusal, so a report must not put free text into the log, or pose as a
+// success.
+func TestAReportIsOnlyARefusal(t *testing.T) {
+	s, _ := serverOf(t, "viewer")
+	report := func(method string, code warden.Code) warden.Code {
+		_, err := s.As(operatorNamed("alice")).ReportRefusal(t.Context(), &api.ReportRefusalRequest{Method: method, Code: string(code),
+			Reference: "WDNKEY-1-secret", Zone: "no such zone", Settings: []string{"--privileged", "Env=secret", "\x1b[2J"}})
+		return warden.CodeOf(api.FromError(err))
+	}
+	if a, b := report(api.Control_Exec_FullMethodName, ""), report("free text", warden.CodeDenied); a != warden.CodeInvalid || b != a {
+		t.Errorf("a report without a code = [%s], and of an unknown method = [%s], want [invalid]", a, b)
+	}
+	report(api.Control_CreateService_FullMethodName, warden.CodeInvalid)
+	if o := onlyObject(t, s); o.Name != withheld || len(o.Zones) > 0 || strings.Join(o.Field("refused"), " ") != "--privileged" {
+		t.Errorf("the report has the object %v, want only the flag", o)
+	}
+}

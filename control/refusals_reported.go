@@ -1,0 +1,51 @@
+package control
+
+import (
+	"context"
+	"regexp"
+	"slices"
+
+	"warden"
+	"warden/api"
+)
+
+// reportable has the methods for which Docker's API refuses requests by itself.
+var reportable = map[string]attempted{
+	api.Control_CreateService_FullMethodName: attempts["CreateService"],
+	api.Control_UpdateService_FullMethodName: attempts["UpdateService"],
+	api.Control_Exec_FullMethodName:          attempts["Exec"],
+	api.Local_Init_FullMethodName:            {action: "create cluster"},
+	api.Local_Join_FullMethodName:            {action: "join node"},
+	api.Local_Leave_FullMethodName:           {action: "leave cluster"},
+	api.Local_Unlock_FullMethodName:          {action: "unlock manager"},
+}
+
+// settingPattern matches a flag of the docker command, or the path of a field in Docker's API.
+var settingPattern = regexp.MustCompile(`^(--[a-z-]{1,30}|[A-Z][A-Za-z0-9.]{0,79})$`)
+
+const settingsMax = 16 // names of settings in one record
+
+// reportRefusal queues the note of a refusal that Docker's API has given the caller. Such a note is
+// always a refusal of the caller, and it counts against the caller's budget of notes. The reply
+// does not depend on the state. Errors: CodeInvalid.
+func (s *call) reportRefusal(_ context.Context, r *api.ReportRefusalRequest) (*api.ReportRefusalReply, error) {
+	a, known := reportable[r.Method]
+	if code := warden.Code(r.Code); !known || code != warden.CodeDenied && code != warden.CodeInvalid {
+		return nil, warden.Errorf(warden.CodeInvalid, "reporting a refusal", "Docker's API does not refuse this method with this code")
+	}
+	note := &api.AuditNote{Action: a.action, Code: r.Code}
+	if a.kind != api.Kind_KIND_UNSPECIFIED {
+		var req any = r
+		if r.Method == api.Control_CreateService_FullMethodName {
+			req = &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: r.Reference, Task: &api.TaskSpec{Zone: r.Zone}}}
+		}
+		o := s.named(a.kind, req)
+		settings := slices.Clone(r.Settings[:min(len(r.Settings), settingsMax)])
+		if settings = slices.DeleteFunc(settings, func(name string) bool { return !settingPattern.MatchString(name) }); len(settings) > 0 {
+			o.Fields = []*api.AuditField{{Name: "refused", Values: settings}}
+		}
+		note.Objects = append(note.Objects, o)
+	}
+	s.Note(s.actor, note)
+	return &api.ReportRefusalReply{}, nil
+}

@@ -1,0 +1,212 @@
+package dockerapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"warden/api"
+	"warden/internal/inproc"
+	"warden/store"
+	"warden/test/audittest"
+)
+
+// attempt is a request, with its body after the second space, and the records that it must leave.
+type attempt struct{ request, records string }
+
+// namesNothing is the decision for a route whose requests cannot name an object of another zone.
+var namesNothing = []attempt{}
+
+// onHidden returns the attempt of a request that names the hidden object of a kind.
+func onHidden(request, action, kind string) attempt {
+	return attempt{request, action + " [not-found] " + kind + "/hidden"}
+}
+
+// onContainers returns the attempts with each name that a hidden container can have.
+func onContainers(request, action string) []attempt {
+	with := func(name string) string { return strings.Replace(request, "{id}", name, 1) }
+	return []attempt{
+		{with("hiddenbox"), action + " [not-found] service/hiddenbox"},
+		onHidden(with("hidden.1"), action, "service"),
+		onHidden(with(hiddenTask), action, "task"),
+		onHidden(with("hidden.1."+hiddenTask), action, "task"),
+	}
+}
+
+var hiddenTask = audittest.ID("hidden", "task")
+
+const (
+	serviceBody = `{"Name":"%s","TaskTemplate":{"ContainerSpec":{"Image":"host"%s}%s}}`
+	secretRef   = `,"Secrets":[{"SecretName":"hidden","File":{"Name":"f","UID":"0","GID":"0","Mode":256}}]`
+)
+
+// attemptsByRoute has a decision for each route.
+var attemptsByRoute = map[string][]attempt{
+	// The first four must not record the lookup of their own manager, which is hidden.
+	"GET /_ping":   {{"GET /_ping", ""}},
+	"GET /version": {{"GET /version", ""}},
+	"GET /info":    {{"GET /info", ""}},
+	"POST /auth":   {{`POST /auth {"serveraddress":"hidden.test"}`, ""}},
+
+	"GET /events":                 namesNothing,
+	"GET /distribution/{name...}": namesNothing,
+	"GET /images/json":            namesNothing,
+	"GET /images/{id}/json":       {{"GET /images/hidden/json", ""}},
+	"POST /session":               namesNothing,
+
+	"GET /swarm":           namesNothing,
+	"GET /swarm/unlockkey": namesNothing,
+	"POST /swarm/update":   namesNothing,
+	"POST /swarm/init":     {{"POST /swarm/init {}", "create cluster [denied]"}},
+	"POST /swarm/join":     {{"POST /swarm/join {}", "join node [denied]"}},
+	"POST /swarm/leave":    {{"POST /swarm/leave", "leave cluster [denied]"}},
+	"POST /swarm/unlock":   {{"POST /swarm/unlock {}", "unlock manager [denied]"}},
+
+	"GET /nodes":              namesNothing,
+	"GET /nodes/{id}":         {onHidden("GET /nodes/hidden", "inspect", "node"), {"GET /nodes/own", ""}},
+	"POST /nodes/{id}/update": {onHidden(`POST /nodes/hidden/update?version=1 {"Role":"manager"}`, "update node", "node")},
+	"DELETE /nodes/{id}":      {onHidden("DELETE /nodes/hidden", "remove node", "node")},
+
+	"GET /services":      {onHidden(`GET /services?filters={"name":{"hidden":true}}`, "inspect", "service"), {"GET /services", ""}},
+	"GET /services/{id}": {onHidden("GET /services/hidden", "inspect", "service"), onHidden("GET /services/0hiddenserv", "inspect", "service")},
+	"POST /services/create": {
+		{"POST /services/create " + fmt.Sprintf(serviceBody, "hidden", "", ""), "create service [exists] service/hidden"},
+		onHidden("POST /services/create "+fmt.Sprintf(serviceBody, "new", secretRef, ""), "create service", "secret"),
+		onHidden("POST /services/create "+fmt.Sprintf(serviceBody, "new", "", `,"Networks":[{"Target":"hidden"}]`), "create service", "network"),
+		{"POST /services/create " + fmt.Sprintf(serviceBody, "new", `,"Privileges":{"Seccomp":{"Mode":"unconfined"}}`, ""),
+			"create service [invalid] service/new refused=TaskTemplate.ContainerSpec.Privileges.Seccomp.Mode"},
+	},
+	"POST /services/{id}/update": {
+		onHidden("POST /services/hidden/update?version=1 {}", "update service", "service"),
+		{"POST /services/own/update?version=1 " + fmt.Sprintf(serviceBody, "own", `,"Privileges":{"AppArmor":{"Mode":"disabled"}}`, ""),
+			"update service [invalid] service/own refused=TaskTemplate.ContainerSpec.Privileges.AppArmor.Mode"},
+	},
+	"DELETE /services/{id}":   {onHidden("DELETE /services/hidden", "remove service", "service")},
+	"GET /services/{id}/logs": {onHidden("GET /services/hidden/logs?stdout=1", "read logs", "service")},
+
+	"GET /tasks": {
+		onHidden(`GET /tasks?filters={"service":{"hidden":true}}`, "inspect", "service"),
+		onHidden(`GET /tasks?filters={"node":{"hidden":true}}`, "inspect", "node"),
+	},
+	"GET /tasks/{id}":      {onHidden("GET /tasks/"+hiddenTask, "inspect", "task")},
+	"GET /tasks/{id}/logs": {onHidden("GET /tasks/"+hiddenTask+"/logs?stdout=1", "read logs", "task")},
+
+	"GET /secrets":              {onHidden(`GET /secrets?filters={"name":{"own":true,"hidden":true}}`, "inspect", "secret")},
+	"POST /secrets/create":      {{`POST /secrets/create {"Name":"hidden","Data":"eA=="}`, "create secret [exists] secret/hidden"}},
+	"GET /secrets/{id}":         {onHidden("GET /secrets/hidden", "inspect", "secret")},
+	"POST /secrets/{id}/update": {onHidden("POST /secrets/hidden/update?version=1 {}", "update secret", "secret")},
+	"DELETE /secrets/{id}":      {onHidden("DELETE /secrets/hidden", "remove secret", "secret")},
+	"GET /configs":              {onHidden(`GET /configs?filters={"names":{"hidden":true}}`, "inspect", "config")},
+	"POST /configs/create":      {{`POST /configs/create {"Name":"hidden","Data":"eA=="}`, "create config [exists] config/hidden"}},
+	"GET /configs/{id}":         {onHidden("GET /configs/hidden", "inspect", "config")},
+	"POST /configs/{id}/update": {onHidden("POST /configs/hidden/update?version=1 {}", "update config", "config")},
+	"DELETE /configs/{id}":      {onHidden("DELETE /configs/hidden", "remove config", "config")},
+
+	"GET /networks":         namesNothing,
+	"GET /networks/{$}":     namesNothing,
+	"POST /networks/prune":  namesNothing,
+	"GET /networks/{id}":    {onHidden("GET /networks/hidden", "inspect", "network")},
+	"POST /networks/create": {{`POST /networks/create {"Name":"hidden"}`, "create network [exists] network/hidden"}},
+	"DELETE /networks/{id}": {onHidden("DELETE /networks/hidden", "remove network", "network")},
+	// These two are unsupported for every network, and look nothing up.
+	"POST /networks/{id}/connect":    {{"POST /networks/hidden/connect {}", ""}},
+	"POST /networks/{id}/disconnect": {{"POST /networks/hidden/disconnect {}", ""}},
+
+	"GET /volumes":      namesNothing,
+	"GET /volumes/{id}": {onHidden("GET /volumes/hidden", "inspect", "volume"), onHidden("GET /volumes/hidden/hidden", "inspect", "volume")},
+
+	"GET /containers/json": {{`GET /containers/json?filters={"before":{"hiddenbox":true}}`, "inspect [not-found] service/hiddenbox"}},
+	"POST /containers/create": {
+		{`POST /containers/create?name=hiddenbox {"Image":"host"}`, "create service [exists] service/hiddenbox"},
+		onHidden(`POST /containers/create?name=new {"Image":"host","HostConfig":{"NetworkMode":"hidden"}}`, "create service", "network"),
+		{`POST /containers/create?name=new {"Image":"host","HostConfig":{"Privileged":true,"PidMode":"host"}}`,
+			"create service [invalid] service/new refused=--privileged,--pid"},
+		{`POST /containers/create?name=new {"Image":"host","HostConfig":{"Binds":["/etc:/etc"]}}`, "create service [wrong-zone] service/new"},
+	},
+	"POST /containers/prune":        namesNothing,
+	"GET /containers/{id}/json":     onContainers("GET /containers/{id}/json", "inspect"),
+	"GET /containers/{id}/logs":     onContainers("GET /containers/{id}/logs?stdout=1", "read logs"),
+	"POST /containers/{id}/attach":  onContainers("POST /containers/{id}/attach?stream=1&stdout=1", "attach"),
+	"POST /containers/{id}/resize":  onContainers("POST /containers/{id}/resize?h=1&w=1", "attach"),
+	"POST /containers/{id}/start":   onContainers("POST /containers/{id}/start", "update service"),
+	"POST /containers/{id}/stop":    onContainers("POST /containers/{id}/stop", "update service"),
+	"POST /containers/{id}/restart": onContainers("POST /containers/{id}/restart", "update service"),
+	"POST /containers/{id}/rename":  onContainers("POST /containers/{id}/rename?name=x", "update service"),
+	"POST /containers/{id}/kill":    onContainers("POST /containers/{id}/kill", "signal task"),
+	"POST /containers/{id}/wait":    onContainers("POST /containers/{id}/wait", "inspect"),
+	"DELETE /containers/{id}":       onContainers("DELETE /containers/{id}", "remove service"),
+	"POST /containers/{id}/exec": append(onContainers(`POST /containers/{id}/exec {"Cmd":["id"]}`, "exec"),
+		attempt{`POST /containers/own.1/exec {"Cmd":["id"],"Privileged":true}`, "exec [denied] task/own refused=--privileged"},
+		attempt{`POST /containers/own.1/exec {"Cmd":["id"],"User":"root"}`, "exec [denied] task/own refused=--user"}),
+	// The ID of an exec belongs to the caller who has created it, and is no object of the cluster.
+	"POST /exec/{id}/start":  namesNothing,
+	"POST /exec/{id}/resize": namesNothing,
+	"GET /exec/{id}/json":    namesNothing,
+}
+
+// danaAt returns a client of the manager's operator.
+func danaAt(t *testing.T, m *audittest.Manager) *client {
+	conn, w := &inproc.Conn{}, &world{t: t, callers: map[string]*Caller{}}
+	api.RegisterControlServer(conn, m.Dana())
+	w.server = NewServer(Config{Version: "test", Logger: slog.New(slog.DiscardHandler), Accept: w.accept})
+	w.server.timeouts = endless
+	return w.as(OperatorCaller("operator:dana", conn))
+}
+
+func TestEveryRouteRecordsItsAttempts(t *testing.T) {
+	m := audittest.New(t, nil)
+	dana := danaAt(t, m)
+	var patterns []string
+	for _, rt := range routes() {
+		patterns = append(patterns, rt.pattern)
+		attempts, decided := attemptsByRoute[rt.pattern]
+		if !decided || len(attempts) == 0 && strings.Contains(rt.pattern, "{id}") && !strings.Contains(rt.pattern, "/exec/") {
+			t.Errorf("attemptsByRoute does not say what %s leaves in the audit log if it names a hidden object", rt.pattern)
+		}
+		for _, a := range attempts {
+			m.Probe(t, a.request, a.records, func(request string) string {
+				words := strings.SplitN(request, " ", 3)
+				var body any
+				if len(words) == 3 {
+					body = words[2]
+				}
+				status, answer := dana.call(words[0]+" "+words[1], body)
+				return fmt.Sprintf("%d %s", status, answer)
+			})
+		}
+	}
+	for pattern := range attemptsByRoute {
+		if !slices.Contains(patterns, pattern) {
+			t.Errorf("attemptsByRoute has %s, which is no route", pattern)
+		}
+	}
+	for pattern := range intended {
+		if !slices.Contains(patterns, pattern) {
+			t.Errorf("intended has %s, which is no route", pattern)
+		}
+	}
+}
+
+// `docker inspect` prints the bytes of the answer.
+func TestAnInspectedLabelControlsNoTerminal(t *testing.T) {
+	const typed = "\u009b2J\u202egnp.exe\x7f"
+	dana := danaAt(t, audittest.New(t, func(r store.Record) {
+		if s, ok := r.(*api.Service); ok {
+			s.Spec.Labels = map[string]string{"note": typed}
+		}
+	}))
+	status, answer := dana.call("GET /services/own", nil)
+	var shown struct {
+		Spec struct{ Labels map[string]string }
+	}
+	if err := json.Unmarshal(answer, &shown); status != http.StatusOK || err != nil || shown.Spec.Labels["note"] != typed {
+		t.Errorf("GET /services/own = %d %q, want the label %q", status, answer, typed)
+	}
+	if strings.ContainsAny(string(answer), "\u009b\u202e\x7f") {
+		t.Errorf("GET /services/own = %q, want no control characters", answer)
+	}
+}
