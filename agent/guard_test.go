@@ -280,3 +280,15 @@ func TestAStatementNamesTheLagOfTheNetwork(t *testing.T) {
 		}
 	}
 }
+
+// Restored managers send the tasks of their backup, whose orders may be gone.
+func TestATaskThatHasRunAndIsGoneIsNoRefusal(t *testing.T) {
+	g := newGuarded(t)
+	g.sendCharter()
+	task := taskOf(g.Spec("unlisted", "true"))
+	task.Status = &api.TaskStatus{State: api.TaskState_TASK_RUNNING}
+	g.want(task, "not on this node any more")
+	if got := g.statement().Report.GetRefusal(); got != "" {
+		t.Errorf("the node's refusal = %q, want none", got)
+	}
+}

@@ -34,6 +34,9 @@ func (s *call) verifyZone(ctx context.Context, r *api.VerifyZoneRequest, send fu
 	case s.cfg.Attest == nil:
 		return warden.Errorf(warden.CodeUnsupported, op, "this manager cannot ask nodes")
 	}
+	if v.Held() { // `zone push` asks right after the approvals.
+		s.awaitApproved(ctx)
+	}
 	var sending sync.Mutex
 	asking, ctx := errgroup.WithContext(ctx)
 	asking.SetLimit(attestsAtOnce)

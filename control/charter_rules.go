@@ -80,10 +80,7 @@ func (s *call) checkGuardedPut(v *store.View, o *api.Object) error {
 		if len(r.Zones) > 1 {
 			return notInGuarded(v, "it shares no network with another zone", r.Zones...)
 		}
-		return s.signed(v, firstGuarded(v, r.Zones...), "network create", func(c *guard.Charter) bool {
-			line := c.Network(r.Name)
-			return line != nil && line.Subnet == r.Subnet && line.Internal == r.Internal
-		})
+		return s.signed(v, firstGuarded(v, r.Zones...), "network create", func(c *guard.Charter) bool { return c.ListsNetwork(r) })
 	case *api.Zone:
 		if old := v.Zone(r.Name); old.GetGuard() != nil {
 			rest := api.Shallow(r)
@@ -146,23 +143,17 @@ func (s *call) checkGuardedRemoval(v *store.View, o *api.Object) error {
 			return nil
 		}
 		return s.signed(v, of.Zones[0], nounOf(of)+" rm", func(c *guard.Charter) bool {
-			// After a restore, the charter may list the name again with other values.
-			return !slices.ContainsFunc(c.Versions(of.Config, of.Name), func(line *api.ValueLine) bool {
-				stored := v.FileVersion(of.Id, line.Version)
-				if stored == nil || line.Version != cmp.Or(version, line.Version) {
-					return false
-				}
-				value, _ := storedValue(v, stored)
-				return guard.Sum(value) == guard.HashOf(line.Hash)
+			return superseded(v, c, of) || !slices.ContainsFunc(c.Versions(of.Config, of.Name), func(line *api.ValueLine) bool {
+				return line.Version == cmp.Or(version, line.Version) && v.FileVersion(of.Id, line.Version) != nil
 			})
 		})
 	}
 	_, record := store.Unwrap(o)
 	switch r := record.(type) {
 	case *api.Service:
-		return s.signed(v, r.Spec.Task.Zone, "service rm", func(c *guard.Charter) bool { return len(c.Orders(r.Spec.Name)) == 0 })
+		return s.signed(v, r.Spec.Task.Zone, "service rm", func(c *guard.Charter) bool { return len(c.Orders(r.Spec.Name)) == 0 || obsolete(v, c, r) })
 	case *api.Network:
-		return s.signed(v, firstGuarded(v, r.Zones...), "network rm", func(c *guard.Charter) bool { return c.Network(r.Name) == nil })
+		return s.signed(v, firstGuarded(v, r.Zones...), "network rm", func(c *guard.Charter) bool { return !c.ListsNetwork(r) })
 	case *api.Secret:
 		return file(r, 0)
 	case *api.SecretVersion:

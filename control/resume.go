@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -21,7 +22,8 @@ const (
 )
 
 // resume ends the hold of a restored cluster. Without r.Force, it refuses while a node that may
-// have tasks is not ready, because these tasks would be started a second time on other nodes.
+// have tasks is not ready, because these tasks would be started a second time on other nodes. It
+// also refuses while a guarded zone needs a push.
 func (s *call) resume(ctx context.Context, r *api.ResumeRequest) (*api.ResumeReply, error) {
 	v, err := s.fresh(ctx)
 	if err != nil || !v.Held() {
@@ -37,6 +39,10 @@ func (s *call) resume(ctx context.Context, r *api.ResumeRequest) (*api.ResumeRep
 		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, "resuming the cluster", "some nodes are not ready, so their tasks would start again elsewhere: %s", someHosts(busy)),
 			"approve these nodes with `wardenctl node approve`, remove them with `wardenctl node rm --force`, or resume without them with --force")
 	}
+	unpushed, err := s.checkPushed(ctx, v, absent, r)
+	if err != nil {
+		return nil, warden.Wrap("resuming the cluster", err)
+	}
 	reply := &api.ResumeReply{}
 	if s.cfg.Forecast != nil {
 		var silent []*api.Node
@@ -51,8 +57,7 @@ func (s *call) resume(ctx context.Context, r *api.ResumeRequest) (*api.ResumeRep
 	if len(absent) > 0 {
 		reply.Warnings = append(reply.Warnings, "these nodes are not approved or not connected, and count as down: "+someHosts(absent))
 	}
-	reply.Warnings = append(reply.Warnings, outdated(v)...)
-	reply.Warnings = append(reply.Warnings, claimWarnings(v)...)
+	reply.Warnings = slices.Concat(reply.Warnings, unpushed, outdated(v), claimWarnings(v))
 	if r.DryRun {
 		return reply, nil
 	}
@@ -76,7 +81,7 @@ func (s *call) endHold(ctx context.Context) error {
 		}
 	}
 	_, err := s.changeCluster(ctx, "resume cluster", func(c *api.Cluster) (bool, error) {
-		c.Restore.Held, c.Restore.Outdated = false, nil
+		c.Restore.Held, c.Restore.Outdated = false, s.view().Outdated()
 		return true, nil
 	})
 	return err
@@ -123,16 +128,18 @@ func (s *call) notReady() (absent []*api.Node) {
 // outdated names the secrets and configs whose newest values the restore has lost, and that have
 // not been rotated again. Pure.
 func outdated(v *store.View) (lines []string) {
-	names := map[bool][]string{}
-	for _, o := range v.Cluster().GetRestore().GetOutdated() {
-		if f := v.File(o.Id); f != nil && f.CurrentVersion == o.Version {
-			names[f.Config] = append(names[f.Config], f.Name)
+	names := map[string][]string{} // by the text before them
+	for _, o := range v.Outdated() {
+		f := v.File(o.Id)
+		until := "you run `wardenctl " + nounOf(f) + " rotate`"
+		if f.Guarded {
+			until = "a signer runs `wardenctl zone push " + f.Zones[0] + "`"
 		}
+		text := fmt.Sprintf("these %ss were rotated after the backup, and have their old values until %s: ", nounOf(f), until)
+		names[text] = append(names[text], f.Name)
 	}
-	for _, noun := range []string{"secret", "config"} {
-		if list := names[noun == "config"]; len(list) > 0 {
-			lines = append(lines, fmt.Sprintf("these %ss were rotated after the backup, and have their old values until you run `wardenctl %[1]s rotate`: %s", noun, some(list)))
-		}
+	for _, text := range slices.Sorted(maps.Keys(names)) {
+		lines = append(lines, text+some(names[text]))
 	}
 	return lines
 }

@@ -43,6 +43,8 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	}
 	if v.Held() {
 		r.Unwell = append([]string{heldText + "; `wardenctl swarm resume --dry-run` shows what is left to do"}, outdated(v)...)
+	} else {
+		r.Notes = outdated(v)
 	}
 	nodes, hidden := v.Nodes(), hiddenManagers(v)
 	states, err := s.statesOf(ctx, slices.Concat(nodes, hidden))

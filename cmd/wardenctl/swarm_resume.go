@@ -21,7 +21,9 @@ func resumeCommand(c *cli) *cobra.Command {
 
 After "warden restore", the cluster is held: tasks keep running, and nodes get no orders and no secrets. Approve the
 nodes, repeat the changes that the backup lacks, and check the result with --dry-run. When the hold ends, the nodes
-stop every task that is newer than the backup, and the cluster starts the tasks that its services lack.`,
+stop every task that is newer than the backup, and the cluster starts the tasks that its services lack.
+
+The command refuses while the managers lack signed changes of a guarded zone, also with --force. A signer brings them back with "wardenctl zone push".`,
 		Example: "  wardenctl swarm resume --dry-run\n  wardenctl swarm resume",
 		Args:    takes(0, 0),
 		RunE: c.with(func(ctx context.Context, d *daemon, _ []string) error {
@@ -52,6 +54,8 @@ stop every task that is newer than the backup, and the cluster starts the tasks 
 	}
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "list the tasks that would stop, start or change, and keep the cluster held")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "resume even if some nodes are not ready; other nodes take their tasks over")
+	cmd.Flags().StringArrayVar(&req.WithoutPush, "without-push", nil,
+		"resume even if the guarded `ZONE` needs a \"wardenctl zone push\"; its tasks may stop, or start with old secrets")
 	return cmd
 }
 

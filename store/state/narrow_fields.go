@@ -86,8 +86,12 @@ func (v *View) Shown(o *api.Object) *api.Object {
 	switch _, record := Unwrap(o); r := record.(type) {
 	case *api.Cluster:
 		if !s.view.all {
+			var restore *api.Restore
+			if r.Restore != nil {
+				restore = &api.Restore{Held: r.Restore.Held, Exported: r.Restore.Exported}
+			}
 			return Wrap(&api.Cluster{
-				Id: r.Id, Meta: r.Meta, ApplyVersion: r.ApplyVersion, RootCert: r.RootCert, IssuingCert: r.IssuingCert, PlacementStrategy: r.PlacementStrategy,
+				Restore: restore, Id: r.Id, Meta: r.Meta, ApplyVersion: r.ApplyVersion, RootCert: r.RootCert, IssuingCert: r.IssuingCert, PlacementStrategy: r.PlacementStrategy,
 				LeafTtlNs: r.LeafTtlNs, Autolock: r.Autolock, AddressPools: r.AddressPools, AddressMaskLength: r.AddressMaskLength, DataPathPort: r.DataPathPort,
 			})
 		}

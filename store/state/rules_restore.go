@@ -10,6 +10,15 @@ import (
 // Held reports whether the cluster was restored from a backup and has not been resumed yet.
 func (v *View) Held() bool { return isHeld(v.Cluster()) }
 
+// Outdated returns the secrets and configs that have lost a rotation in a restore, and have not got
+// a new version since.
+func (v *View) Outdated() []*api.OutdatedFile {
+	return slices.DeleteFunc(slices.Clone(v.Cluster().GetRestore().GetOutdated()), func(o *api.OutdatedFile) bool {
+		f := v.File(o.Id)
+		return f == nil || f.CurrentVersion != o.Version
+	})
+}
+
 func isHeld(c *api.Cluster) bool {
 	return c.GetApplyVersion() >= warden.RestoreVersion && c.GetRestore().GetHeld()
 }
