@@ -40,6 +40,9 @@ type fate struct {
 	fields  map[string][]string // after the last change
 	// the names of the fields and parts that any of the changes has touched
 	changed []string
+	zones   []string // of the object, after the last change
+	// rechained is true if a zone has got a new chain in place of an earlier one.
+	rechained bool
 }
 
 // value returns the first value of a field, or "". f may be nil.
@@ -136,6 +139,7 @@ func (l *Later) add(line []byte) error {
 			f.fields = map[string][]string{}
 		}
 		f.name, f.removed, f.number, f.index, f.action = cmp.Or(o.Name, f.name), o.Change == "remove", r.Number, r.Index, r.Action
+		f.zones = o.Zones
 		for _, field := range o.Fields {
 			f.take(field)
 		}
@@ -147,6 +151,8 @@ func (f *fate) take(field *api.AuditField) {
 	names := field.Values
 	if name, isOld := strings.CutPrefix(field.Name, "old_"); isOld {
 		names = []string{name}
+		// The first entry of a new chain is stored by a command of its own.
+		f.rechained = f.rechained || name == "charter_pin" && len(field.Values) > 0 && f.value("charter_entries") == "1"
 	} else if field.Name != "changed" {
 		f.fields[field.Name] = append(f.fields[field.Name], field.Values...)
 		return

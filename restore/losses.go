@@ -21,14 +21,22 @@ var settings = map[api.Kind][]string{
 }
 
 // noise lists the fields whose changes are no loss, or are reported in other words.
-var noise = []string{"keys", "next_keys", "update_state", "current_version", "generated", "recipe", "platforms"}
+var noise = []string{"keys", "next_keys", "update_state", "current_version", "generated", "recipe", "platforms", "charter_entries", "charter_pin"}
 
-// outdatedFiles returns the secrets and configs of the backup that got another value afterwards.
-func (r *restorer) outdatedFiles() (outdated []*api.OutdatedFile) {
+// outdatedFiles returns the secrets and configs of the backup that got another value afterwards,
+// and those that an earlier restore has left outdated.
+func (r *restorer) outdatedFiles() []*api.OutdatedFile {
 	v := r.seed.View()
+	changed := func(f *fate) bool { return f.removed || f.touched("current_version") }
+	var outdated []*api.OutdatedFile
 	for _, f := range r.Later.order {
-		if file := v.File(f.ID); file != nil && (f.removed || f.touched("current_version")) {
+		if file := v.File(f.ID); file != nil && changed(f) {
 			outdated = append(outdated, &api.OutdatedFile{Id: file.Id, Version: file.CurrentVersion})
+		}
+	}
+	for _, earlier := range v.Outdated() {
+		if !slices.ContainsFunc(outdated, func(o *api.OutdatedFile) bool { return o.Id == earlier.Id }) {
+			outdated = append(outdated, earlier)
 		}
 	}
 	return outdated
@@ -40,22 +48,32 @@ func (r *restorer) listLosses() {
 	for _, f := range r.Later.order {
 		lose := func(format string, args ...any) { r.Lost = append(r.Lost, f.String()+" "+fmt.Sprintf(format, args...)) }
 		known := r.backup.Object(f.Kind, f.ID) != nil
+		push, mend := r.pushFor(f), ""
+		if push != "" {
+			mend = "; " + push + " brings the change back"
+		}
 		switch {
 		case f.Kind == api.Kind_KIND_EXPOSURE || f.Kind == api.Kind_KIND_TOMBSTONE || f.Kind == api.Kind_KIND_SECRET_VERSION || f.Kind == api.Kind_KIND_CONFIG_VERSION:
 		case f.removed && f.Kind == api.Kind_KIND_VOLUME && v.Object(f.Kind, f.ID) != nil:
 			lose("on node %s was removed with its data, but its record is back", f.value("hostname"))
 		case f.removed:
+		case !known && f.Kind == api.Kind_KIND_NODE && push != "":
+			lose("joined: after %s, run `wardenctl swarm leave --force` on it, and join it again with --guard", push)
 		case !known && f.Kind == api.Kind_KIND_NODE:
 			lose("joined: run `wardenctl swarm leave --force` on it, and join it again")
 		case !known && f.Kind == api.Kind_KIND_VOLUME:
 			lose("was created on node %s: its data is still there, but tasks do not follow it until you run `wardenctl volume confirm`", f.value("hostname"))
 		case !known && slices.ContainsFunc(v.Candidates(f.Kind, f.name), func(id string) bool { return r.Later.of(f.Kind, id) != nil }):
-			lose("was removed and created again: the cluster has the older one")
+			lose("was removed and created again: the cluster has the older one%s", mend)
 		case !known:
-			lose("was created")
+			lose("was created%s", mend)
 		case v.Object(f.Kind, f.ID) != nil:
 			if f.touched("current_version") {
-				lose("was rotated to version %s, and is back at version %d: rotate it again", f.value("current_version"), v.File(f.ID).GetCurrentVersion())
+				lose("was rotated to version %s, and is back at version %d%s",
+					f.value("current_version"), v.File(f.ID).GetCurrentVersion(), cmp.Or(mend, ": rotate it again"))
+			}
+			if f.touched("charter_pin") {
+				lose("got signed changes, up to entry %s%s", f.value("charter_entries"), mend)
 			}
 			if changes := f.lostChanges(); changes != "" {
 				lose("was changed: %s", changes)
@@ -112,6 +130,10 @@ func (r *restorer) warn() {
 	if len(r.seed.View().Cluster().BackupRecipients) == 0 {
 		add("the backup keys were replaced after the backup, so the restored cluster has none. Run `wardenctl backup key`")
 	}
+	unguarded := ""
+	if len(r.Guarded) > 0 {
+		unguarded = " outside guarded zones,"
+	}
 	stolen := map[string][]string{} // the names of secrets, by node ID
 	for _, f := range r.Later.order {
 		if f.Kind == api.Kind_KIND_EXPOSURE {
@@ -128,7 +150,10 @@ func (r *restorer) warn() {
 		}
 		slices.Sort(names)
 		if r.backup.Node(f.ID).GetWasManager() || f.value("role") == api.Role_ROLE_MANAGER.Word() || r.Later.of(api.Kind_KIND_NODE, f.ID).touched("role") {
-			add("manager %s was removed as compromised, and knew every secret and key of the backup. Rotate all secrets and the root CA", cmp.Or(f.name, f.ID))
+			add("manager %s was removed as compromised, and knew every secret and key of the backup. Rotate all secrets%s and the root CA", cmp.Or(f.name, f.ID), unguarded)
+		} else if push := r.pushFor(f); push != "" {
+			add("node %s was removed as compromised, and had the key of zone %s. %s brings back what the signers have done since. "+
+				"If they have not replaced the key and the secrets yet, run `wardenctl zone rotate-key` after the resume", cmp.Or(f.name, f.ID), f.zones[0], push)
 		} else if len(names) > 0 {
 			add("node %s was removed as compromised. Before the resume, rotate the secrets that it had: %s", cmp.Or(f.name, f.ID), strings.Join(slices.Compact(names), ", "))
 		}

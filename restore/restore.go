@@ -58,12 +58,13 @@ type Lock struct {
 // caller must escape them.
 type Report struct {
 	Self       *api.Node
-	Moved      bool        // whether the manager has another address than in the backup
-	Waiting    int         // the number of nodes that need an approval
-	Operators  int         // the number of operators who need a new invitation
-	LeftBehind []*api.Node // the nodes whose hosts must join again
-	Repeated   []string    // the changes after the backup that the restore has made again
-	Lost       []string    // the other changes after the backup
+	Moved      bool          // whether the manager has another address than in the backup
+	Waiting    int           // the number of nodes that need an approval
+	Operators  int           // the number of operators who need a new invitation
+	Guarded    []GuardedZone // the zones that need a push, sorted by name
+	LeftBehind []*api.Node   // the nodes whose hosts must join again
+	Repeated   []string      // the changes after the backup that the restore has made again
+	Lost       []string      // the other changes after the backup
 	Warnings   []string
 }
 
@@ -91,6 +92,7 @@ func Prepare(ctx context.Context, in Input) (*store.Seed, Report, error) {
 			return nil, Report{}, err
 		}
 	}
+	r.listGuarded()
 	r.listLosses()
 	r.warn()
 	return r.seed, r.Report, nil
@@ -160,12 +162,15 @@ func (r *restorer) applyAll(ops []*api.Operation) error {
 func (r *restorer) takeOver(ctx context.Context) error {
 	v := r.seed.View()
 	c := api.Clone(v.Cluster())
+	// Nodes that have waited since an earlier restore may have been removed before that one.
+	exported := !r.Later.Signed.IsZero() &&
+		(c.Restore.GetExported() || !slices.ContainsFunc(r.backup.Nodes(), (*api.Node).GetRestored))
 	// A cluster that is still held keeps the KnownNs of its first restore.
 	if !v.Held() {
 		c.Restore = &api.Restore{Held: true, KnownNs: cmp.Or(r.Later.lastNs, r.backup.Time())}
 	}
-	c.Restore.Outdated = append(c.Restore.Outdated, r.outdatedFiles()...)
-	c.Restore.Outdated = c.Restore.Outdated[:min(len(c.Restore.Outdated), outdatedMax)]
+	outdated := r.outdatedFiles()
+	c.Restore.Outdated, c.Restore.Exported = outdated[:min(len(outdated), outdatedMax)], exported
 	c.AuditEpoch, c.RotatedIndex = max(c.AuditEpoch, r.Later.epoch), max(c.RotatedIndex, v.ManagerEvicted())
 	c.LockGeneration++
 	c.DekGeneration++

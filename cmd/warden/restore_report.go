@@ -49,16 +49,27 @@ func (o *restoreOptions) writeNextSteps(w io.Writer, r restore.Report) error {
 	if o.host.Lock.Recipient != nil {
 		steps = append(steps, "unlock it with the new key: wardenctl swarm unlock")
 	}
+	// Signers and deployers must be able to log in while the cluster is still held.
+	if r.Operators > 0 {
+		steps = append(steps, "check the grants of each operator, and invite the operator again: wardenctl operator invite NAME")
+	}
 	if r.Waiting > 0 {
 		steps = append(steps, "wait until the old managers have been gone for "+warden.FormatSpan(warden.PinStale)+": only then do nodes accept the new manager's key")
 		if r.Moved {
 			steps = append(steps, "on each node without --discovery: wardenctl swarm reconnect "+r.Self.Address)
 		}
-		steps = append(steps, "check the nodes: wardenctl node ls", "approve them: wardenctl node approve --all")
+		steps = append(steps, "check the nodes: wardenctl node ls")
+		if o.export == "" {
+			steps = append(steps, "remove each node that was removed after the backup, or the next step lets it back in: wardenctl node rm --force NAME")
+		}
+		steps = append(steps, "approve the nodes: wardenctl node approve --all")
+	}
+	for _, z := range r.Guarded {
+		steps = append(steps, "on a signer's machine, with the newest guard folder, bring back the signed changes: "+z.Push())
 	}
 	steps = append(steps, "repeat the lost changes, and see what the resume will do: wardenctl swarm resume --dry-run", "end the hold: wardenctl swarm resume")
-	if r.Operators > 0 {
-		steps = append(steps, "check the grants of each operator, and invite the operator again: wardenctl operator invite NAME")
+	for _, z := range r.Guarded {
+		steps = append(steps, "on a signer's machine, check the nodes once their tasks run: wardenctl zone verify "+z.Name)
 	}
 	section(&b, "The cluster is restored and held. Next:", steps)
 	return flush(w, &b)

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -29,7 +30,10 @@ Approve a node only if you have started it yourself: whoever has an old copy of 
 it connects from. An approval is good for one renewal, within a day.
 
 After "warden restore", every node waits. Approve only nodes that were not removed after the backup. A node shows as "Waiting (new key)"
-if its key is in neither the backup nor the export. --all skips such a node. Compare its key with "wardenctl status" on that host, and approve it by name.`,
+if its key is in neither the backup nor the export. --all skips such a node. Compare its key with "wardenctl status" on that host, and approve it by name.
+
+If the restore had no export of the audit log, a removed node waits like any other. --all then names the nodes first, and asks if standard input is
+a terminal.`,
 		Example: "  wardenctl node approve worker-1\n  wardenctl node approve --all",
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch {
@@ -67,6 +71,7 @@ if its key is in neither the backup nor the export. --all skips such a node. Com
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "approve all nodes that are waiting")
 	cmd.Flags().StringVar(&keyText, "key", "", "after a restore, approve the node only if it has this `KEY`")
+	c.yesFlag(cmd, "with --all, approve without asking")
 	cmd.MarkFlagsMutuallyExclusive("all", "key")
 	return cmd
 }
@@ -92,13 +97,14 @@ func (c *cli) approve(ctx context.Context, d *daemon, ref string, key []byte, na
 }
 
 // waiting returns the IDs of the nodes that wait for approval. It tells the user if more nodes may
-// follow.
+// follow. Errors: those of confirmRestored and of the calls.
 func (c *cli) waiting(ctx context.Context, d *daemon) (ids []string, err error) {
 	nodes, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE})
 	if err != nil {
 		return nil, err
 	}
 	away, skipped := 0, false
+	var restored []string
 	for l, err := range nodes.each() {
 		switch {
 		case err != nil:
@@ -108,6 +114,9 @@ func (c *cli) waiting(ctx context.Context, d *daemon) (ids []string, err error) 
 			c.warn("skipped node %s, which %s", l.GetObject().GetNode().GetHostname(), clusterhealth.WaitsAfterRestore(l.GetNode()))
 		case l.GetNode().GetWaitsAt() != "":
 			ids = append(ids, l.GetNode().GetNodeId())
+			if n := l.GetObject().GetNode(); n.GetRestored() {
+				restored = append(restored, n.Hostname)
+			}
 		case l.GetNode().GetLiveness() != api.Liveness_LIVENESS_READY:
 			away++
 		}
@@ -117,7 +126,24 @@ func (c *cli) waiting(ctx context.Context, d *daemon) (ids []string, err error) 
 	} else if len(ids) == 0 && !skipped {
 		fmt.Fprintln(c.stderr, "wardenctl: note: no node waits for approval")
 	}
-	return ids, nil
+	return ids, c.confirmRestored(ctx, d, restored)
+}
+
+// confirmRestored warns if the restore could not know which nodes were removed after the backup. It
+// then asks at a terminal. Errors: CodeDenied unless the answer is yes.
+func (c *cli) confirmRestored(ctx context.Context, d *daemon, hosts []string) error {
+	if len(hosts) == 0 {
+		return nil
+	}
+	cluster, err := d.clusterBasics(ctx)
+	if err != nil || cluster.GetRestore().GetExported() {
+		return err
+	}
+	slices.Sort(hosts)
+	c.warn("the restore had no export of the audit log, so --all also approves a node that was removed after the backup, and that node gets secrets again. "+
+		"Remove such a node with `wardenctl node rm --force NAME`. These nodes wait: %s", strings.Join(hosts, ", "))
+	defer c.signing.deadline.pause()()
+	return c.confirm(ctx, "Approve "+plural(len(hosts), "node", "nodes")+"?")
 }
 
 // noteWaiting says which nodes wait for an approval.
