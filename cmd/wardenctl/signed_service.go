@@ -108,6 +108,9 @@ func (c *cli) deployOrder(ctx context.Context, d *daemon, e *edit, s *api.Servic
 	if scales && spec.Replicas != s.GetSpec().GetReplicas() {
 		c.warnUnscaled(e, spec.Name)
 	}
+	if !scales && spec.Mode == api.ServiceMode_SERVICE_MODE_REPLICATED_JOB && s.GetSpec().GetReplicas() == 0 {
+		c.warn("job %[1]s has 0 replicas, so it does not run until you use `wardenctl service scale %[1]s=N`", spec.Name)
+	}
 	request := func() *api.UpdateServiceRequest {
 		r := &api.UpdateServiceRequest{Reference: spec.Name, Version: s.GetMeta().GetVersion(), Spec: api.Clone(spec)}
 		if !scales {

@@ -4,84 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	"warden"
 	"warden/api"
 	"warden/guard"
 	"warden/guard/signer"
 )
-
-func zonePushCommand(c *cli) *cobra.Command {
-	var replace bool
-	cmd := &cobra.Command{
-		Use:   "push [flags] ZONE",
-		Short: "Make the cluster match the guard folder",
-		Long: `Upload the charter of a guarded zone, and make the cluster match it. Use the command after an interrupted change, after a restore, and for a new
-cluster. It needs no signing key. It also pulls the managers' newer entries, and stores --guard-dir in the context.
-
-The command creates the listed networks, secrets, configs and services. It removes each network, secret, config and service of the zone that the
-charter does not list. Each service gets its newest order, even after an automatic rollback. Existing services keep their number of replicas. The
-command does not wait for tasks.
-
-If the zone has no nodes yet, a service that the command creates gets no new volumes. Its tasks wait until you confirm the volumes that the nodes
-bring along, with "wardenctl volume confirm", or until you run "wardenctl service accept-empty".
-
---replace does not ask for confirmation. Update the folder first, because an outdated folder puts the old charter back on the managers.`,
-		Example:           "  wardenctl zone push pci\n  wardenctl --context new --guard-dir ./charters zone push pci",
-		Args:              takes(1, 1),
-		ValidArgsFunction: c.charterNames,
-		RunE: c.reading(func(ctx context.Context, d *daemon, args []string) error {
-			z, err := c.charterOf(args[0])
-			if err != nil {
-				return err
-			}
-			if err := d.needs(ctx, warden.GuardVersion, "zone push"); err != nil {
-				return err
-			}
-			if err := z.Push(ctx, d.control, replace); err != nil {
-				return err
-			}
-			// An outdated folder must not undo the changes of other signers.
-			if err := c.pull(ctx, d, z); err != nil {
-				return err
-			}
-			if cluster, err := d.clusterBasics(ctx); err == nil {
-				c.warnOfPools(cluster, z.Charter().Rules().AddressPools)
-			}
-			keeps := func(service string) bool { return z.Charter().Orders(service)[0].Spec.GetTask().KeepsVolumes() }
-			if slices.ContainsFunc(z.Charter().Services(), keeps) && d.needs(ctx, warden.LostVolumesVersion, "") != nil {
-				c.warn("not all managers are upgraded, so a new task may start with an empty volume: " +
-					"record each node's volumes with `wardenctl volume create --node NODE NAME` first")
-			}
-			if c.signing.dir != "" {
-				c.rememberSigner(ctx, d)
-			}
-			return c.carryOut(ctx, d, z, nil)
-		}),
-	}
-	cmd.Flags().BoolVar(&replace, "replace", false, "replace the managers' charter with one that \"wardenctl zone guard --replace\" has made")
-	return cmd
-}
-
-// carryOut makes the ordinary calls for one pushed entry, or for the whole charter if only is nil.
-func (c *cli) carryOut(ctx context.Context, d *daemon, z *signer.Zone, only *guard.Review) error {
-	failed := z.Apply(ctx, d.control, only, func(what string, warnings []string) {
-		fmt.Fprintln(c.stdout, clean(what))
-		for _, w := range warnings {
-			c.warn("%s", w)
-		}
-	})
-	if len(failed) > 0 {
-		return join(append(failed, warden.Hint(warden.Errorf(warden.CodeConflict, "", "the cluster does not match the charter of zone %s yet", z.Name()),
-			"fix the errors above, and run `wardenctl zone push "+z.Name()+"`"))...)
-	}
-	fmt.Fprintf(c.stderr, "The managers report that they have stored entry %d. `wardenctl zone verify %s` shows what the nodes have.\n", z.Charter().Length(), z.Name())
-	return nil
-}
 
 func zonePullCommand(c *cli) *cobra.Command {
 	var (

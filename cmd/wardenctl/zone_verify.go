@@ -70,7 +70,7 @@ The states:
 		if older := len(z.Charter().AllOrders()) - len(z.Charter().Services()); older > 0 {
 			fmt.Fprintf(c.stderr, "wardenctl: note: the charter lists %s; managers can keep an older order's ports open until `wardenctl zone tidy %s` removes the order\n", plural(older, "older order", "older orders"), z.Name())
 		}
-		if err := checkVerdicts(z.Name(), verdicts); err != nil {
+		if err := c.allowForHold(ctx, d, z.Name(), verdicts, checkVerdicts(z.Name(), verdicts)); err != nil {
 			return err
 		}
 		if len(hosts) == 0 {
@@ -106,7 +106,7 @@ const otherChainHint = "your folder may be outdated, so update it from version c
 
 // verifyHints says what to do about a host that is not well. ZONE stands for the zone's name.
 var verifyHints = map[signer.State]string{
-	signer.Current:     "read the column PROBLEMS; if outdated tasks remain after an update, run `wardenctl zone push ZONE`",
+	signer.Current:     "read the column PROBLEMS; if outdated tasks remain after an update or a rollback, run `wardenctl zone push ZONE`",
 	signer.Behind:      "run `wardenctl zone push ZONE`, and distrust the managers if a node stays behind",
 	signer.Ahead:       otherChainHint,
 	signer.OtherBranch: otherChainHint,

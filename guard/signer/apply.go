@@ -8,7 +8,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/guard"
-	"warden/internal/records"
 )
 
 // Apply makes the ordinary calls after which the cluster has what the charter lists. The charter
@@ -16,157 +15,178 @@ import (
 // touches only the objects of that entry. Apply calls done after each change, and continues after
 // a refusal. The managers' answers decide only which calls are made.
 func (z *Zone) Apply(ctx context.Context, control api.ControlClient, only *guard.Review, done func(what string, warnings []string)) (failed []error) {
-	a := &applier{zone: z, charter: z.charter, control: control, only: only, done: done}
-	for _, step := range []func(context.Context) error{a.networks, a.values, a.services, a.removals} {
-		if err := step(ctx); err != nil {
-			return append(a.failed, err)
-		}
+	p, err := z.Plan(ctx, control, PlanOptions{Only: only})
+	if err != nil {
+		return []error{err}
 	}
-	return a.failed
+	return p.Apply(ctx, done)
 }
 
-type applier struct {
+// PlanOptions holds the arguments of Zone.Plan.
+type PlanOptions struct {
+	// Only limits the plan to the objects of one entry. If nil, the plan covers the whole charter.
+	Only *guard.Review
+	// Held is true if the managers say that the cluster is held after a restore.
+	Held bool
+	// Scale has the numbers of replicas that the user has chosen, by service.
+	Scale map[string]uint64
+}
+
+// Plan lists the calls after which the cluster has what the charter lists. Its texts may have
+// control characters.
+type Plan struct {
+	// Changes has one line for each change, such as "create network back".
+	Changes []string
+	// Warnings says what the plan leaves out or cannot know, and what the user can do about it.
+	Warnings []string
+
+	PlanOptions
 	zone    *Zone
 	charter *guard.Charter
 	control api.ControlClient
-	only    *guard.Review
-	done    func(string, []string)
-	failed  []error
-	// later has the removals that must wait for the update of the services.
-	later []func()
+	// has is the number of the folder's entries that the managers have.
+	has uint64
+	// replaced has the IDs of the networks, secrets and configs whose names the charter has given
+	// to other objects.
+	replaced map[string]bool
+	// rotated has the IDs of the secrets and configs that get a new version.
+	rotated map[string]bool
+
+	// The calls, in three rounds. first stops the services that are in the way. later has the
+	// removals that must wait for the update of the services.
+	first, steps, later []func(context.Context)
+	done                func(string, []string)
+	failed              []error
+}
+
+// Plan reads the cluster, and changes nothing. The charter need not have been pushed yet. Errors:
+// CodeUsage for a service in Scale that cannot be scaled, and those of the calls.
+func (z *Zone) Plan(ctx context.Context, control api.ControlClient, opts PlanOptions) (*Plan, error) {
+	p := &Plan{PlanOptions: opts, zone: z, charter: z.charter, control: control, replaced: map[string]bool{}, rotated: map[string]bool{}}
+	for _, part := range []func(context.Context) error{p.entries, p.networks, p.values, p.services} {
+		if err := part(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
+}
+
+// Apply makes the calls of the plan, once the charter has been pushed. It calls done after each
+// change, and continues after a refusal. Call it only once.
+func (p *Plan) Apply(ctx context.Context, done func(what string, warnings []string)) (failed []error) {
+	p.done = done
+	for _, round := range []*[]func(context.Context){&p.first, &p.steps, &p.later} {
+		for _, step := range *round {
+			step(ctx)
+		}
+	}
+	return p.failed
+}
+
+// show adds a line to Changes.
+func (p *Plan) show(format string, args ...any) {
+	p.Changes = append(p.Changes, fmt.Sprintf(format, args...))
+}
+
+func (p *Plan) warn(format string, args ...any) {
+	p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...))
 }
 
 // concerns reports whether an object is to be changed. The callback reports whether the given lines
 // include that object.
-func (a *applier) concerns(lists func(*api.CharterLines) bool) bool {
-	return a.only == nil || lists(a.only.Entry.Add) || lists(a.only.Entry.Remove)
+func (p *Plan) concerns(lists func(*api.CharterLines) bool) bool {
+	return p.Only == nil || lists(p.Only.Entry.Add) || lists(p.Only.Entry.Remove)
 }
 
 // note records the outcome of a call, and reports whether the call has succeeded.
-func (a *applier) note(what string, reply *api.ChangeReply, err error) bool {
+func (p *Plan) note(what string, reply *api.ChangeReply, err error) bool {
 	if err != nil {
-		a.failed = append(a.failed, err)
+		p.failed = append(p.failed, err)
 		return false
 	}
-	a.done(what, reply.GetWarnings())
+	p.done(what, reply.GetWarnings())
 	return true
 }
 
-// remove tries a removal at once, since the object may be in the way of a new one. If the object is
-// in use, remove tries again after the update of the services.
-func (a *applier) remove(what string, call func() (*api.ChangeReply, error)) {
-	if reply, err := call(); err == nil {
-		a.note("removed "+what, reply, nil)
-		return
-	}
-	a.later = append(a.later, func() {
-		switch reply, err := call(); {
+// remove plans a removal. Apply tries it early, since the object may be in the way of a new one. If
+// the object is in use, Apply tries again after the update of the services.
+func (p *Plan) remove(what string, call removeCall, reference string) {
+	p.show("remove %s", what)
+	request := &api.ReferenceRequest{Reference: reference}
+	again := func(ctx context.Context) {
+		switch reply, err := call(ctx, request); {
 		case isNotFound(err):
 		case err != nil && warden.CodeOf(api.FromError(err)) == warden.CodeInUse:
-			a.done("kept the record of "+what, []string{fmt.Sprintf("%v; run `wardenctl zone push %s` when the tasks have ended", api.FromError(err), a.zone.Name())})
+			p.done("kept the record of "+what, []string{fmt.Sprintf("%v; run `wardenctl zone push %s` when the tasks have ended", api.FromError(err), p.zone.Name())})
 		default:
-			a.note("removed "+what, reply, err)
+			p.note("removed "+what, reply, err)
+		}
+	}
+	p.steps = append(p.steps, func(ctx context.Context) {
+		if reply, err := call(ctx, request); err == nil {
+			p.note("removed "+what, reply, nil)
+		} else {
+			p.later = append(p.later, again)
 		}
 	})
 }
 
-func (a *applier) removals(context.Context) error {
-	for _, remove := range a.later {
-		remove()
+// entries says what Zone.Push will upload.
+func (p *Plan) entries(ctx context.Context) error {
+	if p.Only != nil {
+		return nil
+	}
+	length := p.charter.Length()
+	reply, err := p.control.ReadCharter(ctx, &api.ReadCharterRequest{Zone: p.zone.Name(), After: length})
+	if err != nil && !isNotFound(err) {
+		return err
+	}
+	switch theirs := reply.GetProgress(); {
+	case p.charter.PinAt(theirs.GetLength()) != guard.HashOf(theirs.GetPin()):
+		p.show("replace the managers' chain, which ends with entry %d, by the folder's chain, which ends with entry %d", theirs.GetLength(), length)
+	case theirs.GetLength() < length:
+		p.has = theirs.GetLength()
+		p.show("upload the entries from %d to %d", p.has+1, length)
+	default:
+		p.has = length
 	}
 	return nil
 }
 
-func (a *applier) networks(ctx context.Context) error {
+func (p *Plan) networks(ctx context.Context) error {
 	concerns := func(name string) bool {
-		return a.concerns(func(l *api.CharterLines) bool {
+		return p.concerns(func(l *api.CharterLines) bool {
 			return slices.ContainsFunc(l.GetNetworks(), func(n *api.NetworkLine) bool { return n.Name == name })
 		})
 	}
-	stored, err := a.control.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_NETWORK})
+	stored, err := p.control.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_NETWORK})
 	if err != nil {
 		return err
 	}
 	present := map[string]bool{}
 	for _, o := range stored.GetObjects() {
-		n := o.GetNetwork()
-		if !slices.Contains(n.GetZones(), a.zone.Name()) || !concerns(n.Name) {
-			continue
-		}
-		if line := a.charter.Network(n.Name); line != nil && line.Subnet == n.Subnet && line.Internal == n.Internal {
+		switch n := o.GetNetwork(); {
+		case !slices.Contains(n.GetZones(), p.zone.Name()) || !concerns(n.Name):
+		case p.charter.ListsNetwork(n):
 			present[n.Name] = true
+		default:
+			what := "network " + n.Name
+			if p.charter.Network(n.Name) != nil {
+				p.replaced[n.Id], what = true, "the earlier "+what
+			}
+			p.remove(what, p.control.RemoveNetwork, n.Id)
+		}
+	}
+	for _, n := range p.charter.Networks() {
+		if present[n.Name] || !concerns(n.Name) {
 			continue
 		}
-		a.remove("network "+n.Name, func() (*api.ChangeReply, error) {
-			return a.control.RemoveNetwork(ctx, &api.ReferenceRequest{Reference: n.Id})
+		p.show("create network %s", n.Name)
+		p.steps = append(p.steps, func(ctx context.Context) {
+			reply, err := p.control.CreateNetwork(ctx, &api.CreateNetworkRequest{Name: n.Name, Labels: n.Labels, Zones: []string{p.zone.Name()},
+				Internal: n.Internal, Subnet: n.Subnet, Attachable: n.Attachable, Options: n.Options})
+			p.note("created network "+n.Name, reply, err)
 		})
 	}
-	for _, n := range a.charter.Networks() {
-		if !present[n.Name] && concerns(n.Name) {
-			reply, err := a.control.CreateNetwork(ctx, &api.CreateNetworkRequest{Name: n.Name, Labels: n.Labels, Zones: []string{a.zone.Name()},
-				Internal: n.Internal, Subnet: n.Subnet, Attachable: n.Attachable, Options: n.Options})
-			a.note("created network "+n.Name, reply, err)
-		}
-	}
 	return nil
-}
-
-// services repeats the refused calls while others succeed, because one service may need a port or
-// an alias that another service gives up.
-func (a *applier) services(ctx context.Context) error {
-	stored, err := servicesOf(ctx, a.control, a.zone.Name())
-	if err != nil {
-		return err
-	}
-	pending := slices.DeleteFunc(a.charter.Services(), func(name string) bool {
-		return a.only != nil && newest(a.only.Before, name).Hash == newest(a.charter, name).Hash
-	})
-	for earlier := len(a.failed); ; a.failed = a.failed[:earlier] {
-		var refused []string
-		for _, name := range pending {
-			if !a.service(ctx, newest(a.charter, name), stored[name]) {
-				refused = append(refused, name)
-			}
-		}
-		if len(refused) == len(pending) {
-			return nil
-		}
-		pending = refused
-	}
-}
-
-// newest returns the newest order of a service, or an empty order.
-func newest(c *guard.Charter, service string) *guard.Order {
-	return append(c.Orders(service), &guard.Order{})[0]
-}
-
-// service creates or updates the service of an order, and reports whether that has succeeded. A
-// stored service keeps its replicas, unless the entry changes their number.
-func (a *applier) service(ctx context.Context, o *guard.Order, stored *api.Service) bool {
-	if o.Err != nil {
-		return a.note("", nil, warden.Wrap(orderName(o.Line()), o.Err))
-	}
-	spec := api.Clone(o.Spec)
-	if stored == nil {
-		reply, err := a.control.CreateService(ctx, &api.CreateServiceRequest{Spec: spec, Recreated: a.only == nil})
-		return a.note("created service "+o.Service, reply, err)
-	}
-	if matched, _ := a.charter.MatchService(stored.Spec); matched == o && a.only == nil {
-		return true
-	}
-	if a.only == nil || newest(a.only.Before, o.Service).Spec.GetReplicas() == spec.Replicas {
-		spec.Replicas = stored.Spec.Replicas
-	}
-	reply, err := a.control.UpdateService(ctx, &api.UpdateServiceRequest{Reference: stored.Id, Version: stored.Meta.GetVersion(), Spec: spec})
-	return a.note("updated service "+o.Service, reply, err)
-}
-
-// servicesOf returns the managers' services of a zone, by name.
-func servicesOf(ctx context.Context, control api.ControlClient, zone string) (map[string]*api.Service, error) {
-	services := map[string]*api.Service{}
-	return services, records.Browse(ctx, control, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Whole: true}, func(o *api.Object) {
-		if s := o.GetService(); s.GetSpec().GetTask().GetZone() == zone {
-			services[s.Spec.Name] = s
-		}
-	})
 }
