@@ -62,8 +62,8 @@ func (s *call) checkPushed(ctx context.Context, v *store.View, absent []*api.Nod
 }
 
 // statements asks guarded nodes for their statements. The result is nil for a node that gives none.
-// The sessions authenticate the nodes, so the signatures are not checked: a node may have a zone key
-// that the backup does not know.
+// The sessions authenticate the nodes, so the signatures are not checked: a node may have a zone
+// key that the backup does not know.
 func (s *call) statements(ctx context.Context, nodes []*api.Node) []*api.NodeStatement {
 	all, nonce := make([]*api.NodeStatement, len(nodes)), make([]byte, guard.NonceBytes)
 	rand.Read(nonce)

@@ -52,11 +52,10 @@ func TestTheReportLeavesGuardedZonesToAPush(t *testing.T) {
 
 func TestASecondRestoreRemembersTheFirst(t *testing.T) {
 	c := newCluster(t)
-	lost, mended, worker := c.secret("lost"), c.secret("mended"), c.join("w1", api.Role_ROLE_WORKER)
+	lost, worker := c.secret("lost"), c.join("w1", api.Role_ROLE_WORKER)
 	edit(c, c.View().Cluster(), func(c *api.Cluster) {
-		c.Restore = &api.Restore{Outdated: []*api.OutdatedFile{{Id: lost.Id, Version: 1}, {Id: mended.Id, Version: 1}}}
+		c.Restore = &api.Restore{Outdated: []*api.OutdatedFile{{Id: lost.Id, Version: 1}, {Id: "removed", Version: 1}}}
 	})
-	edit(c, mended, func(s *api.Secret) { s.CurrentVersion = 2 }, store.Put(storetest.SecretVersion(mended, 2), 0))
 	v, _ := prepare(t, input(c.backUp(), c.export(1)))
 	if got := v.Cluster().Restore; len(got.Outdated) != 1 || got.Outdated[0].Id != lost.Id || !got.Exported {
 		t.Errorf("Restore = %v, want only the secret that is still outdated, and an export", got)

@@ -78,8 +78,8 @@ func (z *signersZone) backUp() (restore func(flags ...string) string) {
 }
 
 // TestThePrintedStepsRestoreAGuardedZone: much happens after the backup. The operators then do
-// only what the restore prints, in that order. No task starts with an old secret, and nothing starts
-// that had been stopped, had finished, or was rolled back.
+// only what the restore prints, in that order. No task starts with an old secret, and nothing
+// starts that had been stopped, had finished, or was rolled back.
 func TestThePrintedStepsRestoreAGuardedZone(t *testing.T) {
 	t.Parallel()
 	z := newSignersZone(t)
@@ -210,8 +210,8 @@ func (s signerDesk) typed(answer string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// TestZonePushRepeatsNothingUnasked: a push leaves an automatic rollback alone. In a new cluster, it
-// shows what will start, asks, and runs no job. It replaces what has been created again.
+// TestZonePushRepeatsNothingUnasked: a push leaves an automatic rollback alone. In a new cluster,
+// it shows what will start, asks, and runs no job. It replaces what has been created again.
 func TestZonePushRepeatsNothingUnasked(t *testing.T) {
 	t.Parallel()
 	z := newSignersZone(t)
