@@ -132,6 +132,8 @@ const (
 	// SilenceVersion keeps the tasks of a silent node until their replacements are ready, and makes
 	// the period of the heartbeat a setting.
 	SilenceVersion = 13
+	// HostTokensVersion revokes the tokens that the host of an evicted node can have.
+	HostTokensVersion = 13
 	// DisksVersion lets a node report that its disk is short of space.
 	DisksVersion = 13
 	// LostVolumesVersion records that a task has lost its volume, and lets nodes name the volumes

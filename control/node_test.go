@@ -225,8 +225,7 @@ func TestRemoveNodeOfAWorker(t *testing.T) {
 	db, old := storetest.Secret("db"), warden.NewID()
 	seen := &api.Exposure{Id: store.ExposureID(box.Id, db.Id, 1), NodeId: box.Id, SecretId: db.Id, SecretName: "db", Version: 1}
 	past := &api.Exposure{Id: store.ExposureID(box.Id, old, 4), NodeId: box.Id, SecretId: old, SecretName: "removed", Version: 4}
-	token := storetest.Token(api.Role_ROLE_WORKER)
-	w := newWorld(t, box, down, db, storetest.SecretVersion(db, 1), seen, past, token)
+	w := newWorld(t, box, down, db, storetest.SecretVersion(db, 1), seen, past)
 	w.cluster.liveness[down.Id] = api.Liveness_LIVENESS_DOWN
 	r := do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: "down"})
 	if len(r.Exposures) != 0 || w.store.View().Tombstone(down.Id).Compromised {
@@ -236,8 +235,8 @@ func TestRemoveNodeOfAWorker(t *testing.T) {
 	if len(r.Exposures) != 2 || r.AllSecrets || len(r.Todo) != 1 {
 		t.Errorf("reply = %v, want what it may have seen, the version that is gone included", r)
 	}
-	if fmt.Sprint(w.cluster.calls) != "[await await]" || w.store.View().Token(token.Id).RevokedNs != 0 {
-		t.Errorf("calls = %v: a worker's eviction rotates and revokes nothing", w.cluster.calls)
+	if fmt.Sprint(w.cluster.calls) != "[await await]" {
+		t.Errorf("calls = %v: a worker's eviction rotates no key", w.cluster.calls)
 	}
 }
 

@@ -145,7 +145,7 @@ func (s *call) rerole(ctx context.Context, v *store.View, n *api.Node, role api.
 		if err := s.beforeManagerGoes(ctx, n.Id); err != nil {
 			return nil, err
 		}
-		n.DesiredRole, managers = role, managers-1
+		n.DesiredRole, managers, warnings = role, managers-1, foldersAtStake(v, n)
 	default:
 		op := "promoting node " + n.Id
 		if managers >= warden.ManagersMax {
@@ -205,9 +205,10 @@ func (s *call) beforeManagerGoes(ctx context.Context, id string) error {
 	return warden.Errorf(warden.CodeNotLeader, "removing this manager", "this manager handed leadership over; the next leader continues the removal")
 }
 
-// removeNode evicts a node. One command removes the node and writes its tombstone. removeNode then
-// waits for every manager's acknowledgement, and rotates the keys if the node was a manager. A
-// repeated call with the same request ID repeats the steps after the command.
+// removeNode evicts a node. One command removes the node, writes its tombstone, and revokes the
+// tokens of a manager's or a compromised host. removeNode then waits for every manager's
+// acknowledgement, and rotates the keys if the node was a manager. A repeated call with the same
+// request ID repeats the steps after the command.
 func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.RemoveNodeReply, error) {
 	e, err := s.evict(ctx, r)
 	if warden.CodeOf(err) == warden.CodeNotFound {
@@ -226,29 +227,43 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 		reply.Todo = append(reply.Todo, "run `wardenctl swarm resume`: while the cluster is held, the other nodes do not hear of this removal, and may still accept the node's packets")
 	}
 	if e.knew { // rotate the keys before waiting for acknowledgements
-		if err := s.afterManager(ctx, reply, e.revoked); err != nil {
+		if err := s.afterManager(ctx, reply, len(e.revoked)); err != nil {
 			return nil, err
 		}
 	}
 	s.afterIdentities(ctx, reply)
 	reply.SilentManagers = s.cfg.Cluster.AwaitManagers(ctx, e.index)
-	if e.knew {
+	switch {
+	case e.knew:
 		reply.AllSecrets = true
 		reply.Exposures, reply.OlderExposures = fitting(allSecrets(s.view(), t.Id), exposuresBytesMax)
-	} else if r.Compromised {
+		reply.Todo = slices.Concat(reply.Todo, changeLogins(reply.Exposures), exportAgain(s.view()))
+		if r.Compromised && s.view().Cluster().GetAutolock() {
+			reply.Todo = append(reply.Todo, "replace the unlock key with `wardenctl swarm unlock-key --rotate`: the attacker may have seen it on that host")
+		}
+	case r.Compromised:
 		listExposures(reply, s.view(), exposures(e.seen, s.view().ExposuresByNode(t.Id)))
+		reportTokens(reply, s.view(), e)
 		reply.Todo = append(reply.Todo, changeLogins(reply.Exposures)...)
 		if slices.ContainsFunc(reply.Exposures, func(e *api.Exposure) bool { return e.Registry == "" }) {
 			reply.SecretsTodo = "rotate each listed secret with `wardenctl secret rotate`: the node may have seen its current value"
 			reply.Todo = append(reply.Todo, reply.SecretsTodo)
 		}
-		if firstGuarded(s.view(), t.Zone) != "" {
-			reply.Todo = slices.Insert(reply.Todo, 0, "first replace the key of zone "+t.Zone+" with `wardenctl zone rotate-key`, and then rotate every secret of the zone: the node had the zone key")
-		}
 		if !s.view().SeesAllZones() {
 			reply.Todo = append(reply.Todo, "tell an admin: the node may also have had secrets that you cannot see, which `wardenctl audit ls --object "+t.Id+"` shows")
 		}
+	default:
+		reply.Warnings = tokensLeft(s.view(), e.node)
+		return reply, nil
 	}
+	if r.Compromised {
+		// Such a node would get the new values, so this step comes before the rotation of secrets.
+		reply.Todo = append(checkJoiners(s.view(), e.node), reply.Todo...)
+		if firstGuarded(s.view(), t.Zone) != "" {
+			reply.Todo = slices.Insert(reply.Todo, 0, "first replace the key of zone "+t.Zone+" with `wardenctl zone rotate-key`, and then rotate every secret of the zone: the node had the zone key")
+		}
+	}
+	reply.Credentials = hostCredentials(s.view(), e, reply.Exposures)
 	return reply, nil
 }
 
@@ -276,9 +291,12 @@ func more(n int) string {
 // eviction describes the effects of the command that evicted a node.
 type eviction struct {
 	tombstone *api.Tombstone
-	knew      bool // the node is or was a manager, so it knew the managers' secrets
-	revoked   int
-	index     uint64
+	// node is the last record. A repeated call has only those fields that the tombstone keeps.
+	node    *api.Node
+	knew    bool // the node is or was a manager, so it knew the managers' secrets
+	revoked []*api.Token
+	tasks   []*api.Task
+	index   uint64
 	// seen is read before the command, which deletes the exposures of removed versions.
 	seen    []*api.Exposure
 	volumes []string // names of the node's volumes, whose data it holds
@@ -307,7 +325,7 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 		}
 		// Without WasManager, the node joined as a manager but never became one.
 		manager := n.WasManager && (n.Role == api.Role_ROLE_MANAGER || n.DesiredRole == api.Role_ROLE_MANAGER)
-		e = &eviction{knew: n.WasManager, seen: v.ExposuresByNode(id), losses: volumeLosses(v, n)}
+		e = &eviction{node: n, knew: n.WasManager, tasks: v.TasksByNode(id), seen: v.ExposuresByNode(id), losses: volumeLosses(v, n)}
 		for _, o := range v.VolumesByNode(id) {
 			e.volumes = append(e.volumes, o.Name)
 		}
@@ -322,10 +340,8 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 			}
 		}
 		c.ops = []*api.Operation{store.Put(e.tombstone, 0), store.Delete(n)}
-		if e.knew {
-			tokens := store.RevokeTokens(v, now, func(*api.Token) bool { return true })
-			e.revoked = len(tokens)
-			c.ops = append(c.ops, tokens...)
+		if e.knew || r.Compromised {
+			c.ops = append(c.ops, s.revokeHostTokens(v, n, now)...)
 		}
 		return c, nil
 	})
@@ -336,6 +352,7 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 	if t := s.view().Tombstone(e.tombstone.Id); t.GetMeta().GetIndex() != e.index {
 		return nil, warden.Errorf(warden.CodeNotFound, op, "it was removed, and another node now has its name")
 	}
+	e.tombstone, e.revoked = s.view().Tombstone(e.tombstone.Id), revokedAt(s.view(), e.index)
 	return e, nil
 }
 
@@ -374,13 +391,9 @@ func (s *call) evicted(ctx context.Context, ref string, gone error) (*eviction, 
 		if index == 0 || t.Meta.Index != index {
 			continue
 		}
-		e := &eviction{tombstone: t, knew: t.WasManager, index: index, losses: repeatedLosses(v, t.Id)}
-		for _, o := range v.Tokens() {
-			if o.RevokedNs != 0 && o.Meta.Index == index {
-				e.revoked++
-			}
-		}
-		return e, nil
+		n := &api.Node{Id: t.Id, Hostname: t.Hostname, Role: t.Role, Zone: t.Zone, WasManager: t.WasManager}
+		return &eviction{tombstone: t, node: n, knew: t.WasManager, revoked: revokedAt(v, index), tasks: v.TasksByNode(t.Id),
+			index: index, losses: repeatedLosses(v, t.Id)}, nil
 	}
 	return nil, gone
 }

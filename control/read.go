@@ -63,13 +63,17 @@ func (s *call) list(ctx context.Context, r *api.ListRequest) (*api.ListReply, er
 	}
 	switch r.Kind {
 	case api.Kind_KIND_NODE:
-		reply.Nodes = s.cfg.Cluster.NodeStates(ids)
+		if reply.Nodes = s.cfg.Cluster.NodeStates(ids); len(r.References) > 0 {
+			addKeptSecrets(v, reply.Nodes)
+		}
 	case api.Kind_KIND_SECRET:
 		var of []*api.Secret
 		for _, o := range objects {
 			of = append(of, o.GetSecret())
 		}
-		reply.Uses = secretUses(v, of)
+		if reply.Uses = secretUses(v, of); len(r.References) > 0 {
+			s.addDownNodes(v, reply.Uses)
+		}
 	case api.Kind_KIND_CONFIG:
 		var of []*api.Secret
 		for _, o := range objects {

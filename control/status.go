@@ -79,6 +79,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 		report{r}.node(n, state, now)
 		report{r}.guard(v, n, now)
 		report{r}.disks(v, n)
+		report{r}.kept(v, n, state)
 		switch manager := n.EffectiveRole() == api.Role_ROLE_MANAGER; {
 		case manager && !state.Reachable:
 			silent = append(silent, n.Hostname)
@@ -119,6 +120,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	report{r}.authority(v, now)
 	report{r}.earlyCA(v, now)
 	r.Notes = append(r.Notes, nearLimits(v, now)...)
+	r.Notes = append(r.Notes, staleFolders(v, now)...)
 	report{r}.outsideHosts(c.GetWorkloadCa(), now)
 	if r.Managers > 0 && r.Managers%2 == 0 {
 		r.Notes = append(r.Notes, fmt.Sprintf("%d managers tolerate no more failures than %d: use an odd number", r.Managers, r.Managers-1))

@@ -132,6 +132,9 @@ func (s *scene) findManagers(f findings, nodes []*api.Node) (count uint32) {
 		}
 		if led {
 			row.Text += ": " + clusterhealth.AboutManagers(s.status)
+			if clusterhealth.FolderOwners(s.cluster, s.operators, s.now) != "" {
+				row.Steps = append(row.Steps, s.onNode(n, "Its removal stops the folders of Docker's clients. See whose", "node rm --dry-run %s"))
+			}
 			row.Steps = append(row.Steps, s.onNode(n, "If it is lost for good, remove it", "node rm --force %s"))
 		} else {
 			row.Text = "manager " + n.GetHostname() + " may be locked or down: without a leader, nobody knows which managers are up"

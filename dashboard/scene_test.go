@@ -122,6 +122,33 @@ func TestTheftOfANodeThatIsDown(t *testing.T) {
 	})
 }
 
+// The list of exposures shows the secrets of a silent node, although its tasks were orphaned.
+func TestASilentNodeKeepsItsSecrets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := worker("a", "default")
+		w := newWorld(t, n)
+		ctx, admin := t.Context(), w.admin()
+		secret := must(admin.CreateSecret(ctx, &api.CreateSecretRequest{Name: "db", Data: []byte("one")})).Id
+		spec := storetest.Service("web", "default", &api.SecretReference{SecretName: "db", Target: "key"}).Spec
+		task := api.Clone(w.run(must(admin.CreateService(ctx, &api.CreateServiceRequest{Spec: spec})).Id, 1, n))
+		task.DesiredState, task.Status.State = api.TaskState_TASK_SHUTDOWN, api.TaskState_TASK_ORPHANED
+		w.propose(store.Put(task, task.Meta.Version))
+		b := w.open(root)
+		check := func(when string, nodes, past int) {
+			t.Helper()
+			b.after(idleRound)
+			if row := b.rows[tableSecrets][secret].(secretRow); len(row.Nodes) != nodes || row.PastNodes != past {
+				t.Errorf("%s, the secret's row = %s, want %d nodes and %d past nodes", when, text(row), nodes, past)
+			}
+		}
+		check("while the node reports", 0, 1)
+		w.setDown(n)
+		check("while the node is down", 1, 0)
+		must(admin.RotateSecret(ctx, &api.RotateSecretRequest{Reference: "db", Data: []byte("two")}))
+		check("after a rotation", 0, 1)
+	})
+}
+
 // The removal warns of a secret that was removed and created again, so the page does too.
 func TestTheftOfAnEarlierSecret(t *testing.T) {
 	n, secret := worker("a", "default"), storetest.Secret("key")

@@ -31,11 +31,23 @@ func (s sets) add(secret, id string) {
 	s[secret][id] = true
 }
 
+type secretVersion struct {
+	id      string
+	version uint64
+}
+
+// isSilent reports whether the node does not report, so that nobody knows what runs there.
+func (s *scene) isSilent(nodeID string) bool {
+	return s.states[nodeID].GetLiveness() != api.Liveness_LIVENESS_READY
+}
+
 func (s *scene) secretRows() map[string]any {
 	services, nodes, past := sets{}, sets{}, sets{}
+	pinned := map[secretVersion]bool{}
 	for id, sv := range s.services {
 		for _, r := range sv.GetSpec().GetTask().GetSecrets() {
 			services.add(r.GetSecretId(), id)
+			pinned[secretVersion{r.GetSecretId(), r.GetVersion()}] = true
 		}
 	}
 	for t := range s.allTasks() {
@@ -58,6 +70,13 @@ func (s *scene) secretRows() map[string]any {
 		}
 	}
 	for node, exposures := range s.exposures {
+		// The tasks of a silent node are orphaned once they are replaced, but they may still run.
+		for _, e := range exposures {
+			inUse := e.GetVersion() == s.secrets[e.GetSecretId()].GetCurrentVersion() || pinned[secretVersion{e.GetSecretId(), e.GetVersion()}]
+			if inUse && s.isSilent(node) {
+				nodes.add(e.GetSecretId(), node)
+			}
+		}
 		for _, e := range exposures {
 			if !nodes[e.GetSecretId()][node] {
 				past.add(e.GetSecretId(), node)

@@ -35,6 +35,9 @@ func (s *scene) theftOf(n *api.Node) theft {
 	if !t.Everything && n.GetHadIdentity() {
 		t.Summary += " With the SVIDs of its tasks, the thief can pass as their services until the SVIDs expire or the workload CA is replaced."
 	}
+	if !t.Everything {
+		t.Summary += " With a join token from the host, the thief can join as a new node. A removal with --compromised revokes the tokens of the zone."
+	}
 	if !s.holds(policy.View, "") {
 		t.Limit = "The node may also have had secrets, and may reach services, that your roles do not show."
 	}
@@ -96,7 +99,7 @@ func (s *scene) stolenSecrets(n *api.Node) []stolenSecret {
 // cluster orphans the tasks of such a node at once, although they may still run there. A container
 // that has ended keeps its output until it is removed.
 func (s *scene) tasksAt(nodeID string) iter.Seq[*api.Task] {
-	away := s.states[nodeID].GetLiveness() != api.Liveness_LIVENESS_READY
+	away := s.isSilent(nodeID)
 	return func(yield func(*api.Task) bool) {
 		for t := range s.allTasks() {
 			there := t.Holds() || away && isOrphan(t) || isContainer(s.services[t.GetServiceId()])

@@ -202,7 +202,7 @@ type secretRow struct {
 	Version   uint64   `json:"version"`
 	Changed   int64    `json:"changed"`             // when the current version was made
 	Services  []string `json:"services,omitempty"`  // keys of tableServices
-	Nodes     []string `json:"nodes,omitempty"`     // keys of the nodes whose tasks have the secret
+	Nodes     []string `json:"nodes,omitempty"`     // keys of the nodes that have it, or are silent and may have it
 	PastNodes int      `json:"pastNodes,omitempty"` // the number of other nodes that once had it
 	Step      *step    `json:"step,omitempty"`
 }

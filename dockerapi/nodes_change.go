@@ -83,7 +83,7 @@ const exposuresLogged = 100
 
 // removalNotes returns the notes that `wardenctl node rm` would print.
 func removalNotes(reply *api.RemoveNodeReply) []string {
-	notes := silentNote(reply.GetSilentManagers())
+	notes := append(silentNote(reply.GetSilentManagers()), reply.GetWarnings()...)
 	if all := reply.GetExposures(); len(all) > 0 {
 		var names []string
 		for _, e := range all[:min(len(all), exposuresLogged)] {
@@ -93,6 +93,9 @@ func removalNotes(reply *api.RemoveNodeReply) []string {
 			names = append(names, fmt.Sprintf("and %d more", len(all)-exposuresLogged))
 		}
 		notes = append(notes, "the node could read these secrets: "+strings.Join(names, ", "))
+	}
+	for _, c := range reply.GetCredentials() {
+		notes = append(notes, "the host had: "+c.GetName()+": "+c.GetState())
 	}
 	for _, step := range reply.GetDone() {
 		notes = append(notes, "done: "+step)

@@ -218,6 +218,10 @@ func TestNodeRemoval(t *testing.T) {
 }
 
 func TestRemovalNotes(t *testing.T) {
+	more := removalNotes(&api.RemoveNodeReply{Warnings: []string{"a token is valid"}, Credentials: []*api.HostCredential{{Name: "keyset", State: "replaced"}}})
+	if want := []string{"a token is valid", "the host had: keyset: replaced"}; !slices.Equal(more, want) {
+		t.Errorf("removalNotes = %q, want %q", more, want)
+	}
 	got := removalNotes(&api.RemoveNodeReply{Exposures: []*api.Exposure{{SecretName: "db", Version: 2}}, Done: []string{"rotated keys"}, Todo: []string{"rotate db"}})
 	if want := []string{"the node could read these secrets: db@2", "done: rotated keys", "to do: rotate db"}; !slices.Equal(got, want) {
 		t.Errorf("removalNotes = %q, want %q", got, want)

@@ -55,18 +55,26 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 			{"Abilities", abilityViews(d.GetAbilities())},
 			{"ApplyVersion", d.GetApplyVersion()},
 		}, append(shortDisks(d), claimedVolumes(d)...)...)},
-		Member{"Status", Object{
+		Member{"Status", append(Object{
 			{"State", st.GetLiveness().Word()},
 			{"Message", st.GetMessage()},
 			{"Addr", n.GetIp()},
 			{"SessionManager", st.GetSessionManager()},
 			{"SeenAt", Stamp(st.GetSeenNs())},
-		}},
+		}, ifAny("KeptSecrets", st.GetKeptSecrets())...)},
 		Member{"ManagerStatus", manager},
 		Member{"Network", nodeNetwork(n, blocks)},
 		Member{"Certificate", certificateView(n)},
 		Member{"TokenID", n.GetTokenId()},
 	)
+}
+
+// ifAny returns a member with the names, or nil if there are none.
+func ifAny(key string, names []string) []Member {
+	if len(names) == 0 {
+		return nil
+	}
+	return []Member{{key, names}}
 }
 
 // shortDisks returns the member that shows a node's short disks, if it has any.

@@ -27,14 +27,14 @@ func Config(s *api.Secret, v *api.SecretVersion, uses []*api.SecretUse) Object {
 func file(s *api.Secret, uses []*api.SecretUse, spec ...Member) Object {
 	versions := make([]Object, 0, len(uses))
 	for _, u := range uses {
-		versions = append(versions, Object{
+		versions = append(versions, append(Object{
 			{"Version", u.GetVersion()},
 			{"CreatedAt", Stamp(u.GetCreatedNs())},
 			{"Size", u.GetSizeBytes()},
 			{"Current", u.GetCurrent()},
 			{"Services", List(u.GetServices())},
 			{"Tasks", u.GetTasks()},
-		})
+		}, ifAny("DownNodes", u.GetDownNodes())...))
 	}
 	if s.GetGuarded() {
 		spec = append(spec, Member{"Guarded", true})

@@ -52,6 +52,9 @@ func (m *Manager) Facts(f *api.Facts) {
 	f.Cluster = control.ClusterFacts(v, now)
 	if m.store.IsLeader() {
 		f.Leader = m.leaderFacts(v.Nodes(), now)
+		if f.Leader.NodesDown > 0 {
+			f.Leader.NodesDownWithSecrets = control.DownWithSecrets(v, m.members.NodeStates)
+		}
 	}
 }
 

@@ -188,6 +188,8 @@ var families = []family{
 		}},
 	{name: "warden_leader_braked_nodes", help: "Nodes that are down, and whose tasks the brake keeps from being replaced.", kind: gauge,
 		read: leader(func(l *api.LeaderFacts) float64 { return float64(l.NodesBraked) })},
+	{name: "warden_leader_down_nodes_with_secrets", help: "Nodes that are down, and have received a secret value that is still in use.", kind: gauge,
+		read: leader(func(l *api.LeaderFacts) float64 { return float64(l.NodesDownWithSecrets) })},
 	{name: "warden_leader_reachable_managers", help: "Managers with a vote that report to the leader, including the leader.", kind: gauge, read: leader(func(l *api.LeaderFacts) float64 { return float64(l.ManagersReachable) })},
 	{name: "warden_leader_alarms", help: "Nodes and operators' keys about which any manager has raised an alarm.", kind: gauge, read: leader(func(l *api.LeaderFacts) float64 { return float64(l.Alarms) })},
 	{name: "warden_leader_svid_not_after_timestamp_seconds", help: "Earliest expiry among the SVIDs that nodes have reported; no series if there is none.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetLeader().GetIdentityExpiresNs() })},

@@ -175,6 +175,20 @@ func TestNothingOfTheBackupLetsAnybodyIn(t *testing.T) {
 	})
 }
 
+// The backup has the token as valid, and the export has no say about tokens.
+func TestTheTokenOfAnEvictedHostStaysRevoked(t *testing.T) {
+	c := newCluster(t)
+	stolen := c.join("w1", api.Role_ROLE_WORKER)
+	f := c.backUp()
+	c.evict(stolen)
+	v, _ := prepare(t, input(f, c.export(1)))
+	wantAll(t, map[string]bool{
+		"the eviction has revoked the token": c.View().Token(stolen.TokenId).GetRevokedNs() != 0,
+		"the node is removed again":          v.Tombstone(stolen.Id).GetCompromised(),
+		"the token is revoked again":         v.Token(stolen.TokenId).GetRevokedNs() != 0,
+	})
+}
+
 func TestTheExportBringsNodesUpToDate(t *testing.T) {
 	c, nodes := newCluster(t), map[string]*api.Node{}
 	for _, name := range []string{"renewed", "stolen", "moved", "far", "promoted", "former"} {

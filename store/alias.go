@@ -55,6 +55,9 @@ func SecretVersionID(secretID string, version uint64) string {
 	return state.SecretVersionID(secretID, version)
 }
 
+// HostCanHave reports whether the node's host can have the token.
+func HostCanHave(n *api.Node, t *api.Token) bool { return state.HostCanHave(n, t) }
+
 // ExposureID returns the ID of the exposure of a secret version to a node.
 func ExposureID(nodeID, secretID string, version uint64) string {
 	return state.ExposureID(nodeID, secretID, version)

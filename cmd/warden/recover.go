@@ -90,6 +90,9 @@ func writeRecovered(w io.Writer, r daemon.Recovered, dryRun bool, now time.Time)
 		b.WriteString("Later changes by other managers are missing and would be lost.\n")
 		section(&b, "Managers that would be removed:", nodeLines(r.Gone))
 		writeLosses(&b, r, "Zones that would be set to wait for lost volumes:")
+		if len(r.Gone) > 0 {
+			b.WriteString("\nAll join tokens would be revoked, and each folder for Docker's clients would need a new export.\n")
+		}
 		b.WriteString("\nNothing was changed.\n")
 		return flush(w, &b)
 	}

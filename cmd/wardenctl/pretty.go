@@ -72,7 +72,7 @@ var (
 		{label: "Zone", path: "Spec.Zone"},
 		{label: "Zone Move", path: "ZoneMove.Message"},
 		{label: "Status", below: []fact{{label: "State", path: "Status.State", text: titled}, {label: "Message", path: "Status.Message"}, {label: "Availability", path: "Spec.Availability", text: titled},
-			{label: "Address", path: "Status.Addr"}}},
+			{label: "Address", path: "Status.Addr"}, {label: "May still have", path: "Status.KeptSecrets"}}},
 		{label: "Manager Status", path: "ManagerStatus", below: []fact{{label: "Address", path: "Addr"}, {label: "Raft Status", path: "Reachability", text: titled}, {path: "Leader", text: yesNo}}},
 		{label: "Platform", path: "Description.Platform", below: []fact{{label: "Operating System", path: "OS"}, {path: "Architecture"}}},
 		{label: "Resources", path: "Description.Resources", below: []fact{{label: "CPUs", path: "NanoCPUs", text: cpus}, {label: "Memory", path: "MemoryBytes", text: memory}, genericFact}},
@@ -92,7 +92,8 @@ var (
 		{label: "Generated", path: "Spec.Generated", below: []fact{{path: "Length"}, {path: "Alphabet"}}},
 		{label: "Created at", path: "CreatedAt"},
 		{label: "Updated at", path: "UpdatedAt"},
-		{path: "Versions", below: []fact{{path: "Version"}, {label: "Created at", path: "CreatedAt"}, {path: "Services"}, {path: "Tasks"}}},
+		{path: "Versions", below: []fact{{path: "Version"}, {label: "Created at", path: "CreatedAt"}, {path: "Services"}, {path: "Tasks"},
+			{label: "On nodes that are down", path: "DownNodes"}}},
 	}
 	resourceFacts = []fact{{label: "CPU", path: "NanoCPUs", text: cpus}, {label: "Memory", path: "MemoryBytes", text: memory}, {path: "Pids", text: notZero}, genericFact}
 	genericFact   = fact{label: "Generic", path: "GenericResources", text: genericCounts}

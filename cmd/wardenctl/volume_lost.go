@@ -102,8 +102,23 @@ func (c *cli) askAboutVolumes(ctx context.Context, d *daemon, ref string, force 
 	} else if err != nil {
 		return err
 	}
+	losses, err := d.volumeLosses(ctx, n)
+	if err != nil || len(losses) == 0 {
+		return err
+	}
+	writeLines(c.stderr, lossesHead(n), losses)
+	defer c.signing.deadline.pause()()
+	return c.confirm(ctx, "Remove the node, and abandon these volumes?")
+}
+
+func lossesHead(n *api.Node) string {
+	return fmt.Sprintf("These services lose their data on node %s:", clean(n.GetHostname()))
+}
+
+// volumeLosses returns a line for each service that loses volumes if the node is removed.
+func (d *daemon) volumeLosses(ctx context.Context, n *api.Node) (lines []string, err error) {
 	if err := d.needs(ctx, warden.ContainersVersion, "volumes"); warden.CodeOf(err) == warden.CodeUnsupported {
-		return nil
+		return nil, nil
 	}
 	dependents := (*api.Line).GetDependents
 	if d.needs(ctx, warden.LostVolumesVersion, "") != nil { // older managers send no dependents
@@ -112,24 +127,19 @@ func (c *cli) askAboutVolumes(ctx context.Context, d *daemon, ref string, force 
 	found, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Dependents: true,
 		Filters: []*api.Filter{{Key: "node", Values: []string{n.GetId()}}}})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	volumes := map[string][]string{} // by service
 	for line, err := range found.each() {
 		if err != nil {
-			return err
+			return nil, err
 		}
 		for _, service := range dependents(line) {
 			volumes[service] = append(volumes[service], line.GetObject().GetVolume().GetName())
 		}
 	}
-	if len(volumes) == 0 {
-		return nil
-	}
-	fmt.Fprintf(c.stderr, "These services lose their data on node %s:\n", clean(n.GetHostname()))
 	for _, service := range slices.Sorted(maps.Keys(volumes)) {
-		fmt.Fprintf(c.stderr, "  %s: volume %s\n", clean(service), clean(strings.Join(volumes[service], ", ")))
+		lines = append(lines, service+": volume "+strings.Join(volumes[service], ", "))
 	}
-	defer c.signing.deadline.pause()()
-	return c.confirm(ctx, "Remove the node, and abandon these volumes?")
+	return lines, nil
 }

@@ -221,6 +221,7 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 	if x.version() >= warden.IdentityVersion {
 		next.HadIdentity = node.GetHadIdentity()
 	}
+	revokeTokensOfHost(x, node, next)
 	if node.EffectiveRole() == api.Role_ROLE_MANAGER {
 		x.after = append(x.after, managersRemain)
 	}

@@ -38,6 +38,9 @@ func Trespass(before, after *store.View, operatorID string) error {
 		if old == next || old != nil && next != nil && proto.Equal(old, next) {
 			continue
 		}
+		if j.revokesTokenOfEvicted(old, next) {
+			continue
+		}
 		if old != nil && !j.owns(before, old) || next != nil && !j.owns(after, next) || !j.mayChange(old, next) {
 			return fmt.Errorf("an operator with the grants %s changed a %s from {%v} to {%v}", api.GrantsText(j.operator.GetGrants()), store.Noun(key.Kind), old, next)
 		}
@@ -49,6 +52,16 @@ type judge struct {
 	before, after      *store.View
 	operator           *api.Operator
 	deploys, maintains []string // zones
+}
+
+// revokesTokenOfEvicted reports whether the change only revokes the token with which a node joined
+// that was removed as compromised. That token is of another zone if the node has moved.
+func (j judge) revokesTokenOfEvicted(old, next store.Record) bool {
+	was, _ := old.(*api.Token)
+	is, _ := next.(*api.Token)
+	return was != nil && was.RevokedNs == 0 && is.GetRevokedNs() != 0 && slices.ContainsFunc(j.before.Nodes(), func(n *api.Node) bool {
+		return n.TokenId == was.Id && j.after.Tombstone(n.Id).GetCompromised()
+	})
 }
 
 func within(own []string, zones ...string) bool {

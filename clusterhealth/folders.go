@@ -1,0 +1,54 @@
+package clusterhealth
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"warden/api"
+)
+
+// folderOwnersMax bounds the operators that FolderOwners names.
+const folderOwnersMax = 100
+
+// FolderOwners names the operators whose folders for Docker's clients stop working when the API CA
+// is replaced, or returns "" if there are none. The export of a static key leaves no record, so each
+// static key counts. An operator who has only a subject does not count, because that operator's
+// clients trust another CA.
+func FolderOwners(c *api.Cluster, operators []*api.Operator, now time.Time) string {
+	if len(c.GetApiCaCert()) == 0 {
+		return ""
+	}
+	var owners []string
+	for _, o := range operators {
+		var exported, static int
+		for _, k := range o.GetKeys() {
+			switch {
+			case k.GetExpiresNs() <= now.UnixNano():
+			case k.GetParentId() != "":
+				exported++
+			case k.GetStatic():
+				static++
+			}
+		}
+		if keys := append(keyCount(exported, "exported"), keyCount(static, "static")...); len(keys) > 0 {
+			owners = append(owners, fmt.Sprintf("%s (%s)", o.GetName(), strings.Join(keys, " and ")))
+		}
+	}
+	slices.Sort(owners)
+	if rest := len(owners) - folderOwnersMax; rest > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(owners[:folderOwnersMax], ", "), rest)
+	}
+	return strings.Join(owners, ", ")
+}
+
+func keyCount(n int, kind string) []string {
+	switch n {
+	case 0:
+		return nil
+	case 1:
+		return []string{"1 " + kind + " key"}
+	}
+	return []string{fmt.Sprintf("%d %s keys", n, kind)}
+}

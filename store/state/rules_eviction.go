@@ -1,0 +1,42 @@
+package state
+
+import (
+	"cmp"
+
+	"warden"
+	"warden/api"
+)
+
+// HostCanHave reports whether the node's host can have the token. No record says which tokens a
+// host has seen, so this is the token of its join, and every token that would admit the host to the
+// place that it has: hosts of one zone get their tokens from one source. A manager knows the key of
+// every token and invitation.
+func HostCanHave(n *api.Node, t *api.Token) bool {
+	switch zone := cmp.Or(t.GetZone(), warden.DefaultZone); {
+	case n.GetWasManager() || t.GetId() == n.GetTokenId():
+		return true
+	case t.GetOperatorId() != "" || t.GetRole() != n.GetRole():
+		return false
+	default:
+		return t.GetRole() == api.Role_ROLE_MANAGER || zone == n.GetZone() || zone == n.GetNextZone()
+	}
+}
+
+// revokeTokensOfHost revokes, at the end of the command, the tokens that the host of a compromised
+// node or of a manager can have. The proposer cannot do this in full: it may lack the right to the
+// token with which a moved node joined, and each use of a token would make its command conflict.
+func revokeTokensOfHost(x *tx, n *api.Node, removal *api.Tombstone) {
+	if x.version() < warden.HostTokensVersion || !removal.GetCompromised() && !removal.GetWasManager() {
+		return
+	}
+	x.after = append(x.after, func(x *tx) error {
+		for _, old := range (&View{db: x.txn}).RevocableTokens(x.now) {
+			if removal.GetWasManager() || HostCanHave(n, old) {
+				next := api.Clone(old)
+				next.RevokedNs = x.now
+				x.store(api.Kind_KIND_TOKEN, old, next)
+			}
+		}
+		return nil
+	})
+}
