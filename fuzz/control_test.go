@@ -744,6 +744,10 @@ func TestControlSeedsReachEveryMethod(t *testing.T) {
 			t.Errorf("%s was never done: %v", m.MethodName, outcomes)
 		}
 	}
+	// Step 7 finishes a change of a node's role, which the seeds seldom reach.
+	for i := 0; i < 250 && outcomes["world 7 "] == 0; i++ {
+		runTowards(t, ready.next(t), "UpdateNode", byte(i), outcomes)
+	}
 	for i := range worldSteps {
 		done := false
 		for what := range outcomes {
