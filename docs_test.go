@@ -204,7 +204,7 @@ func TestCitedPagesExist(t *testing.T) {
 func TestNamedFilesExist(t *testing.T) {
 	path := regexp.MustCompile("`([a-z]+/[A-Za-z0-9_./-]*)`")
 	// The state directory has the folders "identity" and "guard" too.
-	state := regexp.MustCompile(`^identity/(node\.(key|crt)|[a-z]+\.json|unlock-shares|new-manager|zone\.key)$|^guard/pin$`)
+	state := regexp.MustCompile(`^identity/(node\.(key|crt)|[a-z]+\.json|unlock-shares|handovers|new-manager|zone\.key)$|^guard/pin$`)
 	for _, doc := range documents(t) {
 		for _, m := range path.FindAllStringSubmatch(document(t, doc), -1) {
 			top, _, _ := strings.Cut(m[1], "/")

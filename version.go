@@ -146,4 +146,7 @@ const (
 	OvertimeVersion = 13
 	// WithholdVersion keeps tokens and keys that were pasted into a name out of the audit log.
 	WithholdVersion = 13
+	// SharesRequiredVersion lets a cluster require shares of the unlock key, and records when the
+	// key has lost its shares.
+	SharesRequiredVersion = 13
 )

@@ -110,3 +110,17 @@ func (p Presented) Succeeds(pinned [][32]byte, key [32]byte) bool {
 	}
 	return slices.Contains(pinned, key)
 }
+
+// HandoversTo returns the unbroken line of key handovers that ends at the key, oldest first. stored
+// is the concatenated DER of handovers, oldest first. The result has at most warden.HandoversMax
+// entries, and is empty if stored does not parse.
+func HandoversTo(key [32]byte, stored []byte) (line [][]byte) {
+	all, _ := x509.ParseCertificates(stored)
+	for _, h := range slices.Backward(all) {
+		if next, ok := successor(h, nextKeyOID); ok && next == key && len(line) < warden.HandoversMax {
+			line, key = append(line, h.Raw), sha256.Sum256(h.RawSubjectPublicKeyInfo)
+		}
+	}
+	slices.Reverse(line)
+	return line
+}

@@ -32,7 +32,8 @@ func ClusterFacts(v *store.View, now time.Time) *api.ClusterFacts {
 		LockGeneration: c.GetLockGeneration(), DekGeneration: c.GetDekGeneration(), Autolock: c.GetAutolock(), UnlockKeyId: c.GetUnlockKeyId(),
 		DistrustedIssuers: uint64(len(c.GetDistrustedIssuers()) / sha256.Size), Secrets: uint64(len(v.Secrets())),
 		Zones: uint64(len(v.Zones())), NodesRemoved: uint64(len(v.Tombstones())),
-		LastBackupNs: v.LastBackup(), BackupRecipients: uint64(len(c.GetBackupRecipients())),
+		UnlockThreshold: unlockThreshold(c),
+		LastBackupNs:    v.LastBackup(), BackupRecipients: uint64(len(c.GetBackupRecipients())),
 	}
 	for _, n := range v.Nodes() {
 		manager := n.EffectiveRole() == api.Role_ROLE_MANAGER

@@ -52,7 +52,7 @@ func TestClusterFacts(t *testing.T) {
 	got := control.ClusterFacts(v, now)
 	want := &api.ClusterFacts{
 		RootNotAfterNs: got.RootNotAfterNs, IssuingNotAfterNs: got.IssuingNotAfterNs,
-		IssuingGeneration: 3, KeysetGeneration: 2, LockGeneration: 4, DekGeneration: 5, Autolock: true, UnlockKeyId: "k1",
+		IssuingGeneration: 3, KeysetGeneration: 2, LockGeneration: 4, DekGeneration: 5, Autolock: true, UnlockKeyId: "k1", UnlockThreshold: 1,
 		LeavesNearExpiry: 1, LeavesExpired: 2, LeavesOldIssuer: 1, LeavesOldDek: 1, DistrustedIssuers: 2, Managers: 2, Workers: 3, Services: 1, Secrets: 1, Zones: 1, NodesRemoved: 1, TasksWanted: 7,
 		Tasks:    []*api.TaskCount{{State: "pending", Count: 4}, {State: "running", Count: 2}, {State: "failed", Count: 1}},
 		Unplaced: []*api.ReasonCount{{Reason: "down", Count: 2}, {Reason: "cpu", Count: 1}},

@@ -93,6 +93,10 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 			}
 			changed = setAutoUnlock(c, *r.AutoUnlock) || changed
 		}
+		required, err := setSharesRequired(op, c, r.SharesRequired)
+		if changed = changed || required; err != nil {
+			return false, err
+		}
 		if r.Autolock == nil || c.Autolock == *r.Autolock && (to == nil || string(c.UnlockRecipient) == string(to[:])) {
 			return changed, nil
 		}
@@ -206,6 +210,9 @@ func (s *call) changeCluster(ctx context.Context, action string, plan func(*api.
 		c := api.Clone(v.Cluster())
 		ch := change{kind: api.Kind_KIND_CLUSTER, id: c.Id, action: action}
 		changed, err := plan(c)
+		if err == nil {
+			err = checkShares(v.Cluster(), c)
+		}
 		if !changed {
 			ch.already = c.Meta
 		}

@@ -125,6 +125,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	if r.Managers > 0 && r.Managers%2 == 0 {
 		r.Notes = append(r.Notes, fmt.Sprintf("%d managers tolerate no more failures than %d: use an odd number", r.Managers, r.Managers-1))
 	}
+	r.Notes = append(r.Notes, droppedShares(c)...)
 	if !r.Autolock {
 		r.Notes = append(r.Notes, clusterhealth.AboutAutolock+": a manager's disk can be read without a key")
 	}

@@ -17,10 +17,8 @@ import (
 
 	"warden"
 	"warden/advertise"
-	"warden/api"
 	"warden/ca"
 	"warden/internal/durable"
-	"warden/peers"
 )
 
 // addresses determines the address at which other nodes reach this node. Data that must survive a
@@ -256,59 +254,6 @@ func (a addresses) openPort() (net.Listener, error) {
 		return nil, warden.Hint(warden.Recode(warden.CodeUnavailable, "opening the port "+a.listen(), err), hint)
 	}
 	return l, nil
-}
-
-// Reconnect gives this node the new address of one of its managers. It is needed when all managers
-// have changed their addresses.
-func (l *local) Reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.ReconnectReply, error) {
-	reply, err := l.d.reconnect(ctx, r)
-	return reply, api.Error(err)
-}
-
-// reconnect dials the address and stores it if a known manager answers there, identified by its
-// pinned key. The node later learns the other addresses from that manager.
-func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.ReconnectReply, error) {
-	const op = "reconnecting"
-	address, err := managerAt(r.GetAddress())
-	if err != nil {
-		return nil, err
-	}
-	d.mu.Lock()
-	i, kf, m := d.identity, d.locked, d.manager
-	d.mu.Unlock()
-	switch {
-	case kf != nil:
-		return nil, warden.Hint(warden.Errorf(warden.CodeLocked, op, "this manager is locked"), "unlock it first with `wardenctl swarm unlock`")
-	case i == nil:
-		return nil, warden.Hint(warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster"), "join one with `wardenctl swarm join`")
-	}
-	known, stale := i.known()
-	if m != nil && len(m.Managers().Managers) > 0 {
-		known = m.Managers()
-	}
-	id, err := greet(ctx, address, m, i.certificate(), peers.Expect(i.trust(known), anyOf(known), stale))
-	if warden.CodeOf(err) == warden.CodeWrongKey {
-		return nil, warden.Hint(warden.Wrap(op, err), "a manager that was restored from a backup has a new key. This node accepts a new key "+
-			warden.FormatSpan(warden.PinStale)+" after its last contact with a manager: repeat the command then")
-	}
-	if err != nil {
-		return nil, warden.Hint(warden.Wrap(op, err), "name the address and port of a running manager of this node's cluster")
-	}
-	own, _ := i.now()
-	if id == own.NodeID {
-		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%s is this manager itself", address), "name another manager's address")
-	}
-	found := infoOf(known, id)
-	if found == nil { // The leaf belongs to this cluster, but not to a known manager.
-		return nil, warden.Errorf(warden.CodeDenied, op, "%s is node %s, which this node does not know as a manager", address, id)
-	}
-	found = api.Clone(found)
-	found.Address = address
-	if err := i.moved(found); err != nil {
-		return nil, warden.Wrap(op, err)
-	}
-	d.logger.Info("stored a new address of a manager", "manager_id", id, "address", address)
-	return &api.ReconnectReply{ManagerId: id, Address: address}, nil
 }
 
 // managerAt turns a manager's address as a user typed it into HOST:PORT. The defaults are loopback

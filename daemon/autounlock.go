@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"warden"
 	"warden/api"
@@ -26,6 +27,20 @@ type programHealth struct {
 	mu      sync.Mutex // guards all below
 	err     error
 	warning string
+	worked  int64 // when the program last unwrapped the key file's host key, in Unix nanoseconds
+}
+
+func (h *programHealth) noteSuccess() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.worked = time.Now().UnixNano()
+}
+
+// lastSuccess returns the time of the last noteSuccess in Unix nanoseconds, or 0.
+func (h *programHealth) lastSuccess() int64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.worked
 }
 
 func (h *programHealth) set(warning string, err error) {

@@ -456,9 +456,11 @@ func (d *Daemon) startAgent() {
 			d.fail(warden.Wrap("running the agent", err))
 		}
 	}()
+	var reconnecting sync.WaitGroup
+	reconnecting.Go(func() { d.keepReconnecting(ctx, i, func() string { id, _ := a.Session(); return id }) })
 	d.set(func() {
 		d.agent = a
-		d.stop = func() { cancel(); <-done; offline.save() }
+		d.stop = func() { cancel(); <-done; reconnecting.Wait(); offline.save() }
 	})
 }
 

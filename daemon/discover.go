@@ -103,6 +103,13 @@ func (o *outcome) note(err error, logger *slog.Logger, message string) {
 	o.err = err
 }
 
+// set stores err without logging it.
+func (o *outcome) set(err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.err = err
+}
+
 func (o *outcome) get() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()

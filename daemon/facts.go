@@ -38,6 +38,9 @@ func (d *Daemon) facts() *api.Facts {
 	n.DiskFreeBytes, n.DiskSizeBytes = uint64(disk.free), uint64(disk.size)
 	_, failure := d.program.get()
 	n.UnlockProgramFailing = failure != nil && n.Role == ca.RoleManager
+	if n.AutoUnlock {
+		n.UnlockProgramWorkedNs = d.program.lastSuccess()
+	}
 	for _, p := range d.counts.installs.Read() {
 		n.Installs = append(n.Installs, &api.RenewalCount{Result: p.B, Count: p.Count})
 	}

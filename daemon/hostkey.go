@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"time"
 
 	"warden"
@@ -23,24 +24,34 @@ import (
 // before the program answers would leave the manager locked. The program may have changed its own
 // key since it wrapped the spare, so hostKeeper replaces a used spare (the bridge) at once.
 
+// probeEvery is how often a hostKeeper has the program unwrap the host key, so that a broken
+// program shows before a restart needs it. Tests shorten it.
+var probeEvery = 10 * time.Minute
+
 // hostKeeper maintains the host key of one running manager.
 type hostKeeper struct {
 	*lockKeeper
 	program *program.Program
 	proven  *autolock.HostKey // the last host key of the key file that the program has unwrapped
+	due     bool              // whether the program must unwrap the proven key again
 }
 
-// keepHostKey runs a hostKeeper until the lockKeeper ends. Each value from wake starts a check.
+// keepHostKey runs a hostKeeper until the lockKeeper ends. Each value from wake starts a check,
+// which runs the program only if the host key is new or a probe is due.
 func (k *lockKeeper) keepHostKey(wake <-chan struct{}) {
 	h := &hostKeeper{lockKeeper: k, program: program.New(k.ctx, k.d.cfg.UnlockProgram)}
 	pause := keeperBackoffMin
 	var retry <-chan time.Time
+	probe := time.NewTicker(probeEvery)
+	defer probe.Stop()
 	for {
 		select {
 		case <-k.ctx.Done():
 			return
 		case <-retry:
 			retry = nil
+		case <-probe.C:
+			h.due = true
 		case <-wake:
 		}
 		want, known := h.settled()
@@ -95,9 +106,19 @@ func (h *hostKeeper) mend(want lock) error {
 	if h.d.cfg.UnlockProgram == "" {
 		return h.store(want, present, nil, nil)
 	}
+	if inUse && present == h.proven && h.due {
+		// Do not replace a key that has worked. The cause may pass, and a key that is wrapped under
+		// today's conditions, such as the values of PCRs, may fail at the next boot.
+		if err := present.Check(h.program); err != nil {
+			return warden.Hint(err, cmp.Or(warden.HintOf(err), "remove the cause")+". If you have given the program another key, run `wardenctl swarm rotate-dek`")
+		}
+		h.d.program.noteSuccess()
+	}
+	h.due = false
 	if inUse && present != h.proven {
 		if err := present.Check(h.program); err == nil {
 			h.proven = present
+			h.d.program.noteSuccess()
 		} else if program.Final(err) {
 			return err
 		}
@@ -137,6 +158,9 @@ func (h *hostKeeper) store(want lock, old, next, spare *autolock.HostKey) error 
 		id.HostKey = next
 		if err := i.rewrite("sealed for the host", id, i.recipient); err != nil {
 			return err
+		}
+		if next != nil {
+			h.d.program.noteSuccess()
 		}
 		h.d.logger.Info("changed the host key", "auto_unlock", next != nil)
 		h.kick() // The lockKeeper reseals the state if the DEK is new.

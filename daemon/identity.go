@@ -60,6 +60,8 @@ type identity struct {
 	dir string
 	// ledger is nil unless the node is guarded. It is set before the identity is shared.
 	ledger *ledger.Ledger
+	// pendingAddresses has its own lock.
+	pendingAddresses *pendingAddresses
 
 	// mu guards all fields below. It is held while files are written, so that memory and disk
 	// agree.
@@ -77,7 +79,7 @@ type identity struct {
 	leaf   ca.Identity
 	root   *x509.Certificate
 	cert   *tls.Certificate
-	// handovers link the earlier keys that this process had as a manager to its current key.
+	// handovers link the earlier keys that this node had as a manager to its current key.
 	handovers [][]byte
 	pending   crypto.Signer // the next key; created by renew, consumed by install
 	held      time.Time     // when id or recipient last changed
@@ -90,7 +92,7 @@ type identity struct {
 // openIdentity builds an identity from the content of a key file and the recipient that the file is
 // sealed to.
 func openIdentity(dir string, id autolock.Identity, to *autolock.Recipient) (*identity, error) {
-	i := &identity{dir: dir, kept: readKept(dir)}
+	i := &identity{dir: dir, kept: readKept(dir), pendingAddresses: openPending(dir)}
 	var key crypto.Signer
 	err := id.Key.Use(func(der []byte) (err error) {
 		key, err = ca.ParseKey(der)
@@ -102,6 +104,7 @@ func openIdentity(dir string, id autolock.Identity, to *autolock.Recipient) (*id
 	if err := i.take(id, to, key); err != nil {
 		return nil, err
 	}
+	i.handovers = readHandovers(dir, i.leaf.KeyHash)
 	if id.Guarded {
 		if i.ledger, err = (stateDir{path: dir}).openLedger(i.leaf.Zone); err != nil {
 			return nil, err
@@ -322,11 +325,9 @@ func (i *identity) install(r *api.InstallRequest) (promoted, demoted bool, err e
 	demoted = leaf.Role != ca.RoleManager && i.id.Role == ca.RoleManager
 	var handovers [][]byte
 	if leaf.Role == ca.RoleManager && !promoted {
-		h, err := ca.HandOverKey(i.cert.PrivateKey.(crypto.Signer), hash, time.Now())
-		if err != nil {
+		if handovers, err = i.handOver(hash); err != nil {
 			return false, false, warden.Wrap(op, err)
 		}
-		handovers = slices.Concat(i.handovers[max(0, len(i.handovers)+1-warden.HandoversMax):], [][]byte{h})
 	}
 	// If the root changes, store the list of managers first. Without the list, a node under the new
 	// root would not know the old root, which some managers may still use.
@@ -436,7 +437,11 @@ func (i *identity) moved(to *api.ManagerInfo) error {
 	defer i.mu.Unlock()
 	next := api.Clone(i.managers)
 	next.Managers = append(slices.DeleteFunc(next.Managers, func(x *api.ManagerInfo) bool { return x.NodeId == to.NodeId }), to)
-	return i.keepManagers(next)
+	if err := i.keepManagers(next); err != nil {
+		return err
+	}
+	// The next start takes the file's time for the last contact, and a new address is no contact.
+	return os.Chtimes(filepath.Join(i.dir, managersFile), i.contact, i.contact)
 }
 
 // keepManagers writes the list to disk, and then makes it the current list. i.mu is held.
@@ -458,6 +463,13 @@ func (i *identity) known() (l *api.ManagerList, stale bool) {
 
 // stale reports whether the pin is loose. i.mu is held.
 func (i *identity) stale() bool { return time.Since(i.contact).Abs() > warden.PinStale }
+
+// looseAt returns when the pin becomes loose, unless the node hears from a manager before.
+func (i *identity) looseAt() time.Time {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.contact.Add(warden.PinStale)
+}
 
 // heard records a contact with a manager whose key is pinned.
 func (i *identity) heard() {

@@ -305,6 +305,7 @@ func TestI9KilledInARotation(t *testing.T) {
 				t.Errorf("%d zones, want 6", len(r.Objects))
 			}
 			poll(t, "the node key is renewed", p.renewed)
+			p.wantAcceptedBy(before)
 			if err := p.stop(); err != nil {
 				t.Fatal(err)
 			}

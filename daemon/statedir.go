@@ -39,7 +39,7 @@ func (s stateDir) removeState() error {
 // promotion.
 func (s stateDir) removeManagerFiles() error {
 	s.keepShares(nil)
-	return errors.Join(s.removeState(), durable.RemoveAll(s.file(newManagerFile)))
+	return errors.Join(s.removeState(), durable.RemoveAll(s.file(newManagerFile)), durable.RemoveAll(s.file(handoversFile)))
 }
 
 // wipe removes the node's identity, its replicated state and its tasks. It durably removes the key

@@ -33,7 +33,7 @@ func (d *Daemon) troubles() []error {
 		return nil
 	}
 	_, leaf := i.now()
-	var cannotWrite, connection, search, expired, disk, lock, docker, charter error
+	var cannotWrite, pending, connection, search, expired, disk, lock, docker, charter error
 	if i.ledger != nil {
 		charter = i.ledger.Trouble()
 	}
@@ -43,6 +43,9 @@ func (d *Daemon) troubles() []error {
 	session, _ := a.Session()
 	if err := d.searched.get(); err != nil && d.lost(session, m) {
 		search = err
+	}
+	if d.lost(session, m) {
+		pending = i.stillReconnecting()
 	}
 	if session == "" {
 		connection = d.attempts.refused(leaf, time.Now())
@@ -67,7 +70,7 @@ func (d *Daemon) troubles() []error {
 	if disk == nil && m == nil {
 		disk = d.shortDisk()
 	}
-	all := append([]error{cannotWrite, connection, search, expired, disk, lock, docker, charter, d.registered.get()}, d.dir.auditTroubles(m)...)
+	all := append([]error{cannotWrite, pending, connection, search, expired, disk, lock, docker, charter, d.registered.get()}, d.dir.auditTroubles(m)...)
 	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }
 

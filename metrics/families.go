@@ -40,6 +40,8 @@ var families = []family{
 		}},
 	{name: "warden_lock_auto_unlock", help: "Whether this node's key file has a host key, with which a manager unlocks itself.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return truth(n.AutoUnlock) })},
 	{name: "warden_lock_program_failing", help: "Whether the last use of this manager's unlock program failed.", kind: gauge, read: node(func(n *api.NodeFacts) float64 { return truth(n.UnlockProgramFailing) })},
+	{name: "warden_lock_program_success_timestamp_seconds", help: "When the unlock program last unwrapped this manager's host key.", kind: gauge,
+		read: at(func(f *api.Facts) int64 { return f.GetNode().GetUnlockProgramWorkedNs() })},
 	{name: "warden_leaf_not_before_timestamp_seconds", help: "Start of the validity of this node's certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetNode().GetLeafNotBeforeNs() })},
 	{name: "warden_leaf_not_after_timestamp_seconds", help: "End of the validity of this node's certificate.", kind: gauge, read: at(func(f *api.Facts) int64 { return f.GetNode().GetLeafNotAfterNs() })},
 	{name: "warden_leaf_installs_total", help: "Certificates that this node received, by result: ok, or the error code.", kind: counter, labels: []string{"result"},
@@ -145,6 +147,8 @@ var families = []family{
 	{name: "warden_cluster_expired_leaves", help: "Nodes whose certificate has expired.", kind: gauge, read: cluster(func(c *api.ClusterFacts) float64 { return float64(c.LeavesExpired) })},
 	{name: "warden_cluster_distrusted_issuers", help: "Issuing CAs whose certificates are no longer accepted.", kind: gauge, read: cluster(func(c *api.ClusterFacts) float64 { return float64(c.DistrustedIssuers) })},
 	{name: "warden_cluster_autolock", help: "Whether autolock is on.", kind: gauge, read: cluster(func(c *api.ClusterFacts) float64 { return truth(c.Autolock) })},
+	{name: "warden_cluster_unlock_threshold", help: "Shares that make the unlock key: 1 for a whole key, 0 without autolock.", kind: gauge,
+		read: cluster(func(c *api.ClusterFacts) float64 { return float64(c.UnlockThreshold) })},
 	{name: "warden_cluster_unlock_key_info", help: "ID of the cluster's unlock key, always 1; no series without autolock.", kind: gauge, labels: []string{"key_id"},
 		read: func(f *api.Facts, set func(float64, ...string)) {
 			if id := f.GetCluster().GetUnlockKeyId(); id != "" {

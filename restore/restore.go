@@ -215,6 +215,14 @@ func (r *restorer) repeatSettings(c *api.Cluster) {
 		c.AutoUnlock = false
 		r.Repeated = append(r.Repeated, "forbade automatic unlock")
 	}
+	switch {
+	case c.UnlockShares == nil && c.SharesRequired: // The export ends with a whole key; see Split.
+		c.SharesRequired = false
+		r.Repeated = append(r.Repeated, "allowed a whole unlock key")
+	case c.UnlockShares != nil && !c.SharesRequired && f.value("shares_required") != "":
+		c.SharesRequired = true
+		r.Repeated = append(r.Repeated, "required shares of the unlock key")
+	}
 	c.BackupRecipients = slices.DeleteFunc(c.BackupRecipients, func(to *api.BackupRecipient) bool {
 		removed := !slices.Contains(f.fields["backup_recipients"], to.Id)
 		if removed {

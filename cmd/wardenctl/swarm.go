@@ -25,6 +25,7 @@ func swarmUpdateCommand(c *cli) *cobra.Command {
 		expiry time.Duration
 		lock   bool
 		auto   *bool
+		insist *bool
 		pools  []string
 		place  api.PlacementStrategy
 		port   uint32
@@ -47,6 +48,9 @@ be read without it. ` + rotationReach + `
 
 --auto-unlock allow lets each manager that runs with "warden run --unlock-program" unlock itself, for example with its TPM. The unlock key still opens
 every manager. --auto-unlock forbid ends that, and gives every manager a new DEK and node key. Turning autolock off forbids it, too.
+
+--unlock-shares required refuses every change that would replace the shares of the unlock key with a whole key, or turn autolock off.
+--unlock-shares optional allows such changes, and ends the note of "wardenctl status" about one that was made.
 
 --addr-pool-add gives the cluster more addresses for tasks and virtual IPs. Existing addresses stay.
 
@@ -74,6 +78,11 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 				request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place, DataPathPort: port, AuditRetentionNs: int64(keep)}
 				if request.AutoUnlock = auto; auto != nil {
 					if err := d.needs(ctx, warden.AutoUnlockVersion, "--auto-unlock"); err != nil {
+						return err
+					}
+				}
+				if request.SharesRequired = insist; insist != nil {
+					if err := d.needs(ctx, warden.SharesRequiredVersion, "--unlock-shares"); err != nil {
 						return err
 					}
 				}
@@ -119,10 +128,10 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 				if cmd.Flags().Changed("autolock") {
 					return updateAutolock(c, ctx, d, request, lock, &split)
 				}
-				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 && auto == nil && domain == "" && ttl == 0 && beat == 0 {
+				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 && auto == nil && insist == nil && domain == "" && ttl == 0 && beat == 0 {
 					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"),
 						"give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port, "+
-							"--dispatcher-heartbeat, --placement-strategy, --trust-domain or --identity-ttl")
+							"--dispatcher-heartbeat, --placement-strategy, --trust-domain, --identity-ttl or --unlock-shares")
 				}
 				reply, err := d.control.UpdateCluster(ctx, request)
 				if err != nil {
@@ -146,6 +155,8 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 	dataPathFlag(cmd.Flags(), &port, "")
 	heartbeatFlag(cmd.Flags(), &beat, "a new cluster has 3s")
 	flagOf(cmd.Flags(), &auto, "auto-unlock", "allow|forbid", "whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)", parseAutoUnlock)
+	flagOf(cmd.Flags(), &insist, "unlock-shares", "required|optional",
+		"whether the unlock key must be split into shares (optional in a new cluster)", parseSharesRequired)
 	flagOf(cmd.Flags(), &place, "placement-strategy", "spread|binpack|random", "which of the nodes that fit gets a task", parseStrategy)
 	cmd.Flags().StringArrayVar(&pools, "addr-pool-add", nil, "`PREFIX` for more addresses of tasks and virtual IPs, such as 10.64.0.0/12 (repeatable)")
 	return cmd

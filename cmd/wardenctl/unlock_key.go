@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -94,6 +95,17 @@ func rotateUnlockKey(c *cli, ctx context.Context, d *daemon, now *api.Cluster, s
 	return awaitResealed(c, ctx, d, now.GetUnlockKeyId(), quiet)
 }
 
+// parseSharesRequired reads the value of --unlock-shares.
+func parseSharesRequired(text string) (*bool, error) {
+	switch strings.ToLower(strings.TrimSpace(text)) {
+	case "required":
+		return new(true), nil
+	case "optional":
+		return new(false), nil
+	}
+	return nil, errors.New("use required or optional")
+}
+
 func describeSplit(record *api.KeyShares) string {
 	return fmt.Sprintf("Unlocking takes %d of the key's %d shares.", record.GetThreshold(), len(record.GetDigests()))
 }
@@ -112,7 +124,11 @@ while the managers are running.
 
 `, clean(now.GetUnlockKeyId()))
 	if record := now.GetUnlockShares(); record != nil {
-		fmt.Fprintf(c.stdout, "%s\n\n", describeSplit(record))
+		text := describeSplit(record)
+		if now.GetSharesRequired() {
+			text += " The cluster requires shares, and refuses a whole key."
+		}
+		fmt.Fprintf(c.stdout, "%s\n\n", text)
 	}
 	return sealListing(managers, now).write(c.stdout, "")
 }
@@ -130,6 +146,9 @@ func updateAutolock(c *cli, ctx context.Context, d *daemon, request *api.UpdateC
 			return err
 		}
 		c.changed(reply)
+		if now.GetUnlockShares() != nil {
+			c.warn("the unlock key was split into shares; a later --autolock=true makes a whole key unless you add --shares and --threshold")
+		}
 		lines := []string{"Swarm updated."}
 		if now.GetAutolock() {
 			lines = append(lines, "Managers now store their keys unencrypted: anyone who has a manager's disk can read it.",

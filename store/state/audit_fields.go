@@ -294,6 +294,9 @@ func (f *facts) cluster(c *api.Cluster) {
 	if c.GetApplyVersion() >= warden.AutoUnlockVersion {
 		f.flag("auto_unlock", c.GetAutoUnlock())
 	}
+	if c.GetApplyVersion() >= warden.SharesRequiredVersion {
+		f.flag("shares_required", c.GetSharesRequired())
+	}
 	f.number("keyset_generation", c.GetKeysetGeneration())
 	f.number("dek_generation", c.GetDekGeneration())
 	f.add("address_pools", c.GetAddressPools()...)

@@ -17,6 +17,7 @@ import (
 // other kinds cover all that can change in them.
 var (
 	clusterParts = partsOf(&api.Cluster{}, `root_cert issuing_cert sealed_root_key sealed_issuing_key issuing_generation leaf_ttl_ns autolock auto_unlock
+		shares_required shares_dropped_ns
 		unlock_recipient keyset apply_version rotated_index distrusted_issuers lock_generation dek_generation recovered_generation address_pools
 		address_mask_length tunnel_epoch data_path_port placement_strategy old_issuers root_place root_kms sealed_root_kms sealed_next_key
 		issuing_csr issuing_exposed cross_cert distrusted_keys old_roots old_root_keys root_rotation root_chain root_crl cross_crl
@@ -72,6 +73,8 @@ var partVersions = map[string]uint32{
 	"api_ca_cert": warden.DockerTLSVersion, "sealed_api_ca_key": warden.DockerTLSVersion,
 	"run": warden.RunVersion, "stdin": warden.RunVersion, "report_exposed": warden.RunVersion,
 	"identity": warden.IdentityVersion,
+
+	"shares_required": warden.SharesRequiredVersion, "shares_dropped": warden.SharesRequiredVersion,
 }
 
 // knownParts removes the names that a manager of the apply version would not write.

@@ -142,6 +142,9 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 			return err
 		}
 	}
+	if err := ruleShares(x, old, next); err != nil {
+		return err
+	}
 	if err := firstError(ruleAutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next), ruleAPICA(next), ruleBackupRecipients(next), ruleWorkloadCA(next), ruleTrustDomain(x, old, next)); err != nil {
 		return err
 	}

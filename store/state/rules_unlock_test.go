@@ -29,3 +29,22 @@ func TestAutoUnlockNeedsNewGenerations(t *testing.T) {
 		}
 	}
 }
+
+func TestTheApplyGuardsShares(t *testing.T) {
+	const now, version = 9, warden.SharesRequiredVersion
+	split := &api.Cluster{UnlockShares: &api.KeyShares{}}
+	for name, c := range map[string]struct {
+		old, next *api.Cluster
+		dropped   int64
+		refused   bool
+	}{
+		"a whole key":                      {old: split, next: &api.Cluster{ApplyVersion: version}, dropped: now},
+		"a whole key among older managers": {old: split, next: &api.Cluster{ApplyVersion: version - 1}},
+		"a whole key that is forbidden":    {old: split, next: &api.Cluster{ApplyVersion: version, SharesRequired: true}, refused: true},
+		"another time":                     {old: &api.Cluster{SharesDroppedNs: 1}, next: &api.Cluster{ApplyVersion: version, SharesDroppedNs: 2}, dropped: 1},
+	} {
+		if err := ruleShares(&tx{now: now}, c.old, c.next); (err != nil) != c.refused || c.next.SharesDroppedNs != c.dropped {
+			t.Errorf("ruleShares(%s) = %v and the time %d, want a refusal: %t, and %d", name, err, c.next.SharesDroppedNs, c.refused, c.dropped)
+		}
+	}
+}

@@ -131,6 +131,7 @@ func pastTimes(r Record) []*int64 {
 	case *api.Cluster:
 		times = append(times, &r.LeafTtlChangedNs, &r.DekChangedNs, &r.BrakeReleasedNs)
 		revoked(r.GetOldIssuers())
+		times = append(times, &r.SharesDroppedNs)
 		if restore := r.GetRestore(); restore != nil {
 			times = append(times, &restore.KnownNs)
 		}

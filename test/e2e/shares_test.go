@@ -51,6 +51,10 @@ func TestUnlockWithShares(t *testing.T) {
 	}
 	says(m1, old[1], verify, 0, "Share 2 is valid")
 
+	says(m1, "", "swarm update --unlock-shares required", 0, "Swarm updated")
+	says(m1, "", "swarm unlock-key --rotate", 1, "requires shares")
+	says(m1, "", "swarm update --unlock-shares optional", 0, "Swarm updated")
+
 	s := strings.Fields(says(m1, "", rotate+" -q", 0, `^(WDNSHR\S+\n){5}`))
 	(&six{}).awaitSealed(t, m1, 2)
 	testcluster.AwaitOutput(t, m1, "Reachable", "node", "ls")

@@ -1,0 +1,69 @@
+package daemon
+
+import (
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"warden/api"
+	"warden/autolock"
+	"warden/test/unlocker"
+)
+
+// The test is not parallel, because it changes probeEvery.
+func TestABrokenUnlockProgramShowsBeforeARestart(t *testing.T) {
+	was := probeEvery
+	probeEvery = 100 * time.Millisecond
+	t.Cleanup(func() { probeEvery = was })
+	p := newPlace(t)
+	p.cfg.UnlockProgram = unlocker.OpenSSL(t)
+	runsFirst := func(commands string) {
+		if err := os.WriteFile(p.cfg.UnlockProgram+".first", []byte(commands), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	facts := func() *api.NodeFacts {
+		return must[*api.InfoReply](t)(p.local.Info(t.Context(), &api.InfoRequest{Facts: true})).Facts.Node
+	}
+	awaitReport := func(text string) {
+		t.Helper()
+		await(t, "status reports: "+text, func() bool {
+			st, _ := p.ctl.Status(t.Context(), &api.StatusRequest{})
+			return facts().UnlockProgramFailing && slices.ContainsFunc(st.GetUnwell(), func(line string) bool {
+				return strings.Contains(line, "may stay locked after a restart") && strings.Contains(line, text)
+			})
+		})
+	}
+	awaitSuccess := func() {
+		t.Helper()
+		since := time.Now().UnixNano()
+		await(t, "the program has worked again", func() bool { f := facts(); return f.UnlockProgramWorkedNs > since && !f.UnlockProgramFailing })
+	}
+	p.start()
+	key, to := p.newKey()
+	must[*api.InitReply](t)(p.local.Init(t.Context(), &api.InitRequest{Autolock: true, Advertise: p.cfg.Listen, UnlockRecipient: to}))
+	must[*api.ChangeReply](t)(p.ctl.UpdateCluster(t.Context(), &api.UpdateClusterRequest{AutoUnlock: new(true)}))
+	awaitSuccess()
+	hostKey := func() *autolock.HostKey { return must[autolock.Identity](t)(p.read(key)).HostKey }
+	first := hostKey()
+
+	runsFirst("echo the KMS is away >&2; exit 1")
+	awaitReport("the KMS is away")
+	runsFirst("")
+	awaitSuccess()
+
+	// The program works, but with another key. Only the operator may bind the manager to that key.
+	runsFirst(`[ "$1" = wrap ] && way=-e || way=-d; exec openssl enc $way -aes-256-cbc -iter 1 -pass pass:another`)
+	awaitReport("swarm rotate-dek")
+	if !reflect.DeepEqual(hostKey(), first) {
+		t.Error("a failed trial has replaced the host key")
+	}
+	must[*api.ChangeReply](t)(p.ctl.RotateDEK(t.Context(), &api.RotateDEKRequest{}))
+	awaitSuccess()
+	p.end()
+	p.start()
+	await(t, "the manager has unlocked itself", func() bool { return p.info().State == StateRunning })
+}

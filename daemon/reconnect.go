@@ -1,0 +1,150 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/discovery"
+	"warden/manager"
+	"warden/peers"
+)
+
+// Reconnect gives this node the new address of one of its managers. It is needed when all managers
+// have changed their addresses.
+func (l *local) Reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.ReconnectReply, error) {
+	reply, err := l.d.reconnect(ctx, r)
+	return reply, api.Error(err)
+}
+
+// reconnect dials the address and stores it if a known manager answers there, identified by its
+// pinned key. The node later learns the other addresses from that manager.
+//
+// If the manager's key is not pinned or nothing answers, the address becomes a pending one. The
+// pins stay as they are.
+func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.ReconnectReply, error) {
+	const op = "reconnecting"
+	address, err := managerAt(r.GetAddress())
+	if err != nil {
+		return nil, err
+	}
+	d.mu.Lock()
+	i, kf, m := d.identity, d.locked, d.manager
+	d.mu.Unlock()
+	switch {
+	case kf != nil:
+		return nil, warden.Hint(warden.Errorf(warden.CodeLocked, op, "this manager is locked"), "unlock it first with `wardenctl swarm unlock`")
+	case i == nil:
+		return nil, warden.Hint(warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster"), "join one with `wardenctl swarm join`")
+	}
+	found, failure := managerThere(ctx, i, m, address, false)
+	reply := &api.ReconnectReply{ManagerId: found.GetNodeId(), Address: address}
+	switch code := warden.CodeOf(failure); {
+	case failure == nil:
+		return reply, warden.Wrap(op, d.follows(i, found))
+	case code == warden.CodeWrongKey:
+		// Tell the operator now if the node would refuse this manager even with a loose pin.
+		if found, err = managerThere(ctx, i, m, address, true); err != nil {
+			return nil, warden.Wrap(op, err)
+		}
+		reply.ManagerId, reply.AcceptsNs = found.NodeId, i.looseAt().UnixNano()
+		return reply, warden.Wrap(op, i.pendingAddresses.add(address, failure))
+	case (code == warden.CodeUnavailable || code == warden.CodeTimeout) && !errors.Is(ctx.Err(), context.Canceled):
+		if i.pendingAddresses.add(address, failure) == nil {
+			failure = warden.Hint(failure, "the node keeps trying this address while it reaches no manager. If the address is wrong, "+hintNameManager)
+		}
+	}
+	return nil, warden.Wrap(op, failure)
+}
+
+const hintNameManager = "name the address and port of a running manager of this node's cluster"
+
+// managerThere returns the entry of the known manager that answers at the address, with that
+// address. m is this node's own manager, or nil. With preview, the result is what it will be once
+// the pin is loose, and the node shows no certificate.
+func managerThere(ctx context.Context, i *identity, m *manager.Manager, address string, preview bool) (*api.ManagerInfo, error) {
+	known, stale := i.known()
+	if m != nil && len(m.Managers().Managers) > 0 {
+		known = m.Managers()
+	}
+	cert := i.certificate()
+	if preview {
+		cert = nil
+	}
+	id, err := greet(ctx, address, m, cert, peers.Expect(i.trust(known), anyOf(known), stale || preview))
+	if err != nil {
+		return nil, warden.Hint(err, hintNameManager)
+	}
+	if own, _ := i.now(); id == own.NodeID {
+		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s is this manager itself", address), "name another manager's address")
+	}
+	found := infoOf(known, id)
+	if found == nil { // The leaf belongs to this cluster, but not to a known manager.
+		return nil, warden.Errorf(warden.CodeDenied, "", "%s is node %s, which this node does not know as a manager", address, id)
+	}
+	found = api.Clone(found)
+	found.Address = address
+	return found, nil
+}
+
+// follows stores the new address of a manager, and forgets the pending addresses.
+func (d *Daemon) follows(i *identity, to *api.ManagerInfo) error {
+	if err := i.moved(to); err != nil {
+		return err
+	}
+	d.logger.Info("stored a new address of a manager", "manager_id", to.NodeId, "address", to.Address)
+	return i.pendingAddresses.forget()
+}
+
+// keepReconnecting dials the pending addresses whenever the node is lost, until ctx ends. session
+// returns the ID of the manager with which the node has a session, or "".
+func (d *Daemon) keepReconnecting(ctx context.Context, i *identity, session func() string) {
+	p := i.pendingAddresses
+	for pause := searchMin; p.await(ctx) && warden.Sleep(ctx, pause); {
+		d.mu.Lock()
+		m := d.manager
+		d.mu.Unlock()
+		var err error
+		switch kept, with := p.get(), session(); {
+		case len(kept.Addresses) == 0:
+			pause = searchMin
+		case d.lost(with, m):
+			pause, err = min(2*pause, searchMax), d.tryPending(ctx, i, m, kept.Addresses)
+		case with != "" && time.Since(kept.Given).Abs() > pendingFor:
+			pause, err = searchMin, p.forget()
+		default:
+			pause = searchMin
+		}
+		if ctx.Err() == nil && err != nil {
+			p.last.note(err, d.logger, "cannot use the address from `swarm reconnect` yet")
+		}
+	}
+}
+
+// tryPending follows the first known manager that answers at one of the addresses.
+func (d *Daemon) tryPending(ctx context.Context, i *identity, m *manager.Manager, addresses []string) error {
+	found, failures := discovery.First(ctx, addresses, func(ctx context.Context, address string) (*api.ManagerInfo, error) {
+		return managerThere(ctx, i, m, address, false)
+	}, func(error) bool { return false })
+	if failures != nil {
+		return mostTelling(failures)
+	}
+	return d.follows(i, found)
+}
+
+// stillReconnecting returns why a lost node does not use its pending addresses yet, or nil if it
+// has none.
+func (i *identity) stillReconnecting() error {
+	addresses, err := i.pendingAddresses.get().Addresses, i.pendingAddresses.last.get()
+	if len(addresses) == 0 || err == nil {
+		return nil
+	}
+	hint := "start or unlock the manager there, or give `wardenctl swarm reconnect` another address"
+	if warden.CodeOf(err) == warden.CodeWrongKey {
+		hint = "wait: the node accepts the manager's new key at " + warden.FormatTime(i.looseAt()) + ", and then connects by itself"
+	}
+	return warden.Hint(warden.Wrap("this node keeps trying "+strings.Join(addresses, ", "), err), hint)
+}
