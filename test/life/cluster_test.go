@@ -2,8 +2,6 @@ package life
 
 import (
 	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -76,26 +74,25 @@ func (s *story) build() {
 	s.client = s.b.Client("client")
 	s.client.Programs = s.managers[0].Programs
 	s.b.Echo(hosts(s.workers)...)
-	s.b.Form(hosts(s.managers), nil)
 
 	m := s.managers[0]
-	settings := m.Ctl("swarm", "update", "--autolock=true", "--cert-expiry", "6m", "--identity-ttl", "6m")
-	s.unlockKey = regexp.MustCompile(`WDNKEY-1-[0-9a-z]+-[0-9a-z]+`).FindString(settings)
+	m.Ctl("swarm", "init")
+	for _, other := range s.managers[1:] {
+		other.token = m.Token("manager")
+		other.Join(other.token, m.Host)
+	}
+	s.keepUnlockKey(m.Ctl("swarm", "update", "--autolock=true", "--cert-expiry", "6m", "--identity-ttl", "6m"))
 	m.Ctl("zone", "create", shop)
 	s.must(s.login(admin, m.Ctl("operator", "invite", admin, "--role", "admin")))
 	s.must(s.login(deployer, m.Ctl("operator", "invite", deployer, "--role", "deployer", "--zone", shop)))
-	signKey, zoneKey := filepath.Join(s.dir, "signer"), filepath.Join(s.dir, "zone.key")
+	s.do(s.newBackupKey())
+	signKey, zoneKey := s.path("signer"), s.path(zoneKeyFile)
 	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", signKey).CombinedOutput(); err != nil {
 		s.t.Fatalf("ssh-keygen: %v\n%s", err, out)
 	}
 	s.must(s.as(admin, "zone", "guard", "--guard-dir", s.t.TempDir(), "--sign-key", signKey, "--key-out", zoneKey, vault))
-	pin := strings.TrimSpace(s.must(s.as(admin, "zone", "charter", "-q", vault)))
 	for _, w := range s.workers {
-		args := []string{"swarm", "join", "--token", m.Token("--zone", w.zone, "worker"), pick(s.b.Rand, s.managers).Address()}
-		if w.zone == vault {
-			args = append(args, "--guard", pin, "--guard-key", zoneKey)
-		}
-		w.Ctl(args...)
+		s.must(s.join(w, s.mintToken(w)))
 	}
 	s.b.AwaitReady(m.Host, len(s.all))
 

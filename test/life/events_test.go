@@ -1,7 +1,6 @@
 package life
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -64,9 +63,24 @@ var events = []event{
 
 	{"rotate secrets", rotateSecrets},
 	{"a hundred days", hundredDays},
-	{"remove a host", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.members(shop))) }},
-	{"remove the host of the database", func(s *story, r *rand.Rand) func() { return s.remove(r, s.seen.dbHost()) }},
+	{"rotate the unlock key", unlockKey.begin},
+	{"rotate the DEKs", dataKeys.begin},
+	{"rotate the root CA", rootCA.begin},
+	{"rotate the issuing CA", issuingCA.begin},
+	{"rotate the workload CA", workloadCA.begin},
+	{"rotate the tunnel keys", tunnelKeys.begin},
+	{"rotate the zone key", rotateZoneKey},
+	{"rotate the backup key", rotateBackupKey},
+
+	{"remove a host", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.members(shop)), gone) }},
+	{"remove the host of the database", func(s *story, r *rand.Rand) func() { return s.remove(r, s.seen.dbHost(), gone) }},
+	// The removal of a manager rotates the keyset, the audit key and the API CA.
+	{"remove a manager", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.managers), gone) }},
+	{"evict a host", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.members(shop)), stolen) }},
+	{"evict a guarded host", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.members(vault)), stolen) }},
+	{"evict a manager", func(s *story, r *rand.Rand) func() { return s.remove(r, pick(r, s.managers), stolen) }},
 	{"remove an operator", removeOperator},
+	{"lose all managers", loseAllManagers},
 }
 
 func one(m *machine) []*machine { return []*machine{m} }
@@ -222,89 +236,13 @@ func rotateSecrets(s *story, _ *rand.Rand) (end func()) {
 func hundredDays(s *story, r *rand.Rand) (end func()) {
 	m := pick(r, s.managers)
 	s.note("event: %s rotates the daily secret 100 times", m)
-	day := s.rotateWith(func(args ...string) (string, error) { return result(m.Try(args...)) }, "daily")
+	day := s.rotateWith(func(args ...string) (string, error) {
+		if m.isRemoved {
+			return s.as(deployer, args...)
+		}
+		return result(m.Try(args...))
+	}, "daily")
 	s.do(slices.Repeat([]chore{day}, 100)...)
-	return nil
-}
-
-// remove removes a worker of the ordinary zone and rotates a secret that the worker had. If the
-// worker's daemon is stopped first, its tasks live on. The host comes back in a later episode.
-func (s *story) remove(r *rand.Rand, m *machine) (end func()) {
-	isStopped := r.IntN(2) == 0
-	if len(s.later) > 0 || len(s.take(m)) == 0 {
-		return nil
-	}
-	s.note("event: %s is removed; its daemon is stopped first: %t", m, isStopped)
-	s.excuses.lost[m], m.isRemoved = true, true
-	if isStopped {
-		s.stopDaemon(m)
-	}
-	hasDB := s.seen.dbHost() == m
-	s.seen.dismiss(m)
-	s.do(func() error {
-		out, err := s.as(admin, "node", "rm", "--force", m.Name)
-		if err != nil && !strings.Contains(out, "[not-found]") {
-			return err
-		}
-		s.note("operator: node rm says: %s", out)
-		// [not-found] means that an earlier try removed the node, but an event lost the reply.
-		s.excuses.rows = strings.Contains(out, "service db loses volume") || err != nil && hasDB
-		s.seen.forbid(m, s.secretValue+1)
-		return nil
-	}, s.rotate(shop, "daily"))
-	s.later = append(s.later, event{"join " + m.Name + " again", func(s *story, _ *rand.Rand) func() { s.rejoin(m); return nil }})
-	return nil
-}
-
-// rejoin follows "Remove a node" in docs/operating.md.
-func (s *story) rejoin(m *machine) {
-	select {
-	case <-m.Ended():
-		m.Start()
-	default:
-	}
-	err := within(time.Minute, func() error {
-		if out, err := result(m.Try("status")); !strings.Contains(out, "removed from its cluster") {
-			return fmt.Errorf("status on %s does not say that the node was removed: %v", m, err)
-		}
-		if tasks := filter(s.seen.running(), func(t task) bool { return t.host == m }); len(tasks) > 0 {
-			return fmt.Errorf("%s knows of its removal, but still runs %v", m, tasks)
-		}
-		return nil
-	})
-	if err = errors.Join(err, s.seen.leaked()); err != nil {
-		s.t.Fatalf("verdict: %s\n%v", removedGetNothing, err)
-	}
-	s.excuses.joins[m] = true
-	s.seen.admit(m)
-	m.Join(s.managers[0].Token("--zone", m.zone, "worker"), hosts(s.managers)...)
-	m.isRemoved = false
-}
-
-// removeOperator invites an operator, who works once and is then removed.
-func removeOperator(s *story, _ *rand.Rand) (end func()) {
-	s.invited++
-	name := fmt.Sprintf("temp%d", s.invited)
-	s.note("event: the operator %s comes and goes", name)
-	var printed string
-	s.do(func() (err error) {
-		if printed, err = s.as(admin, "operator", "invite", name, "--role", "deployer", "--zone", shop); strings.Contains(printed, "[exists]") {
-			printed, err = s.as(admin, "operator", "invite", name)
-		}
-		return err
-	}, func() error {
-		_, err := s.login(name, printed)
-		return err
-	}, func() error {
-		_, err := s.as(name, "service", "ls")
-		return err
-	}, func() error {
-		if out, err := s.as(admin, "operator", "rm", name); err != nil && !strings.Contains(out, "[not-found]") {
-			return err
-		}
-		s.dismissed = append(s.dismissed, name)
-		return nil
-	})
 	return nil
 }
 

@@ -31,14 +31,17 @@ type excuses struct {
 	full    map[*machine]bool
 	apart   map[path]bool // has both directions, even if only one was cut
 	updated map[*service]bool
+	stopped map[*service]bool // all tasks may have been stopped at once
 
 	managers bool // something happened to a manager, so commands may fail
+	visits   bool // the operator has work on workers, so commands may fail
 	rows     bool // a command said that the database loses its volume
 }
 
 func newExcuses() excuses {
 	set := func() map[*machine]bool { return map[*machine]bool{} }
-	return excuses{lost: set(), joins: set(), silent: set(), away: set(), full: set(), apart: map[path]bool{}, updated: map[*service]bool{}}
+	return excuses{lost: set(), joins: set(), silent: set(), away: set(), full: set(), apart: map[path]bool{},
+		updated: map[*service]bool{}, stopped: map[*service]bool{}}
 }
 
 // excuse adds the excuses that follow from the present state of the hosts and their paths.
@@ -96,7 +99,7 @@ func (s *story) explainsEnd(t task, f facts) bool {
 // explainsFailure says whether the events explain that a call on a route has failed.
 func (s *story) explainsFailure(r *route, f facts) bool {
 	x := s.excuses
-	if x.lost[r.via] || x.joins[r.via] {
+	if x.lost[r.via] || x.joins[r.via] || x.stopped[r.service] {
 		return true
 	}
 	// A node without a manager does not learn that tasks have been replaced.

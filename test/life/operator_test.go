@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,6 +15,9 @@ import (
 const (
 	admin    = "ada" // also signs for the guarded zone
 	deployer = "dan" // of the ordinary zone
+
+	backupKeyFile = "backup.key"
+	zoneKeyFile   = "zone.key"
 )
 
 func operatorOf(zone string) string {
@@ -25,9 +29,20 @@ func operatorOf(zone string) string {
 
 // as runs wardenctl on the client, in the context of an operator. It returns both outputs.
 func (s *story) as(operator string, args ...string) (string, error) {
-	argv := []string{"env", "WARDEN_CONFIG=" + filepath.Join(s.dir, operator), "WARDEN_HOST=", "WARDEN_CONTEXT=",
+	return s.asThrough(nil, operator, args)
+}
+
+// save runs a command as the admin, and returns its standard output. If the command succeeds, the
+// output also replaces one of the operators' files.
+func (s *story) save(name string, args ...string) (string, error) {
+	return s.asThrough([]string{"sh", "-c", `umask 077; "$@" >"$0.new" 2>"$0.err" && mv "$0.new" "$0" && cat "$0" || ! cat "$0.err"`,
+		s.path(name)}, admin, args)
+}
+
+func (s *story) asThrough(wrapper []string, operator string, args []string) (string, error) {
+	argv := []string{"env", "WARDEN_CONFIG=" + s.path(operator), "WARDEN_HOST=", "WARDEN_CONTEXT=",
 		filepath.Join(s.client.Programs, "wardenctl")}
-	out, err := s.client.Run(append(argv, args...)...)
+	out, err := s.client.Run(slices.Concat(wrapper, argv, args)...)
 	if err != nil {
 		err = fmt.Errorf("%s: wardenctl %s: %s", operator, strings.Join(args, " "), strings.TrimSpace(out))
 	}
@@ -39,9 +54,12 @@ func (s *story) login(operator, printed string) (string, error) {
 	return s.as(operator, strings.Fields(regexp.MustCompile(`login --invitation .*`).FindString(printed))...)
 }
 
+// path returns the path of one of the operators' files.
+func (s *story) path(name string) string { return filepath.Join(s.dir, name) }
+
 // file returns the path of a file with this content. The next call overwrites the file.
 func (s *story) file(content string) string {
-	path := filepath.Join(s.dir, "value")
+	path := s.path("value")
 	s.must("", os.WriteFile(path, []byte(content), 0o600))
 	return path
 }
@@ -54,7 +72,7 @@ type chore func() error
 // event, a failed chore fails the test.
 func (s *story) do(chores ...chore) {
 	s.chores = append(s.chores, chores...)
-	if err := s.work(); err != nil && !s.excuses.managers {
+	if err := s.work(); err != nil && !s.excuses.managers && !s.excuses.visits {
 		s.t.Fatalf("verdict: %s\nno event has touched a manager, but a command failed: %v", nothingBreaks, err)
 	}
 }
@@ -67,6 +85,14 @@ func (s *story) work() error {
 		}
 	}
 	return nil
+}
+
+// command returns the chore that runs one command as the admin.
+func (s *story) command(args ...string) chore {
+	return func() error {
+		_, err := s.as(admin, args...)
+		return err
+	}
 }
 
 // rotate returns the chore that gives a secret its next value.
@@ -92,8 +118,8 @@ var advice = []struct {
 	words *regexp.Regexp
 	step  func(s *story, at *machine, found []string) error
 }{
-	{regexp.MustCompile("unlock it with `wardenctl swarm unlock`"), func(s *story, at *machine, _ []string) error {
-		_, err := result(at.TryIn(s.unlockKey+"\n", "swarm", "unlock"))
+	{regexp.MustCompile("unlock it with `wardenctl swarm unlock` and the key (\\w+)"), func(s *story, at *machine, found []string) error {
+		_, err := result(at.TryIn(s.unlockKeys[found[1]]+"\n", "swarm", "unlock"))
 		return err
 	}},
 	{regexp.MustCompile("Restore the data if you need it, and then run `wardenctl ([^`]+)`"), func(s *story, _ *machine, found []string) error {
@@ -132,13 +158,18 @@ func (s *story) tend() error {
 			continue
 		}
 		unwell = append(unwell, fmt.Errorf("status on %s: %w", m, answers[i]))
-		for _, a := range advice {
-			if found := a.words.FindStringSubmatch(answers[i].Error()); found != nil {
-				s.note("operator: %s says %q; following that: %v", m, found[0], a.step(s, m, found))
-			}
-		}
+		s.followAdvice(m, answers[i])
 	}
 	return errors.Join(errors.Join(unwell...), s.work())
+}
+
+// followAdvice takes the steps for what status has returned on a host.
+func (s *story) followAdvice(m *machine, unwell error) {
+	for _, a := range advice {
+		if found := a.words.FindStringSubmatch(fmt.Sprint(unwell)); found != nil {
+			s.note("operator: %s says %q; following that: %v", m, found[0], a.step(s, m, found))
+		}
+	}
 }
 
 // status returns nil if `status` is well on a host, and otherwise its findings and its hint.

@@ -39,6 +39,10 @@ var sabotages = []struct {
 		defer s.seen.admit(m)
 		return soon(s.seen.leaked)
 	}},
+	{"after all tasks had", func(s *story) error {
+		s.seen.change(func() { s.seen.floor["daily"]++ })
+		return soon(s.seen.relapsed)
+	}},
 	{"has ended", func(s *story) error {
 		s.signal(probe, "KILL")
 		return soon(func() error { return s.judgeHarm(facts{ended: locked(&s.seen, &s.seen.ended)}) })

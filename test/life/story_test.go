@@ -3,6 +3,7 @@ package life
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -29,12 +30,13 @@ type story struct {
 	dir    string    // the operators' files
 
 	all, managers, workers []*machine
-	unlockKey              string
+	unlockKeys             map[string]string // by their IDs
 
-	cuts    map[path]int // how many events cut each path
-	excuses excuses      // of this episode
-	chores  []chore      // commands that have not succeeded yet
-	later   []event      // events that follow this episode, each as an episode of its own
+	cuts    map[path]int   // how many events cut each path
+	excuses excuses        // of this episode
+	chores  []chore        // commands that have not succeeded yet
+	awaited []func() error // each returns nil once something that an event began has finished
+	later   []event        // events that follow this episode, each as an episode of its own
 
 	secretValue int            // the last value that any secret was given
 	newest      map[string]int // the last value that the cluster confirmed, for each secret
@@ -53,7 +55,8 @@ type story struct {
 // machine is a host, and what the events have done to it.
 type machine struct {
 	*bed.Host
-	zone string // empty for a manager
+	zone  string // empty for a manager
+	token string // with which the host has joined
 	// programsMu guards Programs, which the upgrade changes while other goroutines read `status`.
 	programsMu sync.RWMutex
 
@@ -68,6 +71,7 @@ func (m *machine) String() string { return m.Name }
 
 func newStory(t *testing.T) *story {
 	s := &story{t: t, b: bed.New(t), began: time.Now(), dir: t.TempDir(), cuts: map[path]int{}, newest: map[string]int{}}
+	s.unlockKeys = map[string]string{}
 	t.Cleanup(s.report)
 	s.excuses = newExcuses()
 	s.build()
@@ -171,7 +175,7 @@ func (s *story) settle() {
 	var since time.Time // when the cluster was last unwell, or its tasks last changed
 	for ; ; <-time.After(500 * time.Millisecond) {
 		asked := time.Now()
-		err := errors.Join(s.tend(), s.tasksAreComplete())
+		err := errors.Join(s.tend(), s.await(), s.tasksAreComplete())
 		if err != nil || s.seen.lastChange().After(since) {
 			since = time.Now()
 		}
@@ -179,6 +183,7 @@ func (s *story) settle() {
 			err = s.seen.allAnswered(since)
 		}
 		if err == nil {
+			s.seen.change(func() { s.seen.floor = maps.Clone(s.newest) })
 			s.note("settled after %s", time.Since(began).Round(time.Second))
 			return
 		}
@@ -191,6 +196,19 @@ func (s *story) settle() {
 			s.t.Fatalf("verdict: %s\n%v", statusIsTrue, errors.Join(s.seen.statusLied(), err))
 		}
 	}
+}
+
+// await returns an error until all that is awaited has finished.
+func (s *story) await() error {
+	for ; len(s.awaited) > 0; s.awaited = s.awaited[1:] {
+		if len(s.chores) > 0 {
+			return errors.New("the operator has not finished")
+		}
+		if err := s.awaited[0](); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *story) judge() {

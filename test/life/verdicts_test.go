@@ -19,6 +19,7 @@ const (
 	nothingBreaks     = "no healthy task is killed, and no call fails that the events do not explain"
 	statusIsTrue      = "status is never well while a service is down, and it becomes well again"
 	removedGetNothing = "a removed host or operator gets nothing more"
+	secretsStayNew    = "no task gets an old value of a secret again"
 	nothingGrows      = "disk and memory do not grow with the number of events"
 )
 
@@ -33,6 +34,7 @@ var verdicts = []struct {
 	// settle checks the second half of this verdict: that `status` becomes well again.
 	{statusIsTrue, func(s *story, _ facts) error { return s.seen.statusLied() }},
 	{removedGetNothing, (*story).judgeRemoved},
+	{secretsStayNew, func(s *story, _ facts) error { return s.seen.relapsed() }},
 	{nothingGrows, (*story).judgeGrowth},
 }
 

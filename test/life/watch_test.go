@@ -112,9 +112,11 @@ type seen struct {
 	short   map[*service]time.Time // when each service began to have too few tasks
 	// outside has the removed hosts, each with the lowest value of a secret that it must not get.
 	// The value is 0 until the removal has succeeded.
-	outside   map[*machine]int
-	leak, lie error
-	notice    time.Duration
+	outside map[*machine]int
+	// floor has the value of each secret that all tasks had when the cluster last settled.
+	floor              map[string]int
+	leak, lie, relapse error
+	notice             time.Duration
 }
 
 // watch starts the goroutines that look at the hosts, call the services and read `status`. They end
@@ -178,7 +180,11 @@ func (s *story) lookAtTasks() {
 			}
 		}
 		for _, name := range t.service.secrets {
-			if forbidden > 0 && t.secret(name) >= forbidden {
+			value := t.secret(name)
+			if !isOutside && value >= 0 && value < w.floor[name] {
+				w.relapse = fmt.Errorf("%s has the value %d of the secret %s, after all tasks had %d", t, value, name, w.floor[name])
+			}
+			if forbidden > 0 && value >= forbidden {
 				w.leak = fmt.Errorf("%s has a value of the secret %s that is newer than the host's removal", t, name)
 			}
 		}
@@ -369,6 +375,7 @@ func (w *seen) acknowledged() []int   { return locked(w, &w.rows) }
 func (w *seen) lastChange() time.Time { return locked(w, &w.changed) }
 func (w *seen) dbHost() *machine      { return locked(w, &w.lastDB) }
 func (w *seen) leaked() error         { return locked(w, &w.leak) }
+func (w *seen) relapsed() error       { return locked(w, &w.relapse) }
 func (w *seen) statusLied() error     { return locked(w, &w.lie) }
 
 func (w *seen) change(f func()) {
