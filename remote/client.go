@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -209,6 +210,26 @@ func (c *Client) Address() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.address
+}
+
+// Avoid moves the client to another manager if it is connected to the node that reference names: a
+// host name, or the beginning of an ID. The client stays if no other manager answers.
+//
+// Errors: those of Connect.
+func (c *Client) Avoid(ctx context.Context, reference string) error {
+	// The avoided manager is dialled last, but may still win a race against slow managers.
+	for range callTries {
+		l, done, err := c.use(ctx)
+		if err != nil {
+			return err
+		}
+		done()
+		isNamed := strings.EqualFold(l.me.GetHostname(), reference) || strings.HasPrefix(l.me.GetNodeId(), reference)
+		if !isNamed || !c.retire(l) {
+			break
+		}
+	}
+	return nil
 }
 
 // retire keeps new calls away from a link, and makes dial prefer the other managers. The calls that

@@ -158,3 +158,15 @@ func hasPrinted(r *testcluster.Running, text string) error {
 	}
 	return nil
 }
+
+// A context returns to the manager that has answered last, and a manager cannot remove itself.
+func TestAContextRemovesTheManagerThatItUses(t *testing.T) {
+	t.Parallel()
+	c := newThree(t)
+	ada := c.m[0].Invite("ada", "--role", "admin")
+	used := ada.Line("whoami", "--format", "{{.Manager}}")
+	testcluster.AwaitSuccess(t, ada, "node", "rm", "--force", used)
+	if left := ada.Ctl("node", "ls", "--format", "{{.Hostname}}"); strings.Contains(left, used) {
+		t.Errorf("node ls after the removal of %s = %q", used, left)
+	}
+}
