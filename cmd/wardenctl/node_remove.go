@@ -79,6 +79,9 @@ func removeNodes(c *cli, cmd *cobra.Command, args []string, f *removeFlags) erro
 	err := c.with(func(ctx context.Context, d *daemon, args []string) error {
 		return c.each(args, func(ref string) (string, error) {
 			id, err := d.self(ctx, ref)
+			if err == nil && d.remote != nil {
+				err = d.remote.Avoid(ctx, id) // A manager cannot remove itself.
+			}
 			if err == nil && !f.compromised {
 				err = c.askAboutVolumes(ctx, d, id, f.force)
 			}

@@ -46,7 +46,6 @@ func restore(s *story, r *rand.Rand) (end func()) {
 	first.Start()
 	first.isRemoved = false
 	s.must("", within(settleTime, func() error { return s.approveAll(first) }))
-
 	for _, name := range []string{admin, deployer} {
 		s.must(s.login(name, first.Ctl("operator", "invite", name)))
 	}
