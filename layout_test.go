@@ -35,6 +35,7 @@ var may = map[string]string{
 	"internal/netdump":     "",
 	"internal/drain":       "",
 	"internal/host":        ".",
+	"internal/hosttasks":   "",
 	"internal/netns":       "internal/thread",
 	"internal/systemd":     ".",
 	"internal/cgroups":     ". internal/systemd",
@@ -92,14 +93,14 @@ var may = map[string]string{
 	"internal/keystore":    ". executor internal/sensitive",
 	"identity/workloadapi": ". executor executor/confine internal/fairshare internal/sensitive",
 	"network/ready":        ". api internal/netns",
-	"network/plane":        ". api guard network network/vetted network/names network/ready network/rules network/tunnel internal/durable internal/netns internal/systemd",
+	"network/plane":        ". api guard network network/vetted network/names network/ready network/rules network/tunnel internal/durable internal/hosttasks internal/netns internal/systemd",
 	"tmpfsmount":           ". taskspec internal/sensitive internal/thread",
 	"executor":             ". taskspec internal/sensitive",
 	"executor/confine":     "",
 	"executor/health":      ". executor executor/confine taskspec internal/drain",
 	"executor/mounts":      ". executor/confine taskspec internal/durable internal/thread",
 	"executor/refresh":     ". executor executor/mounts taskspec tmpfsmount internal/durable internal/sensitive internal/thread",
-	"executor/process": ". executor executor/internal/etcfile executor/confine executor/health " +
+	"executor/process": ". executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
 		"executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
 		"internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",
 	"executor/docker": ". executor executor/internal/etcfile executor/internal/gate executor/confine executor/health " +
@@ -123,7 +124,7 @@ var may = map[string]string{
 	"manager":              ". admission advertise api audit policy store/auditlog ca clusterkeys control dispatcher door identity image join liveness membership orchestrator peers store store/sealedlog store/rafttransport internal/allowance internal/collector internal/tally dockerapi dockertls internal/inproc backup",
 	"metrics":              ". api internal/plainhttp",
 	"internal/plainhttp":   ".",
-	"daemon":               ". restore store advertise api agent identity/workloadapi readapi network/plane autolock autolock/program internal/cgroups ca clusterkeys door executor join manager peers policy tokens internal/courier internal/cpulevel internal/durable internal/netdump internal/sensitive internal/tally internal/plainhttp metrics discovery internal/textfile dockerapi internal/inproc dockertls internal/unixsocket shares backup guard guard/ledger",
+	"daemon":               ". restore store advertise api agent identity/workloadapi readapi network/plane autolock autolock/program internal/cgroups ca clusterkeys door executor join manager peers policy tokens internal/courier internal/cpulevel internal/durable internal/hosttasks internal/netdump internal/sensitive internal/tally internal/plainhttp metrics discovery internal/textfile dockerapi internal/inproc dockertls internal/unixsocket shares backup guard guard/ledger",
 	"remote":               ". api ca discovery door join tokens internal/filelock internal/durable internal/sensitive internal/textfile",
 	"internal/filelock":    ".",
 	"guard/signer":         ". api guard internal/records internal/durable internal/filelock internal/textfile",
@@ -138,7 +139,7 @@ var may = map[string]string{
 	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain",
 	"executor/process/helper":   "executor/process executor/internal/gate",
 	"executor/internal/etcfile": "executor taskspec",
-	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner",
+	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner internal/hosttasks",
 }
 
 // TestImports holds the layers: what a package may know of.

@@ -234,7 +234,8 @@ func (a *Agent) connected(ctx context.Context, s *api.PlaneStatus) {
 	var gone []string
 	a.mu.Lock()
 	if r := s.GetReport(); r != nil {
-		a.connection = &api.NetworkReport{Keys: r.GetKeys(), Tunnel: r.GetTunnel(), Trouble: OneLine(r.GetTrouble()), Ips: r.GetIps()}
+		a.connection = &api.NetworkReport{Keys: r.GetKeys(), Tunnel: r.GetTunnel(), Trouble: OneLine(r.GetTrouble()), Ips: r.GetIps(),
+			Withheld: r.GetWithheld()}
 	}
 	begins := s.GetVersion() != "" && !a.plane
 	a.plane = s.GetVersion() != ""

@@ -137,3 +137,25 @@ func (n *Node) UnconfirmedIPs() (ips []string) {
 	}
 	return ips
 }
+
+// HasOutsideSubnet reports whether the network has a subnet that lies in none of the address pools.
+// The nodes of its zones then route further addresses into the cluster.
+func (n *Network) HasOutsideSubnet(pools []string) bool {
+	subnet, err := netip.ParsePrefix(n.GetSubnet())
+	return err == nil && !slices.ContainsFunc(pools, func(text string) bool {
+		pool, err := netip.ParsePrefix(text)
+		return err == nil && pool.Bits() <= subnet.Bits() && pool.Contains(subnet.Addr())
+	})
+}
+
+// SeenIPs returns the addresses at which the managers know the node: the one that they see, and the
+// one that a manager advertises.
+func (n *Node) SeenIPs() (ips []netip.Addr) {
+	if at, err := netip.ParseAddr(n.GetIp()); err == nil {
+		ips = append(ips, at.Unmap())
+	}
+	if at, err := netip.ParseAddrPort(n.GetAddress()); err == nil && !slices.Contains(ips, at.Addr().Unmap()) {
+		ips = append(ips, at.Addr().Unmap())
+	}
+	return ips
+}

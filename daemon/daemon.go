@@ -277,6 +277,7 @@ func (d *Daemon) load() error {
 		d.shares.expect(kf.KeyID, d.dir.readShares())
 		d.set(func() { d.state, d.locked, d.inbox = StateLocked, kf, inbox })
 		d.startNetwork() // Tasks keep running while the manager is locked.
+		d.reservePorts(kf.Role)
 		d.guardTasks(kf)
 		if d.cfg.UnlockProgram == "" || !kf.HasHostKey() {
 			d.logger.Warn("locked: needs the unlock key", "unlock_key_id", kf.KeyID)
@@ -318,7 +319,13 @@ func (d *Daemon) startNode(id autolock.Identity, to *autolock.Recipient, automat
 			d.set(func() { d.identity = nil })
 			return errForbidden
 		}
+		// The network process may hold the manager's ports for a service.
+		hadNetwork := d.network != nil
+		d.startNetwork()
 		if err := d.startManager(); err != nil {
+			if !hadNetwork {
+				d.endNetwork(false)
+			}
 			d.set(func() { d.identity = nil })
 			return err
 		}
@@ -335,6 +342,7 @@ func (d *Daemon) startNode(id autolock.Identity, to *autolock.Recipient, automat
 		d.logger.Warn("could not write to the state directory", "error", err)
 	}
 	d.startNetwork()
+	d.reservePorts(id.Role)
 	d.startAgent()
 	d.shares.forget()
 	d.set(func() {
@@ -367,6 +375,7 @@ func (d *Daemon) managerConfig(i *identity) manager.Config {
 func (d *Daemon) startManager() error {
 	i := d.identity
 	_, d.sealer = i.sealed()
+	d.reservePorts(ca.RoleManager)
 	m, err := d.openManager(i)
 	if err != nil {
 		return err
@@ -520,6 +529,7 @@ func (d *Daemon) follow(i *identity) {
 	}
 	d.logger.Info("changed role", "role", id.Role)
 	if id.Role != ca.RoleManager {
+		d.reservePorts(id.Role)
 		return
 	}
 	if err := d.startManager(); err != nil {
@@ -585,5 +595,6 @@ func (d *Daemon) describe() *api.NodeDescription {
 		Hostname: d.cfg.hostname(), Os: runtime.GOOS, Arch: runtime.GOARCH, ArchVariant: cpulevel.Highest(), NanoCpus: int64(runtime.NumCPU()) * 1e9, MemoryBytes: memory,
 		EngineLabels: d.cfg.EngineLabels, GenericResources: d.cfg.GenericResources, Version: d.cfg.Version, Executor: d.cfg.Executor.Name(), SecretMounts: d.cfg.Executor.SecretMounts(),
 		Advertise: d.addresses.reported(i), ApplyVersion: warden.ApplyVersion, Abilities: abilities, ShortDisks: short,
+		ManagerPorts: portsOf(d.managerAddresses()),
 	}
 }

@@ -35,6 +35,9 @@ func (d *Daemon) openManager(i *identity) (*manager.Manager, error) {
 	if err := d.dir.checkLog(); err != nil {
 		return nil, err
 	}
+	for _, address := range d.managerAddresses() {
+		d.takeFromTasks(address)
+	}
 	start := func() (*manager.Manager, error) {
 		if err := durable.MkdirPrivate(d.dir.file(raftDir)); err != nil {
 			return nil, err

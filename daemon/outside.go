@@ -33,6 +33,9 @@ func (d *Daemon) showOutside(ctx context.Context) (stop func(), err error) {
 			continue
 		}
 		logger := d.logger.With("part", s.purpose.Name)
+		if address, _, err := s.purpose.Address(s.at); err == nil {
+			d.takeFromTasks(address)
+		}
 		l, err := s.purpose.Listen(s.at, logger)
 		if err != nil {
 			stop()

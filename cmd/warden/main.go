@@ -55,7 +55,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetArgs(args)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return warden.Recode(warden.CodeUsage, "", err) })
 	root.AddCommand(runCommand(), devCommand(), backupCommand(), recoverCommand(), restoreCommand(), disconnectCommand(),
-		stopTasksCommand(), forgetEngineCommand(), manpage.Command("warden", version), &cobra.Command{
+		stopTasksCommand(), forgetEngineCommand(), releasePortCommand(), manpage.Command("warden", version), &cobra.Command{
 			Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 			Run: func(cmd *cobra.Command, _ []string) { fmt.Fprintln(cmd.OutOrStdout(), "warden", version) },
 		})

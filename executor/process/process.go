@@ -70,6 +70,7 @@ import (
 	"warden/executor/refresh"
 	"warden/internal/cgroups"
 	"warden/internal/durable"
+	"warden/internal/hosttasks"
 	"warden/internal/netns"
 	"warden/taskspec"
 	"warden/tmpfsmount"
@@ -81,7 +82,7 @@ const Image = warden.HostImage
 // As the first argument, these words make this binary run as a supervisor, as an init, as a
 // forerunner (first.go), or as the start of a command with ulimits (exec.go).
 const (
-	superviseVerb = "internal-supervise"
+	superviseVerb = hosttasks.Supervisor
 	initVerb      = "internal-init"
 	firstVerb     = "internal-first"
 	limitVerb     = "internal-limit"

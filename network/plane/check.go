@@ -32,7 +32,7 @@ const (
 // tests the path from that local task to the address.
 func (k *keeper) check(ctx context.Context, task, address string) []*api.NetworkFinding {
 	k.mu.Lock()
-	found, isOpen, a := slices.Clone(k.findings), k.isOpen, k.attached[task]
+	found, isOpen, a := slices.Concat(k.findings, k.ports.findings()), k.isOpen, k.attached[task]
 	var others []string
 	if isOpen && address == "" {
 		others = needed(k.believed())
@@ -80,7 +80,7 @@ func (k *keeper) notes() []*api.NetworkFinding {
 	if k.made == nil {
 		return nil
 	}
-	notes := k.made.tunnel.Notes()
+	notes := append(k.made.tunnel.Notes(), k.ports.notes()...)
 	if why := k.made.tunnel.Free(); why != nil {
 		notes = append(notes, &api.NetworkFinding{Class: "memory", Text: fmt.Sprintf("the process that encrypts the traffic to other nodes has no memory cgroup, so a flood of packets can make it use up to 2 GiB: %v", why),
 			Hint: "give the daemon a writable cgroup (systemd: Delegate=yes)"})

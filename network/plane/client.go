@@ -70,6 +70,27 @@ const (
 // If the process cannot do its work, Start still succeeds, and Watch reports the reason in the
 // status. Errors: CodePermissions or CodeInternal if the folder is unusable, or ctx.Err().
 func Start(ctx context.Context, cfg Config) (*Client, error) {
+	c, err := newClient(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.replace(ctx); err != nil {
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		// This is not fatal, because Watch keeps retrying.
+		cfg.Logger.Warn("could not start the network process; trying again", "error", err)
+	}
+	if cfg.Guard != nil {
+		delivering, stop := context.WithCancel(ctx)
+		c.delivery.stop = stop
+		go c.deliverCharters(delivering) // ends with ctx, or in Remove
+	}
+	return c, nil
+}
+
+// newClient returns a client that finds or starts the process at its first call.
+func newClient(ctx context.Context, cfg Config) (*Client, error) {
 	c := &Client{cfg: cfg, dir: filepath.Join(cfg.StateDir, folder)}
 	if err := durable.MkdirPrivate(c.dir); err != nil {
 		return nil, err
@@ -89,18 +110,6 @@ func Start(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	context.AfterFunc(ctx, func() { c.conn.Close() })
 	c.remote = api.NewPlaneClient(c.conn)
-	if err := c.replace(ctx); err != nil {
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-		// This is not fatal, because Watch keeps retrying.
-		cfg.Logger.Warn("could not start the network process; trying again", "error", err)
-	}
-	if cfg.Guard != nil {
-		delivering, stop := context.WithCancel(ctx)
-		c.delivery.stop = stop
-		go c.deliverCharters(delivering) // ends with ctx, or in Remove
-	}
 	return c, nil
 }
 

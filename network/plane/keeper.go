@@ -99,6 +99,9 @@ func newKeeper(version string, logger *slog.Logger) *keeper {
 	k := &keeper{logger: logger, status: newStatus(version), wake: make(chan struct{}, 1), died: make(chan struct{}, 1), end: make(chan struct{}),
 		ended: make(chan struct{}), news: make(chan struct{}), attached: map[string]*attached{}, ports: ports{held: map[port][]int{}}}
 	k.guarded = findGuarded()
+	if err := k.ports.programs.load(portsFile, time.Now()); err != nil {
+		logger.Warn("could not read which ports the programs of this host had", "error", err)
+	}
 	k.look()
 	go k.run()
 	go k.beat() // ends when k.end is closed
@@ -194,6 +197,9 @@ func (k *keeper) look() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	err := k.claim()
+	if k.made != nil && !k.isRemoved {
+		k.watchPrograms()
+	}
 	if err == nil && k.isOpen {
 		err = errors.Join(k.mend(), k.made.rules.ShutIfUnfiltered())
 	}
@@ -204,7 +210,7 @@ func (k *keeper) look() {
 // key, and so gets no tasks that need one. With any other trouble, the keys are still reported and
 // the tunnels keep working.
 func (k *keeper) report(trouble error) {
-	r := &api.NetworkReport{Ips: rules.HostIPs()}
+	r := &api.NetworkReport{Ips: rules.HostIPs(), Withheld: k.ports.report()}
 	if k.made != nil {
 		trouble = cmp.Or(k.made.tunnel.Conflict(), trouble, k.guarded.trouble())
 		r.Keys, r.Tunnel = k.made.tunnel.Keys(), k.made.tunnel.Kind()
@@ -400,10 +406,14 @@ func (k *keeper) hold() error {
 	for _, a := range k.attached {
 		local[a.task.GetServiceId()] = true
 	}
-	if !k.ports.hold(k.believed(), local) {
-		return nil
+	k.ports.tunnels = map[port]bool{}
+	for _, key := range k.made.tunnel.Keys() {
+		k.ports.tunnels[port{api.Protocol_PROTOCOL_UDP, key.GetPort()}] = true
 	}
-	return k.made.rules.Taken(k.ports.list())
+	if k.ports.hold(k.believed(), local) {
+		k.call() // the next look reports the change
+	}
+	return k.made.rules.Withhold(k.ports.list())
 }
 
 // move applies d to the rules. It also updates the routes to the nodes in moved, whose tunnel
@@ -473,7 +483,7 @@ func (k *keeper) mend() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	findings, merr := k.made.rules.Mend(ctx)
-	k.findings = append(findings, k.ports.findings()...)
+	k.findings = findings
 	return errors.Join(held, err, merr)
 }
 
@@ -638,6 +648,8 @@ func (k *keeper) remove() error {
 		k.letGo(a)
 	}
 	k.ports.close()
+	k.ports.programs.reserve(nil)
+	k.ports.programs.save()
 	if k.isOpen {
 		err := errors.Join(k.made.rules.Remove(), k.made.tunnel.Remove())
 		k.isOpen, k.hasRules, k.works = err != nil, false, false

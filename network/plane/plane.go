@@ -46,6 +46,7 @@ const (
 	socketFile = "socket"
 	lockFile   = "lock"
 	logFile    = "log"
+	portsFile  = "ports.json" // see programs
 	// guardedFile makes every process in the folder a guarded one, whichever program starts the
 	// process. The file is empty, and exists until the network is removed from the host.
 	guardedFile = "guarded"

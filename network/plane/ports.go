@@ -8,21 +8,38 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"warden"
 	"warden/api"
 	"warden/network"
+	"warden/network/rules"
 )
 
-// ports reserves the node's published ports by binding them, so that other programs on the host
-// cannot use them. A program that bound a port first keeps it. For example, a service that
-// publishes port 22 cannot lock the operator out of SSH.
+// ports decides who has each published port of the node. Warden's own listeners come first. Next
+// comes a program of the host that had the port before the service, even while the program
+// restarts. For example, a service that publishes port 22 cannot lock the operator out of SSH. All
+// other ports go to their services, and ports binds them so that no program can open them later.
 type ports struct {
-	held  map[port][]int    // the sockets that reserve each port; they receive nothing
-	taken map[port]string   // ports that other programs use, with the publishing service's ID
-	names map[string]string // service names, by ID
+	held     map[port][]int    // the sockets that reserve each port; they receive nothing
+	taken    map[port]withheld // the ports that services do not get
+	beside   map[place]string  // single addresses at which programs keep a port, with the service's ID
+	programs programs
+	tunnels  map[port]bool // the ports of the open tunnels, which may be from before a change
+
+	// learn sets the next fields from the network state.
+	names     map[string]string // service names, by ID
+	published map[port]bool
+	addresses []netip.Addr // the addresses at which ports are reserved
+	path      api.DataPath
+}
+
+// withheld says which service does not get a port, and who has the port instead.
+type withheld struct {
+	service string // ID
+	holder  api.PortHolder
 }
 
 type port struct {
@@ -39,6 +56,20 @@ func (p port) String() string {
 		return fmt.Sprint(p.number, "/udp")
 	}
 	return fmt.Sprint(p.number, "/tcp")
+}
+
+func (p port) compare(o port) int {
+	return cmp.Or(cmp.Compare(p.number, o.number), cmp.Compare(p.protocol, o.protocol))
+}
+
+func (p port) message() *api.HostPort { return &api.HostPort{Protocol: p.protocol, Port: p.number} }
+
+// portList returns the ports of a set in order.
+func portList[T any](set map[port]T) (all []*api.HostPort) {
+	for _, at := range slices.SortedFunc(maps.Keys(set), port.compare) {
+		all = append(all, at.message())
+	}
+	return all
 }
 
 // socketsMax limits the number of sockets that reserve ports. Further ports are only checked for
@@ -58,19 +89,113 @@ func rangeSocketsMax() int {
 	return int(min(8*socketsMax, files.Cur/4))
 }
 
-// hold reserves the ports that s publishes on this node, and releases all others. local holds the
-// IDs of the services that have tasks on this node. hold reports whether p.taken changed.
-func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
-	want, before := map[port]string{}, p.taken
-	p.taken, p.names = map[port]string{}, map[string]string{}
+// learn reads the published ports and the node's addresses from the network state.
+func (p *ports) learn(s *network.State) {
+	p.names, p.published, p.path = map[string]string{}, map[port]bool{}, api.DataPathOf(s.Settings.GetDataPathPort())
 	for id, service := range s.Ports().Services {
 		p.names[id] = service.GetName()
 		for _, c := range service.GetPorts() {
-			if c.GetMode() != api.PublishMode_PUBLISH_HOST || local[id] {
-				want[port{c.GetProtocol(), c.GetPublished()}] = id
+			p.published[port{c.GetProtocol(), c.GetPublished()}] = true
+		}
+	}
+	addresses := []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
+	for _, peer := range s.Peers().Peers {
+		if peer.GetNumber() != s.Settings.GetNumber() {
+			continue
+		}
+		for _, text := range peer.GetIps() {
+			if ip, err := netip.ParseAddr(text); err == nil && ip.Unmap().Is4() {
+				addresses = append(addresses, ip.Unmap())
 			}
 		}
 	}
+	// An address can be listed twice, and the node's second socket would find the port taken.
+	slices.SortFunc(addresses, netip.Addr.Compare)
+	addresses = slices.Compact(addresses)
+	p.addresses = addresses[:min(len(addresses), addressesMax)]
+}
+
+// isOwn reports whether Warden itself needs the port.
+func (p *ports) isOwn(at port) bool {
+	return p.programs.daemon[at] || p.tunnels[at] || at == passing || at.protocol == api.Protocol_PROTOCOL_UDP && p.path.Has(at.number)
+}
+
+// isWhole reports whether a program at this place keeps the port on all addresses of the host. At
+// any other place, such as the bridge of virtual machines, the program keeps only that address.
+func (p *ports) isWhole(at place) bool {
+	return at.address.IsUnspecified() || slices.Contains(p.addresses, at.address)
+}
+
+// watch notes the ports on which the programs of the host listen.
+func (p *ports) watch(now time.Time) {
+	var present []place
+	for _, l := range p.programs.look(now) {
+		at := placeOf(l)
+		_, isHeld := p.held[at.port]
+		switch {
+		case p.isOwn(at.port):
+		case p.isWhole(at) && isHeld: // the service was first
+		case p.isWhole(at) || !at.address.IsLoopback(): // no service answers on other loopback addresses
+			present = append(present, at)
+		}
+	}
+	p.programs.note(present, func(at place) bool { return p.published[at.port] }, now)
+	p.programs.save()
+}
+
+// kept returns the ports that programs keep on all addresses.
+func (p *ports) kept() map[port]api.PortHolder {
+	kept := map[port]api.PortHolder{}
+	for at, had := range p.programs.had {
+		switch {
+		case !p.isWhole(at):
+		case had.isPresent:
+			kept[at.port] = api.PortHolder_PORT_HOLDER_PROGRAM
+		default:
+			kept[at.port] = cmp.Or(kept[at.port], api.PortHolder_PORT_HOLDER_ABSENT_PROGRAM)
+		}
+	}
+	return kept
+}
+
+// hold reserves the ports that s publishes on this node, and releases all others. local holds the
+// IDs of the services that have tasks on this node. hold reports whether p.taken changed.
+func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
+	p.learn(s)
+	want, before, isNew := map[port]string{}, p.taken, false
+	for id, service := range s.Ports().Services {
+		for _, c := range service.GetPorts() {
+			if at := (port{c.GetProtocol(), c.GetPublished()}); c.GetMode() != api.PublishMode_PUBLISH_HOST || local[id] {
+				_, isHeld := p.held[at]
+				want[at], isNew = id, isNew || !isHeld && before[at].service == ""
+			}
+		}
+	}
+	if isNew { // a program may have opened the port since the last look
+		p.watch(time.Now())
+	}
+	p.taken, p.beside = map[port]withheld{}, map[place]string{}
+	kept := p.kept()
+	for at, id := range want {
+		if p.isOwn(at) {
+			p.taken[at] = withheld{id, api.PortHolder_PORT_HOLDER_WARDEN}
+		} else if holder, ok := kept[at]; ok {
+			p.taken[at] = withheld{id, holder}
+		}
+	}
+	maps.DeleteFunc(want, func(at port, _ string) bool { return p.taken[at].service != "" })
+	p.bind(s, want)
+	for at := range p.programs.had {
+		if id := want[at.port]; id != "" {
+			p.beside[at] = id
+		}
+	}
+	return !maps.Equal(p.taken, before)
+}
+
+// bind makes p.held match want, which has the ID of the service for each port. It adds the ports
+// that turn out to be in use to p.taken.
+func (p *ports) bind(s *network.State, want map[port]string) {
 	hasRanges := func(id string) bool { return len(s.Ports().Services[id].GetPorts()) > warden.FewPortsMax }
 	room := map[bool]int{false: socketsMax, true: rangeSocketsMax()} // by hasRanges
 	for at, sockets := range p.held {
@@ -81,30 +206,14 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 		}
 		room[hasRanges(want[at])] -= len(sockets)
 	}
-	addresses := []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
-	for _, peer := range s.Peers().Peers {
-		for _, text := range peer.GetIps() {
-			if ip, err := netip.ParseAddr(text); err == nil && ip.Unmap().Is4() && peer.GetNumber() == s.Settings.GetNumber() {
-				addresses = append(addresses, ip.Unmap())
-			}
-		}
-	}
-	// An address can be listed twice, and the node's second socket would find the port taken.
-	slices.SortFunc(addresses, netip.Addr.Compare)
-	addresses = slices.Compact(addresses)
-	addresses = addresses[:min(len(addresses), addressesMax)]
 	for at, id := range want {
 		if _, ok := p.held[at]; ok {
 			continue
 		}
-		if at == passing { // reserving this port would keep the node's VXLAN device from opening it
-			p.taken[at] = id
-			continue
-		}
-		sockets, isFree := claim(at, addresses)
+		sockets, isFree := claim(at, p.addresses)
 		switch {
 		case !isFree:
-			p.taken[at] = id
+			p.taken[at] = withheld{id, api.PortHolder_PORT_HOLDER_PROGRAM}
 		case room[hasRanges(id)] > 0:
 			room[hasRanges(id)] -= len(sockets)
 			p.held[at] = sockets
@@ -114,7 +223,6 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 		}
 		closeAll(sockets)
 	}
-	return !maps.Equal(p.taken, before)
 }
 
 // claim binds a port at each of the addresses. isFree is false if another program uses the port at
@@ -162,47 +270,67 @@ func (p *ports) close() {
 	clear(p.held)
 }
 
-// list returns the published ports that other programs use.
-func (p *ports) list() (all []*api.HostPort) {
-	for at := range p.taken {
-		all = append(all, &api.HostPort{Protocol: at.protocol, Port: at.number})
+// list returns the ports that must not lead to services: on all addresses, and on single ones. The
+// daemon's ports are listed even if no service publishes them, so that a saved ruleset has them.
+func (p *ports) list() (whole []*api.HostPort, single []rules.Place) {
+	for at := range p.beside {
+		single = append(single, rules.Place{Address: at.address, Port: at.message()})
+	}
+	return append(portList(p.taken), portList(p.programs.daemon)...), single
+}
+
+// report returns the first of the withheld ports, for the managers.
+func (p *ports) report() (all []*api.WithheldPort) {
+	for _, at := range portList(p.taken)[:min(len(p.taken), api.WithheldMax)] {
+		all = append(all, &api.WithheldPort{Port: at, Holder: p.taken[port{at.GetProtocol(), at.GetPort()}].holder})
 	}
 	return all
 }
 
-// refusal returns an error if another program uses one of the ports that are published in host
-// mode.
+// refusal returns an error if the node withholds one of the ports that are published in host mode.
 func (p *ports) refusal(published []*api.PortConfig) error {
 	for _, c := range published {
-		if at := (port{c.GetProtocol(), c.GetPublished()}); p.taken[at] != "" && c.GetMode() == api.PublishMode_PUBLISH_HOST {
+		at := port{c.GetProtocol(), c.GetPublished()}
+		if c.GetMode() != api.PublishMode_PUBLISH_HOST {
+			continue
+		}
+		switch holder := p.taken[at].holder; holder {
+		case api.PortHolder_PORT_HOLDER_PROGRAM:
 			return warden.Errorf(warden.CodeInUse, "", "another program on this node uses port %s", at)
+		case api.PortHolder_PORT_HOLDER_WARDEN, api.PortHolder_PORT_HOLDER_ABSENT_PROGRAM:
+			ports := []*api.HostPort{at.message()}
+			return warden.Errorf(warden.CodeInUse, "", "%s; %s", holder.Text(ports), holder.Hint(ports))
 		}
 	}
 	return nil
 }
 
-// findings returns one finding for each service with ports that other programs use. A finding for
-// each port of a range would push the node's other findings out of its answer.
+// findings returns one finding for each service and holder. A finding for each port of a range
+// would push the node's other findings out of its answer.
 func (p *ports) findings() (all []*api.NetworkFinding) {
+	taken := map[withheld][]*api.HostPort{}
+	for _, at := range slices.SortedFunc(maps.Keys(p.taken), port.compare) {
+		taken[p.taken[at]] = append(taken[p.taken[at]], at.message())
+	}
+	for w, ports := range taken {
+		all = append(all, &api.NetworkFinding{Class: "port", Hint: w.holder.Hint(ports),
+			Text: fmt.Sprintf("%s, so service %s does not answer there", w.holder.Text(ports), p.names[w.service])})
+	}
+	return byText(all)
+}
+
+// notes names the single addresses at which services do not answer, and the limits of what the node
+// knows about programs.
+func (p *ports) notes() (all []*api.NetworkFinding) {
 	const shown = 8
-	taken := map[string][]string{} // by the ID of the service
-	for _, at := range slices.SortedFunc(maps.Keys(p.taken), func(a, b port) int {
-		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.protocol, b.protocol))
-	}) {
-		taken[p.taken[at]] = append(taken[p.taken[at]], at.String())
+	for at, id := range p.beside {
+		all = append(all, &api.NetworkFinding{Class: "port", Hint: api.PortHolder_PORT_HOLDER_PROGRAM.Hint([]*api.HostPort{at.message()}),
+			Text: fmt.Sprintf("another program keeps port %s at %s, so service %s answers only at other addresses", at.port, at.address, p.names[id])})
 	}
-	for _, id := range slices.Sorted(maps.Keys(taken)) {
-		n := len(taken[id])
-		which := strings.Join(taken[id][:min(n, shown)], ", ")
-		if n > shown {
-			which += fmt.Sprintf(" and %d more", n-shown)
-		}
-		noun := "ports"
-		if n == 1 {
-			noun = "port"
-		}
-		all = append(all, &api.NetworkFinding{Class: "port", Text: fmt.Sprintf("another program on this host uses %s %s, so service %s does not answer there", noun, which, p.names[id]),
-			Hint: "publish another port, or end the program"})
-	}
+	return append(byText(all)[:min(len(all), shown)], p.programs.notes()...)
+}
+
+func byText(all []*api.NetworkFinding) []*api.NetworkFinding {
+	slices.SortFunc(all, func(a, b *api.NetworkFinding) int { return strings.Compare(a.GetText(), b.GetText()) })
 	return all
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // TestTakenPort checks that a service does not take a port away from a program on the host. The
-// service gets the port when the program ends, and then keeps it.
+// service gets the port when the program has ended and the port is released, and then keeps it.
 func TestTakenPort(t *testing.T) {
 	c := newCluster(t, 3)
 	a, b, client := c.nodes[0], c.nodes[1], c.nodes[2]
@@ -52,7 +52,25 @@ func TestTakenPort(t *testing.T) {
 		reply, err := a.client.Check(t.Context(), &api.CheckNetworkRequest{})
 		return err == nil && len(reply.GetFindings()) == 1 && strings.Contains(reply.GetFindings()[0].GetText(), "port 80/tcp, so service web")
 	})
+	release := func() error {
+		return Release(t.Context(), a.config(), []*api.HostPort{{Protocol: api.Protocol_PROTOCOL_TCP, Port: 80}})
+	}
+	if err := release(); warden.CodeOf(err) != warden.CodeInUse {
+		t.Errorf("Release() while the program listens = %v, want code %s", err, warden.CodeInUse)
+	}
 	program.Close()
+	wire.Until(t, "the node keeps the port for the program", func() bool {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		withheld := a.last.GetReport().GetWithheld()
+		return len(withheld) == 1 && withheld[0].GetHolder() == api.PortHolder_PORT_HOLDER_ABSENT_PROGRAM
+	})
+	if got := call(t, client.Netns, a.IP()+":80")(); !strings.Contains(got, "refused") {
+		t.Errorf("a call while the program restarts = %q, want a refusal", got)
+	}
+	if err := release(); err != nil {
+		t.Fatal(err)
+	}
 	wire.Until(t, "the service has the port", func() bool { return strings.HasPrefix(call(t, client.Netns, a.IP()+":80")(), "task22 sees ") })
 	if l, err := listen(); err == nil {
 		l.Close()
@@ -108,9 +126,9 @@ func TestRangeLeavesRoomForOtherPorts(t *testing.T) {
 }
 
 func TestTakenRangeIsOneFinding(t *testing.T) {
-	p := ports{taken: map[port]string{}, names: map[string]string{web: "web"}}
+	p := ports{taken: map[port]withheld{}, names: map[string]string{web: "web"}}
 	for i := range uint32(1000) {
-		p.taken[port{api.Protocol_PROTOCOL_UDP, 10000 + i}] = web
+		p.taken[port{api.Protocol_PROTOCOL_UDP, 10000 + i}] = withheld{web, api.PortHolder_PORT_HOLDER_PROGRAM}
 	}
 	const want = "10007/udp and 992 more, so service web does not answer"
 	if found := p.findings(); len(found) != 1 || !strings.Contains(found[0].GetText(), want) {
@@ -125,7 +143,7 @@ func (w writer) Write(p []byte) (int, error) { w(p); return len(p), nil }
 // TestPortsOfOneNode checks that a task is refused if another program uses one of its host-mode
 // ports.
 func TestPortsOfOneNode(t *testing.T) {
-	p := ports{taken: map[port]string{{api.Protocol_PROTOCOL_TCP, 80}: web}}
+	p := ports{taken: map[port]withheld{{api.Protocol_PROTOCOL_TCP, 80}: {web, api.PortHolder_PORT_HOLDER_PROGRAM}}}
 	on := func(mode api.PublishMode, number uint32) []*api.PortConfig {
 		return []*api.PortConfig{{Protocol: api.Protocol_PROTOCOL_TCP, Published: number, Mode: mode}}
 	}

@@ -38,11 +38,15 @@ func openTables(path string) (t tables, err error) {
 	if err != nil {
 		return t, fmt.Errorf("reading which ports are open: %w", err)
 	}
-	// The kernel answers at once or never, so a read must not block forever.
-	_ = unix.SetsockoptTimeval(t.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 1})
+	t.bound()
 	nothing := func(socket) bool { return false }
 	t.readable = t.list(unix.AF_INET, unix.IPPROTO_TCP, 0, nothing) == nil && t.list(unix.AF_INET, unix.IPPROTO_UDP, 0, nothing) == nil
 	return t, nil
+}
+
+// bound keeps reads from blocking forever. The kernel answers at once or never.
+func (t tables) bound() {
+	_ = unix.SetsockoptTimeval(t.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 1})
 }
 
 func (t tables) close() { unix.Close(t.fd) }
@@ -88,6 +92,9 @@ type socket struct {
 	state byte
 	local netip.AddrPort
 	queue uint32 // for a listening socket, the length of its accept queue
+	inode uint32
+
+	isIPv6Only bool // IPV6_V6ONLY is set
 }
 
 // request is a sock_diag query. If local is set, it asks for the socket that receives packets sent
@@ -161,14 +168,24 @@ func (t tables) ask(r request, each func(socket) bool) error {
 	}
 }
 
-// parse reads a struct inet_diag_msg.
+// parse reads a struct inet_diag_msg and its attributes.
 func parse(b []byte) (s socket, ok bool) {
-	if len(b) < 60 {
+	const size, attributeIPv6Only = 72, 11 // INET_DIAG_SKV6ONLY
+	if len(b) < size {
 		return s, false
 	}
 	address := netip.AddrFrom4([4]byte(b[8:]))
 	if b[0] == unix.AF_INET6 {
 		address = netip.AddrFrom16([16]byte(b[8:]))
 	}
-	return socket{state: b[1], local: netip.AddrPortFrom(address, binary.BigEndian.Uint16(b[4:])), queue: binary.NativeEndian.Uint32(b[56:])}, true
+	s = socket{state: b[1], local: netip.AddrPortFrom(address, binary.BigEndian.Uint16(b[4:])),
+		queue: binary.NativeEndian.Uint32(b[56:]), inode: binary.NativeEndian.Uint32(b[68:])}
+	for b = b[size:]; len(b) > unix.SizeofRtAttr; {
+		if binary.NativeEndian.Uint16(b[2:]) == attributeIPv6Only {
+			s.isIPv6Only = b[unix.SizeofRtAttr] != 0
+		}
+		aligned := (int(binary.NativeEndian.Uint16(b)) + 3) &^ 3
+		b = b[min(len(b), max(aligned, unix.SizeofRtAttr)):]
+	}
+	return s, true
 }

@@ -36,6 +36,7 @@ const (
 	setOwnIPs       // this node's addresses in setNodes
 	setZoneNodes    // the addresses in setNodes of other nodes in this zone
 	setNodeGateways // another node's physical address -> its gateway
+	setTakenAt      // an address of the host . a published port that another program uses there
 	setsCount
 )
 
@@ -90,6 +91,7 @@ var sets = [setsCount]set{
 	setOwnIPs:       {name: "own_ips", key: []kind{kindAddress}},
 	setZoneNodes:    {name: "zone_nodes", key: []kind{kindAddress}},
 	setNodeGateways: {name: "node_gateways", key: []kind{kindAddress}, value: []kind{kindAddress}},
+	setTakenAt:      {name: "taken_at", key: []kind{kindAddress, kindProtocol, kindPort}},
 }
 
 // A key or value uses as many parts as its set declares. The remaining parts are 0.

@@ -26,7 +26,7 @@ func (e *elements) redirects() bool {
 			if r.key[0] == unix.IPPROTO_UDP && (is != before.is || v != before.value) {
 				return true
 			}
-		case setVirtual, setSources, setOwnIPs, setZoneNodes, setNodeGateways:
+		case setVirtual, setTakenAt, setHostPorts, setSources, setOwnIPs, setZoneNodes, setNodeGateways:
 			if is != before.is || r.set == setNodeGateways && v != before.value {
 				return true
 			}
@@ -73,7 +73,7 @@ func (h *Host) isStale(f connection, host map[uint32]bool) bool {
 	// The kernel then treats datagrams from that program's peer as replies, and does not redirect
 	// them.
 	back := key{unix.IPPROTO_UDP, f.seenPort}
-	return host[f.seenAs] && !host[f.to] && c.answering[back] != nil && !h.has(setTaken, back) && !c.mayKeep(back, f.from, f.fromPort)
+	return host[f.seenAs] && !host[f.to] && c.answering[back] != nil && !h.isTaken(f.seenAs, back) && !c.mayKeep(back, f.from, f.fromPort)
 }
 
 // answersHere reports whether this node's published ports apply to a flow. It mirrors the chains
@@ -82,8 +82,8 @@ func (h *Host) answersHere(f connection, host map[uint32]bool) bool {
 	called := key{unix.IPPROTO_UDP, f.calledPort}
 	switch {
 	case !h.has(setSelf, key{f.from, f.from}):
-		return host[f.called] && !h.has(setTaken, called)
-	case h.has(setInternal, key{f.from}):
+		return host[f.called] && !h.isTaken(f.called, called)
+	case h.has(setInternal, key{f.from}), host[f.called] && h.has(setTaken, called) && h.has(setHostPorts, called):
 		return false
 	}
 	return host[f.called] || h.has(setOwnIPs, key{f.called}) || h.has(setZoneNodes, key{f.called}) && !h.has(setHostMode, called)

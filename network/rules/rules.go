@@ -172,12 +172,15 @@ func (h *Host) Apply(s *network.State, d network.Delta, ways Ways) error {
 	return h.commit()
 }
 
-// begin resets the desired state for new settings. It keeps the local tasks, setClosed and
-// setTaken.
+// begin resets the desired state for new settings. It keeps the local tasks, setClosed,
+// setTaken and setTakenAt.
 func (h *Host) begin(own settings, s *api.NetworkSettings) {
-	locals, closed, taken := h.cluster.locals, h.elements.has[setClosed], h.elements.has[setTaken]
+	locals, had := h.cluster.locals, h.elements.has
 	h.clear()
-	h.own, h.elements.has[setClosed], h.elements.has[setTaken] = own, closed, taken
+	h.own = own
+	for _, set := range []int{setClosed, setTaken, setTakenAt} {
+		h.elements.has[set] = had[set]
+	}
 	h.pools(s.GetPools())
 	for _, l := range locals {
 		h.add(&local{Local: l.Local, netns: l.netns, address: l.address})
@@ -196,18 +199,6 @@ func (h *Host) clear() {
 func (h *Host) add(l *local) {
 	h.cluster.attach(l)
 	h.routes.put(route{tableNodes, single(l.address)}, hop{device: taskDevice(l.address)})
-}
-
-// Taken sets the ports that other programs on this host use. These programs keep receiving their
-// traffic, even if a service publishes the same port.
-func (h *Host) Taken(ports []*api.HostPort) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.setPorts(setTaken, ports)
-	if !h.isLoaded {
-		return nil
-	}
-	return h.commit()
 }
 
 func (h *Host) setPorts(set int, ports []*api.HostPort) {

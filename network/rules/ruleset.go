@@ -104,6 +104,13 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			rule(from(setInternal), back()),
 			// nft: iifname != "wdt*" meta l4proto . th dport @taken return
 			rule(notIif(tasks), called(), in(setTaken), back()),
+			// nft: iifname != "wdt*" ip daddr . meta l4proto . th dport @taken_at return
+			rule(notIif(tasks), target(), in(setTakenAt), back()),
+			// A program also keeps the calls that the zone lets tasks make to it:
+			//
+			//	fib daddr type local meta l4proto . th dport @taken
+			//	  meta l4proto . th dport @host_ports return
+			rule(isHost(false), called(), in(setTaken), called(), in(setHostPorts), back()),
 			// nft: fib daddr type local meta l4proto . th dport vmap @ports
 			rule(isHost(false), called(), find(setPorts, unix.NFT_REG_VERDICT)),
 			// The remaining rules handle tasks that connect to a node; see nodeCalls.
@@ -124,6 +131,8 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 		{hook("services_host", nftables.ChainTypeNAT, out, dstnat-1), []exprs{
 			rule(exprs{daddr(r0)}, find(setVirtual, unix.NFT_REG_VERDICT)),
 			rule(called(), in(setTaken), back()), // nft: meta l4proto . th dport @taken return
+			// nft: ip daddr . meta l4proto . th dport @taken_at return
+			rule(target(), in(setTakenAt), back()),
 			// Leave other loopback addresses alone, such as systemd's resolver at 127.0.0.53:
 			//
 			//	ip daddr 127.0.0.0/8 ip daddr != 127.0.0.1 return

@@ -30,6 +30,7 @@ var costs = map[string]cost{
 	"lock": elsewhere, "joined": elsewhere, "identity": elsewhere,
 
 	"network": elsewhere, "network/lock": nothing, "network/log": nothing, "network/socket": nothing, "network/wdfN": nothing,
+	"network/ports.json": nothing,
 
 	"tasks": elsewhere, "tasks/.layer-N": nothing, "tasks/images": nothing,
 

@@ -12,11 +12,12 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/internal/hosttasks"
 )
 
 // Paths of the gate binary and of its socket inside a container.
 const (
-	Path   = "/.warden/init"
+	Path   = hosttasks.Gate
 	Socket = "/.warden/gate"
 )
 

@@ -1,0 +1,118 @@
+package plane
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"warden/api"
+	"warden/internal/netns"
+	"warden/network"
+	"warden/test/wire"
+)
+
+const (
+	tcp = api.Protocol_PROTOCOL_TCP
+	udp = api.Protocol_PROTOCOL_UDP
+)
+
+// TestProgramsAreRemembered checks how long a port is kept, also by the process after a reboot.
+func TestProgramsAreRemembered(t *testing.T) {
+	file, now := filepath.Join(t.TempDir(), portsFile), time.Now()
+	ssh, once := place{port{tcp, 22}, netip.IPv4Unspecified()}, place{port{udp, 69}, netip.IPv4Unspecified()}
+	var before, p programs
+	if err := before.load(file, now); err != nil {
+		t.Fatal(err)
+	}
+	before.reserve(map[port]bool{{tcp, 2377}: true})
+	before.note([]place{ssh, once}, func(at place) bool { return at == ssh }, now)
+	before.save()
+
+	boot := now.Add(24 * time.Hour)
+	if err := p.load(file, boot); err != nil || !p.daemon[port{tcp, 2377}] {
+		t.Fatalf("load() = %v, with the daemon's ports %v; want 2377", err, p.daemon)
+	}
+	always := func(place) bool { return true }
+	if p.note(nil, always, boot.Add(absenceTime)); p.had[ssh] == nil || p.had[once] == nil {
+		t.Errorf("soon after the boot, the node keeps %v, want both ports", p.had)
+	}
+	if p.note(nil, always, boot.Add(absenceTime+time.Second)); p.had[ssh] == nil || p.had[once] != nil {
+		t.Errorf("later, the node keeps %v, want only the port that a service wanted while its program listened", p.had)
+	}
+
+	p.file, p.isDirty = filepath.Join(file, "no folder"), true
+	if p.save(); len(p.notes()) != 1 || !p.isDirty {
+		t.Errorf("after a failed write, notes() = %v, want one note and another try", p.notes())
+	}
+}
+
+// TestWhoGetsAPort publishes a port that a program has opened, and then ends the program.
+func TestWhoGetsAPort(t *testing.T) {
+	wire.NeedRoot(t)
+	const (
+		service = api.PortHolder_PORT_HOLDER_UNSPECIFIED
+		warden  = api.PortHolder_PORT_HOLDER_WARDEN
+		program = api.PortHolder_PORT_HOLDER_PROGRAM
+		absent  = api.PortHolder_PORT_HOLDER_ABSENT_PROGRAM
+	)
+	ns := wire.Hosts(t, 1)[0]
+	for _, c := range []struct {
+		network, address string
+		at               port
+		running, ended   api.PortHolder
+		beside           int
+	}{
+		{"tcp", "", port{tcp, 22}, program, absent, 0},
+		{"tcp4", "127.0.0.1", port{tcp, 5432}, program, absent, 0},
+		{"udp", "", port{udp, 53}, program, absent, 0},
+		{"udp4", "", port{udp, 40000}, program, service, 0}, // a client
+		{"udp4", "127.0.0.53", port{udp, 54}, service, service, 0},
+		{"tcp4", ns.IP(), port{tcp, 55}, service, service, 1}, // an address that managers do not know
+		{"tcp6", "", port{tcp, 56}, service, service, 0},
+		{"tcp", "", port{tcp, 2376}, warden, warden, 0},
+		{"udp", "", port{udp, 51821}, warden, warden, 0},
+	} {
+		for _, mode := range []api.PublishMode{api.PublishMode_PUBLISH_INGRESS, api.PublishMode_PUBLISH_HOST} {
+			var s network.State
+			published := []*api.PortConfig{{Protocol: c.at.protocol, Target: 80, Published: c.at.number, Mode: mode}}
+			scope := &api.NetworkScope{Id: network.PortsScope(address.Zone), PutServices: []*api.ServiceEndpoint{{ServiceId: web, Ports: published}}}
+			if _, err := s.Take(&api.NetworkSet{Index: 1, Settings: address, Scopes: []*api.NetworkScope{scope}}); err != nil {
+				t.Fatal(err)
+			}
+			p := ports{held: map[port][]int{}}
+			p.programs.reserve(map[port]bool{{tcp, 2376}: true})
+			check := func(when string, want api.PortHolder) {
+				p.hold(&s, map[string]bool{web: true})
+				refused := p.refusal(published) != nil
+				if got := p.taken[c.at].holder; got != want || len(p.beside) != c.beside || refused != (want != service && mode == api.PublishMode_PUBLISH_HOST) {
+					t.Errorf("%s %q %s, %s, %s: holder = %s, single addresses %v, task refused: %t; want %s and %d",
+						c.network, c.address, c.at, mode, when, got, p.beside, refused, want, c.beside)
+				}
+			}
+			if err := netns.Do(ns.Netns, func() (err error) {
+				defer p.close()
+				var socket interface{ Close() error }
+				if at := net.JoinHostPort(c.address, fmt.Sprint(c.at.number)); c.at.protocol == tcp {
+					socket, err = net.Listen(c.network, at)
+				} else {
+					socket, err = net.ListenPacket(c.network, at)
+				}
+				if err != nil && c.network == "tcp6" { // this kernel has no IPv6
+					return nil
+				} else if err != nil {
+					return err
+				}
+				check("running", c.running)
+				socket.Close()
+				p.watch(time.Now())
+				check("ended", c.ended)
+				return nil
+			}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}

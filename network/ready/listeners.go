@@ -1,0 +1,57 @@
+package ready
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"warden/api"
+)
+
+// Listener is a socket that IPv4 clients can call: a listening TCP socket, or a UDP socket that is
+// bound but not connected.
+type Listener struct {
+	Protocol api.Protocol
+	At       netip.AddrPort // an IPv4 address; 0.0.0.0 stands for all addresses
+	Inode    uint64         // 0 for a socket of the kernel
+}
+
+// IsClient reports whether the socket may belong to a UDP client, which looks like a server with a
+// high port.
+func (l Listener) IsClient() bool {
+	return l.Protocol == api.Protocol_PROTOCOL_UDP && l.At.Port() >= clientPorts
+}
+
+// Listeners returns the listeners of the calling thread's network namespace. Its cost does not
+// depend on the number of TCP connections.
+func Listeners() (all []Listener, err error) {
+	var t tables
+	if t.fd, err = unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG); err != nil {
+		return nil, fmt.Errorf("reading which ports are open: %w", err)
+	}
+	defer t.close()
+	t.bound()
+	add := func(p api.Protocol) func(socket) bool {
+		return func(s socket) bool {
+			at := s.local.Addr().Unmap()
+			if at == netip.IPv6Unspecified() && !s.isIPv6Only {
+				at = netip.IPv4Unspecified()
+			}
+			if at.Is4() {
+				all = append(all, Listener{p, netip.AddrPortFrom(at, s.local.Port()), uint64(s.inode)})
+			}
+			return true
+		}
+	}
+	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
+		failed := errors.Join(
+			t.list(family, unix.IPPROTO_TCP, 1<<stateListen, add(api.Protocol_PROTOCOL_TCP)),
+			t.list(family, unix.IPPROTO_UDP, 1<<stateClose, add(api.Protocol_PROTOCOL_UDP)))
+		if failed != nil && family == unix.AF_INET { // a kernel may lack IPv6
+			err = fmt.Errorf("reading which ports are open: %w", failed)
+		}
+	}
+	return all, err
+}
