@@ -149,4 +149,7 @@ const (
 	// SharesRequiredVersion lets a cluster require shares of the unlock key, and records when the
 	// key has lost its shares.
 	SharesRequiredVersion = 13
+	// ManagerPortsVersion checks the ports and routes of a manager from both sides: when a service
+	// or network changes, and when a manager enters a zone.
+	ManagerPortsVersion = 13
 )

@@ -89,7 +89,7 @@ var fieldRules = map[protoreflect.Name]map[rule]string{
 	"NetworkSettings": {signed: "pools host_ports", checked: "zone address blocks", obeyed: "number epoch data_path_port"},
 	"HostPort":        {signed: "protocol port"},
 	"NetworkScope":    {checked: "id network put_peers put_services put_tasks", obeyed: "index whole dropped remove_peers remove_services remove_tasks"},
-	"Network":         {signed: "internal subnet", checked: "name", obeyed: "id", ignored: "meta labels zones attachable options"},
+	"Network":         {signed: "internal subnet", checked: "name", obeyed: "id", ignored: "meta labels zones attachable options deployer_subnet"},
 	"NetworkPeer":     {checked: "address blocks", obeyed: "node_id number ips keys said_ips zone"},
 	"TunnelKey":       {obeyed: "epoch public_key port"},
 	"ServiceEndpoint": {checked: "name aliases virtual_ip ports", obeyed: "service_id"},

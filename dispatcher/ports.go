@@ -20,6 +20,16 @@ func cutPorts(reported []*api.HostPort) (ports []*api.HostPort) {
 	return ports
 }
 
+// managerPortsMax limits the ports that a node may report for its manager.
+const managerPortsMax = 8
+
+// portsReported reports whether the lists of ports in a description are within their limits.
+func portsReported(d *api.NodeDescription) bool {
+	isBad := func(port uint32) bool { return port == 0 || port > math.MaxUint16 }
+	own, withheld := d.GetManagerPorts(), d.GetNetwork().GetWithheld()
+	return len(own) <= managerPortsMax && !slices.ContainsFunc(own, isBad) && len(withheld) <= api.WithheldMax
+}
+
 // samePorts reports whether a node's list has the same ports as a list that is already cut.
 func samePorts(reported, known []*api.HostPort) bool {
 	return slices.EqualFunc(cutPorts(reported), known, func(p, q *api.HostPort) bool { return p.In([]*api.HostPort{q}) })

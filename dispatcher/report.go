@@ -210,7 +210,7 @@ func checkDescription(d *api.NodeDescription) error {
 	if g := d.GetGuard(); len(g.GetPin()) > 0 || !isText(g.GetTrouble(), warden.LabelValueMax) || !isText(g.GetRefusal(), warden.LabelValueMax) {
 		return bad("the report of its guard")
 	}
-	if !networkReported(d.GetNetwork()) {
+	if !networkReported(d.GetNetwork()) || !portsReported(d) {
 		return bad("the report of its network")
 	}
 	for k, v := range d.GetEngineLabels() {

@@ -46,12 +46,12 @@ var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 		"key_hash next_key_hash leaf leaf_not_before_ns leaf_not_after_ns token_id join_key_hash leaf_role leaf_zone leaf_generation was_manager leaf_dek_generation " +
 			"network added_ips issued approved_ns next_zone restored had_identity"},
 	"NodeDescription": {"hostname os arch arch_variant nano_cpus memory_bytes engine_labels version generic_resources",
-		"executor secret_mounts advertise apply_version abilities volumes network guard short_disks"},
+		"executor secret_mounts manager_ports advertise apply_version abilities volumes network guard short_disks"},
 	"NodeState": {"node_id liveness leader reachable raft",
 		"session_manager seen_ns message lock_state unlock_key_id dek_generation " +
 			"waits_at zone_step zone_tasks renew_error new_key protection identity absence"},
 
-	"Network": {"id meta name labels internal subnet attachable", "zones options"},
+	"Network": {"id meta name labels internal subnet attachable", "zones options deployer_subnet"},
 }
 
 // shownFields holds the names of the shown fields of each message.

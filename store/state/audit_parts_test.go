@@ -25,7 +25,7 @@ func TestPartsAreComplete(t *testing.T) {
 		{containerParts, ""},
 		{secretParts, "id meta name config"},
 		{versionParts, "id meta secret_id version size_bytes config data"},
-		{networkParts, "id meta name internal subnet attachable options"},
+		{networkParts, "id meta name internal subnet deployer_subnet attachable options"},
 		{volumeParts, "id meta name node_id fresh confirmed"},
 	} {
 		fields := c.listed[0].ContainingMessage().Fields()

@@ -1,8 +1,6 @@
 package state
 
 import (
-	"fmt"
-	"net"
 	"slices"
 
 	"warden"
@@ -103,7 +101,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 			continue
 		}
 		own[portKey(p.GetProtocol(), p.GetPublished())] = true
-		if err := portFree(x, next, c); err != nil {
+		if err := portFree(x, old, next, c); err != nil {
 			return err
 		}
 	}
@@ -113,7 +111,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 		}
 		for _, had := range old.GetPorts() {
 			if had.GetProtocol() == p.GetProtocol() && had.GetTarget() == p.GetTarget() && had.GetMode() == p.GetMode() && !own[portKey(p.GetProtocol(), had.GetPublished())] {
-				if p.Published = had.GetPublished(); portFree(x, next, p) == nil {
+				if p.Published = had.GetPublished(); portFree(x, old, next, p) == nil {
 					break
 				}
 				p.Published = 0
@@ -127,7 +125,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 			if x.nextPort < warden.ChosenPortMin || x.nextPort > warden.ChosenPortMax {
 				x.nextPort = warden.ChosenPortMin
 			}
-			if p.Published = x.nextPort; own[portKey(p.GetProtocol(), p.GetPublished())] || portFree(x, next, p) != nil || sharesPort(x, next, p) {
+			if p.Published = x.nextPort; own[portKey(p.GetProtocol(), p.GetPublished())] || portFree(x, old, next, p) != nil || sharesPort(x, next, p) {
 				p.Published = 0
 			}
 			x.nextPort++
@@ -143,7 +141,7 @@ func assignPorts(x *tx, old, next *api.Service) error {
 // portFree refuses a published port that is already in use on a node that would have to serve it.
 // Two services can publish the same port if both use host mode, because the scheduler places their
 // tasks on different nodes.
-func portFree(x *tx, next *api.Service, p *api.PortConfig) error {
+func portFree(x *tx, old, next *api.Service, p *api.PortConfig) error {
 	zones := next.Answers(p)
 	for s := range each[*api.Service](x.txn, api.Kind_KIND_SERVICE, byPort, portKey(p.GetProtocol(), p.GetPublished())) {
 		if s.GetId() == next.GetId() {
@@ -167,10 +165,5 @@ func portFree(x *tx, next *api.Service, p *api.PortConfig) error {
 		}
 		return nil
 	}
-	for _, m := range list[*api.Node](x.txn, api.Kind_KIND_NODE, byManager, yes) {
-		if _, port, _ := net.SplitHostPort(m.GetAddress()); port == fmt.Sprint(p.GetPublished()) && slices.Contains(zones, m.GetZone()) {
-			return warden.Errorf(warden.CodeInUse, "", "port %s/tcp is taken: manager %s serves the cluster there", port, m.GetHostname())
-		}
-	}
-	return nil
+	return freeOfManagers(x, old, p, zones)
 }

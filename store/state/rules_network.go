@@ -28,6 +28,9 @@ func ruleNetwork(x *tx, old, next *api.Network) error {
 			return err
 		}
 	}
+	if x.version() >= warden.ManagerPortsVersion {
+		next.DeployerSubnet = old.GetDeployerSubnet() || old == nil && next.GetSubnet() != "" && x.guard().limited()
+	}
 	if old != nil {
 		if err := frozen(old, next, func(c *api.Network) { c.Labels, c.Zones = old.GetLabels(), old.GetZones() }); err != nil {
 			return err

@@ -73,7 +73,7 @@ func ruleNode(x *tx, old, next *api.Node) error {
 	} else if x.version() >= warden.ApprovalsVersion {
 		ruleApproval(x, old, next)
 	}
-	if err := ruleReach(x, old, next); err != nil {
+	if err := firstError(ruleReach(x, old, next), ruleManagerEnters(x, old, next)); err != nil {
 		return err
 	}
 	if old.EffectiveRole() == api.Role_ROLE_MANAGER && next.EffectiveRole() != api.Role_ROLE_MANAGER {

@@ -187,12 +187,13 @@ func (g *guard) network(n *api.Network) error {
 	return g.shared("network "+warden.Clip(n.GetName()), n.GetZones())
 }
 
-// subnet refuses a new network that would change the routes of a manager. All nodes of a network's
+// subnet refuses a network that would change the routes of a manager. All nodes of a network's
 // zones, even drained ones, route its subnet into the cluster. A subnet outside the address pools
-// could therefore cut a manager off from operators, registries or its KMS.
+// could therefore cut a manager off from operators, registries or its KMS. ruleManagerEnters is the
+// other side of this rule.
 func (g *guard) subnet(old, next *api.Network) error {
 	p, err := parsePrefix(next.GetSubnet())
-	if old != nil || err != nil { // ruleNetwork refuses a malformed subnet.
+	if old != nil && g.txn.cluster().GetApplyVersion() < warden.ManagerPortsVersion || err != nil { // ruleNetwork refuses a malformed subnet.
 		return nil
 	}
 	s := spanOf(p)
@@ -202,7 +203,7 @@ func (g *guard) subnet(old, next *api.Network) error {
 	}
 	for n := range each[*api.Node](g.txn, api.Kind_KIND_NODE, byManager, yes) {
 		for _, zone := range zonesOf(n) {
-			if slices.Contains(next.GetZones(), zone) {
+			if slices.Contains(next.GetZones(), zone) && !slices.Contains(old.GetZones(), zone) {
 				return warden.Hint(g.adminOnly(fmt.Sprintf("use a subnet outside the address pools in zone %s, which has a manager", zone)),
 					"leave out --subnet, or ask an admin to create the network")
 			}
