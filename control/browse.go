@@ -198,6 +198,9 @@ func (l *lister) next(v *store.View, first bool) (reply *api.BrowseReply, more b
 		l.services, l.nodes = byName(v, l.r.Services), slices.Compact(slices.Sorted(slices.Values(l.r.Nodes)))
 	}
 	reply = &api.BrowseReply{Index: v.Index(), Whole: l.r.GetWhole()}
+	if first && l.r.Kind == api.Kind_KIND_TASK {
+		reply.Warnings = withheldPortsOf(v, l.services)
+	}
 	p := page{v: v, r: l.r}
 	bytes := 0
 	for r := range l.records(v) {

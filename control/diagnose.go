@@ -37,6 +37,7 @@ type question struct {
 // Pure.
 func diagnose(v *store.View, states map[string]*api.NodeState, services []*api.Service) *diagnosis {
 	d := &diagnosis{v: v, usedUp: v.PoolsUsedUp(), states: states}
+	d.hostNetwork(services)
 	if len(services) == 0 {
 		if slices.ContainsFunc(v.Services(), func(s *api.Service) bool { return len(s.Ports) > 0 }) {
 			d.notes = append(d.notes, onlyIPv4)
@@ -52,6 +53,7 @@ func diagnose(v *store.View, states map[string]*api.NodeState, services []*api.S
 	if len(services) == 1 {
 		d.published(callee)
 		d.silentPorts(callee, to)
+		d.withholders(callee, to)
 		for _, t := range onePerNode(to) {
 			d.node(v.Node(t.NodeId))
 			d.ask(t.NodeId, &api.CheckNetworkRequest{TaskId: t.Id})

@@ -72,6 +72,7 @@ func (s *call) updateNode(ctx context.Context, r *api.UpdateNodeRequest) (*api.C
 			return c, err
 		}
 		warnings = append(warnings, w...)
+		warnings = append(warnings, subnetWarnings(v, now, n)...)
 		if proto.Equal(now, n) {
 			c.already = now.Meta
 		}

@@ -126,6 +126,7 @@ func (a *awaiting) service(ctx context.Context, d *daemon, id, name, was string)
 				if len(now.Silent) > 0 {
 					a.c.warn("service %s runs, but %s", name, api.SilenceText(now.Silent))
 				}
+				a.sayWithheld(ctx, d, s)
 				return nil
 			case verdict == convergence.RebalancePaused:
 				return giveUp("no more tasks move: "+message,
@@ -151,6 +152,18 @@ func (a *awaiting) service(ctx context.Context, d *daemon, id, name, was string)
 		if err := w.pause(max(pollPeriod, 4*time.Since(began)), now.LastProgress, op, now.String(), goesOn); err != nil {
 			return err
 		}
+	}
+}
+
+// sayWithheld warns if nodes withhold published ports of a service that runs.
+func (a *awaiting) sayWithheld(ctx context.Context, d *daemon, s *api.Service) {
+	if len(s.GetPorts()) == 0 {
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if tasks, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{s.GetId()}, Troubled: true}); err == nil {
+		tasks.warn(a.c)
 	}
 }
 

@@ -19,7 +19,15 @@ import (
 type lines struct {
 	outdated  bool // some task in the list, or of a listed service, is yet to be replaced
 	addressed bool // some task of the first piece has an address
+	warnings  []string
 	pieces    iter.Seq2[[]*api.Line, error]
+}
+
+// warn prints the manager's warnings about the list.
+func (l *lines) warn(c *cli) {
+	for _, text := range l.warnings {
+		c.warn("%s", text)
+	}
 }
 
 // rows converts each line into a row.
@@ -93,7 +101,8 @@ func (d *daemon) browse(ctx context.Context, r *api.BrowseRequest) (*lines, erro
 		}
 		return nil, err
 	}
-	return &lines{outdated: first.GetOutdated(), addressed: addressed(first.GetLines()), pieces: func(yield func([]*api.Line, error) bool) {
+	found := &lines{outdated: first.GetOutdated(), addressed: addressed(first.GetLines()), warnings: first.GetWarnings()}
+	found.pieces = func(yield func([]*api.Line, error) bool) {
 		defer cancel(nil)
 		for reply := first; yield(reply.GetLines(), nil); {
 			if reply, err = next(); err != nil {
@@ -103,7 +112,8 @@ func (d *daemon) browse(ctx context.Context, r *api.BrowseRequest) (*lines, erro
 				return
 			}
 		}
-	}}, nil
+	}
+	return found, nil
 }
 
 // addressed reports whether any task in the piece has an address.

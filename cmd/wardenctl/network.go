@@ -29,7 +29,7 @@ func networkCreateCommand(c *cli) *cobra.Command {
 		Use:   "create [flags] NAME",
 		Short: "Create a network",
 		Long: `Create a network. Tasks reach each other only over a network that their services share. There they find each other by the names of the services.
-All traffic between nodes is encrypted.
+The exception is a task on the host network, which reaches every task of its node. All traffic between nodes is encrypted.
 
 Services of the zone "default" can use the network, or services of each --zone that you name. If all networks of a service are --internal, its tasks
 reach nothing outside the cluster, and nothing outside reaches them.

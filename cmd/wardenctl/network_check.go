@@ -21,7 +21,8 @@ func networkCheckCommand(c *cli) *cobra.Command {
 Without arguments, it checks the network of all nodes. With one service, it finds out why nobody can call this service. With two, it finds out why the
 first cannot call the second: for example, they share no network, no task is ready, or a firewall closes a UDP port between two nodes.
 
-Notes at the end name addresses that only a node itself reports. The exit code is 1 if something is wrong.`,
+Notes at the end name addresses that only a node itself reports, and the services on the host network, which reach every task of their nodes.
+The exit code is 1 if something is wrong.`,
 		Example: "  wardenctl network check\n  wardenctl network check web db",
 		Args:    takes(0, 2),
 		ValidArgsFunction: func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {

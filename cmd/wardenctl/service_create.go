@@ -29,7 +29,8 @@ it prints the reason and ends; the service remains. Ctrl-C stops only the waitin
 --detach=false it waits, too, until a minute passes without progress. Grace periods, update delays and --update-monitor do not count. --timeout limits the whole wait.
 
 With --publish 80:8080, every node of the zone answers on port 80, wherever the tasks run. Services that share a --network reach each other by name.
-Without these flags, tasks of the image "host" use the network of their node. Tasks of other images reach only the outside world and published ports.
+Without these flags, tasks of the image "host" use the network of their node, and reach every task there; --network bridge prevents that.
+Tasks of other images reach only the outside world and published ports.
 
 A constraint compares node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.KEY or
 engine.labels.KEY with a value, by == or !=. A node must match all constraints.` + mountHelp + taskIdentityHelp,

@@ -54,6 +54,7 @@ func printTasks(c *cli, ctx context.Context, d *daemon, flags *listFlags, r *api
 	if err != nil {
 		return err
 	}
+	tasks.warn(c)
 	return flags.print(c, taskListing(tasks, flags, time.Now()))
 }
 

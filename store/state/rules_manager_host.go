@@ -92,7 +92,8 @@ func portsUnpublished(x *tx, manager *api.Node, zone string) error {
 func routesUntouched(x *tx, zone string) error {
 	for n := range each[*api.Network](x.txn, api.Kind_KIND_NETWORK, byZone, zone) {
 		if n.GetDeployerSubnet() && n.HasOutsideSubnet(x.cluster().GetAddressPools()) {
-			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "a manager in zone %s would lose its route to %s, which a deployer chose as the subnet of %s",
+			return warden.Hint(warden.Errorf(warden.CodeInUse, "",
+				"a manager in zone %s would lose its route to %s, which a deployer chose as the subnet of %s",
 				zone, n.GetSubnet(), x.mention(n, n.GetName())), "remove the network, or create it again as an admin if its subnet is harmless")
 		}
 	}

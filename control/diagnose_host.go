@@ -1,0 +1,38 @@
+package control
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"warden/api"
+)
+
+// hostNetwork notes the services that networks do not keep from other tasks, because they use the
+// network of their nodes. It looks at the zones that also have tasks with their own network, and of
+// these only at the zones of the given services, if there are any.
+func (d *diagnosis) hostNetwork(services []*api.Service) {
+	if len(services) == 0 {
+		services = d.v.Services()
+	}
+	exposed := map[string]bool{}
+	for _, s := range services {
+		if t := s.GetSpec().GetTask(); t.OwnNetwork() {
+			exposed[t.GetZone()] = true
+		}
+	}
+	names := map[string][]string{} // by zone
+	for _, s := range d.v.Services() {
+		if t := s.GetSpec().GetTask(); t.SharesHostNetwork() && exposed[t.GetZone()] {
+			names[t.GetZone()] = append(names[t.GetZone()], s.GetSpec().GetName())
+		}
+	}
+	for _, zone := range slices.Sorted(maps.Keys(names)) {
+		slices.Sort(names[zone])
+		d.notes = append(d.notes, &api.NodeFinding{Finding: &api.NetworkFinding{Class: "host-network",
+			Text: fmt.Sprintf("in zone %s, service %s uses the host network, and so reaches every task of its nodes without a shared network",
+				zone, some(names[zone])),
+			Hint: fmt.Sprintf("run `wardenctl service update --network-add bridge %s`; `wardenctl zone update --host-network forbid %s` stops new ones",
+				names[zone][0], zone)}})
+	}
+}

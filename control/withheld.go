@@ -1,0 +1,125 @@
+package control
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"warden/api"
+	"warden/store"
+)
+
+// withholding says that nodes keep ports from a service, and for whom.
+type withholding struct {
+	withholdingCause
+	ports []*api.HostPort
+	nodes []*api.Node
+}
+
+type withholdingCause struct {
+	service *api.Service
+	holder  api.PortHolder
+}
+
+// publishers holds the services of each published port. Only in host mode can there be several.
+type publishers map[zonePort][]*api.Service
+
+type zonePort struct {
+	zone     string
+	protocol api.Protocol
+	port     uint32
+}
+
+func publishersOf(services []*api.Service) publishers {
+	all := publishers{}
+	for _, s := range services {
+		for _, p := range s.GetPorts() {
+			for _, zone := range s.Answers(p) {
+				at := zonePort{zone, p.GetProtocol(), p.GetPublished()}
+				all[at] = append(all[at], s)
+			}
+		}
+	}
+	return all
+}
+
+// withheldBy returns the ports that a node withholds from the services. A port in host mode counts
+// only for a service with a task on the node.
+func (all publishers) withheldBy(v *store.View, n *api.Node) map[withholdingCause][]*api.HostPort {
+	ports := map[withholdingCause][]*api.HostPort{}
+	for _, w := range n.GetDescription().GetNetwork().GetWithheld() {
+		at := zonePort{n.GetZone(), w.GetPort().GetProtocol(), w.GetPort().GetPort()}
+		for _, s := range all[at] {
+			inHostMode := slices.ContainsFunc(s.GetPorts(), func(p *api.PortConfig) bool {
+				return p.GetPublished() == at.port && p.GetProtocol() == at.protocol && p.GetMode() == api.PublishMode_PUBLISH_HOST
+			})
+			if !inHostMode || slices.ContainsFunc(v.TasksByNode(n.GetId()), func(t *api.Task) bool { return t.GetServiceId() == s.GetId() && t.Holds() }) {
+				cause := withholdingCause{s, w.GetHolder()}
+				ports[cause] = append(ports[cause], w.GetPort())
+			}
+		}
+	}
+	return ports
+}
+
+// withholdings matches the reports of nodes with the ports of the services. It joins the nodes that
+// withhold the same ports for the same reason. Pure.
+func withholdings(v *store.View, services []*api.Service) (all []*withholding) {
+	if !slices.ContainsFunc(services, func(s *api.Service) bool { return len(s.GetPorts()) > 0 }) {
+		return nil
+	}
+	nodes := slices.DeleteFunc(slices.Clone(v.Nodes()), func(n *api.Node) bool { return len(n.GetDescription().GetNetwork().GetWithheld()) == 0 })
+	if len(nodes) == 0 {
+		return nil
+	}
+	publishers := publishersOf(services)
+	joined := map[string]*withholding{}
+	for _, n := range nodes {
+		for cause, ports := range publishers.withheldBy(v, n) {
+			key := cause.service.GetSpec().GetName() + " " + cause.holder.Text(ports)
+			if joined[key] == nil {
+				joined[key] = &withholding{withholdingCause: cause, ports: ports}
+			}
+			joined[key].nodes = append(joined[key].nodes, n)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(joined)) {
+		all = append(all, joined[key])
+	}
+	return all
+}
+
+// withheldPorts returns a line for each group of nodes on which a service does not answer. Pure.
+func withheldPorts(v *store.View, services []*api.Service) (lines []string) {
+	for _, w := range withholdings(v, services) {
+		var names []string
+		for _, n := range w.nodes {
+			names = append(names, n.GetHostname())
+		}
+		slices.Sort(names)
+		lines = append(lines, fmt.Sprintf("service %s does not answer on %s: %s; %s",
+			w.service.GetSpec().GetName(), some(names), w.holder.Text(w.ports), w.holder.Hint(w.ports)))
+	}
+	return atMost(lines)
+}
+
+// withheldPortsOf is like withheldPorts, for the IDs of services.
+func withheldPortsOf(v *store.View, ids []string) []string {
+	var services []*api.Service
+	for _, id := range ids {
+		services = append(services, v.Service(id))
+	}
+	return withheldPorts(v, services)
+}
+
+// withholders names the nodes that withhold a port of the service and run none of its tasks. The
+// nodes of the tasks answer for themselves.
+func (d *diagnosis) withholders(s *api.Service, tasks []*api.Task) {
+	for _, w := range withholdings(d.v, []*api.Service{s}) {
+		for _, n := range w.nodes {
+			if !slices.ContainsFunc(tasks, func(t *api.Task) bool { return t.GetNodeId() == n.GetId() }) {
+				d.find(n, "port", w.holder.Hint(w.ports), "%s, so service %s does not answer there", w.holder.Text(w.ports), s.GetSpec().GetName())
+			}
+		}
+	}
+}
