@@ -44,8 +44,8 @@ func (s *call) checkPushed(ctx context.Context, v *store.View, absent []*api.Nod
 		text := fmt.Sprintf("the guarded zone %s needs a push, because %s", zone.Name, gap)
 		switch {
 		case gap == "" && len(away) > 0:
-			warnings = append(warnings, fmt.Sprintf("these guarded nodes may have entries that the managers lack, so let a signer run %s before you approve them: %s",
-				push, someHosts(away)))
+			warnings = append(warnings, fmt.Sprintf("the managers cannot ask some guarded nodes whether they have newer entries. "+
+				"If the signers have not pushed since the restore, let one run %s before you approve these nodes: %s", push, someHosts(away)))
 		case gap == "":
 		case r.DryRun || slices.Contains(r.WithoutPush, zone.Name):
 			warnings = append(warnings, text+": until a signer runs "+push+", its tasks may stop, or start with old secrets")

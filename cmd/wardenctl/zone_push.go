@@ -38,6 +38,7 @@ charter does not list. Each service gets its newest order, unless that order was
 
 A charter does not record scaling, automatic rollbacks, or the end of a job. After a restore, the command asks the nodes what they run. After a
 restore and in a zone without nodes, a replicated job gets 0 replicas, so that it does not run again. --scale overrides these choices.
+A global job has no replicas, so it runs again. The command warns of such a job, and of each service whose past it cannot know.
 
 If the zone has no nodes yet, a service that the command creates gets no new volumes. Its tasks wait until you confirm the volumes that the nodes
 bring along, with "wardenctl volume confirm", or until you run "wardenctl service accept-empty".

@@ -144,6 +144,9 @@ func (p *Plan) entries(ctx context.Context) error {
 	switch theirs := reply.GetProgress(); {
 	case p.charter.PinAt(theirs.GetLength()) != guard.HashOf(theirs.GetPin()):
 		p.show("replace the managers' chain, which ends with entry %d, by the folder's chain, which ends with entry %d", theirs.GetLength(), length)
+	case theirs.GetLength()+1 == length:
+		p.has = theirs.GetLength()
+		p.show("upload entry %d", length)
 	case theirs.GetLength() < length:
 		p.has = theirs.GetLength()
 		p.show("upload the entries from %d to %d", p.has+1, length)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"warden/api"
 	"warden/guard"
 	"warden/internal/records"
@@ -24,6 +26,8 @@ const periodicDelay = 10 * time.Second
 type past struct {
 	// signed has the entry that has made each service's newest order the newest.
 	signed map[string]*api.CharterEntry
+	// times counts how often each order has been signed.
+	times map[guard.Hash]int
 	// nodes is the number of the zone's nodes. silent names those without a usable statement.
 	nodes  int
 	silent []string
@@ -37,11 +41,12 @@ type past struct {
 }
 
 func (p *Plan) readPast(ctx context.Context) (*past, error) {
-	s := &past{signed: map[string]*api.CharterEntry{}, runs: map[string]*guard.Order{}}
+	s := &past{signed: map[string]*api.CharterEntry{}, times: map[guard.Hash]int{}, runs: map[string]*guard.Order{}}
 	for _, signed := range p.zone.entries {
 		e := decode(signed)
 		for _, o := range e.Add.GetOrders() {
 			s.signed[o.Service] = e
+			s.times[guard.HashOf(o.Hash)]++
 		}
 	}
 	verdicts, err := p.zone.Verify(ctx, p.control, nil)
@@ -70,6 +75,10 @@ func (p *Plan) readPast(ctx context.Context) (*past, error) {
 	// If nothing runs at all, a reboot or the offline limit has stopped the tasks.
 	if len(s.runs) > 0 {
 		s.seen = seen
+	}
+	if p.Held && len(s.silent) > 0 {
+		p.warn("the push cannot tell what these nodes run, and `wardenctl swarm resume` cannot ask a node that is not approved. "+
+			"Approve or remove them first: %s", strings.Join(s.silent, ", "))
 	}
 	if len(ahead) > 0 {
 		p.warn("these nodes have more entries than the folder, so update the folder from version control first: %s", strings.Join(ahead, ", "))
@@ -102,7 +111,7 @@ func (s *past) order(ctx context.Context, p *Plan, stored *api.Service, has *gua
 	if older == nil {
 		return last, nil
 	}
-	p.warn("service %[1]s is to keep the older order %[2]s, because %[3]s. `wardenctl service rollback --order %[2]s %[1]s` signs that choice, "+
+	p.warn("service %[1]s stays at the older order %[2]s, because %[3]s. `wardenctl service rollback --order %[2]s %[1]s` signs that choice, "+
 		"and `wardenctl service update %[1]s` deploys the newest order", name, older.Hash.Short(), why)
 	return older, nil
 }
@@ -112,12 +121,18 @@ func (s *past) order(ctx context.Context, p *Plan, stored *api.Service, has *gua
 // pruned. Otherwise the update to the newest order was interrupted.
 func (s *past) rolledBack(ctx context.Context, p *Plan, stored *api.Service, last *guard.Order) (tried bool, err error) {
 	entry, status := s.signed[last.Service], stored.UpdateStatus
+	if p.has > 0 && entry.Number > p.has { // The managers cannot have tried an order that they lack.
+		return false, nil
+	}
 	back := []api.UpdateState{api.UpdateState_UPDATE_ROLLING_BACK, api.UpdateState_UPDATE_ROLLBACK_PAUSED, api.UpdateState_UPDATE_ROLLED_BACK}
 	if slices.Contains(back, status.GetState()) && entry.Number <= p.has && entry.TimeNs <= status.StartedNs {
 		return true, nil
 	}
-	// A task of an order that was signed once more, as by `service rollback`, proves nothing.
-	again := slices.ContainsFunc(entry.Remove.GetOrders(), func(o *api.OrderLine) bool { return guard.HashOf(o.Hash) == last.Hash })
+	// If an earlier release had the same tasks, only tasks that are newer than the entry count.
+	// Other orders do without the signer's clock, which may be ahead.
+	again := s.times[last.Hash] > 1 || slices.ContainsFunc(p.charter.Orders(last.Service)[1:], func(o *guard.Order) bool {
+		return o.Err == nil && proto.Equal(o.Spec.Task, last.Spec.Task)
+	})
 	err = records.Browse(ctx, p.control, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{stored.Id}, Whole: true}, func(o *api.Object) {
 		t := o.GetTask()
 		if again && t.GetMeta().GetCreatedNs() < entry.TimeNs {
@@ -145,15 +160,55 @@ func (s *past) wasIdle(p *Plan, o *guard.Order, created bool, replicas uint64) b
 	return true
 }
 
-// warnOfGaps warns if neither the managers nor the nodes can tell what has happened.
-func (s *past) warnOfGaps(p *Plan) {
-	const gap = "a service that was scaled to 0 or rolled back automatically starts with its newest order"
+// warnOfGlobalJob warns of a global job that may have finished. It has no replicas that could be 0.
+func (s *past) warnOfGlobalJob(p *Plan, o *guard.Order) {
+	if mode := o.Spec.Mode; mode.Job() && mode.Global() && s.forgotten {
+		p.warn("global job %[1]s runs on each node, even if it has run already. To prevent that, run `wardenctl service rm %[1]s` %[2]s", o.Service, s.inTime(p))
+	}
+}
+
+// inTime says when a user can correct the result of the push before any task starts.
+func (s *past) inTime(p *Plan) string {
 	switch {
+	case p.Held:
+		return "after the push and before `wardenctl swarm resume`"
 	case s.nodes == 0:
-		p.warn("a charter records only signed changes, so " + gap + "; --scale SERVICE=0 keeps it stopped")
+		return "after the push and before a node joins"
+	}
+	return "after the push. No task starts on a node that you have paused before the push"
+}
+
+// warnOfGaps warns if neither the managers nor the nodes can tell what has happened. It names the
+// services for which that matters.
+func (s *past) warnOfGaps(p *Plan, steps []serviceStep) {
+	why := "the managers have missed changes"
+	switch {
+	case !s.forgotten || s.seen > 0:
+		return
+	case s.nodes == 0:
+		why = "the zone has no nodes to ask"
 	case p.Held && len(s.silent) > 0:
-		p.warn("these nodes did not say what they run, so "+gap+"; approve or remove them first: %s", strings.Join(s.silent, ", "))
-	case s.forgotten && s.seen == 0:
-		p.warn("the managers have missed changes, so " + gap + "; --scale SERVICE=0 keeps it stopped")
+		why = "some nodes have not answered"
+	}
+	var started, newer []string
+	for _, step := range steps {
+		o := step.order
+		if o.Err != nil || step.stored != nil && !step.updates {
+			continue
+		}
+		if _, chosen := p.Scale[o.Service]; step.stored == nil && step.replicas > 0 && !o.Spec.Mode.Global() && !chosen {
+			started = append(started, o.Service)
+		}
+		if orders := p.charter.Orders(o.Service); len(orders) > 1 && orders[0] == o {
+			newer = append(newer, o.Service)
+		}
+	}
+	if len(started) > 0 {
+		p.warn("%s, so these services start even if they were scaled to 0: %s. To keep one stopped, push with `--scale SERVICE=0`", why, strings.Join(started, ", "))
+	}
+	if len(newer) > 0 {
+		p.warn("%s, so these services get their newest order even if it was rolled back automatically: %s. "+
+			"To choose an older order from `wardenctl zone charter %s`, run `wardenctl service rollback --detach --order HASH SERVICE` %s",
+			why, strings.Join(newer, ", "), p.zone.Name(), s.inTime(p))
 	}
 }

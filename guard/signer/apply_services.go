@@ -53,9 +53,7 @@ func (p *Plan) services(ctx context.Context) error {
 		}
 		steps = append(steps, step)
 	}
-	if slices.ContainsFunc(steps, func(s serviceStep) bool { return s.stored == nil || s.updates }) {
-		past.warnOfGaps(p)
-	}
+	past.warnOfGaps(p, steps)
 	p.deploy(steps)
 	return nil
 }
@@ -109,6 +107,9 @@ func (p *Plan) service(ctx context.Context, past *past, name string, stored *api
 		step.replicas = n
 	} else if starts && step.replicas > 0 && past.wasIdle(p, o, stored == nil, step.replicas) {
 		step.replicas = 0
+	}
+	if starts {
+		past.warnOfGlobalJob(p, o)
 	}
 	p.showService(step, starts)
 	if stored != nil && step.replicas < stored.Spec.Replicas {

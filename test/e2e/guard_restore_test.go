@@ -144,7 +144,7 @@ func TestThePrintedStepsRestoreAGuardedZone(t *testing.T) {
 			alice.says(0, "zone pci needs a push.*until a signer runs `wardenctl zone push pci`: password", "swarm resume --dry-run")
 			alice.says(0, "remove the earlier secret token.*create service batch[^\n]*starts no task.*late[^\n]*starts 1 task", "zone push --dry-run pci")
 			alice.says(1, "needs a push", "swarm resume")
-			alice.says(0, "api is to keep the older order.*batch gets 0 replicas.*migrate gets 0 replicas", command)
+			alice.says(0, "api stays at the older order.*batch gets 0 replicas.*migrate gets 0 replicas", command)
 			alice.says(1, "held after a restore.*hint: approve[^\n]*swarm resume`\n", "zone verify pci")
 		case command == "zone verify pci":
 			awaitStarts(t, w, before, "db new", "pay second", "api good", "late")
@@ -191,7 +191,8 @@ func TestARestoreWithoutAnExportAsksFirst(t *testing.T) {
 		t.Fatalf("node approve --all with the answer no = %v, %s; want a warning and a refusal", err, out)
 	}
 	alice.Ctl(strings.Fields(m.Ctl("operator", "invite", "alice"))[1:]...)
-	alice.says(0, "before you approve them: w1", "swarm resume --dry-run")
+	alice.says(0, "before you approve these nodes: w1", "swarm resume --dry-run")
+	alice.says(0, "cannot ask a node that is not approved.*first: w1", "zone push --dry-run pci")
 	alice.says(0, "no export.*These nodes wait: w1", "node approve --all")
 	alice.does("network create --zone pci back")
 	alice.says(1, "the managers lack version 2 of secret token", "swarm resume")
@@ -246,6 +247,10 @@ func TestZonePushRepeatsNothingUnasked(t *testing.T) {
 		t.Fatalf("zone push with the answer yes = %v, %s", err, out)
 	}
 	moved.says(0, "api 0/0.*migrate 0/0", "service ls --format", "{{.Name}} {{.Replicas}}")
+	// The warning of the push says how to get the release that has worked.
+	older := regexp.MustCompile(`order (\w+) of service api: older`).FindStringSubmatch(moved.does("zone charter pci"))[1]
+	moved.does("service rollback --detach api --order", older, "--sign-key", z.aliceKey)
+	moved.says(0, "RELEASE=good", "service inspect api")
 	moved.says(0, "scaled service reader to 3", "zone push --scale reader=3 pci")
 
 	// The new cluster misses these changes. The new config has the first value of the old one.

@@ -47,14 +47,15 @@ type signersZone struct {
 	m                *testcluster.Host
 	alice            signerDesk
 	dir, folder, key string
+	aliceKey         string
 }
 
 func newSignersZone(t *testing.T, flags ...string) *signersZone {
 	z := &signersZone{Cluster: testcluster.New(t), t: t, dir: t.TempDir()}
 	z.folder, z.key = filepath.Join(z.dir, "charters"), filepath.Join(z.dir, "pci.key")
-	z.m = z.manager("m1")
+	z.m, z.aliceKey = z.manager("m1"), guardtest.KeyFile(t, "alice")
 	z.alice = z.login(z.m, "alice", "--role admin")
-	z.alice.says(0, "address_pools.*Next steps", "zone guard pci", append(flags, "--guard-dir", z.folder, "--sign-key", guardtest.KeyFile(t, "alice"), "--key-out", z.key)...)
+	z.alice.says(0, "address_pools.*Next steps", "zone guard pci", append(flags, "--guard-dir", z.folder, "--sign-key", z.aliceKey, "--key-out", z.key)...)
 	return z
 }
 
