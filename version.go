@@ -142,6 +142,11 @@ const (
 	// PruneVersionsVersion removes the oldest unused version of a secret or config to make room for
 	// a new one.
 	PruneVersionsVersion = 13
+	// AuthorsVersion records who has created a service, secret or config, and which maintainer has
+	// removed a node as compromised.
+	AuthorsVersion = 13
+	// ZoneLoginsVersion keeps one login for each registry and zone.
+	ZoneLoginsVersion = 13
 	// OvertimeVersion records how long the leaders have waited after the deadline of a rotation.
 	OvertimeVersion = 13
 	// WithholdVersion keeps tokens and keys that were pasted into a name out of the audit log.

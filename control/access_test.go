@@ -28,8 +28,8 @@ type staffed struct {
 	tasks map[string]string // IDs by the name of the service
 }
 
-func newStaffed(t *testing.T) staffed {
-	records := []store.Record{storetest.Zone("lab")}
+func newStaffed(t *testing.T, more ...store.Record) staffed {
+	records := append([]store.Record{storetest.Zone("lab")}, more...)
 	for name, grants := range map[string]string{
 		"dana": "deployer:pci viewer:lab", "dora": "deployer:lab,pci", "mia": "auditor maintainer:pci", "max": "maintainer:default,pci",
 		"vic": "viewer:pci", "ada": "admin", "nobody": "",
@@ -201,8 +201,8 @@ func TestDeniedCallsHaveNoEffect(t *testing.T) {
 		{"dana", "CreateVolume", &api.CreateVolumeRequest{Name: "data"}, warden.CodeInvalid, "--node"},
 		{"dana", "RemoveVolume", &api.RemoveVolumeRequest{Reference: "data"}, denied, lab},
 		{"dana", "LogIn", &api.LogInRequest{Registry: "new.test", User: "ci", Data: value, Zones: []string{"lab"}}, denied, lab},
-		{"dana", "LogIn", &api.LogInRequest{Registry: "lab.test", User: "ci", Data: value, Zones: []string{"pci"}}, denied, lab},
-		{"dana", "LogIn", &api.LogInRequest{Registry: "open.test", User: "ci", Data: value}, warden.CodeExists, "ask an admin"},
+		{"dana", "LogIn", &api.LogInRequest{Registry: "lab.test", User: "ci", Data: value, Zones: []string{"lab", "pci"}}, denied, lab},
+		{"dana", "LogIn", &api.LogInRequest{Registry: "open.test", User: "ci", Data: value, AllZones: true}, denied, "admin"},
 		{"dana", "ResolveImage", &api.ResolveImageRequest{Image: "lab.test/web", Zone: "lab"}, denied, lab},
 		{"dana", "ResolveImage", &api.ResolveImageRequest{Image: "open.test/web"}, denied, "registry login --zone pci"},
 		{"dana", "Images", &api.NodeImagesRequest{Reference: "pci-1", Prune: true}, denied, "maintainer:pci"},

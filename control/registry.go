@@ -2,7 +2,6 @@ package control
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,8 +20,8 @@ import (
 // logInFor is how long a registry may take to judge a password.
 const logInFor = 5 * time.Second
 
-// logIn stores the password for a registry and destroys any older one. The password is a secret
-// that only nodes receive, and only while they pull an image from that registry. logIn fails if the
+// logIn stores the password for a registry, in place of the earlier one of its zones. The password
+// is a secret that only nodes receive, and only while they pull an image from that registry. logIn fails if the
 // registry rejects the password. An unreachable registry is not an error, because the nodes may be
 // able to reach it.
 func (s *call) logIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply, error) {
@@ -45,7 +44,10 @@ func (s *call) logIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply
 	if err := warden.CheckText("the user", r.User, warden.LabelValueMax); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	zones, err := s.loginZones(ctx, registry, slices.Compact(slices.Sorted(slices.Values(r.Zones))))
+	v, err := s.fresh(ctx)
+	if err == nil { // The manager contacts no registry for a caller who may not store the login.
+		_, _, err = s.loginZones(v, registry, r)
+	}
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
@@ -56,8 +58,10 @@ func (s *call) logIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply
 	value := sensitive.FormatLogin(r.User, r.Data)
 	defer clear(value)
 	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_SECRET)
-	reply, err := s.alter(ctx, func(v *store.View) (change, error) {
-		return planLogin(v, op, id, zones, &api.RegistryLogin{Registry: registry, User: r.User}, value)
+	var effects []string
+	reply, err := s.alter(ctx, func(v *store.View) (c change, err error) {
+		c, effects, err = s.planLogin(v, id, registry, r, value)
+		return c, warden.Wrap(op, err)
 	})
 	if err != nil {
 		return nil, err
@@ -65,38 +69,15 @@ func (s *call) logIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply
 	if warning != "" {
 		reply.Warnings = append(reply.Warnings, warning)
 	}
+	reply.Warnings = append(reply.Warnings, effects...)
 	if nodes := knewLogin(s.view(), registry); len(nodes) > 0 {
 		reply.Warnings = append(reply.Warnings, fmt.Sprintf("a password for this registry was on nodes that were removed as compromised (%s): if it was this one, change it at the registry", some(nodes)))
 	}
-	if v := s.view(); len(v.Login(registry).GetZones()) == 0 && slices.ContainsFunc(v.Operators(), deploysInZones) {
-		reply.Warnings = append(reply.Warnings, "the login names no zone, so only admins can deploy images of this registry: repeat the command with --zone for each zone that may use the login")
+	if v := s.view(); len(v.Secret(reply.Id).GetZones()) == 0 && slices.ContainsFunc(v.Operators(), deploysInZones) {
+		reply.Warnings = append(reply.Warnings, "the login names no zone, so in zones without a login of their own, only admins can deploy images of this registry: "+
+			"repeat the command with --zone for each zone that may use the login")
 	}
 	return reply, nil
-}
-
-// deploysInZones reports whether the operator may deploy, but not in all zones.
-func deploysInZones(o *api.Operator) bool {
-	return len(policy.ZonesWith(o.Grants, policy.Deploy)) > 0 && !policy.Holds(o.Grants, policy.Deploy, "")
-}
-
-// loginZones returns the zones that the login gets, or none if it keeps its zones. It refuses a
-// caller who may not store the login, so that the manager contacts no registry for such a caller.
-func (s *call) loginZones(ctx context.Context, registry string, asked []string) ([]string, error) {
-	if !s.limited() {
-		return asked, nil
-	}
-	v, err := s.fresh(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if now := v.Login(registry); now != nil {
-		return asked, cmp.Or(s.owns(v, now), s.requireAll(policy.Deploy, asked...))
-	}
-	if v.Whole().Login(registry) != nil {
-		return nil, warden.Hint(warden.Errorf(warden.CodeExists, "", "the cluster has a login for this registry that is not for your zones, and a registry has only one login"),
-			"ask an admin to add your zone to that login")
-	}
-	return s.zonesFor(asked)
 }
 
 // knewLogin returns the host names of the compromised nodes that had a password for the registry.
@@ -137,56 +118,66 @@ func (s *call) tryLogin(ctx context.Context, registry string, r *api.LogInReques
 	return "the password was stored, but not checked: " + withHint(err), nil
 }
 
-// planLogin returns the change that stores the login and replaces any older one.
-func planLogin(v *store.View, op, id string, zones []string, login *api.RegistryLogin, value []byte) (change, error) {
-	name := taskspec.LoginName(login.Registry)
-	c := change{kind: api.Kind_KIND_SECRET, id: id, action: "store registry login", name: name}
+// planLogin returns the change that stores the login, and warnings about its zones. id is for a new
+// record.
+func (s *call) planLogin(v *store.View, id, registry string, r *api.LogInRequest, value []byte) (c change, warnings []string, err error) {
+	c = change{kind: api.Kind_KIND_SECRET, id: id, action: "store registry login", name: taskspec.LoginName(registry)}
 	if v.ApplyVersion() < warden.ContainersVersion {
-		return c, upgradeFirst(op, "older managers do not know logins")
+		return c, nil, upgradeFirst("", "older managers do not know logins")
+	}
+	zones, warning, err := s.loginZones(v, registry, r)
+	if err != nil {
+		return c, nil, err
 	}
 	for _, z := range zones {
 		if v.Zone(z) == nil {
-			return c, noZone(op, z)
+			return c, nil, noZone("", z)
 		}
 	}
-	now := v.SecretByName(name)
-	if now != nil && now.Login == nil {
-		return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a secret of services has the name %s", name), "create that secret again under another name, and remove this one")
+	now, replaced := s.loginRecord(v, registry, zones, value)
+	if warnings = loginEffects(v, registry, zones, now, replaced); warning != "" {
+		warnings = append(warnings, warning)
 	}
-	if err := v.CheckCase(api.Kind_KIND_SECRET, name); err != nil {
-		return c, warden.Hint(warden.Wrap(op, err), "the login needs the name "+name+": create that secret again under another name, and remove the old one")
-	}
-	next := &api.Secret{Id: id, Name: name}
+	next := &api.Secret{Id: id}
 	if now != nil {
 		next = api.Clone(now)
+	} else if next.Name, err = newLoginName(v, registry, id); err != nil {
+		return c, nil, err
 	}
-	if next.Login = login; len(zones) > 0 {
-		next.Zones = zones
-	}
+	next.Login, next.Zones = &api.RegistryLogin{Registry: registry, User: r.User}, zones
+	c.id, c.name = next.Id, next.Name
 	// An unchanged password keeps its version. Otherwise the nodes that had it would be recorded as
 	// not knowing it.
 	if now != nil && holdsLogin(v, now, value) {
-		c.id, c.ops = next.Id, []*api.Operation{store.Put(next, now.Meta.Version)}
-		return c, nil
-	}
-	next.CurrentVersion++
-	version, err := seal(v, next, next.CurrentVersion, value)
-	if err != nil {
-		return c, warden.Wrap(op, err)
-	}
-	c.id, c.ops = next.Id, []*api.Operation{store.Put(next, now.GetMeta().GetVersion()), store.Put(version, 0)}
-	if now != nil {
-		for _, old := range v.SecretVersions(now.Id) {
+		c.ops = []*api.Operation{store.Put(next, now.Meta.Version)}
+	} else {
+		next.CurrentVersion++
+		version, err := seal(v, next, next.CurrentVersion, value)
+		if err != nil {
+			return c, nil, err
+		}
+		c.ops = []*api.Operation{store.Put(next, now.GetMeta().GetVersion()), store.Put(version, 0)}
+		for _, old := range v.SecretVersions(next.Id) {
 			c.ops = append(c.ops, store.Delete(old))
 		}
 	}
-	return c, nil
+	for _, l := range replaced {
+		rest := api.Clone(l)
+		switch rest.Zones = zonesOutside(l.Zones, zones); {
+		case l.Id == next.Id:
+		case len(rest.Zones) == 0:
+			c.ops = append(c.ops, store.Delete(l))
+		default:
+			c.ops = append(c.ops, store.Put(rest, l.Meta.Version))
+		}
+	}
+	return c, warnings, nil
 }
 
 // loginFor returns the login for a registry that nodes of the zone get; the zero value where there
 // is none. The caller wipes it.
 func loginFor(v *store.View, registry, zone string) (c sensitive.Login, err error) {
-	s := v.Login(registry)
+	s := api.LoginOfZone(v.Logins(registry), zone)
 	if s == nil || !policy.SecretMayEnter(s.Zones, zone, func(zone string) bool { return v.Zone(zone) != nil }).Allow {
 		return c, nil
 	}

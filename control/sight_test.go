@@ -38,6 +38,7 @@ var wholeViews = map[string]string{
 	"visibleStates":   "says whether a manager is reachable",
 	"askRegistry":     "uses the login that the zone's nodes get, and returns only a digest",
 	"loginZones":      "says that the registry's one login is taken",
+	"newLoginName":    "says that the name is taken",
 	"of":              "reads the charter of a zone in which the caller may deploy",
 	"readCharter":     "reads the charter of a zone in which the caller may deploy",
 	"pushCharter":     "reads the charter of a zone in which the caller may deploy",

@@ -2,7 +2,6 @@ package dispatcher
 
 import (
 	"fmt"
-	"slices"
 
 	"warden"
 	"warden/api"
@@ -18,7 +17,7 @@ func logsIn(node *api.Node) bool {
 // logins is the part of *store.View that explainPull needs.
 type logins interface {
 	Node(id string) *api.Node
-	Login(registry string) *api.Secret
+	Logins(registry string) []*api.Secret
 }
 
 // explainPull adds a note to the error of a task that failed before it ran, if the task's node is
@@ -31,7 +30,7 @@ func explainPull(v logins, task *api.Task, next *api.TaskStatus) {
 	if registry == "" || node == nil || logsIn(node) {
 		return
 	}
-	if login := v.Login(registry); login == nil || len(login.GetZones()) > 0 && !slices.Contains(login.GetZones(), node.GetZone()) {
+	if api.LoginOfZone(v.Logins(registry), node.GetZone()) == nil {
 		return
 	}
 	note := fmt.Sprintf(" (the node's Warden is too old for the login for registry %s: upgrade the node)", registry)

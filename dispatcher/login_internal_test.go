@@ -14,9 +14,9 @@ type loginView struct {
 }
 
 func (v loginView) Node(string) *api.Node { return v.node }
-func (v loginView) Login(registry string) *api.Secret {
+func (v loginView) Logins(registry string) []*api.Secret {
 	if v.login.GetLogin().GetRegistry() == registry {
-		return v.login
+		return []*api.Secret{v.login}
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/moby/moby/api/types/registry"
@@ -70,24 +69,32 @@ func declineLogin(r *request) error {
 		return err
 	}
 	status := "Warden has not checked this password, and nodes will not use it. "
-	if r.storedLogin(host) != nil {
+	switch logins := r.storedLogins(host); {
+	case len(logins) == 0:
+		status += loginAdvice(host, "")
+	case api.LoginOfZone(logins, "") != nil:
 		status += "They pull from " + host + " with the cluster's login; `wardenctl registry login` replaces that login"
-	} else {
-		status += loginAdvice(host)
+	default:
+		status += "They pull from " + host + " with the cluster's login if their zone has one; `wardenctl registry ls` lists the zones"
 	}
 	return r.reply(http.StatusOK, registry.AuthResponse{Status: status})
 }
 
-// storedLogin returns the cluster's login for a registry, or nil if the caller can see none.
-func (r *request) storedLogin(host string) *api.Secret {
-	line, _ := r.peek(api.Kind_KIND_SECRET, taskspec.LoginName(host))
-	if s := line.GetObject().GetSecret(); s.GetLogin() != nil {
-		return s
+// storedLogins returns the logins for a registry that the caller can see.
+func (r *request) storedLogins(host string) (logins []*api.Secret) {
+	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SECRET}) {
+		if s := line.GetObject().GetSecret(); err == nil && s.GetLogin().GetRegistry() == host {
+			logins = append(logins, s)
+		}
 	}
-	return nil
+	return logins
 }
 
-func loginAdvice(host string) string {
+// loginAdvice says how to store a login for the zone, which may be empty.
+func loginAdvice(host, zone string) string {
+	if zone != "" {
+		host += " --zone " + zone
+	}
 	return "To let nodes pull private images, run `wardenctl registry login --username USER " + host + "`"
 }
 
@@ -99,10 +106,11 @@ func (r *request) loginWarnings(task *api.TaskSpec) []string {
 	if host == "" || !hasPassword(r.http.Header.Get(registry.AuthHeader)) {
 		return nil
 	}
-	if s := r.storedLogin(host); s != nil && (len(s.GetZones()) == 0 || slices.Contains(s.GetZones(), task.GetZone())) {
+	if api.LoginOfZone(r.storedLogins(host), task.GetZone()) != nil {
 		return nil
 	}
-	return []string{fmt.Sprintf("the password that came with the request is not stored, and zone %s has no login for registry %s. %s", task.GetZone(), host, loginAdvice(host))}
+	return []string{fmt.Sprintf("the password that came with the request is not stored, and zone %s has no login for registry %s. %s", task.GetZone(), host,
+		loginAdvice(host, task.GetZone()))}
 }
 
 // hasPassword reports whether the value of the header X-Registry-Auth holds a password or a token.

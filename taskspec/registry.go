@@ -57,3 +57,10 @@ func LoginName(registry string) string {
 	sum := sha256.Sum256([]byte(registry))
 	return strings.TrimRight(name[:min(len(name), warden.NameMax-tail-1)], "._-") + "-" + warden.Base36(sum[:6], tail)
 }
+
+// FurtherLoginName returns the name of the login with the ID if another secret has the registry's
+// LoginName. Pure.
+func FurtherLoginName(registry, id string) string {
+	name := LoginName(registry)
+	return name[:min(len(name), warden.NameMax-warden.IDLength-1)] + "-" + id
+}

@@ -18,7 +18,7 @@ import (
 var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 	"Meta": {shown: "version index created_ns updated_ns"},
 
-	"Service":      {"id meta spec spec_version update_status virtual_ips ports nodes", "previous lost_volumes volumes_held"},
+	"Service":      {"id meta spec spec_version update_status virtual_ips ports nodes", "author previous lost_volumes volumes_held"},
 	"ServiceSpec":  {"name labels replicas task update ports endpoint_mode rollback mode max_concurrent placement run", "docker_fields"},
 	"Run":          {"stopped auto_remove", "await_client"},
 	"UpdatePolicy": {shown: "parallelism delay_ns failure_action monitor_ns max_failure_ratio order"},

@@ -227,7 +227,7 @@ func (x *tx) run() error {
 		}
 	}
 	guard.dropRollbacks(x)
-	return nil
+	return guard.keepLogins(x)
 }
 
 var errUnknownOperation = warden.Errorf(warden.CodeInvalid, "applying a command", "an operation has an unknown kind")
@@ -249,6 +249,7 @@ func (x *tx) put(p *api.Put) (uint64, error) {
 	if err := rulePut(x, kind, old, next); err != nil {
 		return 0, refusePut(kind, next.GetId(), err)
 	}
+	setAuthor(x, old, next)
 	return x.store(kind, old, next), nil
 }
 

@@ -23,7 +23,7 @@ func TestPartsAreComplete(t *testing.T) {
 		{clusterParts, "id meta backup_recipients restore leaf_ttl_changed_ns unlock_key_id unlock_shares keyset_generation dek_changed_ns"},
 		{nodeParts, "id meta restored had_identity token_id join_key_hash leaf_not_before_ns leaf_not_after_ns leaf_role leaf_zone leaf_generation leaf_dek_generation"},
 		{containerParts, ""},
-		{secretParts, "id meta name config"},
+		{secretParts, "id meta name config author"},
 		{versionParts, "id meta secret_id version size_bytes config data"},
 		{networkParts, "id meta name internal subnet deployer_subnet attachable options"},
 		{volumeParts, "id meta name node_id fresh confirmed"},

@@ -35,7 +35,7 @@ func ruleSecret(x *tx, kind api.Kind, old, next *api.Secret) error {
 		}
 	}
 	if x.version() >= warden.ContainersVersion {
-		if err := ruleLogin(kind, old, next); err != nil {
+		if err := ruleLogin(x, kind, old, next); err != nil {
 			return err
 		}
 	}
@@ -84,9 +84,9 @@ func ruleRecipe(x *tx, old, next *api.Secret) error {
 	return recipe.Check(next.GetRecipe())
 }
 
-// ruleLogin checks that a login for a registry has the name under which loginFor looks it up. It
-// also prevents an existing secret from gaining, losing or changing its registry.
-func ruleLogin(kind api.Kind, old, next *api.Secret) error {
+// ruleLogin checks that a login for a registry is named after the registry. It also prevents an
+// existing secret from gaining, losing or changing its registry.
+func ruleLogin(x *tx, kind api.Kind, old, next *api.Secret) error {
 	l := next.GetLogin()
 	if old != nil && old.GetLogin().GetRegistry() != l.GetRegistry() || old != nil && (old.GetLogin() == nil) != (l == nil) {
 		return invalid("an existing %s cannot become a registry login, stop being one, or change its registry", Noun(kind))
@@ -94,14 +94,17 @@ func ruleLogin(kind api.Kind, old, next *api.Secret) error {
 	if l == nil {
 		return nil
 	}
-	if host, err := taskspec.RegistryHost(l.GetRegistry()); err != nil || host != l.GetRegistry() || next.GetName() != taskspec.LoginName(host) || next.GetConfig() {
+	if host, err := taskspec.RegistryHost(l.GetRegistry()); err != nil || host != l.GetRegistry() || !loginNamed(x, next) || next.GetConfig() {
 		return invalid("the login for registry %s must be a secret that is named after the registry's host", warden.Clip(l.GetRegistry()))
+	}
+	if x.version() >= warden.ZoneLoginsVersion {
+		x.after = append(x.after, func(x *tx) error { return oneLoginPerZone(x, l.GetRegistry()) })
 	}
 	return warden.CheckText("the user of the registry", l.GetUser(), warden.LabelValueMax)
 }
 
-// loginFor returns the secret that holds the login for a registry, or nil if there is none.
-func loginFor(txn source, registry string) *api.Secret {
+// firstLogin returns the login that has the registry's name, or nil if there is none.
+func firstLogin(txn source, registry string) *api.Secret {
 	s := first[*api.Secret](txn, api.Kind_KIND_SECRET, byName, taskspec.LoginName(registry))
 	if s.GetLogin().GetRegistry() != registry {
 		return nil
@@ -116,8 +119,8 @@ func loginForImage(x *tx, image, zone string) *api.SecretReference {
 	if registry == "" {
 		return nil
 	}
-	s := loginFor(x.txn, registry)
-	if s == nil || len(s.GetZones()) > 0 && !slices.Contains(s.GetZones(), zone) {
+	s := api.LoginOfZone(loginsOf(x.txn, registry), zone)
+	if s == nil {
 		return nil
 	}
 	return &api.SecretReference{SecretId: s.GetId(), SecretName: s.GetName(), Version: s.GetCurrentVersion()}

@@ -141,9 +141,9 @@ func (g *guard) taskSpec(t *api.TaskSpec) error {
 		}
 	}
 	if registry := taskspec.Registry(t.GetImage()); registry != "" {
-		if login := loginFor(g.txn, registry); login != nil && len(login.GetZones()) == 0 {
+		if login := api.LoginOfZone(loginsOf(g.txn, registry), zone); login != nil && len(login.GetZones()) == 0 {
 			return warden.Hint(g.adminOnly(fmt.Sprintf("use the login for registry %s, which names no zone", registry)),
-				fmt.Sprintf("an admin can name all zones that use it: `wardenctl registry login --zone %s --username USER %s`", zone, registry))
+				fmt.Sprintf("the zone needs a login of its own: `wardenctl registry login --zone %s --username USER %s`", zone, registry))
 		}
 	}
 	return nil

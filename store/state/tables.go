@@ -41,9 +41,10 @@ const (
 	byBars    = "bars"   // services with anti-affinities, all under the key yes
 	byVolume  = "volume" // tasks by the IDs of the volumes that they hold
 
-	byLowerName = "lower"   // like byName, but in lower case
-	byFolded    = "folded"  // nodes by host name; see folded
-	byRequest   = "request" // results by request ID
+	byRegistry  = "registry" // logins by the host of their registry
+	byLowerName = "lower"    // like byName, but in lower case
+	byFolded    = "folded"   // nodes by host name; see folded
+	byRequest   = "request"  // results by request ID
 )
 
 const yes = "yes"
@@ -162,6 +163,7 @@ func newSchema() [][]*index {
 		add(kind, id(),
 			unique(byName, func(o any) string { return o.(*api.Secret).GetName() }),
 			unique(byLowerName, lowerName),
+			one(byRegistry, func(o any) string { return o.(*api.Secret).GetLogin().GetRegistry() }),
 			many(byZone, func(o any) []string { return o.(*api.Secret).GetZones() }))
 		add(versionsOf(kind), id(),
 			one(bySecret, func(o any) string { return o.(*api.SecretVersion).GetSecretId() }))

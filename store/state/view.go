@@ -166,8 +166,8 @@ func (v *View) SecretByName(name string) *api.Secret {
 	return first[*api.Secret](v.txn(), api.Kind_KIND_SECRET, byName, name)
 }
 
-// Login returns the secret that holds the login for a registry, or nil if there is none.
-func (v *View) Login(registry string) *api.Secret { return loginFor(v.txn(), registry) }
+// Login returns the login that has the registry's name, or nil. Logins returns those of all zones.
+func (v *View) Login(registry string) *api.Secret { return firstLogin(v.txn(), registry) }
 
 // Secrets returns all secrets.
 func (v *View) Secrets() []*api.Secret { return all[*api.Secret](v, api.Kind_KIND_SECRET) }

@@ -1,0 +1,30 @@
+package state
+
+import (
+	"warden"
+	"warden/api"
+)
+
+// setAuthor records who has created a service, secret or config, who has stored the password of a
+// login, and which maintainer has removed a node as compromised. It ignores the proposed values.
+func setAuthor(x *tx, old, next Record) {
+	if x.version() < warden.AuthorsVersion {
+		return
+	}
+	author := x.cmd.GetActor().Author()
+	switch r := next.(type) {
+	case *api.Service:
+		if r.Author = as[*api.Service](old).GetAuthor(); old == nil {
+			r.Author = author
+		}
+	case *api.Secret:
+		was := as[*api.Secret](old)
+		if r.Author = was.GetAuthor(); old == nil || r.Login != nil && r.CurrentVersion != was.GetCurrentVersion() {
+			r.Author = author
+		}
+	case *api.Tombstone:
+		if r.Maintainer = as[*api.Tombstone](old).GetMaintainer(); old == nil && r.Compromised && x.guard().limited() {
+			r.Maintainer = author
+		}
+	}
+}
