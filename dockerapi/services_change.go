@@ -103,12 +103,16 @@ func (r *request) replaceSpec(current *api.Service, version uint64, posted *wire
 		return nil, warden.Hint(warden.Errorf(warden.CodeWrongZone, "updating service "+name, "the header %s names zone %s, but the service is in zone %s", zoneHeader, warden.Clip(r.zone()), zone),
 			"set the label "+dockerspec.ZoneLabel+"="+zone+" to keep the service there, or set that label to another zone to move the service")
 	}
+	doubts, err := r.checkAuthor(current, posted)
+	if err != nil {
+		return nil, err
+	}
 	spec, warnings, err := r.serviceSpec("updating service "+name, posted, current.GetSpec())
 	if err != nil {
 		return nil, err
 	}
 	reply, err := r.Control.UpdateService(r.ctx, &api.UpdateServiceRequest{Reference: current.GetId(), Version: version, Spec: spec})
-	return plainTexts(warnings, reply.GetWarnings()), err
+	return plainTexts(doubts, warnings, reply.GetWarnings()), err
 }
 
 // postedMode returns the word for a mode.

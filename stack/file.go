@@ -93,19 +93,26 @@ func (p *planner) planFiles(ctx context.Context, declared []*fileChange, compare
 		return err
 	}
 	if !p.failed() { // Otherwise services may have been left out, and their zones with them.
-		p.checkSecretZones()
+		return p.checkFileZones(ctx)
 	}
 	return nil
 }
 
-// checkSecretZones refuses a new value for a secret that is open to a zone which the deploy does
-// not mention. Any deployer can create a secret with the stack's name and label in their own zone,
-// and could then read the value.
-func (p *planner) checkSecretZones() {
-	known := p.serviceZones()
+// checkFileZones refuses a new value for a secret that is open to a zone which the deploy does not
+// mention. Any deployer can create a secret with the stack's name and label in their own zone, and
+// could then read the value. The same holds for a config that another operator has created.
+func (p *planner) checkFileZones(ctx context.Context) error {
+	known := p.Zones()
 	for _, f := range p.files {
-		if f.Kind != api.Kind_KIND_SECRET || !f.rotates || f.namesZones {
+		if !f.rotates || f.namesZones {
 			continue
+		}
+		if f.Kind == api.Kind_KIND_CONFIG {
+			if other, err := p.byAnother(ctx, f.stored.Author); err != nil {
+				return err
+			} else if !other {
+				continue
+			}
 		}
 		for _, zone := range f.stored.Zones {
 			if slices.Contains(known, zone) {
@@ -116,11 +123,12 @@ func (p *planner) checkSecretZones() {
 					continue
 				}
 			}
-			p.report(f.origin, "", warden.CodeWrongZone, fmt.Sprintf("secret %s is open to zone %s, where the files have no service, so it does not get the new value", f.Name, zone),
-				fmt.Sprintf("if that zone may read the value, give the secret `x-warden: {zones: [%s]}`; otherwise choose another name", strings.Join(f.stored.Zones, ", ")))
+			p.report(f.origin, "", warden.CodeWrongZone, fmt.Sprintf("%s %s is open to zone %s, where the files have no service, so it does not get the new value", f.Noun(), f.Name, zone),
+				fmt.Sprintf("if that zone may read the value, give the %s `x-warden: {zones: [%s]}`; otherwise choose another name", f.Noun(), strings.Join(f.stored.Zones, ", ")))
 			break
 		}
 	}
+	return nil
 }
 
 // compareFile asks the managers what an update of an existing secret or config would change.

@@ -36,6 +36,7 @@ type world struct {
 	dir    string
 	store  *store.Store
 	client api.ControlClient
+	server *control.Server
 
 	mu     sync.Mutex // guards all below
 	digest string     // the registry's answer, or "" if it is down
@@ -80,7 +81,7 @@ func newWorld(t *testing.T) *world {
 		return handle(ctx, request)
 	}}
 	api.RegisterControlServer(conn, server.As(&api.Actor{Kind: "uid", Name: "0", Via: self}))
-	w.client = api.NewControlClient(conn)
+	w.server, w.client = server, api.NewControlClient(conn)
 	return w
 }
 

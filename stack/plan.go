@@ -69,6 +69,7 @@ type planner struct {
 	opt     Options
 	now     *cluster
 	ownZone func() (string, error)
+	me      *api.WhoAmIReply // nil until byAnother needs it
 	// users holds the zones of the services that use a network, secret or config.
 	users map[key][]string
 	// usable holds the networks, secrets and configs that will exist. Each missing one has a
@@ -115,6 +116,11 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 	}
 	p.planRemovals(names[api.Kind_KIND_SERVICE])
 	p.parseServices(files)
+	if !guarded { // The signers of a guarded zone decide what its stacks are.
+		if err := p.checkAuthors(ctx); err != nil {
+			return nil, err
+		}
+	}
 	p.planNetworks()
 	// A file that could not be read has a stand-in value, which must not be compared with a secret.
 	if err := p.planFiles(ctx, files, !guarded && Errors(Problems(ofFiles)) == 0); err != nil {
@@ -255,14 +261,6 @@ func (p *planner) external(at *compose.Origin, k key) {
 	p.report(at, "", warden.CodeNotFound, fmt.Sprintf("the external %s %s does not exist", noun(k.kind), k.name), "create it first: `"+command+"`")
 }
 
-// serviceZones returns the sorted zones of the services in the files.
-func (p *planner) serviceZones() (zones []string) {
-	for _, s := range p.services {
-		zones = withZone(zones, s.spec.Task.Zone)
-	}
-	return zones
-}
-
 // zonesFor returns the zones of a new network, secret or config that names none: those of the
 // services that use it. An unused object joins the stack's services if they share a zone.
 func (p *planner) zonesFor(at *compose.Origin, k key) []string {
@@ -273,7 +271,7 @@ func (p *planner) zonesFor(at *compose.Origin, k key) []string {
 		}
 		return zones
 	}
-	if zones := p.serviceZones(); len(zones) == 1 {
+	if zones := p.Zones(); len(zones) == 1 {
 		return zones
 	}
 	zone, err := p.ownZone()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -29,7 +30,10 @@ func registryLoginCommand(c *cli) *cobra.Command {
 The password is stored as a secret. A node receives it only while it gets an image from this registry for one of its tasks. Tasks never see it, and it is never written
 to the disk of a worker. With --zone, only nodes in these zones receive it.
 
-The manager asks the registry whether the password is right. Another login for the same registry replaces the first one.`,
+Each zone has one login for a registry, and the login without zones serves the zones that have none. Without --zone, the command renews your earlier login
+and keeps its zones. An admin never renews a deployer's login this way.
+
+The manager asks the registry whether the password is right.`,
 		Example: `  wardenctl registry login --username ci registry.example:5000
   wardenctl registry login --username ci --password-stdin registry.example:5000 < token.txt`,
 		Args: takes(0, 1),
@@ -56,6 +60,11 @@ The manager asks the registry whether the password is right. Another login for t
 				if err := d.needs(ctx, warden.ContainersVersion, "registry login"); err != nil {
 					return err
 				}
+				if request.AllZones {
+					if err := d.needs(ctx, warden.ZoneLoginsVersion, "--all-zones"); err != nil {
+						return err
+					}
+				}
 				reply, err := d.control.LogIn(ctx, request)
 				if err != nil {
 					return err
@@ -66,6 +75,13 @@ The manager asks the registry whether the password is right. Another login for t
 					done = "stored the login of"
 				}
 				fmt.Fprintf(c.stdout, "%s: %s %s\n", registry, done, clean(request.User))
+				// The login is stored, so a failure to read it back is no error.
+				logins, _ := d.logins(ctx, false)
+				for _, s := range logins[registry] {
+					if s.GetId() == reply.GetId() {
+						fmt.Fprintln(c.stderr, clean("wardenctl: note: the login is for "+loginZones(s)))
+					}
+				}
 				return nil
 			})(cmd, args)
 		},
@@ -74,6 +90,8 @@ The manager asks the registry whether the password is right. Another login for t
 	flags.StringVarP(&request.User, "username", "u", "", "`NAME` of the user")
 	flags.BoolVar(&fromInput, "password-stdin", false, "read the password from standard input")
 	flags.StringArrayVar(&request.Zones, "zone", nil, "`ZONE` whose nodes may receive the password (repeatable; default: as before, or any zone)")
+	flags.BoolVar(&request.AllZones, "all-zones", false, "store the login for all zones that have none of their own")
+	cmd.MarkFlagsMutuallyExclusive("zone", "all-zones")
 	flags.StringVarP(&onLine, "password", "p", "", "refused")
 	flags.MarkHidden("password")
 	cmd.MarkFlagRequired("username")
@@ -110,10 +128,14 @@ func registryListCommand(c *cli) *cobra.Command {
 }
 
 func registryLogoutCommand(c *cli) *cobra.Command {
-	return &cobra.Command{
-		Use:     "logout [REGISTRY]...",
-		Short:   "Remove the logins for registries",
-		Long:    `Remove the logins for registries; without REGISTRY, the one for Docker Hub. Running tasks continue. Nodes keep the images that they have.`,
+	var zones []string
+	var allZones bool
+	cmd := &cobra.Command{
+		Use:   "logout [flags] [REGISTRY]...",
+		Short: "Remove the logins for registries",
+		Long: `Remove the logins for registries; without REGISTRY, the one for Docker Hub. Running tasks continue. Nodes keep the images that they have.
+
+If a registry has several logins, the command removes the one without zones, unless --zone names others.`,
 		Example: "  wardenctl registry logout registry.example:5000",
 		Args:    takes(0, -1),
 		ValidArgsFunction: func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -150,33 +172,91 @@ func registryLogoutCommand(c *cli) *cobra.Command {
 				if err != nil {
 					return "", warden.Recode(warden.CodeUsage, "", err)
 				}
-				if logins[registry] == nil {
-					return "", warden.Hint(warden.Errorf(warden.CodeNotFound, "", "there is no login for registry %s", registry), "see `wardenctl registry ls`")
-				}
-				reply, err := d.control.RemoveSecret(ctx, &api.ReferenceRequest{Reference: logins[registry].GetId()})
+				chosen, err := chooseLogins(logins[registry], registry, zones, allZones)
 				if err != nil {
 					return "", err
 				}
-				c.changed(reply)
+				for _, s := range chosen {
+					reply, err := d.control.RemoveSecret(ctx, &api.ReferenceRequest{Reference: s.GetId()})
+					if err != nil {
+						return "", err
+					}
+					c.changed(reply)
+				}
+				for _, s := range logins[registry] {
+					if !slices.Contains(chosen, s) {
+						fmt.Fprintln(c.stderr, clean("wardenctl: note: "+registry+" still has a login for "+loginZones(s)))
+					}
+				}
 				return registry, nil
 			})
 		}),
 	}
+	cmd.Flags().StringArrayVar(&zones, "zone", nil, "remove the login of this `ZONE` (repeatable)")
+	cmd.Flags().BoolVar(&allZones, "all-zones", false, "remove only the login without zones")
+	cmd.MarkFlagsMutuallyExclusive("zone", "all-zones")
+	return cmd
+}
+
+// chooseLogins returns the logins that "registry logout" removes, among those for one registry.
+// Pure.
+func chooseLogins(logins []*api.Secret, registry string, zones []string, allZones bool) (chosen []*api.Secret, err error) {
+	const see = "see `wardenctl registry ls`"
+	missing := func(where string) error {
+		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "there is no login for registry %s%s", registry, where), see)
+	}
+	for _, zone := range zones {
+		s := api.LoginOfZone(logins, zone)
+		switch {
+		case len(s.GetZones()) == 0:
+			return nil, missing(" that names zone " + warden.Clip(zone))
+		case slices.ContainsFunc(s.GetZones(), func(z string) bool { return !slices.Contains(zones, z) }):
+			return nil, warden.Hint(warden.Errorf(warden.CodeInUse, "", "the login for registry %s is for %s", registry, loginZones(s)),
+				"name all these zones, or repeat `wardenctl registry login` with the same password and only the zones that keep the login")
+		case !slices.Contains(chosen, s):
+			chosen = append(chosen, s)
+		}
+	}
+	switch general := api.LoginOfZone(logins, ""); {
+	case len(zones) > 0:
+		return chosen, nil
+	case general != nil:
+		return []*api.Secret{general}, nil
+	case len(logins) == 0:
+		return nil, missing("")
+	case allZones:
+		return nil, missing(" without zones")
+	case len(logins) > 1:
+		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "registry %s has several logins", registry), "choose one with --zone; "+see)
+	}
+	return logins, nil
+}
+
+// loginZones says which zones use a login.
+func loginZones(s *api.Secret) string {
+	switch zones := s.GetZones(); len(zones) {
+	case 0:
+		return "all zones that have none of their own"
+	case 1:
+		return "zone " + zones[0]
+	default:
+		return "the zones " + strings.Join(zones, ", ")
+	}
 }
 
 // logins returns the secrets that have logins, by registry.
-func (d *daemon) logins(ctx context.Context, local bool) (map[string]*api.Secret, error) {
+func (d *daemon) logins(ctx context.Context, local bool) (map[string][]*api.Secret, error) {
 	found, err := d.browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SECRET, Local: local})
 	if err != nil {
 		return nil, err
 	}
-	all := map[string]*api.Secret{}
+	all := map[string][]*api.Secret{}
 	for line, err := range found.only(isLogin).each() {
 		if err != nil {
 			return nil, err
 		}
 		s := line.GetObject().GetSecret()
-		all[s.GetLogin().GetRegistry()] = s
+		all[s.GetLogin().GetRegistry()] = append(all[s.GetLogin().GetRegistry()], s)
 	}
 	return all, nil
 }
@@ -187,14 +267,23 @@ func isNoLogin(line *api.Line) bool { return !isLogin(line) }
 
 // checkLogin implements --with-registry-auth. It only checks for a stored login, because nodes use
 // the cluster's login automatically.
-func (u *serviceChange) checkLogin(ctx context.Context, d *daemon, image string) error {
-	registry := taskspec.Registry(image)
+func (u *serviceChange) checkLogin(c *cli, ctx context.Context, d *daemon, t *api.TaskSpec) error {
+	registry, zone := taskspec.Registry(t.GetImage()), cmp.Or(t.GetZone(), warden.DefaultZone)
 	if !u.withLogin || registry == "" {
 		return nil
 	}
-	logins, err := d.logins(ctx, false)
-	if err != nil || logins[registry] != nil {
+	switch logins, err := d.logins(ctx, false); {
+	case err != nil:
 		return err
+	case len(logins[registry]) == 0:
+		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "--with-registry-auth: there is no login for registry %s", registry), "log in first: `wardenctl registry login --username USER "+registry+"`")
+	case api.LoginOfZone(logins[registry], zone) == nil:
+		c.warnOfNoLogin(registry, zone)
 	}
-	return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "--with-registry-auth: there is no login for registry %s", registry), "log in first: `wardenctl registry login --username USER "+registry+"`")
+	return nil
+}
+
+func (c *cli) warnOfNoLogin(registry, zone string) {
+	c.warn("--with-registry-auth: there is no login for registry %s in zone %s; if its images are private, "+
+		"log in with `wardenctl registry login --zone %[2]s --username USER %[1]s`", registry, zone)
 }

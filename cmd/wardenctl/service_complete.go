@@ -44,9 +44,6 @@ func (u *serviceChange) checkVersion(ctx context.Context, d *daemon) (uint32, er
 // complete returns spec with its defaults, and prints the warnings. An update asks the registry for
 // a digest only if --image is given.
 func (u *serviceChange) complete(c *cli, ctx context.Context, d *daemon, spec *api.ServiceSpec, opt servicespec.Options) (*api.ServiceSpec, error) {
-	if err := u.checkLogin(ctx, d, spec.GetTask().GetImage()); err != nil {
-		return nil, err
-	}
 	if err := u.chooseInit(spec.GetTask(), opt.Current.GetTask(), opt.ApplyVersion); err != nil {
 		return nil, err
 	}
@@ -55,6 +52,9 @@ func (u *serviceChange) complete(c *cli, ctx context.Context, d *daemon, spec *a
 		if t.Zone, err = d.ownZone(ctx, policy.Deploy); err != nil {
 			return nil, warden.Wrap("creating service "+spec.GetName(), err)
 		}
+	}
+	if err := u.checkLogin(c, ctx, d, spec.GetTask()); err != nil {
+		return nil, err
 	}
 	if !u.asIs && (u.create || u.given("image")) {
 		u.resolver.c, u.resolver.d = c, d

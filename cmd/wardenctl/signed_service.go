@@ -14,7 +14,7 @@ import (
 // completeOrder is like complete for a guarded zone, and takes nothing from a manager. base is the
 // signed spec from which an update starts, or nil.
 func (u *serviceChange) completeOrder(c *cli, ctx context.Context, d *daemon, spec, base *api.ServiceSpec) (*api.ServiceSpec, error) {
-	if err := u.checkLogin(ctx, d, spec.Task.Image); err != nil {
+	if err := u.checkLogin(c, ctx, d, spec.Task); err != nil {
 		return nil, err
 	}
 	if err := u.chooseInit(spec.Task, base.GetTask(), warden.GuardVersion); err != nil {

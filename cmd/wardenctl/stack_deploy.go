@@ -41,6 +41,7 @@ The whole stack is checked before anything changes, and all problems are reporte
 whose file has changed gets a new version. If a deploy is interrupted, run it again.
 
 A service is in the zone that its file names, or else in that of --zone. New networks, secrets and configs get the zones of the services that use them.
+If another operator has created the stack in a zone that a new stack would not get, the files or --zone must name that zone.
 A stack in a guarded zone is in no other zone, and one signature covers all its changes.
 
 At a terminal the command waits for all services and shows their progress. The exit code is 0 only if all of them came up. Ctrl-C then stops only the waiting. In
@@ -120,7 +121,12 @@ func (u *stackDeploy) deploy(ctx context.Context, d *daemon, s *compose.Stack, p
 	if err := c.problems(u.cmd, plan.Problems, op, nothingChanged); err != nil {
 		return err
 	}
-	if err := u.checkLogins(ctx, d, s); err != nil {
+	if zones := plan.Zones(); len(zones) == 1 {
+		fmt.Fprintln(c.stderr, clean("wardenctl: note: the services of stack "+s.Name+" go to zone "+zones[0]))
+	} else if len(zones) > 1 {
+		fmt.Fprintln(c.stderr, clean("wardenctl: note: the services of stack "+s.Name+" go to the zones "+strings.Join(zones, ", ")))
+	}
+	if err := u.checkLogins(ctx, d, s, plan); err != nil {
 		return err
 	}
 	if u.edit != nil && !u.dry {
@@ -155,7 +161,7 @@ func (u *stackDeploy) deploy(ctx context.Context, d *daemon, s *compose.Stack, p
 
 // checkLogins warns of registries without a login. Unlike in "service create", this is no error,
 // because most stacks have public images beside their private ones.
-func (u *stackDeploy) checkLogins(ctx context.Context, d *daemon, s *compose.Stack) error {
+func (u *stackDeploy) checkLogins(ctx context.Context, d *daemon, s *compose.Stack, plan *stack.Plan) error {
 	if !u.withLogin {
 		return nil
 	}
@@ -163,11 +169,18 @@ func (u *stackDeploy) checkLogins(ctx context.Context, d *daemon, s *compose.Sta
 	if err != nil {
 		return err
 	}
-	warned := map[string]bool{"": true}
+	zones := map[string]string{} // by the name of the service
+	for _, ch := range plan.Changes() {
+		if ch.Kind == api.Kind_KIND_SERVICE && len(ch.Zones) == 1 {
+			zones[ch.Name] = ch.Zones[0]
+		}
+	}
+	warned := map[[2]string]bool{}
 	for _, v := range s.Services {
-		if registry := taskspec.Registry(v.Spec.TaskTemplate.ContainerSpec.Image); logins[registry] == nil && !warned[registry] {
-			warned[registry] = true
-			u.c.warn("--with-registry-auth: there is no login for registry %s; if its images are private, log in with `wardenctl registry login --username USER %[1]s`", registry)
+		registry, zone := taskspec.Registry(v.Spec.TaskTemplate.ContainerSpec.Image), zones[v.Spec.Name]
+		if at := [2]string{registry, zone}; registry != "" && api.LoginOfZone(logins[registry], zone) == nil && !warned[at] {
+			warned[at] = true
+			u.c.warnOfNoLogin(registry, zone)
 		}
 	}
 	return nil
