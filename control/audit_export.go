@@ -80,7 +80,7 @@ func (s *call) exportAudit(ctx context.Context, r *api.ExportAuditRequest, send 
 	}
 	start, err := log.TreeAt(from - 1)
 	if err == nil {
-		err = (&exporter{call: s, log: log, send: send, tree: start}).run(ctx, r.Follow)
+		err = (&exporter{call: s, log: log, send: send, pay: s.auditMeter(), tree: start}).run(ctx, r.Follow)
 	}
 	return warden.Wrap(fmt.Sprintf("%s of manager %s", op, s.view().Node(s.cfg.NodeID).GetHostname()), err)
 }
@@ -90,6 +90,7 @@ type exporter struct {
 	*call
 	log  *auditlog.Log
 	send func(*api.AuditLines) error
+	pay  func(context.Context, int) error
 
 	tree   audit.Tree // up to the last record that was sent
 	export *audit.Export
@@ -153,6 +154,9 @@ func (e *exporter) round(ctx context.Context) error {
 		if len(piece) == 0 {
 			return warden.Errorf(warden.CodeUnavailable, "", "record %d is not stored yet", next)
 		}
+		if err := e.pay(ctx, len(piece)/skimDiscount); err != nil {
+			return err
+		}
 		e.tree = e.export.Tree()
 		if err := e.sign(piece, &end); err != nil {
 			return err
@@ -179,5 +183,10 @@ func (s *call) checkAudit(ctx context.Context, r *api.CheckAuditRequest) (*api.C
 	if err := s.needsAudit("checking the audit log"); err != nil {
 		return nil, err
 	}
+	done, err := s.turn(ctx, "checking the audit log", &s.shares.auditChecks)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
 	return &api.CheckAuditReply{Copies: s.cfg.Audit.Copies(ctx, r.Size)}, ctx.Err()
 }

@@ -47,6 +47,7 @@ func (s *call) searchAudit(ctx context.Context, r *api.SearchAuditRequest, send 
 		piece.Hostnames = hostnamesOf(s.view(), piece.Records)
 		return send(piece)
 	})
+	q.pay = s.auditMeter()
 	return warden.Wrap(op, q.run(ctx, kept))
 }
 
@@ -85,6 +86,7 @@ func hostnamesOf(v *store.View, records []*api.AuditRecord) map[string]string {
 type search struct {
 	r       *api.SearchAuditRequest
 	log     *auditlog.Log
+	pay     func(context.Context, int) error
 	needles [][]byte // a line that lacks one of them cannot match, and is not parsed
 
 	send  func(*api.SearchAuditReply) error
@@ -95,6 +97,7 @@ type search struct {
 
 func newSearch(r *api.SearchAuditRequest, log *auditlog.Log, send func(*api.SearchAuditReply) error) *search {
 	q := &search{r: r, log: log, send: send, piece: &api.SearchAuditReply{}, sent: time.Now()}
+	q.pay = func(context.Context, int) error { return nil }
 	texts := append(strings.SplitN(r.Operator, ":", 2), r.Object, r.Zone, r.Action)
 	if r.Kind != 0 && r.Kind <= api.Kind_KIND_OPERATOR {
 		// The log spells "secret version" where the API has KIND_SECRET_VERSION.
@@ -166,10 +169,16 @@ func (q *search) scan(ctx context.Context, within auditlog.Range, found func(*ap
 				return err
 			}
 		}
+		if err := q.pay(ctx, len(line)/skimDiscount); err != nil {
+			return err
+		}
 		for _, needle := range q.needles {
 			if !bytes.Contains(line, needle) {
 				return nil
 			}
+		}
+		if err := q.pay(ctx, len(line)); err != nil {
+			return err
 		}
 		if h, err := audit.Peek(line); err != nil || !between(h.TimeNs, q.r.SinceNs, q.r.UntilNs) {
 			return err

@@ -26,14 +26,15 @@ const (
 // createBackup streams a backup from this manager, and records it when the client has stored it.
 func (s *call) createBackup(client api.Control_CreateBackupServer) error {
 	const op = "creating a backup"
-	running := &s.socketBackups
+	share := &s.shares.socketBackups
 	if s.actor.Kind == policy.KindOperator {
-		running = &s.operatorBackups
+		share = &s.shares.backups
 	}
-	defer running.Add(-1)
-	if running.Add(1) > backupsAtOnce {
-		return warden.Hint(warden.Errorf(warden.CodeLimited, op, "this manager is already sending %d backups", backupsAtOnce), "try again when one of them has ended")
+	done, room := share.Try(s.who(), 1)
+	if !room {
+		return warden.Hint(warden.Errorf(warden.CodeLimited, op, "this manager is already sending at least %d backups", backupsAtOnce), "try again when one of them has ended")
 	}
+	defer done()
 	ctx, cancel := context.WithTimeout(client.Context(), backupWithin)
 	defer cancel()
 	r, err := awaitClient(client.Recv)

@@ -31,6 +31,11 @@ func (s *call) pushCharter(ctx context.Context, r *api.PushCharterRequest) (*api
 	if err := s.require(policy.Deploy, r.Zone); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
+	turn, err := s.turn(ctx, "pushing the charter", &s.shares.pushes)
+	if err != nil {
+		return nil, err
+	}
+	defer turn()
 	s.charters.pushing.Lock()
 	defer s.charters.pushing.Unlock()
 	for conflicts := 0; ; {

@@ -117,14 +117,10 @@ type Server struct {
 	resuming sync.Mutex // held across endHold, so that only one orchestrator runs at a time
 	issuing  sync.Mutex // held across issueIdentity, whose concurrent calls would all conflict
 
-	resolving chan struct{} // semaphore for calls that contact a registry
-	checking  chan struct{} // semaphore for calls of CheckPlan
-	silent    silent
-	notes     notes
-	execs     atomic.Int64 // number of calls of Exec in progress
-	attaches  atomic.Int64 // number of calls of Attach in progress
-
-	socketBackups, operatorBackups atomic.Int64 // numbers of calls of CreateBackup in progress
+	shares   *shares
+	silent   silent
+	notes    notes
+	attaches atomic.Int64 // number of calls of Attach in progress
 
 	statePolls statePolls
 	charters   charters
@@ -132,7 +128,7 @@ type Server struct {
 
 // New returns a Server.
 func New(cfg Config) *Server {
-	return &Server{cfg: cfg, resolving: make(chan struct{}, resolvesAtOnce), checking: make(chan struct{}, plansAtOnce), notes: notes{wake: make(chan struct{}, 1)}}
+	return &Server{cfg: cfg, shares: newShares(), notes: notes{wake: make(chan struct{}, 1)}}
 }
 
 // forwardFor is how long a call waits for a leader.

@@ -58,9 +58,12 @@ func (s *call) pastEvents(ctx context.Context, r *api.EventsRequest, kinds []api
 		return warden.Wrap(op, err)
 	}
 	kept.SinceNs, kept.UntilNs = r.SinceNs, r.UntilNs
-	sees := s.seer(v)
+	sees, pay := s.seer(v), s.auditMeter()
 	last := &api.Event{}
 	return warden.Wrap(op, log.Scan(ctx, kept, func(_ uint64, line []byte) error {
+		if err := pay(ctx, len(line)); err != nil {
+			return err
+		}
 		if h, err := audit.Peek(line); err != nil || !between(h.TimeNs, r.SinceNs, r.UntilNs) {
 			return err
 		}

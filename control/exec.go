@@ -9,16 +9,19 @@ import (
 	"warden/store"
 )
 
-const execsMax = 256 // commands that operators run through one manager at once
+const execsMax = 256 // commands that one caller runs through one manager at once
 
 // exec runs a command in a task, and relays its input and output.
 func (s *call) exec(from execStream, asked *api.ExecStart) error {
 	e := s.newExecution(asked, "running a command", "running a command in")
-	running := s.execs.Add(1)
-	defer s.execs.Add(-1)
+	done, room := s.shares.execs.Try(s.who(), 1)
+	if room {
+		defer done()
+	}
 	return e.relay(from, "the node kills the command; check what the command has done before you repeat it", func(ctx context.Context) error {
-		if running > execsMax {
-			return warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d commands are running through this manager already; that is the limit", execsMax), "end one of these commands, or use another manager")
+		if !room {
+			return warden.Hint(warden.Errorf(warden.CodeLimited, "", "too many commands are running through this manager; the limit is %d for one caller, and %d for all",
+				execsMax, s.shares.execs.Total), "end one of these commands, or use another manager")
 		}
 		// The record leaves out the command, whose arguments may be secret.
 		if err := e.admit(ctx, e.checkExec, "exec"); err != nil {

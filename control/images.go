@@ -21,7 +21,7 @@ import (
 const (
 	resolveFor     = 5 * time.Second
 	silentFor      = time.Minute // how long an unresponsive registry is skipped
-	resolvesAtOnce = 8
+	resolvesAtOnce = 8           // for one caller
 )
 
 // resolveImage finds the digest that an image's tag currently points to. Because the caller chooses
@@ -83,7 +83,9 @@ func (s *call) askRegistry(ctx context.Context, v *store.View, ref, zone string)
 		return "", nil, warden.Errorf(warden.CodeUnsupported, "", "this manager asks no registries")
 	}
 	registry := taskspec.Registry(ref)
-	if ago, is := s.silent.since(registry, time.Now()); is {
+	// A caller can cause a timeout with a short deadline, and must not silence a registry for others.
+	asked := s.who() + " " + registry
+	if ago, is := s.silent.since(asked, time.Now()); is {
 		return "", nil, noAnswer("registry %s did not answer %s ago; it is asked again in %s", registry, ago.Round(time.Second), (silentFor - ago).Round(time.Second))
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveFor)
@@ -102,7 +104,7 @@ func (s *call) askRegistry(ctx context.Context, v *store.View, ref, zone string)
 	pinned, platforms, err = s.cfg.Resolve(ctx, ref, login)
 	if err != nil && ctx.Err() != nil {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			s.silent.add(registry, time.Now())
+			s.silent.add(asked, time.Now())
 		}
 		return "", nil, noAnswer("registry %s did not answer within %s", registry, resolveFor)
 	}
@@ -113,7 +115,7 @@ func noAnswer(format string, args ...any) error {
 	return warden.Hint(warden.Errorf(warden.CodeTimeout, "", format, args...), "with --no-resolve-image, it is not asked")
 }
 
-// silent remembers for silentFor which registries did not answer. If many services use an
+// silent remembers for silentFor which registries did not answer a caller. If many services use an
 // unreachable registry, only the first one waits for the timeout.
 type silent struct {
 	mu sync.Mutex
@@ -141,12 +143,10 @@ func (s *silent) add(registry string, now time.Time) {
 // mayAsk waits for a free slot for a registry request. The caller releases the slot with done.
 // Errors: CodeLimited.
 func (s *call) mayAsk(ctx context.Context) (done func(), err error) {
-	select {
-	case s.resolving <- struct{}{}:
-		return func() { <-s.resolving }, nil
-	case <-ctx.Done():
+	if done, err = s.shares.resolves.Wait(ctx, s.who(), 1); err != nil {
 		return nil, warden.Errorf(warden.CodeLimited, "", "this manager asks too many registries at once")
 	}
+	return done, nil
 }
 
 // withHint formats an error and its hint as a warning.

@@ -359,7 +359,15 @@ func (l *logCall) followTasks(ctx context.Context) {
 			if t.NodeId == "" || known[t.Id] {
 				continue
 			}
+			done, room := l.s.shares.logs.Try(l.s.who(), 1)
+			if !room {
+				if l.once("share") {
+					l.tell(ctx, t, fmt.Sprintf("all your calls follow at most %d tasks: the logs of other tasks are missing until some of these tasks end", l.s.shares.logs.Each))
+				}
+				break
+			}
 			if !l.take() {
+				done()
 				if l.once("room") {
 					l.tell(ctx, t, fmt.Sprintf("one call follows at most %d tasks: the logs of other tasks are missing until some of these tasks end", logStreamsMax))
 				}
@@ -373,6 +381,7 @@ func (l *logCall) followTasks(ctx context.Context) {
 			out := l.merge.add()
 			l.reads.Go(func() {
 				defer l.leave()
+				defer done()
 				defer out.end()
 				l.followTask(ctx, t, &log, out)
 			})

@@ -16,7 +16,6 @@ const (
 	planStepsMax = 4096
 	// bytes of all secrets and configs whose values a plan leaves out
 	planValuesMax = 64 << 20
-	plansAtOnce   = 2                // further calls wait
 	planFor       = 30 * time.Second // how long one call may take, once it has its turn
 	// planTextsMax bounds the bytes of all findings, so that the reply fits into a message. Beyond
 	// it, a refused step has no findings.
@@ -39,12 +38,11 @@ func (s *call) checkPlan(ctx context.Context, r *api.CheckPlanRequest) (*api.Che
 	case values > planValuesMax:
 		return nil, warden.Errorf(warden.CodeTooLarge, op, "its secrets and configs have %d bytes; the limit is %d", values, planValuesMax)
 	}
-	select {
-	case s.checking <- struct{}{}:
-		defer func() { <-s.checking }()
-	case <-ctx.Done():
-		return nil, warden.Recode(warden.CodeTimeout, op, ctx.Err())
+	done, err := s.turn(ctx, op, &s.shares.plans)
+	if err != nil {
+		return nil, err
 	}
+	defer done()
 	ctx, cancel := context.WithTimeout(ctx, planFor)
 	defer cancel()
 	if err := s.catchUp(ctx); err != nil {

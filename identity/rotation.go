@@ -76,6 +76,7 @@ func announce(c *api.Cluster, r *api.IdentityRotation, now time.Time) (err error
 	if r.Compromised = r.Compromised || w.Rotation.GetCompromised(); r.Compromised {
 		r.OverlapNs = 0
 	}
+	r.Slowed = !r.Compromised && (r.Slowed || w.Rotation.GetSlowed())
 	r.StepNs, w.Rotation = now.UnixNano(), r
 	w.OldCerts = w.OldCerts[max(0, len(w.OldCerts)+2-warden.IdentityBundleMax):]
 	w.Sequence++
@@ -93,14 +94,25 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 	if w == nil {
 		return nil
 	}
+	var slowed *api.IdentityRotation
+	recent := recentUrgent(w, removed, now)
 	for _, t := range removed {
 		switch {
 		case t.GetMeta().GetIndex() <= w.RemovalsIndex || !Exposes(t):
+		case t.Compromised && !withinShare(t, recent):
+			slowed = &api.IdentityRotation{Reason: "node " + t.Id + " was removed as compromised", OverlapNs: int64(warden.IdentityOverlap), Slowed: true}
 		case t.Compromised:
 			return &api.IdentityRotation{Reason: "node " + t.Id + " was removed as compromised", Compromised: true}
 		default:
 			r = &api.IdentityRotation{Reason: "manager " + t.Id + " was removed", OverlapNs: int64(warden.IdentityOverlap)}
 		}
+	}
+	// A slowed rotation waits for the last step of another rotation. It would otherwise inherit that
+	// rotation's urgency, or keep the old CA in the bundle.
+	if r != nil {
+		r.Slowed = slowed != nil
+	} else if len(w.NextCert) > 0 || w.Rotation == nil {
+		r = slowed
 	}
 	bundle := w.Bundle()
 	switch newest, err := x509.ParseCertificate(bundle[len(bundle)-1]); {
@@ -114,15 +126,21 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 
 // Start starts the rotation r that Due has returned. index is the raft index of the state from
 // which c and removed were read. A next CA has signed no SVID for a stolen worker, so the worker's
-// removal keeps that CA and only ends the overlap.
+// removal keeps that CA. It ends the overlap, unless r is slowed.
 func Start(c *api.Cluster, r *api.IdentityRotation, removed []*api.Tombstone, index uint64, now time.Time) error {
 	w := c.WorkloadCa
 	keyKnown := slices.ContainsFunc(removed, func(t *api.Tombstone) bool { return t.GetWasManager() && t.GetMeta().GetIndex() > w.RemovalsIndex })
-	w.RemovalsIndex = index
-	if keyKnown || !r.Compromised || len(w.NextCert) == 0 {
-		return announce(c, r, now)
+	if r.Compromised && (len(w.NextCert) == 0 || !w.Rotation.Compromised) {
+		chargeUrgent(w, removed, now)
 	}
-	if !w.Rotation.Compromised {
+	w.RemovalsIndex = index
+	switch {
+	case keyKnown || !r.Compromised && !r.Slowed || len(w.NextCert) == 0:
+		return announce(c, r, now)
+	case w.Rotation.Compromised:
+	case r.Slowed:
+		w.Rotation.Slowed = true
+	default:
 		w.Rotation = &api.IdentityRotation{Reason: r.Reason, StepNs: now.UnixNano(), Compromised: true}
 	}
 	return nil

@@ -104,6 +104,7 @@ type Manager struct {
 	admission  *admission.Registrar
 	origins    peers.Origins
 	counts     counts
+	callMemory *callMemory
 	serving    atomic.Pointer[door.Server] // same as doors, for Facts; nil until run sets it
 	members    *membership.Members
 	images     *peers.Images
@@ -164,7 +165,7 @@ func storeConfig(cfg Config, t *rafttransport.Transport) store.Config {
 // Start opens the state and the port. The manager runs until Stop.
 func Start(cfg Config) (*Manager, error) {
 	m := &Manager{
-		cfg: cfg, logger: cfg.Logger, lost: make(chan struct{}), done: make(chan struct{}),
+		cfg: cfg, logger: cfg.Logger, lost: make(chan struct{}), done: make(chan struct{}), callMemory: newCallMemory(),
 	}
 	// Package door enables the keepalive of long-lived connections.
 	listener, err := (&net.ListenConfig{KeepAlive: -1}).Listen(context.Background(), "tcp", cfg.Listen)

@@ -19,9 +19,9 @@ import (
 // Limits on the calls of operators.
 const (
 	streamsPerConnection = 64
-	callsPerOperator     = 256      // in progress at one manager, over all connections
-	headerBytesMax       = 16 << 10 // of one call
-	operatorWindow       = 1 << 20  // flow-control window of one stream, as at the local socket
+	callsPerOperator     = 256       // in progress at one manager, over all connections
+	headerBytesMax       = 16 << 10  // of one call
+	operatorWindow       = 256 << 10 // flow-control window of one stream, which a call can fill before it is read
 	// finishWithin limits a call that outlasts the cut of its connection. It covers an election and
 	// the wait for a silent manager.
 	finishWithin = time.Minute
@@ -47,6 +47,7 @@ type operatorCalls struct {
 	explain func(error) error // adds this manager's obstacle to an error
 	counts  *counts
 	store   *store.Store
+	memory  *callMemory
 
 	renewals, exports allowance.Allowance // by key ID
 
@@ -56,7 +57,7 @@ type operatorCalls struct {
 
 func (m *Manager) newOperatorCalls() *operatorCalls {
 	return &operatorCalls{
-		nodeID: m.cfg.NodeID, control: m.control, explain: m.explain, counts: &m.counts, store: m.store,
+		nodeID: m.cfg.NodeID, control: m.control, explain: m.explain, counts: &m.counts, store: m.store, memory: m.callMemory,
 		renewals: allowance.Allowance{Burst: renewalsBurst, Period: renewalsEvery},
 		exports:  allowance.Allowance{Burst: exportsBurst, Period: renewalsEvery}, open: map[string]int{},
 	}
@@ -66,7 +67,8 @@ func (m *Manager) newOperatorCalls() *operatorCalls {
 func (o *operatorCalls) server() *grpc.Server {
 	s := grpc.NewServer(grpc.Creds(door.Credentials()), grpc.MaxRecvMsgSize(warden.MessageMax), grpc.MaxSendMsgSize(warden.MessageMax),
 		grpc.MaxConcurrentStreams(streamsPerConnection), grpc.MaxHeaderListSize(headerBytesMax), grpc.ConnectionTimeout(warden.HandshakeTimeout),
-		grpc.StaticStreamWindowSize(operatorWindow), grpc.StaticConnWindowSize(2*operatorWindow),
+		grpc.StaticStreamWindowSize(operatorWindow), grpc.StaticConnWindowSize(8*operatorWindow),
+		grpc.ForceServerCodecV2(bytesCodec{}),
 		// TCP notices a dead host, and pings notice a dead client behind a proxy. The timeout is
 		// long, so that a command survives being suspended for a few minutes.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: 5 * time.Minute}),
@@ -89,6 +91,9 @@ func (o *operatorCalls) server() *grpc.Server {
 		})})
 	}
 	desc.Streams = append(desc.Streams, o.streams()...)
+	for i, m := range desc.Streams {
+		desc.Streams[i].Handler = o.memory.meter(m.Handler)
+	}
 	s.RegisterService(&desc, nil)
 	return s
 }

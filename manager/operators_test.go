@@ -65,16 +65,16 @@ func (c *cluster) login(invitation tokens.Token) crypto.Signer {
 
 // connect returns a client for the operators' door. It dials only once, so that a test notices when
 // the connection has ended.
-func (c *cluster) connect(to *host, key crypto.Signer) *grpc.ClientConn {
+func (c *cluster) connect(to *host, key crypto.Signer, more ...grpc.DialOption) *grpc.ClientConn {
 	cert := must[*tls.Certificate](c.t)(door.SelfSigned(key))
 	var dialled atomic.Bool
-	cc := must[*grpc.ClientConn](c.t)(grpc.NewClient("passthrough:///manager", grpc.WithTransportCredentials(door.Credentials()),
+	cc := must[*grpc.ClientConn](c.t)(grpc.NewClient("passthrough:///manager", append(more, grpc.WithTransportCredentials(door.Credentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			if dialled.Swap(true) {
 				return nil, net.ErrClosed
 			}
 			return door.Dial(ctx, to.address, warden.DoorControl, cert, door.Expect{Trust: ca.Trust{Root: c.root}, NodeID: to.id, Loose: true})
-		})))
+		}))...))
 	c.t.Cleanup(func() { cc.Close() })
 	return cc
 }

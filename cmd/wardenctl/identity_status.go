@@ -72,6 +72,8 @@ func writeIdentityStatus(out io.Writer, st *api.IdentityStatusReply, now time.Ti
 		line("Reason", r.GetReason())
 		if r.GetCompromised() {
 			line("Compromised", "yes, so there is no overlap, and each step waits only a minute for late nodes")
+		} else if r.GetSlowed() {
+			line("Compromised", "yes, but the overlap stays until an admin runs `wardenctl identity rotate --compromised`")
 		}
 	}
 	line("Tasks", fmt.Sprintf("%d with an identity", st.GetTasks()))

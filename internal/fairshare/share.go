@@ -1,0 +1,122 @@
+package fairshare
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
+)
+
+// Share limits how many units of a resource each caller holds at a time. A caller that wants more
+// queues behind its own earlier requests, and not in front of other callers. Safe for concurrent
+// use.
+type Share struct {
+	Each  int64 // the most that one caller holds
+	Total int64 // the most that all callers hold together, or 0 for no such limit
+
+	mu      sync.Mutex // guards the fields below, and account.users
+	all     *semaphore.Weighted
+	callers map[string]*account
+}
+
+// account exists while its caller holds or awaits units.
+type account struct {
+	own   *semaphore.Weighted
+	users int
+}
+
+// Wait acquires n units for the caller, and returns the function that releases them. That function
+// may be called more than once. Wait fails only if ctx ends. n must not exceed Each.
+func (s *Share) Wait(ctx context.Context, caller string, n int64) (release func(), err error) {
+	release, ok := s.acquire(caller, n, func(w *semaphore.Weighted) bool { return w.Acquire(ctx, n) == nil })
+	if !ok {
+		return nil, ctx.Err()
+	}
+	return release, nil
+}
+
+// Try is like Wait, but reports false instead of waiting.
+func (s *Share) Try(caller string, n int64) (release func(), ok bool) {
+	return s.acquire(caller, n, func(w *semaphore.Weighted) bool { return w.TryAcquire(n) })
+}
+
+func (s *Share) acquire(caller string, n int64, take func(*semaphore.Weighted) bool) (release func(), ok bool) {
+	own, all, leave := s.enter(caller)
+	if !take(own) {
+		leave()
+		return nil, false
+	}
+	if all != nil && !take(all) {
+		own.Release(n)
+		leave()
+		return nil, false
+	}
+	return sync.OnceFunc(func() {
+		if all != nil {
+			all.Release(n)
+		}
+		own.Release(n)
+		leave()
+	}), true
+}
+
+// enter keeps the caller's account until leave is called. all is nil if there is no total.
+func (s *Share) enter(caller string) (own, all *semaphore.Weighted, leave func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.callers == nil {
+		if s.callers = map[string]*account{}; s.Total > 0 {
+			s.all = semaphore.NewWeighted(s.Total)
+		}
+	}
+	a := s.callers[caller]
+	if a == nil {
+		a = &account{own: semaphore.NewWeighted(s.Each)}
+		s.callers[caller] = a
+	}
+	a.users++
+	return a.own, s.all, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if a.users--; a.users == 0 {
+			delete(s.callers, caller)
+		}
+	}
+}
+
+// Pace limits how fast each caller uses up a resource, such as the processor's time. A rested
+// caller gets Burst units at once, and then PerSecond units a second. Safe for concurrent use.
+type Pace struct {
+	Burst, PerSecond int
+
+	mu      sync.Mutex // guards callers
+	callers map[string]*rate.Limiter
+}
+
+// Spend takes n units, and waits until the caller is within its pace again. It fails only if ctx
+// ends. n must not exceed Burst.
+func (p *Pace) Spend(ctx context.Context, caller string, n int) error {
+	r := p.reserve(caller, n)
+	select {
+	case <-time.After(r.Delay()):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (p *Pace) reserve(caller string, n int) *rate.Reservation {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.callers[caller] == nil {
+		maps.DeleteFunc(p.callers, func(_ string, l *rate.Limiter) bool { return l.Tokens() >= float64(p.Burst) })
+		if p.callers == nil {
+			p.callers = map[string]*rate.Limiter{}
+		}
+		p.callers[caller] = rate.NewLimiter(rate.Limit(p.PerSecond), p.Burst)
+	}
+	return p.callers[caller].ReserveN(time.Now(), n)
+}
