@@ -169,6 +169,9 @@ func (r *rotation) send(ctx context.Context, d *daemon) error {
 // run makes the change, waits as the flags request, and prints the outcome.
 func (r *rotation) run(cmd *cobra.Command, change func(ctx context.Context, d *daemon, before *api.Cluster) error) error {
 	return r.c.with(func(ctx context.Context, d *daemon, _ []string) error {
+		if r.caKey != "" {
+			r.c.willSendKey(d, "the root key")
+		}
 		if err := d.needs(ctx, warden.RootsVersion, "rotating the root CA"); err != nil {
 			return err
 		}

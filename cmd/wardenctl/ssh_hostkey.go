@@ -13,8 +13,9 @@ import (
 // The host key is the only proof of which host gets a key over ssh://. ssh's configuration may
 // accept any host key, and ssh says so only on a standard error that wardenctl does not show.
 
-// knownHostsOnly overrides ssh's configuration. The log level keeps the reason for a refusal.
-var knownHostsOnly = []string{"-o", "StrictHostKeyChecking=yes", "-o", "LogLevel=ERROR"}
+// knownHostsOnly overrides ssh's configuration. A lower log level would hide the reason for a
+// refusal, or the host's banner, which may tell the user how to complete the login.
+var knownHostsOnly = []string{"-o", "StrictHostKeyChecking=yes", "-o", "LogLevel=INFO"}
 
 // unknownHost matches the last words of ssh about a host that known_hosts lacks. Earlier words may
 // quote the host.
@@ -28,7 +29,7 @@ func (c *cli) willSendKey(d *daemon, key string) {
 		return
 	}
 	d.to.checkHost(func(ctx context.Context) error {
-		c.warn("%s has a host key that ssh does not know, so whichever host answers there gets %s; "+
+		c.warn("ssh does not know the host key of %s, so whichever host answers there gets %s; "+
 			"first check the host key and add it to known_hosts. `StrictHostKeyChecking yes` in ~/.ssh/config refuses such hosts", d.to.name, key)
 		return c.confirm(ctx, "Send "+key+" to this host?")
 	})

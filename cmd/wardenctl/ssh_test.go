@@ -92,6 +92,7 @@ func startSSHD(ts *testscript.TestScript, _ bool, _ []string) {
 			"Host lax\nHostKeyAlias lax\nStrictHostKeyChecking no\nLogLevel QUIET\n" +
 			"Host *\nHostName 127.0.0.1\nHostKeyAlias m1\nUserKnownHostsFile $WORK/known_hosts\nIdentitiesOnly yes\nBatchMode yes\nKexAlgorithms curve25519-sha256\n",
 		"sshd_config": "HostKey $WORK/host\nAuthorizedKeysFile $WORK/user.pub\nStrictModes no\nPasswordAuthentication no\nKbdInteractiveAuthentication no\nPermitUserRC no\n" +
+			"Banner $WORK/banner\n" + // sshd sends no banner while the file is missing.
 			"SetEnv HOME=$WORK PATH=$WORK/far WARDEN_HOST=unix://$WORK/s.sock GORACE=atexit_sleep_ms=0 REAL=" + wardenctl + "\n",
 	} {
 		ts.Check(os.WriteFile(ts.MkAbs(name), []byte(strings.ReplaceAll(text, "$WORK", work)), 0o700))
