@@ -60,7 +60,7 @@ func TestGuardedNetwork(t *testing.T) {
 	}
 	works := func() {
 		t.Helper()
-		for _, name := range []string{"db", "postgres", "pg-1", "tasks.db.back"} {
+		for _, name := range []string{"db", "postgres", "pg-1", "tasks.db.back", "db.svc.warden.internal"} {
 			reaches(app[0].Call, "tcp", name+":80", "db")
 		}
 		for _, from := range []*bed.Host{client, w1, w2} {

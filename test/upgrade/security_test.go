@@ -12,6 +12,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/ca/pemfile"
 	"warden/test/testcluster"
 )
 
@@ -78,6 +79,7 @@ func TestUpgradeWithGuardedZone(t *testing.T) {
 		return nil
 	})
 	c.rotate("under the new rules") // The old guarded node follows the old wardenctl.
+	c.certifyOnOldNode()
 	upgrade(c.w)
 	upgrade(c.g)
 	c.rotate("on the new node")
@@ -94,7 +96,33 @@ func TestUpgradeWithGuardedZone(t *testing.T) {
 	if now := c.stored(); now != before {
 		t.Errorf("the new wardenctl shows\n%s\nthe old one showed\n%s", now, before)
 	}
+
+	// The task that the old node has started gets its renewals, although it lacks the newer files.
+	c.dana.Ctl("identity", "rotate", "--overlap", "0")
+	c.awaitHostName("web")
 	testcluster.NoFailedTask(t, c.dana.Ctl("service", "ps", "--no-trunc", "web", "app_db"))
+}
+
+// certifyOnOldNode checks that the old worker accepts a certificate with a service's host name.
+func (c *secured) certifyOnOldNode() {
+	c.t.Helper()
+	c.m[0].Ctl("service", "create", "--detach", "--name", "late", "--constraint", "node.hostname==w1", "--identity",
+		"--stop-grace-period", "0s", "host", "sleep", "100000")
+	c.awaitHostName("late")
+	c.m[0].Ctl("service", "rm", "late")
+}
+
+// awaitHostName waits until the task of a service has a certificate for the service's host name.
+func (c *secured) awaitHostName(service string) {
+	c.t.Helper()
+	testcluster.Await(c.t, time.Minute, func() error {
+		out, stderr, _ := c.m[0].Try("service", "exec", service, "cat", warden.IdentityDir+"/svid.pem")
+		certs, err := pemfile.Certificates([]byte(out))
+		if err != nil {
+			return fmt.Errorf("the certificate of %s: %w\n%s", service, err, stderr)
+		}
+		return certs[0].VerifyHostname(service + ".svc.warden.internal")
+	})
 }
 
 func newSecured(t *testing.T) *secured {
