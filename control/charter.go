@@ -103,9 +103,8 @@ func (s *call) readCharter(ctx context.Context, r *api.ReadCharterRequest) (*api
 		if line.Config {
 			kind = api.Kind_KIND_CONFIG
 		}
-		// A signer can list any name, so only the zone's own guarded values may be opened.
 		file := v.FileByName(kind, line.Name)
-		if !wanted[hash] || room <= 0 || !file.GetGuarded() || file.Zones[0] != r.Zone || v.FileVersion(file.Id, line.Version) == nil {
+		if !wanted[hash] || room <= 0 || !storesLine(v, file, r.Zone, line) {
 			continue
 		}
 		stored, err := storedValue(v, v.FileVersion(file.Id, line.Version))
@@ -125,4 +124,10 @@ func (s *call) readCharter(ctx context.Context, r *api.ReadCharterRequest) (*api
 		}
 	}
 	return reply, nil
+}
+
+// storesLine reports whether file, which may be nil, has the version that a zone's charter lists. A
+// signer can list any name, so only the zone's own guarded values count.
+func storesLine(v *store.View, file *api.Secret, zone string, line *api.ValueLine) bool {
+	return file.GetGuarded() && file.Zones[0] == zone && v.FileVersion(file.Id, line.Version) != nil
 }

@@ -50,10 +50,10 @@ func (s *sealings) warnings(v *store.View, c *guard.Charter) []string {
 }
 
 // sealedTo returns the ID of the zone key to which a listed version is sealed, or "" if the
-// managers lack it. A signer can list any name, so only the zone's own guarded secrets are opened.
+// managers lack it.
 func sealedTo(v *store.View, zone string, line *api.ValueLine) string {
 	file := v.FileByName(api.Kind_KIND_SECRET, line.Name)
-	if !file.GetGuarded() || file.Zones[0] != zone || v.FileVersion(file.Id, line.Version) == nil {
+	if !storesLine(v, file, zone, line) {
 		return ""
 	}
 	stored, err := storedValue(v, v.FileVersion(file.Id, line.Version))

@@ -9,8 +9,8 @@ import (
 )
 
 // checkReservedNames refuses a name that belongs to the host names of services, unless the service
-// has that name already. now is nil for a new service. The check only spares the operator a name
-// without effect: nodes do not resolve such a name, and managers do not certify it.
+// has that name already. now is nil for a new service. Security does not depend on this check:
+// nodes do not resolve such a name, and managers do not certify it.
 func checkReservedNames(op string, spec *api.ServiceSpec, now *api.TaskSpec) error {
 	asked, had := furtherNames(spec.GetTask()), furtherNames(now)
 	if now == nil {
@@ -19,7 +19,7 @@ func checkReservedNames(op string, spec *api.ServiceSpec, now *api.TaskSpec) err
 	for _, name := range asked {
 		if servicehost.Reserved(name) && !slices.Contains(had, name) {
 			return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the name %s is reserved for the host names of services", warden.Clip(name)),
-				"choose a name without "+servicehost.Domain+". This service has the host name "+servicehost.Of(spec.GetName())+" anyway")
+				"choose a name without "+servicehost.Domain+". Each service gets its host name by itself; `wardenctl service inspect --pretty` shows it")
 		}
 	}
 	return nil

@@ -84,8 +84,8 @@ func readPinFile(path string) (pins, error) {
 	return p, nil
 }
 
-// writePins stores p. Each change takes effect with one write: a join changes only joinPinsFile,
-// and a new pin in force moves the pins of that file to pinFile.
+// writePins stores p. A crash between the two files is harmless: a join changes only joinPinsFile,
+// and `swarm guard PIN` first copies that file's pins to pinFile, so readPins ignores them.
 func (s stateDir) writePins(p pins) error {
 	if err := durable.MkdirPrivate(s.file(guardDir)); err != nil {
 		return err

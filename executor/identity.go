@@ -13,8 +13,8 @@ type IdentityFiles struct {
 	SVID, Bundle []byte
 	Key          sensitive.Bytes // PKCS #8
 	// Derive returns further files that hold the same contents in other formats. It may be nil. The
-	// executor calls Derive before it writes a version, and wipes the results. As a function, it
-	// keeps the code for certificates out of each task's supervisor.
+	// executor calls Derive before it writes a version, and wipes the results. Derive is a function
+	// so that the supervisor of each task, which imports this package, needs no code for PKCS #12.
 	Derive func(IdentityFiles) ([]DerivedFile, error)
 }
 

@@ -31,7 +31,8 @@ func (c *cli) showEntry(z *signer.Zone, r *guard.Review) error {
 	return nil
 }
 
-// warnOfCharter warns if a charter protects less than it seems to. The folder has the values.
+// warnOfCharter warns if a charter protects less than it seems to. It reads the sealed secrets from
+// the folder of z.
 func (c *cli) warnOfCharter(z *signer.Zone, charter *guard.Charter) {
 	sealedTo := func(v *api.ValueLine) string {
 		stored, _ := z.Value(guard.HashOf(v.Hash)) // `zone pull` reports a missing value.
@@ -42,8 +43,8 @@ func (c *cli) warnOfCharter(z *signer.Zone, charter *guard.Charter) {
 	}
 }
 
-// noteTokens states the rule for each FIDO key that gets a role, because the public key does not
-// show whether the key can follow the rule.
+// noteTokens warns of each FIDO key that gets a role. Only a touched token can sign, and the public
+// key does not show whether the token asks for a touch.
 func (c *cli) noteTokens(old, next *api.CharterRules) {
 	var added []*api.Signer
 	for _, role := range []func(*api.CharterRules) *api.Signers{(*api.CharterRules).GetOwners, (*api.CharterRules).GetDeployers} {
@@ -90,7 +91,11 @@ func (c *cli) warnOfReplacement(ctx context.Context, d *daemon, old *guard.Chart
 		c.warn("the new charter lowers a threshold; to keep both, add --owner-threshold %d --deployer-threshold %d",
 			was.Owners.Threshold, was.Deployers.Threshold)
 	}
-	if zone, err := d.zoneNamed(ctx, old.Zone()); err == nil && zone.GetGuard() == nil {
+	switch zone, err := d.zoneNamed(ctx, old.Zone()); {
+	case err == nil && zone.GetGuard() == nil:
 		c.warn("this cluster has no charter of zone %s, and the command uploads the new one: check that this is the right cluster", old.Zone())
+	case zone.GetGuard().GetLength() > old.Length():
+		c.warn("the new charter undoes entries that the managers have and your folder lacks; do not pull those entries, " +
+			"because a thief may have signed them; to keep genuine ones, first copy them from another signer's folder")
 	}
 }

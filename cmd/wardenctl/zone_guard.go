@@ -102,7 +102,9 @@ func (f *founding) run(ctx context.Context, d *daemon, args []string) error {
 	if err := d.needs(ctx, warden.GuardVersion, "zone guard"); err != nil {
 		return err
 	}
-	if err := d.needsAdmin(ctx, "start a charter", "ask for that role, or let an admin run the command and name your key with --owner"); err != nil {
+	const hint = "ask for that role. An admin can also run the command and name your key with --owner, but then becomes an owner " +
+		"and a deployer too, until you run `wardenctl zone update --owner-rm KEY --deployer-rm KEY ZONE`"
+	if err := d.needsAdmin(ctx, "start a charter", hint); err != nil {
 		return err
 	}
 	steps := replacedSteps
@@ -201,10 +203,6 @@ func (f *founding) restart(ctx context.Context, d *daemon, z *signer.Zone) error
 		f.c.warn("the new charter leaves out %v", why)
 	}
 	f.c.warnOfReplacement(ctx, d, z.Charter(), rules)
-	zones, _ := listed(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, z.Name())
-	if len(zones) == 1 && zones[0].GetGuard().GetLength() > z.Charter().Length() {
-		f.c.warn("the new charter undoes entries that the managers have and your folder lacks; do not pull those entries, because a thief may have signed them; to keep genuine ones, first copy them from another signer's folder")
-	}
 	p, err := f.signFirst(ctx, z, draft, key)
 	if err != nil {
 		return err
