@@ -24,34 +24,30 @@ import (
 // before the program answers would leave the manager locked. The program may have changed its own
 // key since it wrapped the spare, so hostKeeper replaces a used spare (the bridge) at once.
 
-// probeEvery is how often a hostKeeper has the program unwrap the host key, so that a broken
-// program shows before a restart needs it. Tests shorten it.
-var probeEvery = 10 * time.Minute
-
 // hostKeeper maintains the host key of one running manager.
 type hostKeeper struct {
 	*lockKeeper
 	program *program.Program
 	proven  *autolock.HostKey // the last host key of the key file that the program has unwrapped
-	due     bool              // whether the program must unwrap the proven key again
+	trials  trials
 }
 
 // keepHostKey runs a hostKeeper until the lockKeeper ends. Each value from wake starts a check,
-// which runs the program only if the host key is new or a probe is due.
+// which runs the program only if the host key is new or a trial is due.
 func (k *lockKeeper) keepHostKey(wake <-chan struct{}) {
 	h := &hostKeeper{lockKeeper: k, program: program.New(k.ctx, k.d.cfg.UnlockProgram)}
 	pause := keeperBackoffMin
 	var retry <-chan time.Time
-	probe := time.NewTicker(probeEvery)
-	defer probe.Stop()
+	ticker := time.NewTicker(trialEvery)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-k.ctx.Done():
 			return
 		case <-retry:
 			retry = nil
-		case <-probe.C:
-			h.due = true
+		case <-ticker.C:
+			h.trials.tick()
 		case <-wake:
 		}
 		want, known := h.settled()
@@ -63,18 +59,20 @@ func (k *lockKeeper) keepHostKey(wake <-chan struct{}) {
 			retry, pause = nil, keeperBackoffMin
 			continue
 		}
+		var failedTrial error
 		err := h.mend(want)
+		if err == nil {
+			pause, failedTrial = keeperBackoffMin, h.try()
+		}
 		if k.ctx.Err() != nil {
 			return
 		}
-		if err == nil {
-			pause = keeperBackoffMin
-		} else {
+		if err != nil {
 			err = withRemedy(err)
 			k.d.logger.Warn("failed to prepare automatic unlock", "error", err, "hint", warden.HintOf(err))
 			retry, pause = time.After(pause), min(2*pause, keeperBackoffMax)
 		}
-		k.d.program.set(h.program.Warning(), err)
+		k.d.program.set(h.program.Warning(), cmp.Or(err, failedTrial))
 		k.m.LockChanged()
 	}
 }
@@ -106,15 +104,6 @@ func (h *hostKeeper) mend(want lock) error {
 	if h.d.cfg.UnlockProgram == "" {
 		return h.store(want, present, nil, nil)
 	}
-	if inUse && present == h.proven && h.due {
-		// Do not replace a key that has worked. The cause may pass, and a key that is wrapped under
-		// today's conditions, such as the values of PCRs, may fail at the next boot.
-		if err := present.Check(h.program); err != nil {
-			return warden.Hint(err, cmp.Or(warden.HintOf(err), "remove the cause")+". If you have given the program another key, run `wardenctl swarm rotate-dek`")
-		}
-		h.d.program.noteSuccess()
-	}
-	h.due = false
 	if inUse && present != h.proven {
 		if err := present.Check(h.program); err == nil {
 			h.proven = present

@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"encoding/hex"
+	"errors"
 	"os"
 	"reflect"
 	"slices"
@@ -13,11 +15,11 @@ import (
 	"warden/test/unlocker"
 )
 
-// The test is not parallel, because it changes probeEvery.
+// The test is not parallel, because it changes trialEvery.
 func TestABrokenUnlockProgramShowsBeforeARestart(t *testing.T) {
-	was := probeEvery
-	probeEvery = 100 * time.Millisecond
-	t.Cleanup(func() { probeEvery = was })
+	was := trialEvery
+	trialEvery = 100 * time.Millisecond
+	t.Cleanup(func() { trialEvery = was })
 	p := newPlace(t)
 	p.cfg.UnlockProgram = unlocker.OpenSSL(t)
 	runsFirst := func(commands string) {
@@ -66,4 +68,53 @@ func TestABrokenUnlockProgramShowsBeforeARestart(t *testing.T) {
 	p.end()
 	p.start()
 	await(t, "the manager has unlocked itself", func() bool { return p.info().State == StateRunning })
+}
+
+// token is an autolock.Wrapper that counts how often it unwraps.
+type token struct {
+	failure error
+	unwraps int
+}
+
+func (*token) Wrap(key []byte) ([]byte, error) { return hex.AppendEncode(nil, key), nil }
+
+func (k *token) Unwrap(wrapped []byte) ([]byte, error) {
+	if k.unwraps++; k.failure != nil {
+		return nil, k.failure
+	}
+	return hex.AppendDecode(nil, wrapped)
+}
+
+func TestFailedTrialsBackOff(t *testing.T) {
+	var schedule trials
+	w := &token{}
+	key := must[*autolock.HostKey](t)(autolock.NewHostKey(w))
+	schedule.run(key, w)
+	wantPauses := func(when string, failure error, want ...int) {
+		t.Helper()
+		w.failure, w.unwraps = failure, 0
+		got := make([]int, len(want))
+		for n := range got {
+			for ; w.unwraps == n && got[n] <= trialTicksMax; got[n]++ {
+				schedule.tick()
+				schedule.run(key, w)
+				schedule.run(key, w) // The keeper also wakes between ticks.
+			}
+		}
+		if !slices.Equal(got, want) || !errors.Is(schedule.failure, failure) {
+			t.Errorf("%s: the pauses = %v and the failure = %v, want %v and %v", when, got, schedule.failure, want, failure)
+		}
+	}
+	wrongPIN := errors.New("the PIN is wrong")
+	wantPauses("a working program", nil, 1, 1)
+	wantPauses("a failing program", wrongPIN, 1, 1, 2, 4, 8, 16, 16)
+	wantPauses("a mended program", nil, 16, 1)
+	wantPauses("the next failure", wrongPIN, 1, 1, 2)
+
+	w.failure = nil
+	key = must[*autolock.HostKey](t)(autolock.NewHostKey(w))
+	if schedule.run(key, w); schedule.failure != nil {
+		t.Errorf("the failure with a new host key = %v, want none", schedule.failure)
+	}
+	wantPauses("a new host key", nil, 1)
 }
