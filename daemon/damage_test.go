@@ -45,6 +45,7 @@ var (
 		"identity/managers.json":   {survives, stops},
 		"identity/address.json":    {survives, survives},
 		"identity/offline.json":    {survives, survives},
+		"identity/handovers":       {survives, survives},
 		"raft":                     {stops, stops},
 		"raft/audit":               {survives, survives},
 		"raft/audit/SEGMENT":       {survives, survives},
@@ -68,6 +69,8 @@ var (
 		"identity/managers.json": {stops, stops},
 		"identity/address.json":  {survives, survives},
 		"identity/offline.json":  {survives, survives},
+
+		"identity/reconnect.json": {survives, survives},
 	}
 )
 
@@ -76,12 +79,17 @@ var (
 func TestEveryFileHarmed(t *testing.T) {
 	t.Parallel()
 	m, w := founded(t), newPlace(t)
+	must[*api.ChangeReply](t)(m.ctl.RotateDEK(t.Context(), &api.RotateDEKRequest{}))
+	await(t, "the manager has handed its key over", m.renewed)
 	limit := int64(time.Hour)
 	must[*api.ChangeReply](t)(m.ctl.UpdateZone(t.Context(), &api.UpdateZoneRequest{Reference: warden.DefaultZone, OfflineLimitNs: &limit}))
 	w.start()
 	worker := w.join(m, api.Role_ROLE_WORKER).NodeId
 	await(t, "both nodes have stored the offline limit", func() bool { return exists(m.path(offlineFile)) && exists(w.path(offlineFile)) })
 	w.end()
+	if err := openPending(w.cfg.StateDir).add(newPlace(t).cfg.Listen, nil); err != nil {
+		t.Fatal(err)
+	}
 	w.harmEverything(workerFates, func() {
 		await(t, "the worker has a session", func() bool { return w.info().SessionManager != "" })
 		if got := w.info().NodeId; got != worker {

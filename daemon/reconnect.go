@@ -23,8 +23,9 @@ func (l *local) Reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.Re
 // reconnect dials the address and stores it if a known manager answers there, identified by its
 // pinned key. The node later learns the other addresses from that manager.
 //
-// If the manager's key is not pinned or nothing answers, the address becomes a pending one. The
-// pins stay as they are.
+// If the manager's key is not pinned or nothing answers, the node keeps the address as a pending
+// one, and the pins stay as they are. The call still fails, because scripts repeat it until the
+// node has accepted the manager.
 func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.ReconnectReply, error) {
 	const op = "reconnecting"
 	address, err := managerAt(r.GetAddress())
@@ -41,23 +42,33 @@ func (d *Daemon) reconnect(ctx context.Context, r *api.ReconnectRequest) (*api.R
 		return nil, warden.Hint(warden.Errorf(warden.CodeUninitialized, op, "this node belongs to no cluster"), "join one with `wardenctl swarm join`")
 	}
 	found, failure := managerThere(ctx, i, m, address, false)
-	reply := &api.ReconnectReply{ManagerId: found.GetNodeId(), Address: address}
 	switch code := warden.CodeOf(failure); {
 	case failure == nil:
-		return reply, warden.Wrap(op, d.follows(i, found))
+		return &api.ReconnectReply{ManagerId: found.NodeId, Address: address}, warden.Wrap(op, d.follows(i, found))
+	case errors.Is(ctx.Err(), context.Canceled): // The caller has given up on this address.
 	case code == warden.CodeWrongKey:
-		// Tell the operator now if the node would refuse this manager even with a loose pin.
-		if found, err = managerThere(ctx, i, m, address, true); err != nil {
-			return nil, warden.Wrap(op, err)
-		}
-		reply.ManagerId, reply.AcceptsNs = found.NodeId, i.looseAt().UnixNano()
-		return reply, warden.Wrap(op, i.pendingAddresses.add(address, failure))
-	case (code == warden.CodeUnavailable || code == warden.CodeTimeout) && !errors.Is(ctx.Err(), context.Canceled):
+		failure = keepForLater(ctx, i, m, address, failure)
+	case code == warden.CodeUnavailable || code == warden.CodeTimeout:
 		if i.pendingAddresses.add(address, failure) == nil {
 			failure = warden.Hint(failure, "the node keeps trying this address while it reaches no manager. If the address is wrong, "+hintNameManager)
 		}
 	}
 	return nil, warden.Wrap(op, failure)
+}
+
+// keepForLater keeps the address of a manager whose key is not pinned. It returns the refusal with
+// a hint that says what happens next.
+func keepForLater(ctx context.Context, i *identity, m *manager.Manager, address string, refusal error) error {
+	// Promise nothing if the node would refuse this manager even with a loose pin.
+	if _, err := managerThere(ctx, i, m, address, true); err != nil && !api.Transient(err) {
+		return warden.Hint(refusal, hintNameManager+". The node would refuse this one later, too: "+err.Error())
+	}
+	why := "a manager that was restored from a backup has a new key. This node accepts a new key " + warden.FormatSpan(warden.PinStale) +
+		" after its last contact with a manager, not before " + warden.FormatTime(i.looseAt())
+	if err := i.pendingAddresses.add(address, refusal); err != nil {
+		return warden.Hint(refusal, why+". Repeat the command then, because the node could not keep the address: "+err.Error())
+	}
+	return warden.Hint(refusal, why+". The node keeps the address and goes on trying by itself, so you need not repeat the command")
 }
 
 const hintNameManager = "name the address and port of a running manager of this node's cluster"

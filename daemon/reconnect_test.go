@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,14 +53,28 @@ func TestAnEarlyReconnectGoesOnTrying(t *testing.T) {
 	}
 	w.awaitTrouble("keeps trying "+m.cfg.Listen, "start or unlock the manager")
 	m.start()
-	var reply *api.ReconnectReply
-	await(t, "Reconnect keeps the address of a manager with a new key", func() bool {
-		reply, _ = w.local.Reconnect(t.Context(), request)
-		return reply != nil
-	})
-	if wait := time.Until(time.Unix(0, reply.AcceptsNs)); wait <= 0 || wait > warden.PinStale || reply.ManagerId != m.info().NodeId {
-		t.Errorf("Reconnect = %v, want the manager's ID and a time within %v", reply, warden.PinStale)
+	wantRefusal := func(hint string) {
+		t.Helper()
+		var err error
+		await(t, "the manager answers", func() bool {
+			_, err = w.local.Reconnect(t.Context(), request)
+			err = api.FromError(err)
+			return !api.Transient(err)
+		})
+		if code(err) != warden.CodeWrongKey || !strings.Contains(warden.HintOf(err), hint) {
+			t.Errorf("Reconnect to a manager with a new key = %v, hint %q; want [wrong-key] and %q", err, warden.HintOf(err), hint)
+		}
 	}
+
+	// A node that cannot write the file promises nothing.
+	if err := errors.Join(os.Remove(w.path(pendingFile)), os.Mkdir(w.path(pendingFile), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	wantRefusal("Repeat the command then")
+	if err := os.Remove(w.path(pendingFile)); err != nil {
+		t.Fatal(err)
+	}
+	wantRefusal("goes on trying by itself")
 
 	// A restart keeps the address, and the pin too.
 	w.end()
@@ -70,6 +85,9 @@ func TestAnEarlyReconnectGoesOnTrying(t *testing.T) {
 	w.start()
 	w.awaitSession()
 	await(t, "the node has forgotten the pending address", func() bool { return !exists(w.path(pendingFile)) })
+	if _, err := w.local.Reconnect(t.Context(), request); err != nil {
+		t.Errorf("Reconnect after the node has connected by itself = %v, want success", err)
+	}
 }
 
 func TestANewAddressDoesNotTightenThePin(t *testing.T) {

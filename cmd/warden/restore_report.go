@@ -54,10 +54,11 @@ func (o *restoreOptions) writeNextSteps(w io.Writer, r restore.Report) error {
 		steps = append(steps, "check the grants of each operator, and invite the operator again: wardenctl operator invite NAME")
 	}
 	if r.Waiting > 0 {
-		steps = append(steps, "wait until the old managers have been gone for "+warden.FormatSpan(warden.PinStale)+": only then do nodes accept the new manager's key")
 		if r.Moved {
-			steps = append(steps, "on each node without --discovery: wardenctl swarm reconnect "+r.Self.Address)
+			steps = append(steps, "on each node without --discovery, without waiting (after [wrong-key], the node goes on trying by itself): "+
+				"wardenctl swarm reconnect "+r.Self.Address)
 		}
+		steps = append(steps, "wait until the old managers have been gone for "+warden.FormatSpan(warden.PinStale)+": only then do nodes accept the new manager's key")
 		steps = append(steps, "check the nodes: wardenctl node ls")
 		if o.export == "" {
 			steps = append(steps, "remove each node that was removed after the backup, or the next step lets it back in: wardenctl node rm --force NAME")

@@ -622,7 +622,7 @@ func (f *fake) Leave(_ context.Context, r *api.LeaveRequest) (*api.LeaveReply, e
 
 func (f *fake) Reconnect(_ context.Context, r *api.ReconnectRequest) (*api.ReconnectReply, error) {
 	if r.GetAddress() == "192.0.2.8:2377" { // a restored manager
-		return &api.ReconnectReply{ManagerId: "m1aaaaaaaaaaaaaaaaaaaaaaa", Address: r.GetAddress(), AcceptsNs: 1}, nil
+		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeWrongKey, "reconnecting", "the key is new"), "the node goes on trying"))
 	}
 	if r.GetAddress() != "192.0.2.9:2377" {
 		return nil, api.Error(warden.Errorf(warden.CodeUnavailable, "reconnecting", "nobody answers at %s", r.GetAddress()))

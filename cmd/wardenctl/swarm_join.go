@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync/atomic"
-	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -112,9 +110,9 @@ manager, or through its host name. Run the command on managers first, until they
 reconnect. The node accepts only a manager of its own cluster, which must prove that it has its key, and learns the other addresses from it.
 A daemon that runs with --discovery finds the managers by itself.
 
-A manager that was restored from a backup has a new key, which the node accepts ` + span(warden.PinStale) + ` after its last contact with a manager. You
-need not wait for that: the node keeps the address, also over a restart, and connects by itself. It also keeps trying an address at which nothing
-answers yet, although the command fails then. "wardenctl status" on the node shows what it waits for.
+A manager that was restored from a backup has a new key, which the node accepts ` + span(warden.PinStale) + ` after its last contact with a manager.
+Until then the command fails with [wrong-key], but you need not repeat it: the node keeps the address, also over a restart, and goes on trying
+by itself. The node also keeps trying an address at which nothing answers yet. "wardenctl status" on the node shows what it waits for.
 
 ` + addressForms,
 		Example: "  wardenctl swarm reconnect 192.0.2.9\n  wardenctl swarm reconnect manager-2.example:2377\n  wardenctl swarm reconnect dns://managers.example.com",
@@ -124,21 +122,9 @@ answers yet, although the command fails then. "wardenctl status" on the node sho
 			if err != nil {
 				return err
 			}
-			var early atomic.Pointer[api.ReconnectReply]
 			reply, failures := discovery.First(ctx, addresses, func(ctx context.Context, address string) (*api.ReconnectReply, error) {
-				reply, err := d.local.Reconnect(ctx, &api.ReconnectRequest{Address: address})
-				if reply.GetAcceptsNs() != 0 { // Go on, because the node may accept another manager at once.
-					early.Store(reply)
-					return nil, warden.Errorf(warden.CodeWrongKey, "", "the node does not accept the manager's key yet")
-				}
-				return reply, err
+				return d.local.Reconnect(ctx, &api.ReconnectRequest{Address: address})
 			}, func(error) bool { return false })
-			if kept := early.Load(); failures != nil && kept != nil {
-				fmt.Fprintf(c.stdout, "Keeping the address %s of manager %s. The node will connect by itself.\n", clean(kept.GetAddress()), clean(kept.GetManagerId()))
-				c.warn("the manager has a new key, as after a restore. This node accepts it %s after its last contact with a manager, not before %s",
-					span(warden.PinStale), warden.FormatTime(time.Unix(0, kept.GetAcceptsNs())))
-				return nil
-			}
 			if failures != nil { // A host that has answered says more than a host that is down.
 				return failures[max(0, slices.IndexFunc(failures, func(err error) bool { return !api.Transient(err) }))]
 			}
