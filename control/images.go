@@ -173,8 +173,10 @@ func (s *call) images(ctx context.Context, r *api.NodeImagesRequest) (*api.Image
 		if err := s.owns(v, v.Node(id)); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
-		// No command records a pruning, because it changes nothing in the state.
-		if err := s.note(ctx, "prune images", describeStored(store.Wrap(v.Node(id)))); err != nil {
+		// No command records a pruning, because it changes nothing in the state. The pruning does not
+		// depend on its note, because a leader with a full disk can commit nothing.
+		note := &api.AuditNote{Action: "prune images", Objects: []*api.AuditObject{describeStored(store.Wrap(v.Node(id)))}}
+		if err := s.sendNote(ctx, note, true); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
 	}

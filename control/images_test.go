@@ -123,6 +123,29 @@ func TestPruneKeepsWhatServicesNeed(t *testing.T) {
 	}
 }
 
+// A leader with a full disk can commit nothing, and that is when an operator needs to prune.
+func TestPruneNeedsNoCommit(t *testing.T) {
+	t.Parallel()
+	w := newStaffed(t)
+	full := true
+	w.config.Propose = func(ctx context.Context, cmd *api.Command) (*api.Result, error) {
+		if full {
+			return nil, warden.Errorf(warden.CodeUnavailable, "writing the log", "no space left on device")
+		}
+		return w.store.Propose(context.WithoutCancel(ctx), cmd)
+	}
+	w.Server = control.New(w.config)
+	before := w.recorded()
+	w.must("mia", "Images", &api.NodeImagesRequest{Reference: "pci-1", Prune: true})
+
+	full = false
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	if w.SendNotes(stopped); w.recorded() != before+1 {
+		t.Errorf("the log has %d new records, want that of the pruning", w.recorded()-before)
+	}
+}
+
 // A level of amd64 enters a spec only when every manager can place by it.
 func TestResolveImageLevels(t *testing.T) {
 	t.Parallel()

@@ -9,7 +9,7 @@ import (
 	"warden/store"
 )
 
-// localNoteFor is how long a read at the local socket waits for its note to be committed.
+// localNoteFor is how long a call that can go on without a commit waits for its note.
 const localNoteFor = 2 * time.Second
 
 // note records a sensitive read in the audit log. Call it before the first byte of the answer, on
@@ -22,11 +22,17 @@ func (s *call) note(ctx context.Context, action string, objects ...*api.AuditObj
 
 // commitNote is like note, for a note that the caller has built.
 func (s *call) commitNote(ctx context.Context, n *api.AuditNote) error {
+	return s.sendNote(ctx, n, s.actor.GetKind() == "uid")
+}
+
+// sendNote commits the note. If that fails and mayQueue is set, it queues the note for SendNotes,
+// and returns an error only if the leader has refused the operator.
+func (s *call) sendNote(ctx context.Context, n *api.AuditNote, mayQueue bool) error {
 	if s.cfg.Store.View().ApplyVersion() < warden.AuditVersion {
 		return nil
 	}
-	local, patience := s.actor.GetKind() == "uid", forwardFor
-	if local {
+	patience := forwardFor
+	if mayQueue {
 		if patience = localNoteFor; s.cfg.Store.Leader() == "" {
 			s.Note(s.actor, n)
 			return nil
@@ -38,9 +44,9 @@ func (s *call) commitNote(ctx context.Context, n *api.AuditNote) error {
 	switch code := warden.CodeOf(err); {
 	case err == nil:
 		return nil
-	case !local && (code == warden.CodeDenied || code == warden.CodeEvicted):
+	case s.actor.GetKind() != "uid" && (code == warden.CodeDenied || code == warden.CodeEvicted):
 		return err
-	case !local:
+	case !mayQueue:
 		return warden.Hint(warden.Wrap("recording the read in the audit log", err),
 			"nothing was read. Try again when `wardenctl status` shows a leader, or run the command on a manager")
 	}
