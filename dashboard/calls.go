@@ -16,6 +16,10 @@ import (
 // This file makes the single calls. Lists come from the manager's own copy of the state, which is
 // also the source of its events, so they cost the leader nothing and work without a leader.
 
+// incidental marks each lookup, because the user names no object. The audit log would otherwise
+// record an attempt when an object has just left the user's zones.
+var incidental = &api.Purpose{Incidental: true}
+
 // call makes a call that has one reply, within callMax.
 func call[Request, Reply any](ctx context.Context, f func(context.Context, *Request, ...grpc.CallOption) (*Reply, error), request *Request) (*Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, callMax)
@@ -43,7 +47,7 @@ func callAll[Request, Reply any](ctx context.Context, f func(context.Context, *R
 // browse returns the lines of a list. It returns errAgain if the list is older than an event, which
 // happens when a context has moved to another manager.
 func (r *reader) browse(ctx context.Context, request *api.BrowseRequest) (lines []*api.Line, err error) {
-	request.Local = true
+	request.Local, request.Purpose = true, incidental
 	pieces, err := callAll(ctx, r.control.Browse, request)
 	for _, piece := range pieces {
 		if piece.GetIndex() < r.index {
@@ -67,7 +71,7 @@ func byID(ids map[string]bool) []*api.Filter {
 
 // list returns the records of a kind that has no streamed list.
 func list[R any](ctx context.Context, r *reader, kind api.Kind, of func(*api.Object) R, references ...string) (records []R, err error) {
-	reply, err := call(ctx, r.control.List, &api.ListRequest{Kind: kind, References: references, Local: true})
+	reply, err := call(ctx, r.control.List, &api.ListRequest{Kind: kind, References: references, Local: true, Purpose: incidental})
 	for _, o := range reply.GetObjects() {
 		records = append(records, of(o))
 	}
@@ -96,6 +100,6 @@ func listOf[R any](ctx context.Context, r *reader, kind api.Kind, of func(*api.O
 // confirm returns once the manager has every change that the leader has committed. It asks for a
 // short list that is not local.
 func (r *reader) confirm(ctx context.Context) error {
-	_, err := callAll(ctx, r.control.Browse, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Whole: true, Reference: r.me.GetNodeId()})
+	_, err := callAll(ctx, r.control.Browse, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Whole: true, Reference: r.me.GetNodeId(), Purpose: incidental})
 	return err
 }

@@ -133,7 +133,7 @@ func (s *scene) findManagers(f findings, nodes []*api.Node) (count uint32) {
 		if led {
 			row.Text += ": " + clusterhealth.AboutManagers(s.status)
 			if clusterhealth.FolderOwners(s.cluster, s.operators, s.now) != "" {
-				row.Steps = append(row.Steps, s.onNode(n, "Its removal stops the folders of Docker's clients. See whose", "node rm --dry-run %s"))
+				row.Steps = append(row.Steps, s.onNode(n, "Its removal stops exported Docker folders. See which operators have them", "node rm --dry-run %s"))
 			}
 			row.Steps = append(row.Steps, s.onNode(n, "If it is lost for good, remove it", "node rm --force %s"))
 		} else {

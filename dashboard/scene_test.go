@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"context"
 	"encoding/base64"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"warden"
 	"warden/api"
 	"warden/clusterhealth"
 	"warden/policy"
@@ -339,4 +341,48 @@ func TestCommandsHaveOnlyPlainWords(t *testing.T) {
 	if got := reference(other, "id"); got != "id" {
 		t.Errorf("reference(a name like an ID) = %q, want the ID", got)
 	}
+}
+
+// The manager is outside the viewer's zones, and each round asks for its record.
+func TestAnOpenPageLeavesNoAuditRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := worker("a", "pci")
+		viewer, asViewer := operator("vera", policy.Viewer, "pci")
+		w := newWorld(t, n, viewer)
+		b := w.open(asViewer)
+		b.after(idleRound)
+		// The page asks once more for the exposures of a node that has left the viewer's zones.
+		_, err := list(t.Context(), &reader{control: api.NewControlClient(b.line)}, api.Kind_KIND_EXPOSURE, (*api.Object).GetExposure, w.store.View().Node(w.self).Hostname)
+		if warden.CodeOf(api.FromError(err)) != warden.CodeNotFound {
+			t.Fatalf("the exposures of a hidden node = %v, want [not-found]", err)
+		}
+		before := w.store.View().Index()
+		stopped, stop := context.WithCancel(t.Context())
+		stop()
+		if w.server.SendNotes(stopped); w.store.View().Index() != before {
+			t.Error("the dashboard has caused a note for the audit log")
+		}
+	})
+}
+
+func TestALostManagersStepsBeginWithADryRunIfFoldersWouldStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := storetest.Manager(warden.NewID())
+		ci, _ := operator("ci", policy.Viewer, "default")
+		ci.Keys[0].Static = true
+		w := newWorld(t, m, ci)
+		w.setDown(m)
+		b := w.open(root)
+		step := "node rm --dry-run " + m.Id
+		if got := text(b.rows[tableFindings]); strings.Contains(got, step) {
+			t.Errorf("without an API CA, the findings are %s, want no dry run", got)
+		}
+		c := api.Clone(w.store.View().Cluster())
+		c.ApiCaCert, c.SealedApiCaKey = []byte("certificate"), []byte("key")
+		w.propose(store.Put(c, c.Meta.Version))
+		b.after(idleRound)
+		if _, rest, _ := strings.Cut(text(b.rows[tableFindings]), step); !strings.Contains(rest, "node rm --force "+m.Id) {
+			t.Errorf("the findings are %s, want %q before the removal", text(b.rows[tableFindings]), step)
+		}
+	})
 }
