@@ -85,7 +85,7 @@ func (p *Pruning) Early(r Result, retention time.Duration, now time.Time) string
 	if p.retention != 0 {
 		retention = p.retention
 	}
-	// No lie about the setting or the time of the pruning makes a record older than it is.
+	// Managers may lie about the retention and the time of the pruning, so both get a bound.
 	retention = max(retention, api.AuditRetentionMin)
 	written, pruned := time.Unix(0, p.oldest.TimeNs), p.pruned
 	if pruned.After(now) {

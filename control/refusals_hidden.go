@@ -9,6 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/store"
+	"warden/taskspec"
 )
 
 // This file records the attempts on objects that are hidden from an operator. Most clients look an
@@ -35,7 +36,10 @@ func (s *call) recordHidden(a attempted, req any, err error) {
 		if lookup.GetPurpose().GetIncidental() {
 			return
 		}
-		a.action = cmp.Or(attempts[path.Base(lookup.GetPurpose().GetMethod())].action, "inspect")
+		if a.action = attempts[path.Base(lookup.GetPurpose().GetMethod())].action; a.action == "" {
+			v := s.view()
+			a.action, references = "inspect", slices.DeleteFunc(references, func(r reference) bool { return r.handedOut(v) })
+		}
 	}
 	if objects := s.hidden(references); len(objects) > 0 {
 		s.Note(s.actor, &api.AuditNote{Action: a.action, Code: string(code), Objects: objects})
@@ -46,7 +50,7 @@ func (s *call) recordHidden(a attempted, req any, err error) {
 // a reference that also names a visible object.
 func (s *call) hidden(references []reference) (objects []*api.AuditObject) {
 	v := s.view()
-	for _, r := range references[:min(len(references), 2*referencesMax)] {
+	for _, r := range references {
 		if len(r.objects(v)) > 0 {
 			continue
 		}
@@ -74,6 +78,11 @@ func (r reference) objects(v *store.View) (found []*api.Object) {
 			return wrap(volumes)
 		}
 	case api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG:
+		if registry, zone, ok := taskspec.ParseLoginReference(r.text); ok && r.kind == api.Kind_KIND_SECRET {
+			return wrap(slices.DeleteFunc(slices.Clone(v.Logins(registry)), func(l *api.Secret) bool {
+				return zone != taskspec.AnyLogin && !slices.Contains(l.Zones, zone) && (zone != "" || len(l.Zones) > 0)
+			}))
+		}
 		r.text, _, _ = strings.Cut(r.text, "@")
 	}
 	if _, err := v.Resolve(r.kind, r.text); err != nil && warden.CodeOf(err) != warden.CodeAmbiguous {
@@ -85,14 +94,30 @@ func (r reference) objects(v *store.View) (found []*api.Object) {
 	return found
 }
 
+// handedOut reports whether the reference is an ID that the caller gets in the answers about visible
+// objects: that of a manager, of the node of a task, or of the network of a service. Tools inspect
+// such IDs by themselves, often at each poll, so these lookups are no attempts.
+func (r reference) handedOut(v *store.View) bool {
+	switch r.kind {
+	case api.Kind_KIND_NODE:
+		n := v.Whole().Node(r.text)
+		return n != nil && (n.EffectiveRole() == api.Role_ROLE_MANAGER || len(v.TasksByNode(n.Id)) > 0)
+	case api.Kind_KIND_NETWORK:
+		return len(v.ServicesByNetwork(r.text)) > 0
+	}
+	return false
+}
+
 // referencesOf returns all references to existing objects in a request. kind is the kind of object
 // that the call is about. A zone in a request is no reference, because the call is denied unless
-// the caller has a grant for that zone. Pure.
+// the caller has a grant for that zone. Each reference appears once, because a short prefix of an ID
+// costs a scan of many records. Pure.
 func referencesOf(kind api.Kind, req any) (all []reference) {
+	seen := map[reference]bool{}
 	add := func(kind api.Kind, texts ...string) {
 		for _, text := range texts {
-			if text != "" {
-				all = append(all, reference{kind, text})
+			if r := (reference{kind, text}); text != "" && !seen[r] && len(all) < 2*referencesMax {
+				all, seen[r] = append(all, r), true
 			}
 		}
 	}

@@ -70,7 +70,7 @@ func (r *request) reportMisses(kind api.Kind, names []string) {
 	if r.Control == nil || r.Local != nil { // a task, or a user who sees everything
 		return
 	}
-	for _, name := range names {
+	for _, name := range names[:min(len(names), missesMax)] {
 		if name == "" {
 			continue
 		}
@@ -85,13 +85,13 @@ type misses []string
 func missesOf(wanted filters) misses {
 	names := slices.Concat(wanted["name"], wanted["names"], wanted["id"])
 	slices.Sort(names)
-	names = slices.Compact(names)
-	return names[:min(len(names), missesMax)]
+	return slices.Compact(names)
 }
 
-// saw drops the names and IDs that a visible object matches.
+// saw drops the name and the prefixes of the ID of a visible object. A prefix of its name stays,
+// because that can be the name of a hidden object.
 func (m *misses) saw(id, name string) {
-	*m = slices.DeleteFunc(*m, func(text string) bool { return strings.HasPrefix(id, text) || strings.HasPrefix(name, text) })
+	*m = slices.DeleteFunc(*m, func(text string) bool { return strings.HasPrefix(id, text) || name == text })
 }
 
 // reportFor is how long a refusal waits for the manager to take its report.

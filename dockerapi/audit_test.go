@@ -12,6 +12,7 @@ import (
 	"warden/api"
 	"warden/internal/inproc"
 	"warden/store"
+	"warden/store/storetest"
 	"warden/test/audittest"
 )
 
@@ -208,5 +209,56 @@ func TestAnInspectedLabelControlsNoTerminal(t *testing.T) {
 	}
 	if strings.ContainsAny(string(answer), "\u009b\u202e\x7f") {
 		t.Errorf("GET /services/own = %q, want no control characters", answer)
+	}
+}
+
+// Traefik and the docker command inspect the IDs that they find in the answers about visible objects.
+func TestToolsThatFollowIDsLeaveNoRecord(t *testing.T) {
+	node, network := audittest.ID("hidden", "node"), audittest.ID("hidden", "network")
+	var manager string
+	m := audittest.New(t, func(r store.Record) {
+		switch r := r.(type) {
+		case *api.Node:
+			if r.Role == api.Role_ROLE_MANAGER {
+				manager = r.Id
+			}
+		case *api.Network:
+			if r.Name == "hidden" {
+				r.Id, r.Zones = network, nil
+			}
+		case *api.Service:
+			if r.Spec.Name == "own" {
+				storetest.Attach(r, &api.Network{Id: network, Name: "hidden"})
+			}
+		case *api.Task: // The node has moved to another zone since.
+			r.NodeId = node
+		}
+	})
+	dana := danaAt(t, m)
+	for request, want := range map[string]string{
+		"GET /nodes/" + manager:       "",
+		"GET /nodes/" + node:          "",
+		"GET /networks/" + network:    "",
+		"GET /nodes/hidden":           "inspect [not-found] node/hidden",
+		"DELETE /nodes/" + node:       "remove node [not-found] node/hidden",
+		"DELETE /networks/" + network: "remove network [not-found] network/hidden",
+	} {
+		status, _ := dana.call(request, nil)
+		if got := m.Records(t); status != http.StatusNotFound || got != want {
+			t.Errorf("%s = %d and the records %q, want 404 and %q", request, status, got, want)
+		}
+	}
+}
+
+// The docker command finds all secrets of a service with one list, whose filter matches prefixes.
+func TestVisibleNamesHideNoAttempt(t *testing.T) {
+	m := audittest.New(t, func(r store.Record) {
+		if s, ok := r.(*api.Secret); ok && s.Name == "own" {
+			s.Name = "hidden2"
+		}
+	})
+	danaAt(t, m).call(`GET /secrets?filters={"name":{"hidden":true}}`, nil)
+	if got, want := m.Records(t), "inspect [not-found] secret/hidden"; got != want {
+		t.Errorf("the records are %q, want %q", got, want)
 	}
 }

@@ -70,7 +70,7 @@ func (r *request) readHistory(ctx context.Context, last history) (history, error
 // readRecords reads the tasks of a container, and then its service.
 func (r *request) readRecords(ctx context.Context, last *container) (history, error) {
 	h := history{container: &container{service: last.service}}
-	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Reference: last.id(), Local: true}
+	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Reference: last.id(), Local: true, Purpose: incidental}
 	if last.run() != nil {
 		tasks.Reference, tasks.Services = "", []string{last.id()}
 	}

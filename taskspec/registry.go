@@ -64,3 +64,14 @@ func FurtherLoginName(registry, id string) string {
 	name := LoginName(registry)
 	return name[:min(len(name), warden.NameMax-warden.IDLength-1)] + "-" + id
 }
+
+// AnyLogin is the zone of a LoginReference to all logins for a registry.
+const AnyLogin = "*"
+
+// LoginReference names the login for a registry and a zone, or the login without zones if zone is
+// empty. No secret has this name. A client looks it up so that the manager can record an attempt on
+// a hidden login, whose name the client cannot know. Pure.
+func LoginReference(registry, zone string) string { return registry + "/" + zone }
+
+// ParseLoginReference undoes LoginReference. Pure.
+func ParseLoginReference(text string) (registry, zone string, ok bool) { return strings.Cut(text, "/") }

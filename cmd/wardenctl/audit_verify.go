@@ -51,7 +51,7 @@ The exit code is 0 only if everything was verified. The command warns if manager
 	}
 	cmd.Flags().StringArrayVar(&keys, "key", nil, "trust this `KEY`, or the keys in this file (repeatable, oldest first)")
 	cmd.Flags().BoolVar(&accept, "accept", false, "keep the new checkpoint although the log does not extend the one that was kept")
-	cmd.Flags().BoolVar(&strict, "strict", false, "fail instead of warning, as when records were pruned earlier than the retention allows")
+	cmd.Flags().BoolVar(&strict, "strict", false, "fail on any warning, such as that of records that were pruned too early")
 	return cmd
 }
 

@@ -68,7 +68,7 @@ func (c *cli) previewRemoval(ctx context.Context, d *daemon, ref string, comprom
 		return err
 	}
 	var lines []string
-	head := fmt.Sprintf("The removal of %s stops these:", clean(n.GetHostname()))
+	head := fmt.Sprintf("When %s is removed, these stop working:", clean(n.GetHostname()))
 	switch {
 	case n.GetWasManager():
 		if lines, _, err = d.stoppages(ctx); err != nil {

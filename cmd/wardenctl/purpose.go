@@ -59,8 +59,8 @@ func purposeOf(ctx context.Context) *api.Purpose {
 	return p
 }
 
-// reportMiss looks up an object that the user has named and that a list has lacked. The manager
-// records the attempt if the object is hidden. The answer is of no use, so errors are dropped.
-func (d *daemon) reportMiss(ctx context.Context, kind api.Kind, ref string) {
-	_, _ = d.list(ctx, kind, true, ref)
+// reportMiss looks up objects that the user has named and that were not in a list. The manager
+// records the attempt if an object is hidden. The answer is of no use, so errors are dropped.
+func (d *daemon) reportMiss(ctx context.Context, kind api.Kind, references ...string) {
+	_, _ = d.list(ctx, kind, true, references...)
 }

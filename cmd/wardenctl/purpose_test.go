@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"warden/api"
+	"warden/store"
 	"warden/taskspec"
 	"warden/test/audittest"
 )
@@ -55,16 +56,21 @@ var attemptsByCommand = map[string][]attempt{
 	"task inspect":      {onHidden(hiddenTask, "inspect", "task")},
 	"stack deploy":      {{"-d -c hidden.yml new", "check plan [not-found] network/hidden"}},
 
-	"secret create":   {{"hidden value", "create secret [exists] secret/hidden"}},
-	"secret inspect":  {onHidden("hidden", "inspect", "secret")},
-	"secret rotate":   {onHidden("hidden value", "rotate secret", "secret")},
-	"secret rm":       {onHidden("hidden", "remove secret", "secret"), onHidden("hidden@1", "remove secret", "secret")},
-	"config create":   {{"hidden value", "create config [exists] config/hidden"}},
-	"config inspect":  {onHidden("hidden@1", "inspect", "config")},
-	"config rotate":   {onHidden("hidden value", "rotate config", "config")},
-	"config rm":       {onHidden("hidden", "remove config", "config")},
-	"registry login":  {{"-u robot --password-stdin --zone hidden new.test", "store registry login [denied] secret/new.test"}},
-	"registry logout": {{"hidden.test", "remove secret [not-found] secret/" + taskspec.LoginName("hidden.test")}},
+	"secret create":  {{"hidden value", "create secret [exists] secret/hidden"}},
+	"secret inspect": {onHidden("hidden", "inspect", "secret")},
+	"secret rotate":  {onHidden("hidden value", "rotate secret", "secret")},
+	"secret rm":      {onHidden("hidden", "remove secret", "secret"), onHidden("hidden@1", "remove secret", "secret")},
+	"config create":  {{"hidden value", "create config [exists] config/hidden"}},
+	"config inspect": {onHidden("hidden@1", "inspect", "config")},
+	"config rotate":  {onHidden("hidden value", "rotate config", "config")},
+	"config rm":      {onHidden("hidden", "remove config", "config")},
+	"registry login": {{"-u robot --password-stdin --zone hidden new.test", "store registry login [denied] secret/new.test"}},
+	"registry logout": {
+		{"hidden.test", "remove secret [not-found] secret/" + taskspec.LoginName("hidden.test")},
+		{"--zone hidden shared.test", "remove secret [not-found] secret/" + taskspec.FurtherLoginName("shared.test", audittest.ID("hidden", "login"))},
+		{"--zone default hidden.test", ""},
+		{"--all-zones shared.test", ""},
+	},
 
 	"network create":  {{"hidden", "create network [exists] network/hidden"}},
 	"network inspect": {onHidden("hidden", "inspect", "network")},
@@ -197,5 +203,23 @@ func TestEveryCommandRecordsItsAttempts(t *testing.T) {
 		if !exists[words] {
 			t.Errorf("a table has `%s`, which is no command", words)
 		}
+	}
+}
+
+// Neither login has the registry's name, and the operator sees neither.
+func TestALogoutRecordsLoginsOfAnyName(t *testing.T) {
+	m := audittest.New(t, func(r store.Record) {
+		if s, ok := r.(*api.Secret); ok && s.Id == audittest.ID("own", "login") {
+			s.Zones = nil
+		}
+	})
+	wardenctl := asDana(t, m)
+	login := func(name string) string {
+		return " secret/" + taskspec.FurtherLoginName("shared.test", audittest.ID(name, "login"))
+	}
+	for arguments, want := range map[string]string{"shared.test": login("hidden") + login("own"), "--all-zones shared.test": login("own")} {
+		m.Probe(t, "registry logout "+arguments, "remove secret [not-found]"+want, func(line string) string {
+			return fmt.Sprint(wardenctl(strings.Fields(line)...))
+		})
 	}
 }

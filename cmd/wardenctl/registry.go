@@ -166,14 +166,12 @@ If a registry has several logins, the command removes the one without zones, unl
 			}
 			return c.each(args, func(ref string) (string, error) {
 				registry, err := taskspec.RegistryHost(ref)
-				if err == nil && logins[registry] == nil {
-					d.reportMiss(ctx, api.Kind_KIND_SECRET, taskspec.LoginName(registry))
-				}
 				if err != nil {
 					return "", warden.Recode(warden.CodeUsage, "", err)
 				}
 				chosen, err := chooseLogins(logins[registry], registry, zones, allZones)
 				if err != nil {
+					d.reportMiss(ctx, api.Kind_KIND_SECRET, loginReferences(registry, zones, allZones)...)
 					return "", err
 				}
 				for _, s := range chosen {
@@ -230,6 +228,19 @@ func chooseLogins(logins []*api.Secret, registry string, zones []string, allZone
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "registry %s has several logins", registry), "choose one with --zone; "+see)
 	}
 	return logins, nil
+}
+
+// loginReferences names the logins that the flags of "registry logout" ask for. Pure.
+func loginReferences(registry string, zones []string, allZones bool) (references []string) {
+	if allZones {
+		zones = []string{""}
+	} else if len(zones) == 0 {
+		zones = []string{taskspec.AnyLogin}
+	}
+	for _, zone := range zones {
+		references = append(references, taskspec.LoginReference(registry, zone))
+	}
+	return references
 }
 
 // loginZones says which zones use a login.

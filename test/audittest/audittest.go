@@ -37,8 +37,8 @@ func ID(name, kind string) string {
 }
 
 // New returns a manager. Besides the hidden objects, it has the same objects with the name "own"
-// in the default zone. Each zone also has a container of `docker run`: hiddenbox and ownbox. edit
-// may change each record before it is stored, and may be nil.
+// in the default zone. Each zone also has a container of `docker run`: hiddenbox and ownbox, and a
+// login for shared.test. edit may change each record before it is stored, and may be nil.
 func New(t testing.TB, edit func(store.Record)) *Manager {
 	t.Helper()
 	m, cluster := &Manager{self: warden.NewID()}, storetest.Cluster(warden.NewID())
@@ -90,7 +90,9 @@ func tenant(name, zone string) []store.Record {
 	data := &api.SecretVersion{Id: store.SecretVersionID(config.Id, 1), SecretId: config.Id, Version: 1, Config: true, Data: []byte("data"), SizeBytes: 4}
 	login := storetest.Secret(taskspec.LoginName(name+".test"), zone)
 	login.Login = &api.RegistryLogin{Registry: name + ".test", User: "robot"}
-	return []store.Record{storetest.Zone(zone), token, node, service, box, task, secret, storetest.SecretVersion(secret, 1), config, data,
+	further := storetest.Secret(taskspec.FurtherLoginName("shared.test", ID(name, "login")), zone)
+	further.Id, further.Login = ID(name, "login"), &api.RegistryLogin{Registry: "shared.test", User: "robot"}
+	return []store.Record{further, storetest.SecretVersion(further, 1), storetest.Zone(zone), token, node, service, box, task, secret, storetest.SecretVersion(secret, 1), config, data,
 		login, storetest.SecretVersion(login, 1), storetest.Network(name, zone),
 		&api.Volume{Id: store.VolumeID(node.Id, name), NodeId: node.Id, Name: name, Zone: zone}}
 }
