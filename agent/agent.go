@@ -81,7 +81,9 @@ type Config struct {
 	SetManagers func(*api.ManagerList)
 	// Evicted is called once, after all tasks were stopped and wiped. Run then returns.
 	Evicted func(*api.EvictRequest)
-	Logger  *slog.Logger
+	// Killed returns why the daemon has killed a task that has ended, or "". It may be nil.
+	Killed func(taskID string) string
+	Logger *slog.Logger
 }
 
 // Agent holds the tasks of this node. Safe for concurrent use.

@@ -345,6 +345,9 @@ func (t *task) attend(ctx context.Context) {
 // finish sets the final state of a task that ended without an order from a manager.
 func (t *task) finish(exit executor.Exit, err error) {
 	after := t.afterSignal(exit)
+	if killed := t.a.cfg.Killed; killed != nil {
+		exit.Error = cmp.Or(killed(t.id), exit.Error)
+	}
 	switch {
 	case err != nil:
 		t.set(api.TaskState_TASK_FAILED, "lost", err.Error())

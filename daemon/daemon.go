@@ -139,6 +139,9 @@ type Daemon struct {
 	// how the last search for managers, registration and attempt to join by itself have ended
 	searched, registered, autoJoined outcome
 
+	portless outcome  // why a new manager could not open its port
+	killed   sync.Map // why the daemon has killed a task, by task ID
+
 	program programHealth
 
 	dir       stateDir
@@ -197,7 +200,10 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		defer docker.Close()
 	}
-	if err := d.load(); err != nil {
+	d.op.Lock() // load may schedule another attempt to start the manager
+	err = d.load()
+	d.op.Unlock()
+	if err != nil {
 		return err
 	}
 	stopShowing, err := d.showOutside(ctx)
@@ -322,7 +328,7 @@ func (d *Daemon) startNode(id autolock.Identity, to *autolock.Recipient, automat
 		// The network process may hold the manager's ports for a service.
 		hadNetwork := d.network != nil
 		d.startNetwork()
-		if err := d.startManager(); err != nil {
+		if err := d.startManagerOrWait(); err != nil {
 			if !hadNetwork {
 				d.endNetwork(false)
 			}
@@ -455,6 +461,7 @@ func (d *Daemon) startAgent() {
 		},
 		Evicted: d.evicted, Offline: heartbeats{offline, i}, ReadAPI: d.newReadAPI(id.NodeID, id.ClusterID), Logger: d.logger.With("part", "agent"),
 		Guard:       i.ledger,
+		Killed:      d.whyKilled,
 		WorkloadAPI: workloadapi.New(d.logger.With("part", "workload-api")),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
@@ -532,7 +539,7 @@ func (d *Daemon) follow(i *identity) {
 		d.reservePorts(id.Role)
 		return
 	}
-	if err := d.startManager(); err != nil {
+	if err := d.startManagerOrWait(); err != nil {
 		d.fail(warden.Wrap("starting the manager after the promotion", err))
 	}
 }

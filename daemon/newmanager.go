@@ -1,10 +1,14 @@
 package daemon
 
 import (
+	"errors"
+	"net"
 	"path/filepath"
+	"time"
 
 	"warden"
 	"warden/autolock"
+	"warden/ca"
 	"warden/internal/durable"
 	"warden/manager"
 )
@@ -28,6 +32,42 @@ func (i *identity) unmarkNewManager(s *autolock.Sealer) error {
 		return nil
 	}
 	return durable.RemoveAll(filepath.Join(i.dir, newManagerFile))
+}
+
+// portPause is the time between a new manager's attempts to open its port.
+const portPause = 2 * time.Second
+
+// startManagerOrWait is like startManager. But if a new manager cannot open its port, the node goes
+// on with its tasks and tries again later. A daemon that exited could not receive its demotion. The
+// caller holds d.op, unless the socket is not served yet.
+func (d *Daemon) startManagerOrWait() error {
+	i, err := d.identity, d.startManager()
+	var failed *net.OpError
+	// An unlock reports the error to its caller.
+	if !errors.As(err, &failed) || failed.Op != "listen" || !d.dir.has(newManagerFile) || d.lockedFile() != nil {
+		d.portless.set(nil)
+		return err
+	}
+	d.portless.note(warden.Hint(warden.Wrap("this node cannot start as a manager", err),
+		"free the port, and the manager starts by itself; or choose another with --listen; or run `wardenctl node demote` on a manager"),
+		d.logger, "failed to start the manager, and will try again")
+	time.AfterFunc(portPause, func() { d.retryManager(i) })
+	return nil
+}
+
+// retryManager starts the manager of the identity i, if the node still lacks it.
+func (d *Daemon) retryManager(i *identity) {
+	d.op.Lock()
+	defer d.op.Unlock()
+	d.mu.Lock()
+	lacks := d.identity == i && d.manager == nil
+	d.mu.Unlock()
+	if id, _ := i.now(); !lacks || id.Role != ca.RoleManager || d.ctx.Err() != nil {
+		return
+	}
+	if err := d.startManagerOrWait(); err != nil {
+		d.fail(warden.Wrap("starting the manager after the promotion", err))
+	}
 }
 
 // openManager starts the manager on its replicated state. Only a new manager may lack that state.

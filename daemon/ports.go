@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
+	"path"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -67,31 +70,53 @@ func (d *Daemon) reservePorts(role string) {
 // takeTime is how long the daemon waits for the tasks on its port to end.
 const takeTime = 5 * time.Second
 
-// takeFromTasks kills the processes of tasks on the host network that keep the daemon from opening
-// an address. Without the daemon, nobody could stop these tasks, and the daemon would never start.
+// takeFromTasks kills this node's tasks on the host network that keep the daemon from opening an
+// address. Without the daemon, nobody could stop these tasks, and the daemon would never start.
 func (d *Daemon) takeFromTasks(address string) {
-	for _, port := range portsOf([]string{address}) {
-		for end, found := time.Now().Add(takeTime), false; time.Now().Before(end); warden.Sleep(context.Background(), 20*time.Millisecond) {
-			for p := range hosttasks.At(uint16(port)) {
-				if !isInUse(address) {
-					return
-				}
-				found = true
-				d.logger.Warn("killing a task on the host network, because it has the daemon's port", "address", address, "pid", p.PID)
-				if err := p.Kill(); err != nil {
-					d.logger.Warn("failed to kill the task", "pid", p.PID, "error", err)
-				}
-			}
-			// A process closes its port some time after it has left /proc.
-			if !found || !isInUse(address) {
-				return
-			}
+	at, err := net.ResolveTCPAddr("tcp", address)
+	if err != nil || !isInUse(at) {
+		return
+	}
+	ip, ok := netip.AddrFromSlice(at.IP)
+	if !ok {
+		ip = netip.IPv4Unspecified()
+	}
+	killed := false
+	for t := range hosttasks.At(netip.AddrPortFrom(ip, uint16(at.Port))) {
+		if !d.dir.hasTask(t.ID) {
+			continue // the task of another daemon counts as a program of the host
 		}
+		d.logger.Warn("killing a task on the host network, because it has the daemon's port", "address", address, "task_id", t.ID)
+		d.killed.Store(t.ID, "the node killed the task, because Warden itself needs port "+strconv.Itoa(at.Port)+"/tcp")
+		if err := t.Kill(); err != nil {
+			d.killed.Delete(t.ID)
+			d.logger.Warn("failed to kill the task", "task_id", t.ID, "error", err)
+			continue
+		}
+		killed = true
+	}
+	for end := time.Now().Add(takeTime); killed && isInUse(at) && time.Now().Before(end); {
+		warden.Sleep(context.Background(), 20*time.Millisecond)
 	}
 }
 
-func isInUse(address string) bool {
-	l, err := net.Listen("tcp", address)
+// hasTask reports whether one of this node's executors has a folder for the task.
+func (s stateDir) hasTask(id string) bool {
+	return warden.ValidID(id) && (s.has(path.Join(tasksDir, id)) || s.has(path.Join(tasksDir, "docker", id)))
+}
+
+// whyKilled implements agent.Config.Killed.
+func (d *Daemon) whyKilled(taskID string) string {
+	why, _ := d.killed.LoadAndDelete(taskID)
+	text, _ := why.(string)
+	return text
+}
+
+func isInUse(at *net.TCPAddr) bool {
+	// A child that was forked meanwhile would keep the listener open until its exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	l, err := net.ListenTCP("tcp", at)
 	if err == nil {
 		l.Close()
 	}

@@ -33,12 +33,14 @@ func (d *Daemon) troubles() []error {
 		return nil
 	}
 	_, leaf := i.now()
-	var cannotWrite, pending, connection, search, expired, disk, lock, docker, charter error
+	var cannotWrite, pending, connection, search, expired, disk, lock, docker, charter, port error
 	if i.ledger != nil {
 		charter = i.ledger.Trouble()
 	}
 	if m != nil {
 		cannotWrite, docker = d.dir.cannotWrite(m), m.DockerTrouble()
+	} else if leaf.Role == ca.RoleManager {
+		port = d.portless.get()
 	}
 	session, _ := a.Session()
 	if err := d.searched.get(); err != nil && d.lost(session, m) {
@@ -70,7 +72,7 @@ func (d *Daemon) troubles() []error {
 	if disk == nil && m == nil {
 		disk = d.shortDisk()
 	}
-	all := append([]error{cannotWrite, pending, connection, search, expired, disk, lock, docker, charter, d.registered.get()}, d.dir.auditTroubles(m)...)
+	all := append([]error{cannotWrite, port, pending, connection, search, expired, disk, lock, docker, charter, d.registered.get()}, d.dir.auditTroubles(m)...)
 	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }
 

@@ -1,13 +1,15 @@
 // Package hosttasks finds the sockets that tasks on the host network have opened. To the kernel,
 // these sockets look like those of any program of the host. The package reads /proc, needs root,
-// and skips the processes that it cannot read.
+// and skips the processes that it cannot read. It finds the tasks of all daemons of the host.
 package hosttasks
 
 import (
 	"bytes"
 	"fmt"
 	"iter"
+	"net/netip"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -16,10 +18,12 @@ import (
 
 // The executors give each task one of these two marks, which tell it from other containers.
 const (
-	// Supervisor is the first argument of the process above a task of the process executor.
+	// Supervisor is the first argument of the process above a task of the process executor. The
+	// second argument is the task's ID.
 	Supervisor = "internal-supervise"
-	// Gate is the path of a mount in each container of the docker executor.
-	Gate = "/.warden/init"
+	// GateSocket is the path of a mount in each container of the docker executor. The source of the
+	// mount lies in a folder that is named after the task's ID.
+	GateSocket = "/.warden/gate"
 )
 
 // Socket is an open socket of a task's process.
@@ -29,18 +33,22 @@ type Socket struct {
 }
 
 // Sockets yields the sockets of the tasks in the calling thread's network namespace. It reads a
-// link for each process of the host.
+// link for each process of the host, and one for each open file of these tasks.
 func Sockets() iter.Seq[Socket] {
 	return func(yield func(Socket) bool) {
 		network, _ := os.Readlink("/proc/thread-self/ns/net")
-		processes := link(os.Getpid(), "ns/pid")
+		own := link(os.Getpid(), "ns/pid")
 		for _, pid := range numbers("/proc") {
-			if link(pid, "ns/pid") == processes || link(pid, "ns/net") != network || !isTask(pid) {
+			if link(pid, "ns/pid") == own || link(pid, "ns/net") != network {
+				continue
+			}
+			if id, _ := taskOf(pid); id == "" {
 				continue
 			}
 			for _, fd := range numbers(path(pid, "fd")) {
-				s := Socket{pid: pid, fd: fd}
-				if _, err := fmt.Sscanf(link(pid, fmt.Sprint("fd/", fd)), "socket:[%d]", &s.Inode); err == nil && !yield(s) {
+				text, isSocket := strings.CutPrefix(link(pid, "fd/"+strconv.Itoa(fd)), "socket:[")
+				inode, err := strconv.ParseUint(strings.TrimSuffix(text, "]"), 10, 64)
+				if isSocket && err == nil && !yield(Socket{inode, pid, fd}) {
 					return
 				}
 			}
@@ -48,18 +56,29 @@ func Sockets() iter.Seq[Socket] {
 	}
 }
 
-// isTask reports whether a process belongs to a task of either executor.
-func isTask(pid int) bool {
-	if bytes.Contains(read(pid, "mountinfo"), []byte(" "+Gate+" ")) {
-		return true
-	}
-	// The walk ends above the host's first process, whose parent is 0.
-	for pid = parent(pid); pid > 0; pid = parent(pid) {
-		if args := strings.Split(string(read(pid, "cmdline")), "\x00"); len(args) > 1 && args[1] == Supervisor {
-			return true
+// taskOf returns the ID of the task that a process belongs to, or "". first is the process at the
+// top of the task's PID namespace.
+func taskOf(pid int) (id string, first int) {
+	// A process that has called chroot does not see the mount, but its parent may.
+	for own := link(os.Getpid(), "ns/pid"); pid > 0 && link(pid, "ns/pid") != own; pid = parent(pid) {
+		if first = pid; id == "" {
+			id = mountedID(read(pid, "mountinfo"))
 		}
 	}
-	return false
+	if args := strings.Split(string(read(pid, "cmdline")), "\x00"); first != 0 && len(args) > 2 && args[1] == Supervisor {
+		id = args[2]
+	}
+	return id, first
+}
+
+// mountedID returns the name of the folder from which GateSocket is mounted, or "".
+func mountedID(mountinfo []byte) string {
+	for line := range strings.Lines(string(mountinfo)) {
+		if fields := strings.Fields(line); len(fields) > 4 && fields[4] == GateSocket {
+			return filepath.Base(filepath.Dir(strings.TrimSuffix(fields[3], "//deleted")))
+		}
+	}
+	return ""
 }
 
 func parent(pid int) (parent int) {
@@ -68,25 +87,36 @@ func parent(pid int) (parent int) {
 	return parent
 }
 
-// Process is a process of a task. It keeps referring to that process if its PID is reused.
-type Process struct {
-	PID   int
-	pidfd int
+// Task is a running task. It keeps referring to that task if a PID is reused.
+type Task struct {
+	ID    string
+	pidfd int // of the first process
 }
 
-// Kill ends the process.
-func (p Process) Kill() error { return unix.PidfdSendSignal(p.pidfd, unix.SIGKILL, nil, 0) }
+// Kill ends all processes of the task, so that none of them can open the port again.
+func (t Task) Kill() error { return unix.PidfdSendSignal(t.pidfd, unix.SIGKILL, nil, 0) }
 
-// At yields the processes of tasks that have bound a TCP port of the host, whether they listen or
-// not. A Process is valid only inside the loop. At finds nothing before Linux 5.6.
-func At(port uint16) iter.Seq[Process] {
-	return func(yield func(Process) bool) {
+// At yields the tasks that have bound the TCP port at an overlapping address, whether they listen
+// or not. A Task is valid only inside the loop. At finds nothing before Linux 5.6.
+func At(at netip.AddrPort) iter.Seq[Task] {
+	return func(yield func(Task) bool) {
+		seen := map[string]bool{}
 		for s := range Sockets() {
-			pidfd, err := unix.PidfdOpen(s.pid, 0)
+			if !overlap(s.address(), at) {
+				continue
+			}
+			id, first := taskOf(s.pid)
+			if id == "" || seen[id] {
+				continue
+			}
+			pidfd, err := unix.PidfdOpen(first, 0)
 			if err != nil {
 				continue
 			}
-			more := !s.isAt(pidfd, port) || yield(Process{s.pid, pidfd})
+			// Either PID may have been reused before the pidfd was open.
+			idNow, firstNow := taskOf(s.pid)
+			seen[id] = idNow == id && firstNow == first && overlap(s.address(), at)
+			more := !seen[id] || yield(Task{id, pidfd})
 			unix.Close(pidfd)
 			if !more {
 				return
@@ -95,25 +125,35 @@ func At(port uint16) iter.Seq[Process] {
 	}
 }
 
-// isAt reports whether the process still has the socket, and the socket is bound to the TCP port.
-func (s Socket) isAt(pidfd int, port uint16) bool {
+func overlap(a, b netip.AddrPort) bool {
+	x, y := a.Addr().Unmap(), b.Addr().Unmap()
+	return a.IsValid() && a.Port() == b.Port() && (x == y || x.IsUnspecified() || y.IsUnspecified())
+}
+
+// address returns the local address of a TCP socket that the process still has, or the zero value.
+func (s Socket) address() (at netip.AddrPort) {
+	pidfd, err := unix.PidfdOpen(s.pid, 0)
+	if err != nil {
+		return at
+	}
+	defer unix.Close(pidfd)
 	fd, err := unix.PidfdGetfd(pidfd, s.fd, 0)
 	if err != nil {
-		return false
+		return at
 	}
 	defer unix.Close(fd)
 	var stat unix.Stat_t
 	kind, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TYPE)
 	if unix.Fstat(fd, &stat) != nil || stat.Ino != s.Inode || kind != unix.SOCK_STREAM {
-		return false
+		return at
 	}
 	switch name, _ := unix.Getsockname(fd); name := name.(type) {
 	case *unix.SockaddrInet4:
-		return name.Port == int(port)
+		return netip.AddrPortFrom(netip.AddrFrom4(name.Addr), uint16(name.Port))
 	case *unix.SockaddrInet6:
-		return name.Port == int(port)
+		return netip.AddrPortFrom(netip.AddrFrom16(name.Addr), uint16(name.Port))
 	}
-	return false
+	return at
 }
 
 func path(pid int, name string) string { return fmt.Sprintf("/proc/%d/%s", pid, name) }

@@ -67,6 +67,9 @@ func TestPortsOfTheHost(t *testing.T) {
 
 	// The program keeps its port over a reboot, although the service is there first.
 	says("service web does not answer on w: another program on this host uses port 2200/tcp", "service", "ps", "web")
+	if _, stderr, _ := m.Try("service", "scale", "--detach=false", "web=1"); !strings.Contains(stderr, "service web does not answer on w") {
+		t.Errorf("a command that waits for the service printed %q, want a warning about the port", stderr)
+	}
 	sshd.Close()
 	w.PowerOff()
 	w.Boot()
@@ -95,8 +98,17 @@ func TestPortsOfTheHost(t *testing.T) {
 	// Such a task does not keep a promoted daemon from opening its port.
 	onHostNetwork("squatter", "2377")
 	says("service squatter uses the host network", "network", "check")
+
+	// Another daemon on that host leaves the task alone.
+	dir := strings.TrimPrefix(w.State(), w.Root()) + "2"
+	out, err := w.Run("timeout", "30", filepath.Join(w.Programs, "warden"), "run", "--executor", "process",
+		"--state-dir", dir, "--socket", dir+".sock", "--metrics", w.IP+":2377")
+	if said := fmt.Sprint(out, err); !strings.Contains(said, "address already in use") || strings.Contains(said, "killing") {
+		t.Errorf("a second daemon at the task's port = %v, %s; want it to fail and kill nothing", err, out)
+	}
 	m.Ctl("node", "promote", "w")
 	says("Reachable", "node", "ls")
+	says("the node killed the task, because Warden itself needs port 2377/tcp", "service", "ps", "--no-trunc", "squatter")
 
 	// Nor does a published port keep a manager from starting.
 	restart(w, "--listen", w.IP+":2378")
@@ -120,4 +132,19 @@ func TestContainerLeavesTheHostNetwork(t *testing.T) {
 	callers(t, client, "tcp", m.IP+":81", 1, client.IP)
 	m.Ctl("service", "update", "--detach=false", "--network-rm", "host", "--publish-add", "8080:8080", "web")
 	callers(t, client, "tcp", m.IP+":8080", 1, client.IP)
+
+	// The daemon takes its own port from a container.
+	m.Ctl("service", "create", "--detach", "--name", "squatter", "--network", "host", image, "/echo", "serve", "squatter", "9377")
+	callers(t, client, "tcp", m.IP+":9377", 1, client.IP)
+	m.Stop()
+	if err := bed.WithArgs("--metrics", "9377")(m); err != nil {
+		t.Fatal(err)
+	}
+	m.Start()
+	testcluster.Await(t, limit, func() error {
+		if out, _, _ := m.Try("service", "ps", "--no-trunc", "squatter"); !strings.Contains(out, "Warden itself needs port 9377/tcp") {
+			return fmt.Errorf("the task does not say why it ended:\n%s", out)
+		}
+		return nil
+	})
 }

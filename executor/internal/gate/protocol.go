@@ -17,8 +17,8 @@ import (
 
 // Paths of the gate binary and of its socket inside a container.
 const (
-	Path   = hosttasks.Gate
-	Socket = "/.warden/gate"
+	Path   = "/.warden/init"
+	Socket = hosttasks.GateSocket
 )
 
 // Timeout limits the time from the start of the gate to its release.
