@@ -105,6 +105,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 		r.Unwell = append(r.Unwell, clusterhealth.AboutTasks(r))
 	}
 	r.Unwell = append(r.Unwell, pausedUpdates(v)...)
+	r.Unwell = append(r.Unwell, unansweredPorts(v)...)
 	r.Notes = append(r.Notes, sharedRoots(v)...)
 	r.Notes = append(r.Notes, tunnelNotes(c, v.Nodes())...)
 	r.Notes = append(r.Notes, s.charterNotes(v)...)

@@ -103,6 +103,47 @@ func withheldPorts(v *store.View, services []*api.Service) (lines []string) {
 	return atMost(lines)
 }
 
+// unansweredPorts names the services with a port that every node withholds. Pure.
+func unansweredPorts(v *store.View) (lines []string) {
+	lost := map[string][]*api.HostPort{} // by the name of the service
+	for _, w := range withholdings(v, v.Services()) {
+		name := w.service.GetSpec().GetName()
+		for _, p := range w.ports {
+			if w.service.Wanted() > 0 && !p.In(lost[name]) && !answersSomewhere(v.Whole(), w.service, p) {
+				lost[name] = append(lost[name], p)
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(lost)) {
+		var ports []string
+		for _, p := range lost[name] {
+			ports = append(ports, p.Text())
+		}
+		lines = append(lines, fmt.Sprintf("service %s answers on no node at port %s, which the hosts use themselves: see `wardenctl service ps %s`",
+			name, some(ports), name))
+	}
+	return atMost(lines)
+}
+
+// answersSomewhere reports whether any node gives a published port to the service.
+func answersSomewhere(v *store.View, s *api.Service, at *api.HostPort) bool {
+	gives := func(n *api.Node) bool {
+		return n.GetNetwork() != nil && !slices.ContainsFunc(n.GetDescription().GetNetwork().GetWithheld(), func(w *api.WithheldPort) bool {
+			return w.GetPort().GetPort() == at.GetPort() && w.GetPort().GetProtocol() == at.GetProtocol()
+		})
+	}
+	return slices.ContainsFunc(s.GetPorts(), func(p *api.PortConfig) bool {
+		switch {
+		case p.GetPublished() != at.GetPort() || p.GetProtocol() != at.GetProtocol():
+			return false
+		case p.GetMode() == api.PublishMode_PUBLISH_HOST:
+			return slices.ContainsFunc(v.TasksByService(s.GetId()), func(t *api.Task) bool { return t.Holds() && gives(v.Node(t.GetNodeId())) })
+		}
+		zones := s.Answers(p)
+		return slices.ContainsFunc(v.Nodes(), func(n *api.Node) bool { return slices.Contains(zones, n.GetZone()) && gives(n) })
+	})
+}
+
 // withheldPortsOf is like withheldPorts, for the IDs of services.
 func withheldPortsOf(v *store.View, ids []string) []string {
 	var services []*api.Service

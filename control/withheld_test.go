@@ -36,6 +36,36 @@ func TestWithheldPortIsNamed(t *testing.T) {
 	}
 }
 
+func TestPortThatAnswersNowhereIsUnwell(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		mode     api.PublishMode
+		other    uint32 // the port that the node without the task withholds
+		replicas uint64
+		unwell   bool
+	}{
+		{"all nodes withhold it", api.PublishMode_PUBLISH_INGRESS, 22, 1, true},
+		{"one node answers", api.PublishMode_PUBLISH_INGRESS, 23, 1, false},
+		{"the service is scaled to 0", api.PublishMode_PUBLISH_INGRESS, 22, 0, false},
+		{"the node of the task withholds it in host mode", api.PublishMode_PUBLISH_HOST, 23, 1, true},
+	} {
+		a, b := linked("a", 1), linked("b", 2)
+		for n, port := range map[*api.Node]uint32{a: 22, b: c.other} {
+			n.Description.Network.Withheld = []*api.WithheldPort{
+				{Port: &api.HostPort{Protocol: api.Protocol_PROTOCOL_TCP, Port: port}, Holder: api.PortHolder_PORT_HOLDER_PROGRAM}}
+		}
+		s := storetest.Service("git", "default")
+		records := serving(s, api.NetworkMode_NETWORK_MODE_OWN, nil, a)
+		s.Ports, s.Spec.Replicas = []*api.PortConfig{storetest.Port(22, 22)}, c.replicas
+		s.Ports[0].Mode = c.mode
+		w := newWorld(t, append(records, a, b)...)
+		got := strings.Join(do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{}).Unwell, "\n")
+		if strings.Contains(got, "service git answers on no node at port 22/tcp") != c.unwell {
+			t.Errorf("%s: Unwell = %q, want a line about the port: %t", c.name, got, c.unwell)
+		}
+	}
+}
+
 func TestHostNetworkIsNamed(t *testing.T) {
 	a := linked("a", 1)
 	records := []store.Record{a}

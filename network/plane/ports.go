@@ -15,6 +15,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/network"
+	"warden/network/ready"
 	"warden/network/rules"
 )
 
@@ -128,7 +129,7 @@ func (p *ports) isWhole(at place) bool {
 
 // watch notes the ports on which the programs of the host listen.
 func (p *ports) watch(now time.Time) {
-	var present []place
+	var present []ready.Listener
 	for _, l := range p.programs.look(now) {
 		at := placeOf(l)
 		_, isHeld := p.held[at.port]
@@ -136,7 +137,7 @@ func (p *ports) watch(now time.Time) {
 		case p.isOwn(at.port):
 		case p.isWhole(at) && isHeld: // the service was first
 		case p.isWhole(at) || !at.address.IsLoopback(): // no service answers on other loopback addresses
-			present = append(present, at)
+			present = append(present, l)
 		}
 	}
 	p.programs.note(present, func(at place) bool { return p.published[at.port] }, now)

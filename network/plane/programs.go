@@ -19,13 +19,15 @@ import (
 
 const (
 	// absenceTime is how long the node keeps a port for a program that has closed it, unless the
-	// program and a service have wanted the port at the same time. The time starts again with each
-	// network process, so a program has all of it after a boot.
+	// port is contested. The time starts again with each network process, so a program has all of
+	// it after a boot.
 	absenceTime = 10 * time.Minute
 	// clientTime is how long a UDP socket with a high port must exist before it counts as a server.
 	clientTime = 30 * time.Second
-	// programsMax limits the remembered listeners that no service is waiting for.
-	programsMax = 4096
+	// programsMax limits the remembered listeners. Those of ordinary users are not added beyond
+	// usersMax, so that a user cannot crowd out the system's servers.
+	programsMax = 16384
+	usersMax    = 4096
 )
 
 // programs remembers where the daemon and the programs of the host listen, so that no service takes
@@ -57,8 +59,8 @@ func placeOf(l ready.Listener) place {
 type program struct {
 	seen      time.Time
 	isPresent bool
-	// isContested is true if a service has published the port while the program listened. The
-	// service would take the port at the program's next outage, so only release ends the claim.
+	// isContested is true if a service has published the port while a server of the system listened.
+	// The service would take the port at the server's next outage, so only root ends the claim.
 	isContested bool
 }
 
@@ -132,7 +134,9 @@ func (p *programs) look(now time.Time) []ready.Listener {
 		sockets[l.Inode] = cmp.Or(p.sockets[l.Inode], &sighting{since: now})
 	}
 	p.sockets, p.blind = sockets, err
-	all = slices.DeleteFunc(all, func(l ready.Listener) bool { return l.IsClient() && now.Sub(sockets[l.Inode].since) < clientTime })
+	all = slices.DeleteFunc(all, func(l ready.Listener) bool {
+		return l.IsClient() && now.Sub(sockets[l.Inode].since) < clientTime && p.had[placeOf(l)] == nil
+	})
 	if slices.ContainsFunc(all, func(l ready.Listener) bool { return sockets[l.Inode].owner == ownerUnknown }) {
 		p.findOwners()
 	}
@@ -157,20 +161,21 @@ func (p *programs) findOwners() {
 
 // note records the places at which programs listen, and forgets the programs that have been gone
 // for too long. isWanted reports whether a service waits for a place.
-func (p *programs) note(present []place, isWanted func(place) bool, now time.Time) {
+func (p *programs) note(present []ready.Listener, isWanted func(place) bool, now time.Time) {
 	if p.had == nil {
 		p.had = map[place]*program{}
 	}
 	for _, had := range p.had {
 		had.isPresent = false
 	}
-	for _, at := range present {
-		had, wanted := p.had[at], isWanted(at)
-		if had == nil && len(p.had) >= programsMax && !wanted {
+	for _, l := range present {
+		at := placeOf(l)
+		had, contested := p.had[at], l.IsSystem() && isWanted(at)
+		if had == nil && (len(p.had) >= programsMax || len(p.had) >= usersMax && !l.IsSystem()) {
 			continue
 		}
-		p.isDirty = p.isDirty || had == nil || wanted && !had.isContested
-		p.had[at] = &program{seen: now, isPresent: true, isContested: wanted || had != nil && had.isContested}
+		p.isDirty = p.isDirty || had == nil || contested && !had.isContested
+		p.had[at] = &program{seen: now, isPresent: true, isContested: contested || had != nil && had.isContested}
 	}
 	p.forget(func(_ place, had *program) bool { return !had.isContested && now.Sub(had.seen) > absenceTime })
 }

@@ -11,6 +11,7 @@ import (
 	"warden/api"
 	"warden/internal/netns"
 	"warden/network"
+	"warden/network/ready"
 	"warden/test/wire"
 )
 
@@ -28,7 +29,7 @@ func TestProgramsAreRemembered(t *testing.T) {
 		t.Fatal(err)
 	}
 	before.reserve(map[port]bool{{tcp, 2377}: true})
-	before.note([]place{ssh, once}, func(at place) bool { return at == ssh }, now)
+	before.note([]ready.Listener{listener(ssh, 0), listener(once, 0)}, func(at place) bool { return at == ssh }, now)
 	before.save()
 
 	boot := now.Add(24 * time.Hour)
@@ -46,6 +47,51 @@ func TestProgramsAreRemembered(t *testing.T) {
 	p.file, p.isDirty = filepath.Join(file, "no folder"), true
 	if p.save(); len(p.notes()) != 1 || !p.isDirty {
 		t.Errorf("after a failed write, notes() = %v, want one note and another try", p.notes())
+	}
+}
+
+func listener(at place, uid uint32) ready.Listener {
+	return ready.Listener{Protocol: at.protocol, At: netip.AddrPortFrom(at.address, uint16(at.number)), UID: uid}
+}
+
+// TestOnlyServersOfTheSystemKeepAPortForGood lets programs listen once on published ports.
+func TestOnlyServersOfTheSystemKeepAPortForGood(t *testing.T) {
+	now, always := time.Now(), func(place) bool { return true }
+	for _, c := range []struct {
+		at   port
+		uid  uint32
+		kept bool
+	}{
+		{port{tcp, 5432}, 105, true},
+		{port{tcp, 443}, 1000, true},
+		{port{udp, 1194}, 0, true},
+		{port{tcp, 8080}, 1000, false},
+		{port{udp, 40000}, 0, false},
+	} {
+		var p programs
+		at := place{c.at, netip.IPv4Unspecified()}
+		p.note([]ready.Listener{listener(at, c.uid)}, always, now)
+		if p.note(nil, always, now.Add(absenceTime)); p.had[at] == nil {
+			t.Errorf("port %s of uid %d is not kept during a restart", c.at, c.uid)
+		}
+		if p.note(nil, always, now.Add(absenceTime+time.Second)); (p.had[at] != nil) != c.kept {
+			t.Errorf("port %s of uid %d is kept for good: %t, want %t", c.at, c.uid, !c.kept, c.kept)
+		}
+	}
+}
+
+// TestUserCannotFillTheMemoryOfPrograms opens a published port at many addresses, as IP_FREEBIND
+// lets every user do.
+func TestUserCannotFillTheMemoryOfPrograms(t *testing.T) {
+	var all []ready.Listener
+	for at := netip.MustParseAddr("198.18.0.0"); len(all) < programsMax; at = at.Next() {
+		all = append(all, listener(place{port{tcp, 8080}, at}, 1000))
+	}
+	ssh := place{port{tcp, 22}, netip.IPv4Unspecified()}
+	var p programs
+	p.note(append(all, listener(ssh, 0)), func(at place) bool { return at.number == 8080 }, time.Now())
+	if len(p.had) != usersMax+1 || p.had[ssh] == nil {
+		t.Errorf("the node remembers %d listeners, and sshd: %t; want %d with sshd", len(p.had), p.had[ssh] != nil, usersMax+1)
 	}
 }
 
@@ -69,6 +115,7 @@ func TestWhoGetsAPort(t *testing.T) {
 		{"tcp4", "127.0.0.1", port{tcp, 5432}, program, absent, 0},
 		{"udp", "", port{udp, 53}, program, absent, 0},
 		{"udp4", "", port{udp, 40000}, program, service, 0}, // a client
+		{"udp4", "", port{udp, 12000}, program, service, 0}, // a resolver's query
 		{"udp4", "127.0.0.53", port{udp, 54}, service, service, 0},
 		{"tcp4", ns.IP(), port{tcp, 55}, service, service, 1}, // an address that managers do not know
 		{"tcp6", "", port{tcp, 56}, service, service, 0},

@@ -16,12 +16,27 @@ type Listener struct {
 	Protocol api.Protocol
 	At       netip.AddrPort // an IPv4 address; 0.0.0.0 stands for all addresses
 	Inode    uint64         // 0 for a socket of the kernel
+	UID      uint32         // the user who opened the socket
 }
 
+const (
+	// openPorts is the first port that every user may open.
+	openPorts = 1024
+	// firstUser is the first uid that is not a system account, as in login.defs(5).
+	firstUser = 1000
+)
+
 // IsClient reports whether the socket may belong to a UDP client, which looks like a server with a
-// high port.
+// high port. Resolvers choose among all unprivileged ports.
 func (l Listener) IsClient() bool {
-	return l.Protocol == api.Protocol_PROTOCOL_UDP && l.At.Port() >= clientPorts
+	return l.Protocol == api.Protocol_PROTOCOL_UDP && l.At.Port() >= openPorts
+}
+
+// IsSystem reports whether the socket looks like that of a server that root has set up: it has a
+// privileged port, or belongs to a system account. A UDP port that the kernel may have chosen does
+// not count, because its program gets another port at each start.
+func (l Listener) IsSystem() bool {
+	return l.At.Port() < openPorts || l.UID < firstUser && !(l.IsClient() && l.At.Port() >= clientPorts)
 }
 
 // Listeners returns the listeners of the calling thread's network namespace. Its cost does not
@@ -40,7 +55,7 @@ func Listeners() (all []Listener, err error) {
 				at = netip.IPv4Unspecified()
 			}
 			if at.Is4() {
-				all = append(all, Listener{p, netip.AddrPortFrom(at, s.local.Port()), uint64(s.inode)})
+				all = append(all, Listener{p, netip.AddrPortFrom(at, s.local.Port()), uint64(s.inode), s.uid})
 			}
 			return true
 		}

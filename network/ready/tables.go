@@ -92,6 +92,7 @@ type socket struct {
 	state byte
 	local netip.AddrPort
 	queue uint32 // for a listening socket, the length of its accept queue
+	uid   uint32
 	inode uint32
 
 	isIPv6Only bool // IPV6_V6ONLY is set
@@ -179,7 +180,7 @@ func parse(b []byte) (s socket, ok bool) {
 		address = netip.AddrFrom16([16]byte(b[8:]))
 	}
 	s = socket{state: b[1], local: netip.AddrPortFrom(address, binary.BigEndian.Uint16(b[4:])),
-		queue: binary.NativeEndian.Uint32(b[56:]), inode: binary.NativeEndian.Uint32(b[68:])}
+		queue: binary.NativeEndian.Uint32(b[56:]), uid: binary.NativeEndian.Uint32(b[64:]), inode: binary.NativeEndian.Uint32(b[68:])}
 	for b = b[size:]; len(b) > unix.SizeofRtAttr; {
 		if binary.NativeEndian.Uint16(b[2:]) == attributeIPv6Only {
 			s.isIPv6Only = b[unix.SizeofRtAttr] != 0
