@@ -44,7 +44,7 @@ var may = map[string]string{
 	"dockerspec":           ". api taskspec scheduler servicespec",
 	"dockerapi":            ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive internal/pasted internal/safejson shares",
 	"stack/compose":        ". api dockerspec taskspec secrets/recipe",
-	"stack":                ". api convergence dockerspec servicespec taskspec stack/compose guard guard/deploy",
+	"stack":                ". api convergence dockerspec policy servicespec taskspec stack/compose guard guard/deploy",
 	"autolock":             ". internal/sensitive internal/durable internal/keyset",
 	"secrets/recipe":       ". api",
 	"secrets":              ". internal/sensitive internal/keyset",

@@ -1,7 +1,6 @@
 package stack
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/policy"
 )
 
 // checkAuthors refuses to deploy over the services that another operator has created, unless the
@@ -37,10 +37,18 @@ func (p *planner) checkAuthors(ctx context.Context) error {
 		case !inFiles && !p.opt.Prune && (p.opt.Zone != "" || len(named) > 0): // The service stays as it is.
 			continue
 		}
-		if own, err := p.ownZone(); err == nil && zone == cmp.Or(own, warden.DefaultZone) {
-			continue // A new stack would go to that zone, too.
+		isForeign := p.byAnother
+		switch own, err := p.ownZone(); {
+		case err != nil:
+		case zone == own:
+			continue
+		case own == "" && zone == warden.DefaultZone:
+			// A cluster that makes no use of zones has all its stacks here, and its admins share them.
+			if isForeign = p.byTeam; s.GetAuthor() == "" {
+				continue
+			}
 		}
-		switch other, err := p.byAnother(ctx, s.GetAuthor()); {
+		switch other, err := isForeign(ctx, s.GetAuthor()); {
 		case err != nil:
 			return err
 		case other:
@@ -73,6 +81,24 @@ func (p *planner) byAnother(ctx context.Context, author string) (bool, error) {
 		p.me = me
 	}
 	return api.OtherOperator(author, p.me.GetOperatorId()), nil
+}
+
+// byTeam is like byAnother, but counts only an operator who still exists and is not an admin. Only
+// admins and users at a socket can see such an operator.
+func (p *planner) byTeam(ctx context.Context, author string) (bool, error) {
+	if other, err := p.byAnother(ctx, author); !other {
+		return false, err
+	}
+	if p.operators == nil {
+		reply, err := p.client.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_OPERATOR})
+		if err != nil {
+			return false, err
+		}
+		p.operators = reply
+	}
+	return slices.ContainsFunc(p.operators.GetObjects(), func(o *api.Object) bool {
+		return o.GetOperator().GetId() == author && !policy.Holds(o.GetOperator().GetGrants(), policy.Administer, "")
+	}), nil
 }
 
 // Zones returns the sorted zones of the services that the files name.

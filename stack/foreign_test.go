@@ -82,6 +82,32 @@ func TestAnotherOperatorsStackNeedsItsZone(t *testing.T) {
 	}
 }
 
+func TestATeamsStackInTheDefaultZoneNeedsItsZone(t *testing.T) {
+	const web = "services: {web: {image: web, environment: {PASSWORD: $PASSWORD}}}"
+	team, admin := &api.Grant{Role: "deployer", Zones: []string{"default"}}, &api.Grant{Role: "admin"}
+	inDefault := Options{OwnZone: func(context.Context) (string, error) { return "default", nil }}
+	for name, c := range map[string]struct {
+		author, caller *api.Grant
+		opt            Options
+		refused        bool
+	}{
+		"an admin over a team":   {team, admin, Options{}, true},
+		"an admin with --zone":   {team, admin, Options{Zone: "default"}, false},
+		"a colleague":            {team, team, inDefault, false},
+		"an admin over an admin": {admin, admin, Options{}, false},
+	} {
+		w := newWorld(t)
+		author, caller := w.operator("author", c.author), w.operator("caller", c.caller)
+		w.client = author
+		w.deploy(web, Options{})
+		w.client = caller
+		p := w.plan(web, c.opt)
+		if got := problemsOf(p); strings.Contains(got, "has created stack app in zone default") != c.refused || (Errors(p.Problems) > 0) != c.refused {
+			t.Errorf("%s: the problems are %q, want a refusal: %t", name, got, c.refused)
+		}
+	}
+}
+
 func TestAnotherOperatorsConfigGetsNoValue(t *testing.T) {
 	w := newWorld(t)
 	root := operatorClient{w.client, ""}

@@ -69,7 +69,9 @@ type planner struct {
 	opt     Options
 	now     *cluster
 	ownZone func() (string, error)
-	me      *api.WhoAmIReply // nil until byAnother needs it
+	// me and operators are nil until byAnother and byTeam need them.
+	me        *api.WhoAmIReply
+	operators *api.ListReply
 	// users holds the zones of the services that use a network, secret or config.
 	users map[key][]string
 	// usable holds the networks, secrets and configs that will exist. Each missing one has a

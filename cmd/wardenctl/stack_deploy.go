@@ -41,7 +41,7 @@ The whole stack is checked before anything changes, and all problems are reporte
 whose file has changed gets a new version. If a deploy is interrupted, run it again.
 
 A service is in the zone that its file names, or else in that of --zone. New networks, secrets and configs get the zones of the services that use them.
-If another operator has created the stack in a zone that a new stack would not get, the files or --zone must name that zone.
+If another team has created the stack, the files or --zone must name that zone.
 A stack in a guarded zone is in no other zone, and one signature covers all its changes.
 
 At a terminal the command waits for all services and shows their progress. The exit code is 0 only if all of them came up. Ctrl-C then stops only the waiting. In
