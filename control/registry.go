@@ -21,9 +21,9 @@ import (
 const logInFor = 5 * time.Second
 
 // logIn stores the password for a registry, in place of the earlier one of its zones. The password
-// is a secret that only nodes receive, and only while they pull an image from that registry. logIn fails if the
-// registry rejects the password. An unreachable registry is not an error, because the nodes may be
-// able to reach it.
+// is a secret that only nodes receive, and only while they pull an image from that registry. logIn
+// fails if the registry rejects the password. An unreachable registry is not an error, because the
+// nodes may be able to reach it.
 func (s *call) logIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply, error) {
 	op := "logging in"
 	registry, err := taskspec.RegistryHost(r.Registry)
@@ -217,5 +217,7 @@ func noLogin(op string, s *api.Secret) error {
 	if s.GetLogin() == nil {
 		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is the login for registry %s", s.Login.Registry), "change it with `wardenctl registry login --username "+s.Login.User+" "+s.Login.Registry+"`. Nodes use it by themselves")
+	target := strings.Join(append([]string{s.Login.Registry}, s.Zones...), " --zone ")
+	return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is the login for registry %s", s.Login.Registry),
+		"change it with `wardenctl registry login --username "+s.Login.User+" "+target+"`. Nodes use it by themselves")
 }

@@ -58,10 +58,15 @@ func (s *call) earlierZones(v *store.View, logins []*api.Secret, user string) (z
 		author := v.Operator(l.Author)
 		return author != nil && len(l.Zones) > 0 && !policy.Holds(author.Grants, policy.Administer, "")
 	})
-	if same := slices.DeleteFunc(slices.Clone(own), func(l *api.Secret) bool { return l.Login.User != user }); len(same) > 0 {
-		own = same
-	}
 	const hint = "name the zones with --zone, or add --all-zones; `wardenctl registry ls` shows the logins"
+	otherUser := func(l *api.Secret) bool { return l.Login.User != user }
+	if same := slices.DeleteFunc(slices.Clone(own), otherUser); len(same) > 0 {
+		own = same
+	} else if theirs := slices.DeleteFunc(slices.Clone(logins), otherUser); len(theirs) > 0 && !s.limited() {
+		// The admin probably means to renew that login, and not to give its password to other zones.
+		err = warden.Errorf(warden.CodeWrongZone, "", "a deployer has stored the login of user %s for %s, and the request names no zone", user, zonesText(theirs[0].Zones))
+		return nil, "", warden.Hint(err, hint)
+	}
 	switch {
 	case len(own) == 0, len(own) > 1 && s.limited():
 		zones, err = s.zonesFor(nil)

@@ -67,7 +67,15 @@ func TestOneLoginForEachRegistryAndZone(t *testing.T) {
 		"a deployer who replaces a password owns the login": {
 			{"ada", loginOf("ci", "1", "pci"), "- - ci1", ""},
 			{"dana", loginOf("ci", "2"), "- - ci2", ""},
-			{"ada", loginOf("ci", "3"), "ci3 ci3 ci2", "stays in zone pci"},
+			{"ada", loginOf("ci", "3"), "- - ci2", "a deployer has stored the login of user ci for zone pci"},
+			{"ada", loginOf("ada", "1", "lab"), "- ada1 ci2", ""},
+			{"ada", loginOf("ci", "3"), "- ada1 ci2", "[wrong-zone]"},
+			{"ada", loginOf("ci", "3", "pci"), "- ada1 ci3", ""},
+		},
+		"a deployer who adds a zone owns the login": {
+			{"ada", loginOf("ci", "1", "lab"), "- ci1 -", ""},
+			{"dora", loginOf("ci", "1", "lab", "pci"), "- ci1 ci1", ""},
+			{"ada", loginOf("ci", "2"), "- ci1 ci1", "[wrong-zone]"},
 		},
 		"a login of several zones": {
 			{"ada", loginOf("ada", "1", "lab", "pci"), "- ada1 ada1", ""},
@@ -130,7 +138,9 @@ func TestALogoutOpensNoOtherLogin(t *testing.T) {
 	if got := w.store.View().Task(first.Id).Login; got.GetSecretId() != own.Id {
 		t.Errorf("the task has the login %v, want that of its zone", got)
 	}
-	_, err := callAs(t.Context(), w.Server, "dana", "RemoveSecret", &api.ReferenceRequest{Reference: own.Id})
+	_, err := callAs(t.Context(), w.Server, "ada", "RotateSecret", &api.RotateSecretRequest{Reference: own.Id, Data: []byte("new")})
+	wantError(t, "RotateSecret of a zone's login", err, warden.CodeInvalid, "--username dana registry.example --zone pci`")
+	_, err = callAs(t.Context(), w.Server, "dana", "RemoveSecret", &api.ReferenceRequest{Reference: own.Id})
 	wantError(t, "a logout while a service needs the registry", err, warden.CodeDenied, "would then use the login without zones")
 	w.must("dana", "RemoveService", &api.ReferenceRequest{Reference: id})
 	w.must("dana", "RemoveSecret", &api.ReferenceRequest{Reference: own.Id})

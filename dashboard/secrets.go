@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+	"strings"
 
 	"warden/api"
 	"warden/policy"
@@ -105,7 +106,8 @@ func (s *scene) rotation(secret *api.Secret) step {
 		st = s.step("Generate a new value", "secret rotate %s --generate", reference(secret.GetName(), secret.GetId()))
 	}
 	if login := secret.GetLogin(); login != nil {
-		st = s.step("Change the password at "+login.GetRegistry()+", then store the new one", "registry login --username USER %s", login.GetRegistry())
+		st = s.step("Change the password at "+login.GetRegistry()+", then store the new one",
+			"registry login --username USER %s"+strings.Repeat(" --zone %s", len(secret.GetZones())), append([]string{login.GetRegistry()}, secret.GetZones()...)...)
 	}
 	// A change needs the right in every zone of the secret, or in the cluster if it names none.
 	zones := secret.GetZones()

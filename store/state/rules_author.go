@@ -1,12 +1,15 @@
 package state
 
 import (
+	"slices"
+
 	"warden"
 	"warden/api"
 )
 
-// setAuthor records who has created a service, secret or config, who has stored the password of a
-// login, and which maintainer has removed a node as compromised. It ignores the proposed values.
+// setAuthor records who has created a service, secret or config, who has last given a login its
+// password or a further zone, and which maintainer has removed a node as compromised. It ignores
+// the proposed values.
 func setAuthor(x *tx, old, next Record) {
 	if x.version() < warden.AuthorsVersion {
 		return
@@ -19,7 +22,8 @@ func setAuthor(x *tx, old, next Record) {
 		}
 	case *api.Secret:
 		was := as[*api.Secret](old)
-		if r.Author = was.GetAuthor(); old == nil || r.Login != nil && r.CurrentVersion != was.GetCurrentVersion() {
+		widened := slices.ContainsFunc(r.Zones, func(zone string) bool { return !slices.Contains(was.GetZones(), zone) })
+		if r.Author = was.GetAuthor(); old == nil || r.Login != nil && (r.CurrentVersion != was.GetCurrentVersion() || widened) {
 			r.Author = author
 		}
 	case *api.Tombstone:
