@@ -137,7 +137,12 @@ func (s *meteredStream) SendMsg(m any) error {
 		sent()
 		return api.Error(warden.Recode(warden.CodeInternal, "sending the reply", err))
 	}
-	return s.ServerStream.SendMsg(mem.NewBuffer(&raw, whenFreed(sent)))
+	err = s.ServerStream.SendMsg(mem.NewBuffer(&raw, whenFreed(sent)))
+	// gRPC drops a message without freeing it if the call is cancelled while the message is queued.
+	if s.Context().Err() != nil {
+		sent()
+	}
+	return err
 }
 
 // whenFreed is a pool for one buffer that only reports when gRPC frees the buffer. gRPC ignores the

@@ -45,6 +45,26 @@ func TestAnOperatorHasAShareOfMemory(t *testing.T) {
 	await(t, "the share is free again", func() bool { return free(requestBytesMax) })
 }
 
+// droppingStream is a call that its client cancels just before gRPC has queued a reply. gRPC then
+// reports no error, and never frees the reply.
+type droppingStream struct {
+	grpc.ServerStream
+	ctx    context.Context
+	cancel func()
+}
+
+func (s droppingStream) Context() context.Context { return s.ctx }
+func (s droppingStream) SendMsg(any) error        { s.cancel(); return nil }
+
+func TestADroppedReplyFreesTheShare(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	s := &meteredStream{ServerStream: droppingStream{ctx: ctx, cancel: cancel}, memory: newCallMemory(), conn: t.Context()}
+	must[int](t)(0, s.SendMsg(&api.LogChunk{Data: make([]byte, 2*smallBytes)}))
+	if _, free := s.memory.replies.Try(s.who.ID, replyBytesMax); !free {
+		t.Error("the reply of a cancelled call still counts against the share")
+	}
+}
+
 func TestUnreadRepliesCountAgainstTheShare(t *testing.T) {
 	c := newCluster(t)
 	key := c.login(c.invite("ada", "admin"))
