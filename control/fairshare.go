@@ -8,8 +8,8 @@ import (
 	"warden/internal/fairshare"
 )
 
-// shares holds all that the callers of one manager compete for. No caller gets more than half of
-// anything, so that one caller cannot lock the others out. docs/limits.md lists the numbers.
+// shares divides the resources of one manager, so that one caller cannot lock the others out.
+// docs/limits.md lists the numbers.
 type shares struct {
 	plans    fairshare.Share // calls of CheckPlan
 	resolves fairshare.Share // calls that contact a registry
@@ -48,6 +48,15 @@ func (s *call) who() string { return s.actor.Kind + ":" + cmp.Or(s.actor.Id, s.a
 func (s *call) turn(ctx context.Context, op string, share *fairshare.Share) (done func(), err error) {
 	done, err = share.Wait(ctx, s.who(), 1)
 	return done, warden.Recode(warden.CodeTimeout, op, err)
+}
+
+// mayFollow reserves one followed log, and reports whether the caller's share had room. Admins and
+// users at the socket have no limit, so that a log collector can follow a whole cluster.
+func (s *call) mayFollow() (done func(), room bool) {
+	if !s.limited() {
+		return func() {}, true
+	}
+	return s.shares.logs.Try(s.who(), 1)
 }
 
 const (

@@ -2,18 +2,23 @@ package control_test
 
 import (
 	"context"
+	"io"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"warden"
 	"warden/api"
+	"warden/audit"
 	"warden/control"
 	"warden/identity"
 	"warden/internal/sensitive"
 	"warden/store"
 	"warden/store/storetest"
+	"warden/test/guardtest"
 )
 
 // briefly returns a context for a call that is expected to wait for ever.
@@ -23,15 +28,76 @@ func briefly(t *testing.T) context.Context {
 	return ctx
 }
 
-func TestAnOperatorHasOneTurnAtTheStackCheck(t *testing.T) {
+func TestAFullShareStopsOnlyItsOperator(t *testing.T) {
 	t.Parallel()
-	w := newStaffed(t)
-	done, _ := control.TakePlanTurn(w.Server, staffID("dana"))
-	_, err := callAs(briefly(t), w.Server, "dana", "CheckPlan", &api.CheckPlanRequest{})
-	wantError(t, "a second CheckPlan", err, warden.CodeTimeout)
-	w.must("dora", "CheckPlan", &api.CheckPlanRequest{})
-	done()
-	w.must("dana", "CheckPlan", &api.CheckPlanRequest{})
+	var records []store.Record
+	for _, name := range []string{"kim", "lee"} {
+		records = append(records, &api.Operator{Id: staffID(name), Meta: &api.Meta{Version: 1}, Name: name, Grants: typedGrants("deployer:pci,vault auditor backup"),
+			Keys: []*api.OperatorKey{{Id: "key", Hash: storetest.Hash(), ExpiresNs: 1 << 62}}})
+	}
+	w, vault := newStaffed(t, records...), guardtest.New(t, "vault")
+	w.config.Audit.Signer = func(*api.Cluster) (*audit.Signer, error) { return nil, io.EOF }
+	w.config.Audit.Copies = func(context.Context, uint64) []*api.AuditCopy { return nil }
+	w.Server = control.New(w.config)
+	w.must("ada", "AddBackupRecipient", newRecipient(t))
+	w.must("ada", "PushCharter", pushOf(vault))
+	type try func(ctx context.Context, who string) error
+	unary := func(method string, r proto.Message) try {
+		return func(ctx context.Context, who string) error {
+			reply, err := callAs(ctx, w.Server, who, method, r)
+			if image, _ := reply.(*api.ResolveImageReply); image.GetWarning() != "" {
+				return warden.Errorf(warden.CodeLimited, "", "%s", image.Warning)
+			}
+			return err
+		}
+	}
+	backUp := func(ctx context.Context, who string) error {
+		return api.FromError(w.As(staffActor(who)).CreateBackup(&backupClient{ctx: ctx, next: &api.BackupInput{}}))
+	}
+	follow := func(ctx context.Context, who string) (err error) { // ends at the first line or notice
+		r := &api.ControlLogsRequest{References: []string{"pci-web"}, Follow: true}
+		err = io.EOF
+		w.As(staffActor(who)).Logs(r, &stream[api.LogChunk]{ctx: ctx, send: func(c *api.LogChunk) error {
+			if err = nil; c.Notice {
+				err = warden.Errorf(warden.CodeLimited, "", "%s", c.Data)
+			}
+			return io.EOF
+		}})
+		return err
+	}
+	for _, c := range []struct {
+		share string
+		try   try
+		waits bool
+		code  warden.Code
+		text  string
+	}{
+		{"plans", unary("CheckPlan", &api.CheckPlanRequest{}), true, warden.CodeTimeout, ""},
+		{"pushes", unary("PushCharter", pushOf(vault)), true, warden.CodeTimeout, ""},
+		{"auditChecks", unary("CheckAudit", &api.CheckAuditRequest{}), true, warden.CodeTimeout, ""},
+		{"resolves", unary("ResolveImage", &api.ResolveImageRequest{Image: "registry.example/web", Zone: "pci"}), true, warden.CodeLimited, "too many registries"},
+		{"execs", unary("Exec", &api.ExecStart{Reference: w.tasks["pci-web"], Command: []string{"true"}}), false, warden.CodeLimited, "too many commands"},
+		{"backups", backUp, false, warden.CodeLimited, "backups"},
+		{"logs", follow, false, warden.CodeLimited, "all your calls follow"},
+	} {
+		done, _ := control.UseUpShare(w.Server, c.share, staffID("kim"))
+		ctx := t.Context()
+		if c.waits {
+			ctx = briefly(t)
+		}
+		// Under load, the deadline can pass before the call has reached the share.
+		if err := c.try(ctx, "kim"); !c.waits || warden.CodeOf(err) != warden.CodeTimeout {
+			wantError(t, c.share+" beyond the share", err, c.code, c.text)
+		}
+		wantError(t, c.share+" of another operator", c.try(t.Context(), "lee"), "")
+		done()
+		wantError(t, c.share+" within the share", c.try(t.Context(), "kim"), "")
+		if _, free := control.UseUpShare(w.Server, c.share, staffID("kim")); !free {
+			t.Errorf("%s: a call that has ended still counts against the share", c.share)
+		}
+	}
+	control.UseUpShare(w.Server, "logs", staffID("ada"))
+	wantError(t, "logs of an admin", follow(t.Context(), "ada"), "")
 }
 
 func TestAnOperatorReadsTheAuditLogAtAPace(t *testing.T) {
@@ -108,9 +174,9 @@ func TestARemovalBeyondTheShareIsReported(t *testing.T) {
 			who = "ada"
 		}
 		todo := w.must(who, "RemoveNode", &api.RemoveNodeRequest{Reference: n.GetId(), Compromised: true}).(*api.RemoveNodeReply).Todo
-		notes := w.must("ada", "Status", &api.StatusRequest{}).(*api.StatusReply).Notes
-		if r := w.store.View().Cluster().WorkloadCa.Rotation; r.Compromised == slowed || asks(todo) != slowed || asks(notes) != slowed {
-			t.Errorf("removal %d gives %v, the steps %q and the notes %q, want slowed: %t", i+1, r, todo, notes, slowed)
+		unwell := w.must("ada", "Status", &api.StatusRequest{}).(*api.StatusReply).Unwell
+		if r := w.store.View().Cluster().WorkloadCa.Rotation; r.Compromised == slowed || asks(todo) != slowed || asks(unwell) != slowed {
+			t.Errorf("removal %d gives %v, the steps %q and the status %q, want slowed: %t", i+1, r, todo, unwell, slowed)
 		}
 		change(func(c *api.Cluster, _ *store.View) error {
 			for c.WorkloadCa.Rotation != nil {

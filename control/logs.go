@@ -359,7 +359,7 @@ func (l *logCall) followTasks(ctx context.Context) {
 			if t.NodeId == "" || known[t.Id] {
 				continue
 			}
-			done, room := l.s.shares.logs.Try(l.s.who(), 1)
+			done, room := l.s.mayFollow()
 			if !room {
 				if l.once("share") {
 					l.tell(ctx, t, fmt.Sprintf("all your calls follow at most %d tasks: the logs of other tasks are missing until some of these tasks end", l.s.shares.logs.Each))
