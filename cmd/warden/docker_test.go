@@ -96,3 +96,11 @@ func TestFilesOfTheOwnCAAreGuarded(t *testing.T) {
 		t.Errorf("a zone that allows %s lacks %v, want %v", dir, lacks, want)
 	}
 }
+
+func TestCredentialsOfTheHostAreHidden(t *testing.T) {
+	t.Setenv("WARDEN_KMS_PIN_DIR", "/nowhere/pins")
+	o := options{socket: warden.DefaultSocket, discovery: discoveryOptions{tokenFile: "/nowhere/token"}}
+	if got, want := o.node("/state/tasks").Hidden, []string{"/etc/warden", "/nowhere/pins", "/nowhere/token"}; !slices.Equal(got, want) {
+		t.Errorf("the hidden paths = %v, want %v", got, want)
+	}
+}

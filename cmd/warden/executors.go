@@ -115,7 +115,22 @@ func (o options) node(tasks string) mounts.Node {
 	if o.guard.keyFile != "" {
 		guarded = append(guarded, placeOf(o.guard.keyFile))
 	}
-	return mounts.Node{Volumes: filepath.Join(tasks, volumesDir), Guarded: slices.Compact(guarded)}
+	return mounts.Node{Volumes: filepath.Join(tasks, volumesDir), Guarded: slices.Compact(guarded), Hidden: o.credentialPaths()}
+}
+
+// settingsDir holds the daemon's variables, and by default the PINs for an HSM.
+const settingsDir = "/etc/warden"
+
+// credentialPaths returns the paths outside the state directory that hold the host's credentials.
+func (o options) credentialPaths() []string {
+	paths := []string{settingsDir}
+	// The folder of the PINs may be a symlink that leads out of settingsDir.
+	for _, path := range []string{cmp.Or(os.Getenv("WARDEN_KMS_PIN_DIR"), settingsDir+"/pins"), o.discovery.tokenFile} {
+		if path != "" {
+			paths = append(paths, placeOf(path))
+		}
+	}
+	return paths
 }
 
 // RemoveVolume implements executor.Volumes.

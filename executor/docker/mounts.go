@@ -154,7 +154,12 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, places *mo
 			}
 		}
 		isFile[s.Target] = !s.IsDir
-		steps[s.Target] = func() error { return mounts.Attach(tree, s.Mount, filling) }
+		steps[s.Target] = func() error {
+			if err := mounts.Attach(tree, s.Mount, filling); err != nil {
+				return err
+			}
+			return mounts.Hide(tree, s.Hidden)
+		}
 	}
 	// Sort by target so that a nested mount comes after its parent.
 	all := slices.SortedFunc(slices.Values(spec.Mounts), func(a, b taskspec.Mount) int { return cmp.Compare(a.Target, b.Target) })

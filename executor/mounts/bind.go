@@ -38,7 +38,9 @@ func (n Node) openPath(s *Source) error {
 	}
 	places := allowed(s.Allowed)
 	leads := warden.Clip(s.Mount.Source) + " leads to " + warden.Clip(real) + " of the node"
-	if lacks := taskspec.LacksPaths(real, places, resolve(n.Guarded)); len(lacks) > 0 {
+	around, below := n.hiddenFrom(real, places)
+	s.Hidden = below
+	if lacks := taskspec.LacksPaths(real, places, append(resolve(n.Guarded), around...)); len(lacks) > 0 {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s, and the task's zone does not allow tasks to mount %s", leads, warden.Clip(strings.Join(lacks, ", "))),
 			"an operator can allow it: `wardenctl zone update --bind-mount-add "+strings.Join(lacks, " --bind-mount-add ")+" ZONE`")
 	}

@@ -17,8 +17,8 @@
 //   - Of the node's users, only root can enter a volume.
 //   - A task can mount a volume only if the volume's data belongs to the task's zone and cluster.
 //   - A volume is filled once, before any program uses it.
-//   - A bind mount exposes nothing outside the allowed paths, and exposes a guarded path only if
-//     that path is allowed explicitly.
+//   - A bind mount exposes nothing outside the allowed paths, and exposes a guarded or hidden path
+//     only if that path is allowed explicitly.
 //   - Every mount is nodev and nosuid, and later mounts on the node do not propagate into it.
 //
 // The package needs Linux 5.12 and root. References: open_tree(2), mount_setattr(2), move_mount(2).
@@ -43,6 +43,8 @@ import (
 type Source struct {
 	taskspec.Mount
 	IsDir bool
+	// Hidden lists the paths, relative to the source, that the caller must pass to Hide.
+	Hidden []string
 
 	file *os.File // the source, opened with O_PATH
 	data string   // the volume's data directory if the task has to fill it, or ""
@@ -61,6 +63,9 @@ type Node struct {
 	// Guarded lists paths that tasks may mount only if they are allowed explicitly. Allowing a
 	// parent directory is not enough.
 	Guarded []string
+	// Hidden lists paths with credentials. Like guarded paths, they must be allowed explicitly. But a
+	// task may mount a parent directory, such as /etc, and then finds them empty.
+	Hidden []string
 }
 
 // Open opens the sources of a task's mounts. Anonymous volumes are created in taskDir, which must

@@ -19,6 +19,8 @@ type mounted struct {
 	FD    int  // init's descriptor of the detached mount; 0 for a tmpfs, which init mounts itself
 	IsDir bool // whether the source is a directory
 	Fills bool // whether this is a new volume, to be filled with the files at the target
+	// Hidden is a copy of mounts.Source.Hidden.
+	Hidden []string
 }
 
 // diskIDs returns the mapping from ids on disk to the task's ids on the node. In a bind mount, the
@@ -50,7 +52,7 @@ func (s *supervisor) mountAll(first int) (sources mounts.Sources, trees []*os.Fi
 			closeAll(trees)
 			return nil, nil, nil, err
 		}
-		all = append(all, mounted{Mount: source.Mount, FD: first + len(trees), IsDir: source.IsDir, Fills: source.Fills()})
+		all = append(all, mounted{Mount: source.Mount, FD: first + len(trees), IsDir: source.IsDir, Fills: source.Fills(), Hidden: source.Hidden})
 		trees = append(trees, tree)
 	}
 	// Sort by target so that a nested mount comes after its parent.
@@ -102,7 +104,10 @@ func (m mounted) attach(owner user, isStrict bool) error {
 	tree := os.NewFile(uintptr(m.FD), m.Target)
 	defer tree.Close()
 	if !m.Fills {
-		return mounts.Attach(tree, m.Mount, nil)
+		if err := mounts.Attach(tree, m.Mount, nil); err != nil {
+			return err
+		}
+		return mounts.Hide(tree, m.Hidden)
 	}
 	volume, err := os.OpenRoot(fmt.Sprintf("/proc/self/fd/%d", m.FD))
 	if err != nil {

@@ -1,0 +1,47 @@
+package conformance
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"warden"
+	"warden/executor"
+	"warden/executor/mounts"
+	"warden/taskspec"
+)
+
+// RunHidden checks that a bind mount shows a hidden path only if the zone allows that very path.
+// open returns an executor with the settings of the node.
+func RunHidden(t *testing.T, open func(node mounts.Node) executor.Executor, h Host) {
+	dir := publicDir(t)
+	at := func(path string) string { return filepath.Join(dir, path) }
+	err := errors.Join(os.MkdirAll(at("warden/pins"), 0o755), os.Symlink("token", at("link")))
+	for _, name := range []string{"warden/pins/hsm", "token", "hostname"} {
+		err = errors.Join(err, os.WriteFile(at(name), []byte(name+"\n"), 0o644))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := suite{Host: h, e: open(mounts.Node{Hidden: []string{at("warden"), at("warden/pins"), at("link"), at("missing")}})}
+	s.needsMounts(t)
+	readOnly, allowed := bind(dir, dir, "/ro"), bind(dir, dir, "/allowed")
+	readOnly.ReadOnly, allowed.Allowed = true, []string{dir, at("warden"), at("token")}
+	const script = `for d in /rw /ro /allowed; do cat $d/hostname $d/token $d/link && ls $d/warden; done; cat /allowed/warden/pins/hsm`
+	spec := func() executor.Spec { return mounting(s.spec(script), bind(dir, dir, "/rw"), readOnly, allowed) }
+	const want = "hostname\nhostname\nhostname\ntoken\ntoken\npins\nwarden/pins/hsm\n"
+	s.want(t, spec(), want)
+	if h.OwnFiles {
+		ordinary := spec()
+		ordinary.Container.Confinement = taskspec.ConfinementOrdinary
+		s.want(t, ordinary, want)
+	}
+	for _, path := range []string{"warden", "warden/pins/hsm", "token", "link"} {
+		_, err := s.e.Start(t.Context(), mounting(s.spec("true"), bind(dir, at(path), "/x")))
+		if warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), "does not allow") {
+			t.Errorf("Start(a mount of %s) = %v, want a refusal", path, err)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package mounts
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/taskspec"
+)
+
+// hiddenFrom sorts the existing paths of n.Hidden for a bind mount of the resolved path source.
+// around has the paths that contain the source, and guard it. below has the paths that the mount
+// must hide, relative to the source. allowed has the resolved paths that the zone allows.
+func (n Node) hiddenFrom(source string, allowed []string) (around, below []string) {
+	var all []string
+	for _, path := range n.Hidden {
+		if real, err := filepath.EvalSymlinks(path); err == nil {
+			all = append(all, real)
+		}
+	}
+	slices.Sort(all)
+	all = slices.Compact(all)
+	for i, path := range all {
+		switch {
+		case slices.ContainsFunc(all[:i], func(folder string) bool { return taskspec.Within(path, folder) }):
+			// The decision about the folder holds for all that is in it.
+		case taskspec.Within(source, path):
+			around = append(around, path)
+		case taskspec.Within(path, source) && !slices.Contains(allowed, path):
+			relative, _ := filepath.Rel(source, path) // Both paths are absolute.
+			below = append(below, relative)
+		}
+	}
+	return around, below
+}
+
+// Hide covers the paths of Source.Hidden in a tree that Attach has attached: a folder with an empty
+// one, and a file with /dev/null. The calling thread must be as for Attach.
+func Hide(tree *os.File, paths []string) error {
+	for _, path := range paths {
+		if err := cover(int(tree.Fd()), path); err != nil {
+			return warden.Recode(warden.CodeInternal, "hiding "+warden.Clip(path)+" in a bind mount", err)
+		}
+	}
+	return nil
+}
+
+func cover(tree int, path string) error {
+	point, err := unix.Openat2(tree, path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS})
+	// The mount may lack the file system of the path. The task cannot search a folder that its root
+	// user cannot search.
+	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EACCES) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer unix.Close(point)
+	var st unix.Stat_t
+	if err := unix.Fstat(point, &st); err != nil {
+		return err
+	}
+	var empty int
+	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
+		empty, err = emptyFolder()
+	} else {
+		empty, err = unix.OpenTree(unix.AT_FDCWD, os.DevNull, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+	}
+	if err != nil {
+		return err
+	}
+	defer unix.Close(empty)
+	return unix.MoveMount(empty, "", point, "", unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH)
+}
+
+// emptyFolder returns a detached mount of an empty, read-only file system.
+func emptyFolder() (int, error) {
+	fs, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return 0, err
+	}
+	defer unix.Close(fs)
+	if err := errors.Join(unix.FsconfigSetString(fs, "mode", "755"), unix.FsconfigCreate(fs)); err != nil {
+		return 0, err
+	}
+	return unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_RDONLY|unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOEXEC)
+}
