@@ -134,6 +134,12 @@ const (
 	SilenceVersion = 13
 	// HostTokensVersion revokes the tokens that the host of an evicted node can have.
 	HostTokensVersion = 13
+	// ZoneTokensVersion revokes the tokens of a zone that is removed.
+	ZoneTokensVersion = 13
+	// RenamesVersion gives a node's change of its host name a record in the audit log.
+	RenamesVersion = 13
+	// RestoredExposuresVersion lets a restore add the exposures that followed the backup.
+	RestoredExposuresVersion = 13
 	// DisksVersion lets a node report that its disk is short of space.
 	DisksVersion = 13
 	// LostVolumesVersion records that a task has lost its volume, and lets nodes name the volumes

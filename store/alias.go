@@ -86,3 +86,6 @@ func CharterEntryID(zone string, number uint64) string { return state.CharterEnt
 
 // CharterSpecID is [state.CharterSpecID].
 func CharterSpecID(zone string, hash []byte) string { return state.CharterSpecID(zone, hash) }
+
+// RemovedNode returns those fields of a removed node's record that its tombstone keeps.
+func RemovedNode(t *api.Tombstone) *api.Node { return state.RemovedNode(t) }

@@ -103,6 +103,9 @@ func (x *tx) changeRecords() []*api.AuditRecord {
 	}
 	for _, k := range keys {
 		old, next := x.before(k), x.written[k]
+		if asked[k] == reports && x.formerName(old, next) != "" {
+			asked[k] = "rename node"
+		}
 		if action := actionOn(k.Kind, old, next, asked[k]); action != "" {
 			add(action, x.describe(k, old, next))
 		}
@@ -114,6 +117,16 @@ func (x *tx) changeRecords() []*api.AuditRecord {
 		add("", &api.AuditObject{Kind: api.Kind_KIND_TASK, Fields: []*api.AuditField{{Name: "count", Values: []string{strconv.Itoa(tasks)}}}})
 	}
 	return append(records, x.noted...)
+}
+
+// formerName returns the old host name if the records are those of a node that has changed its
+// name, and otherwise "".
+func (x *tx) formerName(old, next Record) string {
+	was, is := as[*api.Node](old), as[*api.Node](next)
+	if x.version() < warden.RenamesVersion || is == nil || was.GetHostname() == is.GetHostname() {
+		return ""
+	}
+	return was.GetHostname()
 }
 
 // removedTask returns the task whose removal is all that a command with an action asks for, or nil.

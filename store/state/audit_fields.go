@@ -93,6 +93,7 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 		f.addOldValues(x.facts(old))
 	}
 	if next != nil {
+		f.add("old_hostname", x.formerName(old, next))
 		f.add("variables", changedVariables(as[*api.Service](old), as[*api.Service](next))...)
 		f.add("labels", changedKeys(as[*api.Node](old).GetLabels(), as[*api.Node](next).GetLabels())...)
 		if c := as[*api.Cluster](next); c.GetApplyVersion() >= warden.IdentityVersion {

@@ -43,6 +43,10 @@ func rulePut(x *tx, kind api.Kind, old, next Record) error {
 		return ruleOperator(x, as[*api.Operator](old), n)
 	case *api.CharterItem:
 		return ruleCharterItem(x, as[*api.CharterItem](old), n)
+	case *api.Exposure:
+		if old == nil && x.restores() && x.version() >= warden.RestoredExposuresVersion {
+			return ruleRestoredExposure(n)
+		}
 	}
 	return warden.Errorf(warden.CodeDenied, "", "a %s cannot be written by a command: the managers maintain these records themselves", Noun(kind))
 }
@@ -237,6 +241,9 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 			}
 		})
 	}
+	if next.GetName() != warden.DefaultZone {
+		revokeTokensOfZone(x, next.GetName())
+	}
 	return firstError(
 		checkID("the zone's ID", next.GetId()),
 		x.unique(api.Kind_KIND_ZONE, next.GetName()),
@@ -249,6 +256,7 @@ func ruleDeleteZone(x *tx, old *api.Zone) error {
 		return warden.Errorf(warden.CodeDenied, "", "zone %s cannot be removed", name)
 	}
 	removeCharter(x, name)
+	revokeTokensOfZone(x, name)
 	return inUse(zoneUsers(x, name, true))
 }
 

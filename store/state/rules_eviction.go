@@ -30,13 +30,12 @@ func revokeTokensOfHost(x *tx, n *api.Node, removal *api.Tombstone) {
 		return
 	}
 	x.after = append(x.after, func(x *tx) error {
-		for _, old := range (&View{db: x.txn}).RevocableTokens(x.now) {
-			if removal.GetWasManager() || HostCanHave(n, old) {
-				next := api.Clone(old)
-				next.RevokedNs = x.now
-				x.store(api.Kind_KIND_TOKEN, old, next)
-			}
-		}
+		revokeTokens(x, func(t *api.Token) bool { return removal.GetWasManager() || HostCanHave(n, t) })
 		return nil
 	})
+}
+
+// RemovedNode returns those fields of a removed node's record that its tombstone keeps.
+func RemovedNode(t *api.Tombstone) *api.Node {
+	return &api.Node{Id: t.GetId(), Hostname: t.GetHostname(), Role: t.GetRole(), Zone: t.GetZone(), WasManager: t.GetWasManager()}
 }

@@ -196,6 +196,9 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 		if old.GetCompromised() && !next.GetCompromised() {
 			return invalid("a node that is marked as compromised cannot lose the mark")
 		}
+		if next.GetCompromised() && !old.GetCompromised() {
+			revokeTokensOfHost(x, RemovedNode(old), next)
+		}
 		return frozen(old, next, func(c *api.Tombstone) { c.Compromised = old.GetCompromised() })
 	}
 	if err := checkTombstone(next); err != nil {

@@ -31,7 +31,21 @@ func (x *tx) restored(n *api.Node) bool {
 // catchesUp reports whether the command is a restore that brings the node's record up to date. The
 // node has then already taken the steps of its promotion or of its move to another zone.
 func (x *tx) catchesUp(n *api.Node) bool {
-	return x.restored(n) && x.cmd.GetActor().GetKind() == "system" && x.cmd.GetActor().GetName() == "restore"
+	return x.restored(n) && x.restores()
+}
+
+// restores reports whether the command is a step of a restore.
+func (x *tx) restores() bool {
+	return x.cmd.GetActor().GetKind() == "system" && x.cmd.GetActor().GetName() == "restore"
+}
+
+// ruleRestoredExposure checks an exposure that a restore has read from the audit log. The restored
+// state may lack its secret.
+func ruleRestoredExposure(e *api.Exposure) error {
+	if e.GetId() != ExposureID(e.GetNodeId(), e.GetSecretId(), e.GetVersion()) {
+		return invalid("its ID does not match its node, secret and version")
+	}
+	return firstError(checkID("the node's ID", e.GetNodeId()), checkID("the secret's ID", e.GetSecretId()))
 }
 
 // ruleReturn takes the place of ruleApproval for a node that has not been approved since a restore.
