@@ -149,7 +149,8 @@ func (r *restorer) warn() {
 			names = append(names, e.SecretName)
 		}
 		slices.Sort(names)
-		if r.backup.Node(f.ID).GetWasManager() || f.value("role") == api.Role_ROLE_MANAGER.Word() || r.Later.of(api.Kind_KIND_NODE, f.ID).touched("role") {
+		if r.backup.Node(f.ID).GetWasManager() || r.backup.Tombstone(f.ID).GetWasManager() ||
+			f.value("role") == api.Role_ROLE_MANAGER.Word() || r.Later.of(api.Kind_KIND_NODE, f.ID).touched("role") {
 			add("manager %s was removed as compromised, and knew every secret and key of the backup. Rotate all secrets%s and the root CA", cmp.Or(f.name, f.ID), unguarded)
 		} else if push := r.pushFor(f); push != "" {
 			add("node %s was removed as compromised, and had the key of zone %s. %s brings back what the signers have done since. "+

@@ -1,0 +1,51 @@
+package restore
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"time"
+
+	"warden/api"
+	"warden/store"
+)
+
+// repeatThefts marks the nodes that were removed before the backup, and found to be compromised
+// after it.
+func (r *restorer) repeatThefts() error {
+	var ops []*api.Operation
+	for _, t := range r.seed.View().Tombstones() {
+		if !t.Compromised && r.Later.of(api.Kind_KIND_TOMBSTONE, t.Id).value("compromised") != "" {
+			next := api.Clone(t)
+			next.Compromised = true
+			ops = append(ops, store.Put(next, t.Meta.Version))
+			r.Repeated = append(r.Repeated, fmt.Sprintf("marked the removed node %s (%s) as compromised", t.Hostname, t.Id))
+		}
+	}
+	return r.applyAll(ops)
+}
+
+// repeatExposures records the secret versions that the backup's nodes got after the backup, so
+// that the removal of such a node lists them.
+func (r *restorer) repeatExposures() error {
+	v := r.seed.View()
+	var ops []*api.Operation
+	for _, f := range r.Later.order {
+		if f.Kind != api.Kind_KIND_EXPOSURE || v.Object(f.Kind, f.ID) != nil {
+			continue
+		}
+		e := &api.Exposure{Id: f.ID, NodeId: f.value("node"), SecretId: f.value("secret"), SecretName: f.name}
+		e.Version, _ = strconv.ParseUint(f.value("secret_version"), 10, 64) // The rules compare it with the ID.
+		if since, err := time.Parse(time.RFC3339, f.value("since")); err == nil {
+			e.FirstNs, e.LastNs = since.UnixNano(), since.UnixNano()
+		}
+		e.Registry = cmp.Or(r.backup.Secret(e.SecretId).GetLogin().GetRegistry(), r.Later.of(api.Kind_KIND_SECRET, e.SecretId).value("registry"))
+		// The restore may have brought a version back, and with it the need for a removed exposure.
+		// A lost version counts, too, because operators tend to enter its value again.
+		present, hasVersion := v.Node(e.NodeId) != nil, v.SecretVersion(e.SecretId, e.Version) != nil
+		if present && !f.removed || hasVersion && (present || v.Tombstone(e.NodeId) != nil) {
+			ops = append(ops, store.Put(e, 0))
+		}
+	}
+	return r.applyAll(ops)
+}
