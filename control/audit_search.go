@@ -235,6 +235,8 @@ func isAbout(o *api.AuditObject, kind api.Kind, reference string) bool {
 	switch {
 	case is(o.Kind, o.Id, o.Name):
 		return true
+	case o.Kind == api.Kind_KIND_NODE:
+		return is(o.Kind, o.Id, fact(o, "old_hostname"))
 	case o.Kind == api.Kind_KIND_TOMBSTONE:
 		return is(api.Kind_KIND_NODE, o.Id, o.Name)
 	case o.Kind == api.Kind_KIND_TOKEN:

@@ -234,6 +234,8 @@ func pastNodeDetail(o *api.AuditObject, action string) string {
 	switch {
 	case action == "create":
 		return nodeDetail(nil, node((*api.AuditObject).Field))
+	case fact(o, "old_hostname") != "":
+		return "renamed from " + fact(o, "old_hostname")
 	case slices.Contains(o.Field("changed"), "hostname"):
 		return "renamed"
 	}

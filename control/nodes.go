@@ -239,6 +239,9 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 		reply.AllSecrets = true
 		reply.Exposures, reply.OlderExposures = fitting(allSecrets(s.view(), t.Id), exposuresBytesMax)
 		reply.Todo = slices.Concat(reply.Todo, changeLogins(reply.Exposures), exportAgain(s.view()))
+		if r.Compromised {
+			reply.Todo = append(reply.Todo, checkAdminsWork()...)
+		}
 		if r.Compromised && s.view().Cluster().GetAutolock() {
 			reply.Todo = append(reply.Todo, "replace the unlock key with `wardenctl swarm unlock-key --rotate`: the attacker may have seen it on that host")
 		}
@@ -258,6 +261,7 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 		return reply, nil
 	}
 	if r.Compromised {
+		reportDoubts(reply, s.view(), e, r.Reference)
 		// Such a node would get the new values, so this step comes before the rotation of secrets.
 		reply.Todo = append(checkJoiners(s.view(), e.node), reply.Todo...)
 		if firstGuarded(s.view(), t.Zone) != "" {
@@ -311,14 +315,15 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 	var e *eviction
 	done, err := s.commit(ctx, func(v *store.View) (change, error) {
 		c := change{action: "remove node", id: r.Reference, name: r.Reference}
-		if t := v.Tombstone(r.Reference); t != nil {
-			return c, warden.Errorf(warden.CodeNotFound, op, "it was removed at %s", warden.FormatTime(time.Unix(0, t.RemovedNs)))
-		}
-		id, err := v.Resolve(api.Kind_KIND_NODE, r.Reference)
+		n, removed, err := findForRemoval(v, op, r)
 		if err != nil {
 			return c, err
 		}
-		n := v.Node(id)
+		if removed != nil {
+			c, e, err = s.markCompromised(v, op, removed)
+			return c, err
+		}
+		id := n.Id
 		c.kind, c.id, c.name = api.Kind_KIND_TOMBSTONE, id, n.Hostname
 		// The check comes before mayRemove, which may withhold a vote or hand leadership over.
 		if err := s.authorise(v, store.Delete(n)); err != nil {
@@ -392,7 +397,7 @@ func (s *call) evicted(ctx context.Context, ref string, gone error) (*eviction, 
 		if index == 0 || t.Meta.Index != index {
 			continue
 		}
-		n := &api.Node{Id: t.Id, Hostname: t.Hostname, Role: t.Role, Zone: t.Zone, WasManager: t.WasManager}
+		n := store.RemovedNode(t)
 		return &eviction{tombstone: t, node: n, knew: t.WasManager, revoked: revokedAt(v, index), tasks: v.TasksByNode(t.Id),
 			index: index, losses: repeatedLosses(v, t.Id)}, nil
 	}

@@ -74,7 +74,7 @@ func (c *credentials) addTaskData(e *eviction) {
 	if e.tombstone.HadIdentity {
 		c.add("identities of tasks", "valid until they expire, or the workload CA is replaced"+lately(identified))
 	}
-	if len(services) > 0 {
+	if len(services) > 0 || markedLate(e.tombstone) { // The tasks of a removed node are soon forgotten.
 		c.add("settings of tasks", "a password in a variable, a config or the options of a volume is valid until you change it"+lately(services))
 	}
 }
@@ -149,7 +149,7 @@ func staleFolders(v *store.View, now time.Time) []string {
 	var removed int64
 	for _, t := range v.Tombstones() {
 		if t.WasManager {
-			removed = max(removed, t.RemovedNs)
+			removed = max(removed, t.RemovedNs, t.GetMeta().GetUpdatedNs()) // A later mark replaces the keys again.
 		}
 	}
 	var stale []string

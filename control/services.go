@@ -42,6 +42,7 @@ func needsContainers(op string, version uint32) error {
 // created.
 func (s *call) createService(ctx context.Context, r *api.CreateServiceRequest) (reply *api.ChangeReply, err error) {
 	defer s.warnOfSocket(s.view(), &reply)
+	defer s.warnOfTheft(&reply)
 	if r.Spec == nil || r.Spec.Task == nil {
 		return nil, warden.Errorf(warden.CodeInvalid, "creating a service", "the spec is missing")
 	}
@@ -81,6 +82,7 @@ func (s *call) createService(ctx context.Context, r *api.CreateServiceRequest) (
 // changes nothing. Errors: CodeConflict if the version has changed, and those of createService.
 func (s *call) updateService(ctx context.Context, r *api.UpdateServiceRequest) (reply *api.ChangeReply, err error) {
 	defer s.warnOfSocket(s.view(), &reply)
+	defer s.warnOfTheft(&reply)
 	op := "updating service " + r.Reference
 	if r.Spec == nil || r.Spec.Task == nil {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the spec is missing")
@@ -175,6 +177,7 @@ func (s *call) scaleService(ctx context.Context, r *api.ScaleServiceRequest) (*a
 // rollBackService restores the spec that worked before the service's last update.
 func (s *call) rollBackService(ctx context.Context, r *api.ReferenceRequest) (reply *api.ChangeReply, err error) {
 	defer s.warnOfSocket(s.view(), &reply)
+	defer s.warnOfTheft(&reply)
 	op := "rolling back service " + r.Reference
 	id := ""
 	reply, err = s.commit(ctx, func(v *store.View) (change, error) {

@@ -110,6 +110,7 @@ func (s *call) status(ctx context.Context, _ *api.StatusRequest) (*api.StatusRep
 	r.Notes = append(r.Notes, tunnelNotes(c, v.Nodes())...)
 	r.Notes = append(r.Notes, s.charterNotes(v)...)
 	r.Notes = append(r.Notes, slices.Concat(withheldPorts(v, v.Services()), nodesInSubnets(v))...)
+	report{r}.stolen(v)
 	report{r}.volumes(v)
 	report{r}.identities(v, now)
 	report{r}.engines(v)

@@ -174,7 +174,14 @@ func unlimited(v *store.View, z *api.Zone) []string {
 
 // removeZone removes a zone that no object refers to.
 func (s *call) removeZone(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	return s.remove(ctx, api.Kind_KIND_ZONE, r.Reference)
+	reply, err := s.remove(ctx, api.Kind_KIND_ZONE, r.Reference)
+	if err != nil {
+		return nil, err
+	}
+	if revoked := revokedAt(s.view(), reply.Index); len(revoked) > 0 {
+		reply.Warnings = append(reply.Warnings, "the join tokens of the zone are revoked: "+some(tokenIDs(revoked)))
+	}
+	return reply, nil
 }
 
 func noZone(op, name string) error {

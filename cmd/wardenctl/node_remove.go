@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"warden/api"
+	"warden/clusterhealth"
 )
 
 // removeFlags are those of "node rm".
@@ -35,7 +37,7 @@ A node that is not down is removed only with --force. Join tokens stay valid, an
 
 --compromised implies --force and assumes that an attacker knows the node's keys and everything that it held. It revokes every join token that
 the host can have. It lists every secret version that the node was ever assigned, the host's other credentials, what Warden has done, and what
-you have to do.
+you have to do. An admin can also pass it for a node that was removed earlier.
 
 --rotate then sets a new value for each secret whose current value the node had; for a removed manager these are all secrets. The leader
 replaces the values of generated secrets, which needs no terminal. For each other secret, the command asks for the value without showing it.
@@ -123,7 +125,11 @@ func writeRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates 
 		if reply.GetAllSecrets() {
 			fmt.Fprintln(w, "  Every secret: a manager has the whole replicated state. Only guarded zones keep their secrets from managers.")
 		}
-		if len(reply.GetExposures()) == 0 && !reply.GetAllSecrets() {
+		switch {
+		case len(reply.GetExposures()) > 0 || reply.GetAllSecrets():
+		case slices.ContainsFunc(reply.GetTodo(), func(step string) bool { return strings.HasPrefix(step, clusterhealth.AboutIncomplete) }):
+			fmt.Fprintln(w, "  The cluster knows of none, but its records may be incomplete: see the steps below.")
+		default:
 			fmt.Fprintln(w, "  No secret was ever assigned to it.")
 		}
 		tw := tabwriter.NewWriter(w, 10, 1, 3, ' ', 0)

@@ -192,6 +192,7 @@ func serviceRollbackCommand(c *cli) *cobra.Command {
 		Short: "Undo the last update of a service",
 		Long: `Undo the last update of a service: its spec is again what worked before. The number of tasks stays. A secret or config that was rotated since is pinned to the
 version that the tasks had then; "service update --secret-add NAME" lets the service follow it again.
+The command warns if a node that was removed as compromised had that version.
 
 The --rollback flags of "service create" and "service update" say how tasks are replaced meanwhile.`,
 		Example:           "  wardenctl service rollback web",
