@@ -50,7 +50,8 @@ func Hide(tree *os.File, paths []string) error {
 }
 
 func cover(tree int, path string) error {
-	point, err := unix.Openat2(tree, path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS})
+	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS}
+	point, err := unix.Openat2(tree, path, &how)
 	// The mount may lack the file system of the path. The task cannot search a folder that its root
 	// user cannot search.
 	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EACCES) {

@@ -63,8 +63,8 @@ type Node struct {
 	// Guarded lists paths that tasks may mount only if they are allowed explicitly. Allowing a
 	// parent directory is not enough.
 	Guarded []string
-	// Hidden lists paths with credentials. Like guarded paths, they must be allowed explicitly. But a
-	// task may mount a parent directory, such as /etc, and then finds them empty.
+	// Hidden lists paths with credentials. Like guarded paths, they must be allowed explicitly.
+	// But a task may mount a parent directory, such as /etc, and then finds them empty.
 	Hidden []string
 }
 

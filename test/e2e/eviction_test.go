@@ -47,7 +47,7 @@ func TestAnEvictedHostStaysOut(t *testing.T) {
 	wantWords(t, "the report", out, "revoked each join token that the host can have: ", id, "tunnel key: ", "settings of tasks: ")
 
 	w1.Start()
-	w1.Ctl("swarm", "leave", "--force")
+	w1.Try("swarm", "leave", "--force") // It fails if the node has already heard of its removal.
 	_, stderr, _ = w1.Try("swarm", "join", "--token", token, m.Address)
 	wantWords(t, "a join with the old token", stderr, "[revoked]")
 }
