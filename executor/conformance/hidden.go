@@ -9,13 +9,12 @@ import (
 
 	"warden"
 	"warden/executor"
-	"warden/executor/mounts"
 	"warden/taskspec"
 )
 
 // RunHidden checks that a bind mount shows a hidden path only if the zone allows that very path.
-// open returns an executor with the settings of the node.
-func RunHidden(t *testing.T, open func(node mounts.Node) executor.Executor, h Host) {
+// open returns an executor whose node hides the paths.
+func RunHidden(t *testing.T, open func(hidden []string) executor.Executor, h Host) {
 	dir := publicDir(t)
 	at := func(path string) string { return filepath.Join(dir, path) }
 	err := errors.Join(os.MkdirAll(at("warden/pins"), 0o755), os.Symlink("token", at("link")))
@@ -25,7 +24,7 @@ func RunHidden(t *testing.T, open func(node mounts.Node) executor.Executor, h Ho
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := suite{Host: h, e: open(mounts.Node{Hidden: []string{at("warden"), at("warden/pins"), at("link"), at("missing")}})}
+	s := suite{Host: h, e: open([]string{at("warden"), at("warden/pins"), at("link"), at("missing")})}
 	s.needsMounts(t)
 	readOnly, allowed := bind(dir, dir, "/ro"), bind(dir, dir, "/allowed")
 	readOnly.ReadOnly, allowed.Allowed = true, []string{dir, at("warden"), at("token")}

@@ -13,9 +13,9 @@ import (
 func TestHiddenPaths(t *testing.T) {
 	t.Parallel()
 	l := engineLab(t)
-	conformance.RunHidden(t, func(node mounts.Node) executor.Executor {
+	conformance.RunHidden(t, func(hidden []string) executor.Executor {
 		dir := tasksDir(t)
-		e, err := docker.New(dir, self, l.host, slog.New(slog.DiscardHandler), docker.WithNode(node))
+		e, err := docker.New(dir, self, l.host, slog.New(slog.DiscardHandler), docker.WithNode(mounts.Node{Hidden: hidden}))
 		if err != nil {
 			t.Fatalf("New() = %v", err)
 		}

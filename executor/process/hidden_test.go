@@ -12,12 +12,14 @@ import (
 
 func TestHiddenPaths(t *testing.T) {
 	t.Parallel()
-	conformance.RunHidden(t, func(node mounts.Node) executor.Executor {
-		return open(t, filepath.Join(t.TempDir(), "tasks"), process.WithNode(node))
+	conformance.RunHidden(t, func(hidden []string) executor.Executor {
+		return open(t, filepath.Join(t.TempDir(), "tasks"), process.WithNode(mounts.Node{Hidden: hidden}))
 	}, host(true))
 }
 
 func TestHiddenPathsInImages(t *testing.T) {
 	t.Parallel()
-	conformance.RunHidden(t, func(node mounts.Node) executor.Executor { return openImages(t, self, process.WithNode(node)) }, imageHost())
+	conformance.RunHidden(t, func(hidden []string) executor.Executor {
+		return openImages(t, self, process.WithNode(mounts.Node{Hidden: hidden}))
+	}, imageHost())
 }
