@@ -285,10 +285,7 @@ type ReconnectReply struct {
 	// The node ID of the manager that answered at the address.
 	ManagerId string `protobuf:"bytes,1,opt,name=manager_id,json=managerId,proto3" json:"manager_id,omitempty"`
 	// The manager's address, including the port.
-	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	// Set if the manager has a key that the node does not accept yet. The node keeps the address, and
-	// accepts the key at this time at the earliest.
-	AcceptsNs     int64 `protobuf:"varint,3,opt,name=accepts_ns,json=acceptsNs,proto3" json:"accepts_ns,omitempty"`
+	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -335,13 +332,6 @@ func (x *ReconnectReply) GetAddress() string {
 		return x.Address
 	}
 	return ""
-}
-
-func (x *ReconnectReply) GetAcceptsNs() int64 {
-	if x != nil {
-		return x.AcceptsNs
-	}
-	return 0
 }
 
 type InitRequest struct {
@@ -1415,13 +1405,11 @@ const file_local_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x18\n" +
 	"\x16RemoveLocalVolumeReply\",\n" +
 	"\x10ReconnectRequest\x12\x18\n" +
-	"\aaddress\x18\x01 \x01(\tR\aaddress\"h\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\"I\n" +
 	"\x0eReconnectReply\x12\x1d\n" +
 	"\n" +
 	"manager_id\x18\x01 \x01(\tR\tmanagerId\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1d\n" +
-	"\n" +
-	"accepts_ns\x18\x03 \x01(\x03R\tacceptsNs\"\xd8\x04\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xd8\x04\n" +
 	"\vInitRequest\x12\x1c\n" +
 	"\tadvertise\x18\x01 \x01(\tR\tadvertise\x12\x1a\n" +
 	"\bautolock\x18\x02 \x01(\bR\bautolock\x12\x1e\n" +
