@@ -13,9 +13,9 @@ import (
 const folderOwnersMax = 100
 
 // FolderOwners names the operators whose folders for Docker's clients stop working when the API CA
-// is replaced, or returns "" if there are none. The export of a static key leaves no record, so each
-// static key counts. An operator who has only a subject does not count, because that operator's
-// clients trust another CA.
+// is replaced, or returns "" if there are none. The export of a static key leaves no record, so
+// each static key counts. An operator who has only a subject does not count, because that
+// operator's clients trust another CA.
 func FolderOwners(c *api.Cluster, operators []*api.Operator, now time.Time) string {
 	if len(c.GetApiCaCert()) == 0 {
 		return ""

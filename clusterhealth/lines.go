@@ -14,7 +14,8 @@ const (
 	AboutUpdates = "the update of "
 	// AboutAutolock begins the note that autolock is off.
 	AboutAutolock = "autolock is off"
-	// AboutIncomplete begins each step in a RemoveNodeReply that names a gap in the list of secrets.
+	// AboutIncomplete begins each step in a RemoveNodeReply that names a gap in the list of
+	// secrets.
 	AboutIncomplete = "the list of secrets may be incomplete: "
 )
 

@@ -54,7 +54,8 @@ func TestAFullShareStopsOnlyItsOperator(t *testing.T) {
 	backUp := func(ctx context.Context, who string) error {
 		return api.FromError(w.As(staffActor(who)).CreateBackup(&backupClient{ctx: ctx, next: &api.BackupInput{}}))
 	}
-	follow := func(ctx context.Context, who string) (err error) { // ends at the first line or notice
+	// ends at the first line or notice
+	follow := func(ctx context.Context, who string) (err error) {
 		r := &api.ControlLogsRequest{References: []string{"pci-web"}, Follow: true}
 		err = io.EOF
 		w.As(staffActor(who)).Logs(r, &stream[api.LogChunk]{ctx: ctx, send: func(c *api.LogChunk) error {

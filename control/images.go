@@ -83,7 +83,8 @@ func (s *call) askRegistry(ctx context.Context, v *store.View, ref, zone string)
 		return "", nil, warden.Errorf(warden.CodeUnsupported, "", "this manager asks no registries")
 	}
 	registry := taskspec.Registry(ref)
-	// A caller can cause a timeout with a short deadline, and must not silence a registry for others.
+	// A caller can cause a timeout with a short deadline, and must not silence a registry for
+	// others.
 	asked := s.who() + " " + registry
 	if ago, is := s.silent.since(asked, time.Now()); is {
 		return "", nil, noAnswer("registry %s did not answer %s ago; it is asked again in %s", registry, ago.Round(time.Second), (silentFor - ago).Round(time.Second))
@@ -173,8 +174,8 @@ func (s *call) images(ctx context.Context, r *api.NodeImagesRequest) (*api.Image
 		if err := s.owns(v, v.Node(id)); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
-		// No command records a pruning, because it changes nothing in the state. The pruning does not
-		// depend on its note, because a leader with a full disk can commit nothing.
+		// No command records a pruning, because it changes nothing in the state. The pruning does
+		// not depend on its note, because a leader with a full disk can commit nothing.
 		note := &api.AuditNote{Action: "prune images", Objects: []*api.AuditObject{describeStored(store.Wrap(v.Node(id)))}}
 		if err := s.sendNote(ctx, note, true); err != nil {
 			return nil, warden.Wrap(op, err)

@@ -74,7 +74,8 @@ func (c *credentials) addTaskData(e *eviction) {
 	if e.tombstone.HadIdentity {
 		c.add("identities of tasks", "valid until they expire, or the workload CA is replaced"+lately(identified))
 	}
-	if len(services) > 0 || markedLate(e.tombstone) { // The tasks of a removed node are soon forgotten.
+	// The tasks of a removed node are soon forgotten.
+	if len(services) > 0 || markedLate(e.tombstone) {
 		c.add("settings of tasks", "a password in a variable, a config or the options of a volume is valid until you change it"+lately(services))
 	}
 }
@@ -142,14 +143,15 @@ func foldersAtStake(v *store.View, n *api.Node) []string {
 	return []string{fmt.Sprintf("a later removal of %s replaces the API CA, and the Docker folders of these operators then need a new export: %s", n.Hostname, owners)}
 }
 
-// staleFolders returns a note for the status that names the keys which were exported before the last
-// removal of a manager. A new export replaces such a key. A static key stays the same, so the
+// staleFolders returns a note for the status that names the keys which were exported before the
+// last removal of a manager. A new export replaces such a key. A static key stays the same, so the
 // cluster cannot tell whether its folder is up to date. Pure.
 func staleFolders(v *store.View, now time.Time) []string {
 	var removed int64
 	for _, t := range v.Tombstones() {
 		if t.WasManager {
-			removed = max(removed, t.RemovedNs, t.GetMeta().GetUpdatedNs()) // A later mark replaces the keys again.
+			// A later mark replaces the keys again.
+			removed = max(removed, t.RemovedNs, t.GetMeta().GetUpdatedNs())
 		}
 	}
 	var stale []string

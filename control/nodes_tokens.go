@@ -94,8 +94,8 @@ func reportTokens(reply *api.RemoveNodeReply, v *store.View, e *eviction) {
 	}
 }
 
-// checkJoiners returns an instruction that names the nodes which the attacker may have joined before
-// the eviction, newest first. It returns nil if there are none.
+// checkJoiners returns an instruction that names the nodes which the attacker may have joined
+// before the eviction, newest first. It returns nil if there are none.
 func checkJoiners(v *store.View, n *api.Node) []string {
 	has := hostTokens(v, n)
 	joiners := slices.DeleteFunc(slices.Clone(v.Nodes()), func(o *api.Node) bool {

@@ -94,9 +94,9 @@ func (r reference) objects(v *store.View) (found []*api.Object) {
 	return found
 }
 
-// handedOut reports whether the reference is an ID that the caller gets in the answers about visible
-// objects: that of a manager, of the node of a task, or of the network of a service. Tools inspect
-// such IDs by themselves, often at each poll, so these lookups are no attempts.
+// handedOut reports whether the reference is an ID that the caller gets in the answers about
+// visible objects: that of a manager, of the node of a task, or of the network of a service. Tools
+// inspect such IDs by themselves, often at each poll, so these lookups are no attempts.
 func (r reference) handedOut(v *store.View) bool {
 	switch r.kind {
 	case api.Kind_KIND_NODE:
@@ -110,8 +110,8 @@ func (r reference) handedOut(v *store.View) bool {
 
 // referencesOf returns all references to existing objects in a request. kind is the kind of object
 // that the call is about. A zone in a request is no reference, because the call is denied unless
-// the caller has a grant for that zone. Each reference appears once, because a short prefix of an ID
-// costs a scan of many records. Pure.
+// the caller has a grant for that zone. Each reference appears once, because a short prefix of an
+// ID costs a scan of many records. Pure.
 func referencesOf(kind api.Kind, req any) (all []reference) {
 	seen := map[reference]bool{}
 	add := func(kind api.Kind, texts ...string) {
@@ -143,7 +143,8 @@ func referencesOf(kind api.Kind, req any) (all []reference) {
 		add(api.Kind_KIND_SERVICE, r.Services...)
 	case *api.CreateVolumeRequest:
 		add(api.Kind_KIND_NODE, r.Node)
-		add(api.Kind_KIND_SERVICE, r.Owner, strings.TrimSuffix(r.Owner, path.Ext(r.Owner))) // SERVICE or SERVICE.SLOT
+		// SERVICE or SERVICE.SLOT
+		add(api.Kind_KIND_SERVICE, r.Owner, strings.TrimSuffix(r.Owner, path.Ext(r.Owner)))
 	case *api.RemoveVolumeRequest:
 		node, volume, both := strings.Cut(r.Reference, "/")
 		if !both {

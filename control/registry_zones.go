@@ -63,7 +63,8 @@ func (s *call) earlierZones(v *store.View, logins []*api.Secret, user string) (z
 	if same := slices.DeleteFunc(slices.Clone(own), otherUser); len(same) > 0 {
 		own = same
 	} else if theirs := slices.DeleteFunc(slices.Clone(logins), otherUser); len(theirs) > 0 && !s.limited() {
-		// The admin probably means to renew that login, and not to give its password to other zones.
+		// The admin probably means to renew that login, and not to give its password to other
+		// zones.
 		err = warden.Errorf(warden.CodeWrongZone, "", "a deployer has stored the login of user %s for %s, and the request names no zone", user, zonesText(theirs[0].Zones))
 		return nil, "", warden.Hint(err, hint)
 	}

@@ -54,6 +54,7 @@ var wholeViews = map[string]string{
 	"newValue":        "says that a removed manager still knows the keyset",
 	"versionToPrune":  "keeps the versions that hidden services need, and names none of those",
 	"namesHidden":     "looks for hidden names in order to remove them",
+	"charterNotes":    "reads the sealed values of a visible guarded zone, and names only its own secrets",
 	"shownEvent":      "says that a record which the caller saw has left",
 }
 

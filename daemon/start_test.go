@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -61,15 +62,17 @@ func TestHealthyStart(t *testing.T) {
 // Init stores the list of managers before it starts the agent, which dials at once. The test reads
 // the list in Config.Network, because the daemon calls that function just before the agent starts.
 func TestInitStoresManagersBeforeAgentStarts(t *testing.T) {
-	p, stored := newPlace(t), make(chan *api.ManagerList, 1)
+	p := newPlace(t)
+	// The daemon tries to start its network before it listens, and again just before the agent.
+	var stored atomic.Pointer[api.ManagerList]
 	p.cfg.Network = func(context.Context) (Network, error) {
 		l, _ := readManagers(p.cfg.StateDir) // The list is empty after an error.
-		stored <- l
+		stored.Store(l)
 		return nil, errors.New("this test has no network")
 	}
 	p.start()
 	id := must[*api.InitReply](t)(p.local.Init(t.Context(), &api.InitRequest{Advertise: p.cfg.Listen})).NodeId
-	if l := <-stored; infoOf(l, id).GetAddress() != p.cfg.Listen {
+	if l := stored.Load(); infoOf(l, id).GetAddress() != p.cfg.Listen {
 		t.Errorf("managers before the agent starts = {%v}, want %s at %s", l, id, p.cfg.Listen)
 	}
 }

@@ -196,13 +196,14 @@ type expiryRow struct {
 
 // secretRow is a secret or a registry login.
 type secretRow struct {
-	Name      string   `json:"name"` // for a login, the registry
-	Login     bool     `json:"login,omitempty"`
-	Zones     []string `json:"zones,omitempty"` // empty for any zone
-	Version   uint64   `json:"version"`
-	Changed   int64    `json:"changed"`             // when the current version was made
-	Services  []string `json:"services,omitempty"`  // keys of tableServices
-	Nodes     []string `json:"nodes,omitempty"`     // keys of the nodes that have it, or are silent and may have it
+	Name     string   `json:"name"` // for a login, the registry
+	Login    bool     `json:"login,omitempty"`
+	Zones    []string `json:"zones,omitempty"` // empty for any zone
+	Version  uint64   `json:"version"`
+	Changed  int64    `json:"changed"`            // when the current version was made
+	Services []string `json:"services,omitempty"` // keys of tableServices
+	// keys of the nodes that have it, or are silent and may have it
+	Nodes     []string `json:"nodes,omitempty"`
 	PastNodes int      `json:"pastNodes,omitempty"` // the number of other nodes that once had it
 	Step      *step    `json:"step,omitempty"`
 }

@@ -212,7 +212,8 @@ func TestAnInspectedLabelControlsNoTerminal(t *testing.T) {
 	}
 }
 
-// Traefik and the docker command inspect the IDs that they find in the answers about visible objects.
+// Traefik and the docker command inspect the IDs that they find in the answers about visible
+// objects.
 func TestToolsThatFollowIDsLeaveNoRecord(t *testing.T) {
 	node, network := audittest.ID("hidden", "node"), audittest.ID("hidden", "network")
 	var manager string

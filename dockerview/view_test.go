@@ -61,6 +61,10 @@ func TestInspectShowsNothingSecret(t *testing.T) {
 		for _, field := range []string{"spec.docker_fields", "previous.spec.docker_fields", "options"} {
 			delete(marks, field)
 		}
+		// The audit log names the author, and `network check` names the ports of a host.
+		for _, field := range []string{"author", "description.manager_ports", "description.network.withheld.port.port"} {
+			delete(marks, field)
+		}
 		// it is the image of the spec
 		maps.DeleteFunc(marks, func(field, _ string) bool { return strings.HasSuffix(field, "platforms.image") })
 		// its prefix alone is of use to anybody
@@ -120,6 +124,9 @@ func fill(m protoreflect.Message, path string, marks map[string]string) {
 			fill(m.Mutable(f).List().AppendMutable().Message(), at+".", marks)
 		case f.IsList() && f.Kind() == protoreflect.Uint64Kind:
 			m.Mutable(f).List().Append(protoreflect.ValueOf(uint64(n)))
+			marks[at] = fmt.Sprint(n)
+		case f.IsList() && f.Kind() == protoreflect.Uint32Kind:
+			m.Mutable(f).List().Append(protoreflect.ValueOf(uint32(n)))
 			marks[at] = fmt.Sprint(n)
 		case f.IsList():
 			m.Mutable(f).List().Append(protoreflect.ValueOf(fmt.Sprintf("text%d", n)))

@@ -107,8 +107,8 @@ func Due(w *api.WorkloadCA, removed []*api.Tombstone, now time.Time) (r *api.Ide
 			r = &api.IdentityRotation{Reason: "manager " + t.Id + " was removed", OverlapNs: int64(warden.IdentityOverlap)}
 		}
 	}
-	// A slowed rotation waits for the last step of another rotation. It would otherwise inherit that
-	// rotation's urgency, or keep the old CA in the bundle.
+	// A slowed rotation waits for the last step of another rotation. It would otherwise inherit
+	// that rotation's urgency, or keep the old CA in the bundle.
 	if r != nil {
 		r.Slowed = slowed != nil
 	} else if len(w.NextCert) > 0 || w.Rotation == nil {

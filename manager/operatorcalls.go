@@ -19,9 +19,10 @@ import (
 // Limits on the calls of operators.
 const (
 	streamsPerConnection = 64
-	callsPerOperator     = 256       // in progress at one manager, over all connections
-	headerBytesMax       = 16 << 10  // of one call
-	operatorWindow       = 256 << 10 // flow-control window of one stream, which a call can fill before it is read
+	callsPerOperator     = 256      // in progress at one manager, over all connections
+	headerBytesMax       = 16 << 10 // of one call
+	// flow-control window of one stream, which a call can fill before it is read
+	operatorWindow = 256 << 10
 	// finishWithin limits a call that outlasts the cut of its connection. It covers an election and
 	// the wait for a silent manager.
 	finishWithin = time.Minute

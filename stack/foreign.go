@@ -34,7 +34,8 @@ func (p *planner) checkAuthors(ctx context.Context) error {
 			continue
 		case inFiles && p.opt.Zone != "": // zoneOf refuses another zone.
 			continue
-		case !inFiles && !p.opt.Prune && (p.opt.Zone != "" || len(named) > 0): // The service stays as it is.
+		case !inFiles && !p.opt.Prune && (p.opt.Zone != "" || len(named) > 0):
+			// The service stays as it is.
 			continue
 		}
 		isForeign := p.byAnother
@@ -43,7 +44,8 @@ func (p *planner) checkAuthors(ctx context.Context) error {
 		case zone == own:
 			continue
 		case own == "" && zone == warden.DefaultZone:
-			// A cluster that makes no use of zones has all its stacks here, and its admins share them.
+			// A cluster that makes no use of zones has all its stacks here, and its admins share
+			// them.
 			if isForeign = p.byTeam; s.GetAuthor() == "" {
 				continue
 			}

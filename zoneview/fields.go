@@ -49,7 +49,7 @@ var fields = map[protoreflect.Name]struct{ shown, hidden string }{
 		"executor secret_mounts manager_ports advertise apply_version abilities volumes network guard short_disks"},
 	"NodeState": {"node_id liveness leader reachable raft",
 		"session_manager seen_ns message lock_state unlock_key_id dek_generation " +
-			"waits_at zone_step zone_tasks renew_error new_key protection identity absence"},
+			"waits_at zone_step zone_tasks renew_error new_key protection identity absence kept_secrets"},
 
 	"Network": {"id meta name labels internal subnet attachable", "zones options deployer_subnet"},
 }

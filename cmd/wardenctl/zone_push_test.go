@@ -67,7 +67,8 @@ func TestSignedPushReturnsToAnEarlierRelease(t *testing.T) {
 			storetest.Propose(t, k.store, store.Put(storetest.Task(k.store.View().ServiceByName("web"), 1), 0))
 			for release := range strings.FieldsSeq(c.between) {
 				k.signs("service update --detach web --env-add RELEASE="+release, "")
-				if release == "2" && c.between != "2" { // An order stays listed while it has a task.
+				// An order stays listed while it has a task.
+				if release == "2" && c.between != "2" {
 					k.falsify(func(o *api.Object) {
 						if task := o.GetTask(); task != nil {
 							task.DesiredState, task.Status.State = api.TaskState_TASK_SHUTDOWN, api.TaskState_TASK_SHUTDOWN

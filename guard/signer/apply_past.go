@@ -121,7 +121,8 @@ func (s *past) order(ctx context.Context, p *Plan, stored *api.Service, has *gua
 // pruned. Otherwise the update to the newest order was interrupted.
 func (s *past) rolledBack(ctx context.Context, p *Plan, stored *api.Service, last *guard.Order) (tried bool, err error) {
 	entry, status := s.signed[last.Service], stored.UpdateStatus
-	if p.has > 0 && entry.Number > p.has { // The managers cannot have tried an order that they lack.
+	// The managers cannot have tried an order that they lack.
+	if p.has > 0 && entry.Number > p.has {
 		return false, nil
 	}
 	back := []api.UpdateState{api.UpdateState_UPDATE_ROLLING_BACK, api.UpdateState_UPDATE_ROLLBACK_PAUSED, api.UpdateState_UPDATE_ROLLED_BACK}

@@ -24,9 +24,10 @@ import (
 // restarts. For example, a service that publishes port 22 cannot lock the operator out of SSH. All
 // other ports go to their services, and ports binds them so that no program can open them later.
 type ports struct {
-	held     map[port][]int    // the sockets that reserve each port; they receive nothing
-	taken    map[port]withheld // the ports that services do not get
-	beside   map[place]string  // single addresses at which programs keep a port, with the service's ID
+	held  map[port][]int    // the sockets that reserve each port; they receive nothing
+	taken map[port]withheld // the ports that services do not get
+	// single addresses at which programs keep a port, with the service's ID
+	beside   map[place]string
 	programs programs
 	tunnels  map[port]bool // the ports of the open tunnels, which may be from before a change
 
@@ -136,7 +137,8 @@ func (p *ports) watch(now time.Time) {
 		switch {
 		case p.isOwn(at.port):
 		case p.isWhole(at) && isHeld: // the service was first
-		case p.isWhole(at) || !at.address.IsLoopback(): // no service answers on other loopback addresses
+		case p.isWhole(at) || !at.address.IsLoopback():
+			// no service answers on other loopback addresses
 			present = append(present, l)
 		}
 	}

@@ -59,8 +59,9 @@ func placeOf(l ready.Listener) place {
 type program struct {
 	seen      time.Time
 	isPresent bool
-	// isContested is true if a service has published the port while a server of the system listened.
-	// The service would take the port at the server's next outage, so only root ends the claim.
+	// isContested is true if a service has published the port while a server of the system
+	// listened. The service would take the port at the server's next outage, so only root ends the
+	// claim.
 	isContested bool
 }
 

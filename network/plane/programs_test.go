@@ -117,7 +117,8 @@ func TestWhoGetsAPort(t *testing.T) {
 		{"udp4", "", port{udp, 40000}, program, service, 0}, // a client
 		{"udp4", "", port{udp, 12000}, program, service, 0}, // a resolver's query
 		{"udp4", "127.0.0.53", port{udp, 54}, service, service, 0},
-		{"tcp4", ns.IP(), port{tcp, 55}, service, service, 1}, // an address that managers do not know
+		// an address that managers do not know
+		{"tcp4", ns.IP(), port{tcp, 55}, service, service, 1},
 		{"tcp6", "", port{tcp, 56}, service, service, 0},
 		{"tcp", "", port{tcp, 2376}, warden, warden, 0},
 		{"udp", "", port{udp, 51821}, warden, warden, 0},

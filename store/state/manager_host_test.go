@@ -48,7 +48,8 @@ func TestManagerEntersAZoneThatPublishesItsPort(t *testing.T) {
 	}{
 		{warden.ManagerPortsVersion, storetest.Port(80, 2377), "join promotion move"},
 		{warden.ManagerPortsVersion, host, "join promotion move"},
-		{warden.ManagerPortsVersion, storetest.Port(80, 2376), "promotion move"}, // a joiner has reported nothing
+		// a joiner has reported nothing
+		{warden.ManagerPortsVersion, storetest.Port(80, 2376), "promotion move"},
 		{warden.ManagerPortsVersion, udp, ""},
 		{warden.ManagerPortsVersion - 1, storetest.Port(80, 2377), ""},
 	} {
@@ -97,7 +98,8 @@ func TestManagerMeetsADeployersSubnet(t *testing.T) {
 				grant = grantOf(c.role, "pci")
 			}
 			n := storetest.Network("lan", "pci")
-			n.Subnet, n.DeployerSubnet = c.subnet, c.role == "admin" // the store ignores the proposed value
+			// the store ignores the proposed value
+			n.Subnet, n.DeployerSubnet = c.subnet, c.role == "admin"
 			if r := (estate{world: w}).login("alice", grant).commit(store.Put(n, 0)); r.Code != "" {
 				t.Fatal(r)
 			}

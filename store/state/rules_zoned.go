@@ -193,7 +193,8 @@ func (g *guard) network(n *api.Network) error {
 // other side of this rule.
 func (g *guard) subnet(old, next *api.Network) error {
 	p, err := parsePrefix(next.GetSubnet())
-	if old != nil && g.txn.cluster().GetApplyVersion() < warden.ManagerPortsVersion || err != nil { // ruleNetwork refuses a malformed subnet.
+	// ruleNetwork refuses a malformed subnet.
+	if old != nil && g.txn.cluster().GetApplyVersion() < warden.ManagerPortsVersion || err != nil {
 		return nil
 	}
 	s := spanOf(p)

@@ -150,7 +150,8 @@ func (m *Manager) Probe(t testing.TB, attempt, want string, try func(attempt str
 	if got := m.Records(t); got != want {
 		t.Errorf("%s: the audit log got %q, want %q; the answer is %s", attempt, got, want, hidden)
 	}
-	if !strings.Contains(attempt, "hidden") || strings.Contains(want, "[exists]") { // All zones share their names.
+	// All zones share their names.
+	if !strings.Contains(attempt, "hidden") || strings.Contains(want, "[exists]") {
 		return
 	}
 	absent := try(strings.ReplaceAll(attempt, "hidden", "absent"))

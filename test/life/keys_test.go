@@ -34,8 +34,8 @@ func clusterFacts(template string) []string {
 	return []string{"status", "--format", "{{with .Facts.Cluster}}" + template + "{{end}}"}
 }
 
-// begin starts the rotation. It adds no excuse, so no task may end and no call may fail. The cluster
-// has not settled before the rotation has finished with another key.
+// begin starts the rotation. It adds no excuse, so no task may end and no call may fail. The
+// cluster has not settled before the rotation has finished with another key.
 func (k rotation) begin(s *story, _ *rand.Rand) (end func()) {
 	s.note("event: %s is rotated", k.key)
 	var old string

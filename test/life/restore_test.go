@@ -65,8 +65,8 @@ func restore(s *story, r *rand.Rand) (end func()) {
 	return nil
 }
 
-// approveAll unlocks the restored manager and approves the nodes that wait. It returns an error until
-// all workers are ready.
+// approveAll unlocks the restored manager and approves the nodes that wait. It returns an error
+// until all workers are ready.
 func (s *story) approveAll(at *machine) error {
 	s.followAdvice(at, status(at))
 	list, err := result(at.Try("node", "ls", "--format", "{{.Hostname}} {{.Status}}"))
