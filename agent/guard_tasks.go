@@ -30,7 +30,8 @@ func (a *Agent) putGuarded(claimed *api.Task, self *api.NodeDescription) {
 	record.ExpectedVolumes = claimed.GetExpectedVolumes()
 	record.Status = &api.TaskStatus{State: claimed.GetStatus().GetState(), Ready: claimed.GetStatus().GetReady()}
 	// The record of an old task comes only for the sake of its log, and its order may be gone.
-	// Restored managers also send tasks that have run and are gone, which put reports as lost.
+	// Restored managers also send tasks that have run and are gone. The function put reports those
+	// tasks as lost.
 	mayRun := t == nil && record.Status.State < api.TaskState_TASK_STARTING || t != nil && !t.stopping && !t.status.GetState().Ended()
 	if err != nil && record.DesiredState == api.TaskState_TASK_RUNNING && !record.Status.State.Ended() && mayRun {
 		a.refuse(err, "task_id", record.Id)

@@ -8,9 +8,9 @@ import (
 	"warden/api"
 )
 
-// hostNetwork notes the services that networks do not keep from other tasks, because they use the
-// network of their nodes. It looks at the zones that also have tasks with their own network, and of
-// these only at the zones of the given services, if there are any.
+// hostNetwork notes the services on the host network, because they reach every task of their nodes.
+// It looks only at zones that also have tasks with their own network. If services are given, it
+// looks only at the zones of these services.
 func (d *diagnosis) hostNetwork(services []*api.Service) {
 	if len(services) == 0 {
 		services = d.v.Services()

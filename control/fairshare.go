@@ -15,7 +15,7 @@ type shares struct {
 	resolves fairshare.Share // calls that contact a registry
 	execs    fairshare.Share // commands in tasks
 	backups  fairshare.Share // backups that go to operators
-	// socketBackups is apart from backups, so that no operator can hold up the socket's backups.
+	// socketBackups is separate from backups, so that no operator can hold up the socket's backups.
 	socketBackups fairshare.Share
 	// logs counts followed logs. Each of them may occupy one of the 4,096 calls between two
 	// managers, which forwarded changes need too.

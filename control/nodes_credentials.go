@@ -150,7 +150,7 @@ func staleFolders(v *store.View, now time.Time) []string {
 	var removed int64
 	for _, t := range v.Tombstones() {
 		if t.WasManager {
-			// A later mark replaces the keys again.
+			// Marking a removed manager as compromised replaces the keys again.
 			removed = max(removed, t.RemovedNs, t.GetMeta().GetUpdatedNs())
 		}
 	}

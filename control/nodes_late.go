@@ -39,7 +39,7 @@ func describeRemoved(all []*api.Tombstone) string {
 	return some(names)
 }
 
-// findRenamed says how to find the ID of a node that has had the name.
+// findRenamed says how to find the ID of a node that had the name earlier.
 func findRenamed(name string) string {
 	return "a node can change its own host name: `wardenctl node ls` shows the present names, " +
 		"and `wardenctl audit ls --kind node --object " + warden.Clip(name) + " --format '{{.ID}} {{.Name}}'` the ID of each node that had this one"
@@ -128,8 +128,8 @@ func reportDoubts(reply *api.RemoveNodeReply, v *store.View, e *eviction, ref st
 	}
 }
 
-// checkAdminsWork returns the steps that find what an attacker has done with the rights of a
-// manager, and what no rotation undoes.
+// checkAdminsWork returns the steps that find an attacker's changes which no rotation undoes, such
+// as a new recipient of backups.
 func checkAdminsWork() []string {
 	return []string{
 		"check `wardenctl backup recipient ls`, and remove each key that is not yours: " +

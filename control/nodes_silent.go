@@ -9,8 +9,9 @@ import (
 	"warden/store"
 )
 
-// This file says which secrets a node that is down still has. The tasks of such a node do not tell:
-// they are orphaned as soon as they are replaced, although they may still run. The exposures tell.
+// This file says which secrets a node that is down still has. The tasks of such a node are orphaned
+// as soon as they are replaced, although they may still run. The answer therefore comes from the
+// node's exposures.
 
 func isDown(s *api.NodeState) bool { return s.GetLiveness() == api.Liveness_LIVENESS_DOWN }
 

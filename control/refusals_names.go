@@ -44,7 +44,8 @@ var (
 )
 
 // fitsNew reports whether a record may hold the name that the request has for a new object. The
-// name of a secret or config never fits, because nothing tells it from a value that took its place.
+// name of a secret or config never fits, because it may be a value that the caller has pasted in
+// place of the name.
 func fitsNew(kind api.Kind, req any, name string) bool {
 	random := func(word string) bool {
 		return strings.ContainsAny(word, "0123456789") || word != strings.ToLower(word)

@@ -106,7 +106,8 @@ func firstGap(v *store.View, c *guard.Charter, nodes []*api.Node, said []*api.No
 			}
 		}
 	}
-	// Each command that signs uploads the missing entries, but carries out only its own.
+	// The entries alone do not prove a push: each signing command uploads the missing entries, but
+	// carries out only its own entry.
 	for _, line := range c.Values() {
 		kind := api.Kind_KIND_SECRET
 		if line.Config {

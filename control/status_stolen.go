@@ -12,7 +12,7 @@ import (
 // This file finds the services that use a secret version which a compromised node had. A rollback
 // can bring such a version back after its rotation.
 
-// thefts tells which versions the nodes that were removed as compromised had.
+// thefts tells which secret versions the compromised nodes had.
 type thefts struct {
 	v       *store.View
 	manager *api.Tombstone            // the last compromised manager, or nil

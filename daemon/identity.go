@@ -440,7 +440,8 @@ func (i *identity) moved(to *api.ManagerInfo) error {
 	if err := i.keepManagers(next); err != nil {
 		return err
 	}
-	// The next start takes the file's time for the last contact, and a new address is no contact.
+	// The next start reads the file's time as the time of the last contact. Storing a new address
+	// is no contact, so the file keeps its time.
 	return os.Chtimes(filepath.Join(i.dir, managersFile), i.contact, i.contact)
 }
 

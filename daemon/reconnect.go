@@ -74,8 +74,8 @@ func keepForLater(ctx context.Context, i *identity, m *manager.Manager, address 
 const hintNameManager = "name the address and port of a running manager of this node's cluster"
 
 // managerThere returns the entry of the known manager that answers at the address, with that
-// address. m is this node's own manager, or nil. With preview, the result is what it will be once
-// the pin is loose, and the node shows no certificate.
+// address. m is this node's own manager, or nil. With preview, managerThere judges as if the pin
+// were loose, and the node presents no certificate.
 func managerThere(ctx context.Context, i *identity, m *manager.Manager, address string, preview bool) (*api.ManagerInfo, error) {
 	known, stale := i.known()
 	if m != nil && len(m.Managers().Managers) > 0 {

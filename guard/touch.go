@@ -6,8 +6,8 @@ import (
 	"warden"
 )
 
-// userPresent is the flag with which a FIDO token signs that somebody has touched it. The flags are
-// the first byte after the signature itself (PROTOCOL.u2f of OpenSSH).
+// userPresent is the flag that a FIDO token sets in a signature if somebody has touched the token.
+// The flags are the first byte after the signature itself (PROTOCOL.u2f of OpenSSH).
 const userPresent = 0x01
 
 // NeedsTouch reports whether the key is on a FIDO token. A signature of such a key counts only if

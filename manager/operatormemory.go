@@ -145,8 +145,8 @@ func (s *meteredStream) SendMsg(m any) error {
 	return err
 }
 
-// whenFreed is a pool for one buffer that only reports when gRPC frees the buffer. gRPC ignores the
-// pool of a buffer of up to 1 KiB.
+// whenFreed is a pool for one buffer. Its only job is to report when gRPC frees that buffer. gRPC
+// ignores the pool of a buffer of up to 1 KiB.
 type whenFreed func()
 
 func (whenFreed) Get(n int) *[]byte { return new(make([]byte, n)) }

@@ -212,8 +212,9 @@ func (c *Client) Address() string {
 	return c.address
 }
 
-// Avoid moves the client to another manager if it is connected to the node that reference names: a
-// host name, or the beginning of an ID. The client stays if no other manager answers.
+// Avoid moves the client to another manager if its present manager is the one that reference names.
+// reference is a host name, or the beginning of an ID. The client stays if no other manager
+// answers.
 //
 // Errors: those of Connect.
 func (c *Client) Avoid(ctx context.Context, reference string) error {

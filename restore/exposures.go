@@ -35,7 +35,7 @@ func (r *restorer) repeatExposures() error {
 			continue
 		}
 		e := &api.Exposure{Id: f.ID, NodeId: f.value("node"), SecretId: f.value("secret"), SecretName: f.name}
-		// The rules compare it with the ID.
+		// The store's rules compare the version with the exposure's ID, and so catch a bad number.
 		e.Version, _ = strconv.ParseUint(f.value("secret_version"), 10, 64)
 		if since, err := time.Parse(time.RFC3339, f.value("since")); err == nil {
 			e.FirstNs, e.LastNs = since.UnixNano(), since.UnixNano()

@@ -16,8 +16,9 @@ import (
 // This file refuses such an entry before its last signature.
 
 // checkPushable refuses the charter that an entry leads to, if managers would not take that charter
-// from this user. Only an admin changes the policy in the managers' record of a zone. The
-// comparison with that record lets an owner sign the reverse of an entry that managers refuse.
+// from this user. Only an admin changes the policy in the managers' record of a zone. checkPushable
+// compares the charter with that record, so an owner can still sign the reverse of an entry that
+// managers refuse.
 func (d *daemon) checkPushable(ctx context.Context, next *guard.Charter) error {
 	rules, name := next.Rules(), next.Zone()
 	if err := checkHostPortCount(rules); err != nil {

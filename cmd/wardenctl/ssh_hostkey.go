@@ -17,8 +17,8 @@ import (
 // refusal, or the host's banner, which may tell the user how to complete the login.
 var knownHostsOnly = []string{"-o", "StrictHostKeyChecking=yes", "-o", "LogLevel=INFO"}
 
-// unknownHost matches the last words of ssh about a host that known_hosts lacks. Earlier words may
-// quote the host.
+// unknownHost matches the end of ssh's message about a host that known_hosts lacks. The text before
+// that end may come from the host.
 var unknownHost = regexp.MustCompile(`host key is known for \S+ and you have requested strict checking\. Host key verification failed\.$`)
 
 // willSendKey must precede the first call of a command that sends a key to the daemon. Over ssh://,

@@ -117,8 +117,8 @@ func (o *zonePush) run(ctx context.Context, c *cli, d *daemon, zone string) erro
 	}
 }
 
-// agree shows a plan, and asks whether to carry it out. The plan is the result of a dry run, and
-// only then goes to standard output.
+// agree shows a plan, and asks whether to carry it out. The plan goes to standard output in a dry
+// run, and otherwise to standard error.
 func (o *zonePush) agree(ctx context.Context, c *cli, zone string, plan *signer.Plan) error {
 	out, text := c.stderr, "Zone "+zone+" needs no change.\n"
 	if o.dryRun {

@@ -12,9 +12,10 @@ import (
 	"warden/taskspec"
 )
 
-// hiddenFrom sorts the existing paths of n.Hidden for a bind mount of the resolved path source.
-// around has the paths that contain the source, and guard it. below has the paths that the mount
-// must hide, relative to the source. allowed has the resolved paths that the zone allows.
+// hiddenFrom classifies the existing paths of n.Hidden for a bind mount of the resolved path
+// source. around has the paths that contain the source, which the caller treats like guarded paths.
+// below has the paths that the mount must hide, relative to the source. allowed has the resolved
+// paths that the zone allows.
 func (n Node) hiddenFrom(source string, allowed []string) (around, below []string) {
 	var all []string
 	for _, path := range n.Hidden {
@@ -39,7 +40,7 @@ func (n Node) hiddenFrom(source string, allowed []string) (around, below []strin
 }
 
 // Hide covers the paths of Source.Hidden in a tree that Attach has attached: a folder with an empty
-// one, and a file with /dev/null. The calling thread must be as for Attach.
+// one, and a file with /dev/null. Hide has the same requirements on the calling thread as Attach.
 func Hide(tree *os.File, paths []string) error {
 	for _, path := range paths {
 		if err := cover(int(tree.Fd()), path); err != nil {

@@ -21,10 +21,10 @@ const periodicDelay = 10 * time.Second
 // automatic rollbacks. The managers' records show them, unless the managers were restored or are
 // new. During the hold, the nodes still run what they ran when the managers were lost.
 //
-// The past only chooses among listed orders and numbers of replicas. A manager can choose both
-// anyway, so a lie gains nothing.
+// These facts only decide which listed order and how many replicas a service gets. A manager can
+// choose both anyway, so a manager gains nothing by lying about them.
 type past struct {
-	// signed has the entry that has made each service's newest order the newest.
+	// signed has, for each service, the last entry that signed its newest order.
 	signed map[string]*api.CharterEntry
 	// times counts how often each order has been signed.
 	times map[guard.Hash]int
@@ -129,8 +129,9 @@ func (s *past) rolledBack(ctx context.Context, p *Plan, stored *api.Service, las
 	if slices.Contains(back, status.GetState()) && entry.Number <= p.has && entry.TimeNs <= status.StartedNs {
 		return true, nil
 	}
-	// If an earlier release had the same tasks, only tasks that are newer than the entry count.
-	// Other orders do without the signer's clock, which may be ahead.
+	// If an earlier release had the same tasks, only tasks that are newer than the entry count. For
+	// any other order, all tasks count, because the entry's time comes from the signer's clock,
+	// which may be ahead.
 	again := s.times[last.Hash] > 1 || slices.ContainsFunc(p.charter.Orders(last.Service)[1:], func(o *guard.Order) bool {
 		return o.Err == nil && proto.Equal(o.Spec.Task, last.Spec.Task)
 	})

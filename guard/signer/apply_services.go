@@ -113,7 +113,7 @@ func (p *Plan) service(ctx context.Context, past *past, name string, stored *api
 	}
 	p.showService(step, starts)
 	if stored != nil && step.replicas < stored.Spec.Replicas {
-		// Otherwise the new version of a secret would start tasks before the scaling.
+		// Scale down first, or the new version of a secret would start tasks that are not wanted.
 		p.first = append(p.first, func(ctx context.Context) { p.scale(ctx, step) })
 	}
 	return step, nil

@@ -87,8 +87,9 @@ func (s *Share) enter(caller string) (own, all *semaphore.Weighted, leave func()
 	}
 }
 
-// Pace limits how fast each caller uses up a resource, such as the processor's time. A rested
-// caller gets Burst units at once, and then PerSecond units a second. Safe for concurrent use.
+// Pace limits how fast each caller uses up a resource, such as the processor's time. A caller that
+// has been idle gets Burst units at once, and then PerSecond units a second. Safe for concurrent
+// use.
 type Pace struct {
 	Burst, PerSecond int
 

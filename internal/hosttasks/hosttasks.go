@@ -16,7 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The executors give each task one of these two marks, which tell it from other containers.
+// The executors give each task one of these two marks, which distinguish tasks from other
+// containers.
 const (
 	// Supervisor is the first argument of the process above a task of the process executor. The
 	// second argument is the task's ID.
@@ -87,7 +88,7 @@ func parent(pid int) (parent int) {
 	return parent
 }
 
-// Task is a running task. It keeps referring to that task if a PID is reused.
+// Task is a running task. A reused PID cannot make it refer to another process.
 type Task struct {
 	ID    string
 	pidfd int // of the first process

@@ -31,8 +31,8 @@ const (
 )
 
 // programs remembers where the daemon and the programs of the host listen, so that no service takes
-// their ports while they restart. Tasks on the host network are no such programs: a service that
-// leaves the host network and publishes its port must get that port.
+// their ports while they restart. Tasks on the host network do not count as programs: a service
+// that leaves the host network and publishes its port must get that port.
 //
 // The zero value is empty, and stores nothing on the disk.
 type programs struct {

@@ -35,7 +35,8 @@ func Release(ctx context.Context, cfg Config, ports []*api.HostPort) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// Start would replace a process of another version behind the back of its daemon.
+	// Do not call Start: it would replace a process of another version, which a daemon may still
+	// use.
 	c, err := newClient(ctx, cfg)
 	if err != nil {
 		return err

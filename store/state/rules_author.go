@@ -7,9 +7,9 @@ import (
 	"warden/api"
 )
 
-// setAuthor records who has created a service, secret or config, who has last given a login its
-// password or a further zone, and which maintainer has removed a node as compromised. It ignores
-// the proposed values.
+// setAuthor records who has created a service, secret or config. For a login, it records who has
+// last set the password or added a zone. For a tombstone, it records which maintainer has removed
+// the node as compromised. It ignores the proposed values.
 func setAuthor(x *tx, old, next Record) {
 	if x.version() < warden.AuthorsVersion {
 		return

@@ -8,9 +8,9 @@ import (
 )
 
 // HostCanHave reports whether the node's host can have the token. No record says which tokens a
-// host has seen, so this is the token of its join, and every token that would admit the host to the
-// place that it has: hosts of one zone get their tokens from one source. A manager knows the key of
-// every token and invitation.
+// host has seen, so HostCanHave assumes the token of its join, and every token that would admit the
+// host with its present role and zone. Hosts of one zone usually get their tokens from one source.
+// A manager knows the key of every token and invitation.
 func HostCanHave(n *api.Node, t *api.Token) bool {
 	switch zone := cmp.Or(t.GetZone(), warden.DefaultZone); {
 	case n.GetWasManager() || t.GetId() == n.GetTokenId():

@@ -88,7 +88,8 @@ func portsUnpublished(x *tx, manager *api.Node, zone string) error {
 	return nil
 }
 
-// routesUntouched is the other side of guard.subnet.
+// routesUntouched refuses a manager in a zone where a deployer has chosen a subnet outside the
+// pools. guard.subnet applies the same rule to a new network.
 func routesUntouched(x *tx, zone string) error {
 	for n := range each[*api.Network](x.txn, api.Kind_KIND_NETWORK, byZone, zone) {
 		if n.GetDeployerSubnet() && n.HasOutsideSubnet(x.cluster().GetAddressPools()) {
@@ -100,8 +101,9 @@ func routesUntouched(x *tx, zone string) error {
 	return nil
 }
 
-// addressUnused is the other side of noHostIn. The nodes of the network's zones could not reach a
-// manager in its subnet.
+// addressUnused refuses a manager whose address lies in a deployer's subnet, because the nodes of
+// that network's zones could not reach the manager. noHostIn applies the same rule to a new
+// network.
 func addressUnused(x *tx, manager *api.Node) error {
 	for _, at := range slices.DeleteFunc(manager.SeenIPs(), netip.Addr.Is6) {
 		n := as[*api.Network](x.find(api.Kind_KIND_NETWORK, blockWith(x.txn, number(at)).GetNetworkId()))

@@ -189,8 +189,8 @@ func (g *guard) network(n *api.Network) error {
 
 // subnet refuses a network that would change the routes of a manager. All nodes of a network's
 // zones, even drained ones, route its subnet into the cluster. A subnet outside the address pools
-// could therefore cut a manager off from operators, registries or its KMS. ruleManagerEnters is the
-// other side of this rule.
+// could therefore cut a manager off from operators, registries or its KMS. ruleManagerEnters
+// applies the same rule when a manager enters a zone.
 func (g *guard) subnet(old, next *api.Network) error {
 	p, err := parsePrefix(next.GetSubnet())
 	// ruleNetwork refuses a malformed subnet.

@@ -54,8 +54,8 @@ type judge struct {
 	deploys, maintains []string // zones
 }
 
-// revokesTokenOfEvicted reports whether the change only revokes the token with which a node joined
-// that was removed as compromised. That token is of another zone if the node has moved.
+// revokesTokenOfEvicted reports whether the change only revokes the join token of a node that was
+// removed as compromised. That token is of another zone if the node has moved.
 func (j judge) revokesTokenOfEvicted(old, next store.Record) bool {
 	was, _ := old.(*api.Token)
 	is, _ := next.(*api.Token)

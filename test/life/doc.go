@@ -4,10 +4,10 @@
 //
 // The cluster is built with the last release (cluster_test.go), and its first episode is the
 // upgrade. An episode has up to three overlapping events (events_test.go, keys_test.go,
-// removal_test.go and restore_test.go). When they are over, an
-// operator does what `status` and the manual say (operator_test.go). Once the cluster has settled,
-// the verdicts (verdicts_test.go) compare what users saw (watch_test.go) with what the events
-// explain (excuses_test.go).
+// removal_test.go and restore_test.go). When the events are over, an operator does what `status`
+// and the manual say (operator_test.go). Once the cluster has settled, the verdicts
+// (verdicts_test.go) compare what users saw (watch_test.go) with what the events explain
+// (excuses_test.go).
 //
 // To cover a new feature, add a row to one of these tables: services, events, advice or verdicts.
 //

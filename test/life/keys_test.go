@@ -11,8 +11,8 @@ import (
 type rotation struct {
 	key     string
 	command string
-	// shows is a command whose output matches finished once no rotation is under way. The first
-	// group of the match names the key.
+	// shows is a command. Its output matches the pattern finished once no rotation is under way,
+	// and the first group of the match names the key.
 	shows    []string
 	finished string
 }

@@ -163,7 +163,7 @@ func (s *story) tend() error {
 	return errors.Join(errors.Join(unwell...), s.work())
 }
 
-// followAdvice takes the steps for what status has returned on a host.
+// followAdvice takes the steps that a host's status calls for.
 func (s *story) followAdvice(m *machine, unwell error) {
 	for _, a := range advice {
 		if found := a.words.FindStringSubmatch(fmt.Sprint(unwell)); found != nil {

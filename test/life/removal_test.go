@@ -13,8 +13,9 @@ const (
 	stolen = "--compromised"
 )
 
-// remove runs `node rm` with the flag how, and replaces what the host knew. If the host's daemon is
-// stopped first, its tasks live on. The host comes back in a later episode.
+// remove runs `node rm` with the flag that how holds, and replaces the keys and secrets that the
+// host knew. If the host's daemon is stopped first, its tasks live on. The host comes back in a
+// later episode.
 func (s *story) remove(r *rand.Rand, m *machine, how string) (end func()) {
 	isStopped := r.IntN(2) == 0
 	if len(s.later) > 0 || len(s.take(m)) == 0 {

@@ -198,7 +198,7 @@ func (s *story) settle() {
 	}
 }
 
-// await returns an error until all that is awaited has finished.
+// await returns an error until each function in awaited returns nil.
 func (s *story) await() error {
 	for ; len(s.awaited) > 0; s.awaited = s.awaited[1:] {
 		if len(s.chores) > 0 {
