@@ -463,7 +463,7 @@ func (s *call) afterManager(ctx context.Context, reply *api.RemoveNodeReply, rev
 		reply.Todo = append(reply.Todo, "not all keys were rotated ("+err.Error()+"): the removed manager still knows the keys that were not rotated. Fix the cause, then restart the leader's daemon: the next leader completes the rotation")
 	}
 	if len(s.view().Operators()) > 0 {
-		reply.Todo = append(reply.Todo, "check the operators, their grants and their keys with `wardenctl operator ls`: the removed manager could add some in anybody's name")
+		reply.Todo = append(reply.Todo, "check the operators, their grants and their keys with `wardenctl operator ls`: the removed manager may have added some in anybody's name")
 	}
 	reply.SecretsTodo = "rotate every secret with `wardenctl secret rotate`: the removed manager could read all of them"
 	for _, z := range s.view().Zones() {

@@ -105,7 +105,7 @@ func reportDoubts(reply *api.RemoveNodeReply, v *store.View, e *eviction, ref st
 		reply.Todo = append(reply.Todo, "check the tokens in `wardenctl swarm token ls`, and the nodes that have joined since the theft: "+
 			"the cluster does not keep the token with which a removed node joined")
 		if strings.EqualFold(ref, t.Hostname) {
-			reply.Warnings = append(reply.Warnings, fmt.Sprintf("no present node has this name, so the command took node %s, which was removed at %s. "+
+			reply.Warnings = append(reply.Warnings, fmt.Sprintf("no present node has this name, so the command has marked node %s, which was removed at %s. "+
 				"Check that you meant this node, because %s", t.Id, removalTime(t), findRenamed(ref)))
 		}
 	}
@@ -133,8 +133,8 @@ func reportDoubts(reply *api.RemoveNodeReply, v *store.View, e *eviction, ref st
 func checkAdminsWork() []string {
 	return []string{
 		"check `wardenctl backup recipient ls`, and remove each key that is not yours: " +
-			"the removed manager could add a recipient, who can read every later backup",
+			"the removed manager may have added a recipient, who can read every later backup",
 		"check the root CA in `wardenctl swarm ca`, and the outside hosts in `wardenctl identity status`: " +
-			"the removed manager could replace the root and issue identities",
+			"the removed manager may have replaced the root or issued identities",
 	}
 }

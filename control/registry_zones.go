@@ -75,7 +75,7 @@ func (s *call) earlierZones(v *store.View, logins []*api.Secret, user string) (z
 	case api.LoginOfZone(own, "") != nil:
 		return nil, "", nil
 	case len(own) > 1:
-		return nil, "", warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the registry has several logins, and the zone is missing"), hint)
+		return nil, "", warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the registry has several logins, and you have named no zone"), hint)
 	}
 	l := own[0]
 	doubtful := l.Author != s.actor.Author() && len(policy.ZonesWith(s.grants, policy.Deploy)) > len(l.Zones)
@@ -157,7 +157,7 @@ func newLoginName(v *store.View, registry, id string) (string, error) {
 	case (taken || err != nil) && v.ApplyVersion() >= warden.ZoneLoginsVersion:
 		return taskspec.FurtherLoginName(registry, id), nil
 	case taken:
-		return "", warden.Hint(warden.Errorf(warden.CodeExists, "", "a secret of services has the name %s", name), "create that secret again under another name, and remove this one")
+		return "", warden.Hint(warden.Errorf(warden.CodeExists, "", "the login needs the name %s, but an ordinary secret has it", name), "create that secret again under another name, and remove this one")
 	case err != nil:
 		return "", warden.Hint(err, "the login needs the name "+name+": create that secret again under another name, and remove the old one")
 	}

@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
+	"warden/internal/listing"
 	"warden/store"
 )
 
@@ -216,13 +217,7 @@ func sharedRoots(v *store.View) []string {
 }
 
 // some joins the first few names and counts the rest.
-func some(names []string) string {
-	const shown = 5
-	if len(names) > shown {
-		return strings.Join(names[:shown], ", ") + fmt.Sprintf(" and %d more", len(names)-shown)
-	}
-	return strings.Join(names, ", ")
-}
+func some(names []string) string { return listing.Some(names, 5) }
 
 // atMost truncates the per-node lines, so that they stay readable and fit into one message.
 func atMost(lines []string) []string {

@@ -119,7 +119,7 @@ func unansweredPorts(v *store.View) (lines []string) {
 		for _, p := range lost[name] {
 			ports = append(ports, p.Text())
 		}
-		lines = append(lines, fmt.Sprintf("service %s answers on no node at port %s, which the hosts use themselves: see `wardenctl service ps %s`",
+		lines = append(lines, fmt.Sprintf("service %s gets port %s on no node, because the hosts use it themselves: see `wardenctl service ps %s`",
 			name, some(ports), name))
 	}
 	return atMost(lines)

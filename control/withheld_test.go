@@ -60,7 +60,7 @@ func TestPortThatAnswersNowhereIsUnwell(t *testing.T) {
 		s.Ports[0].Mode = c.mode
 		w := newWorld(t, append(records, a, b)...)
 		got := strings.Join(do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{}).Unwell, "\n")
-		if strings.Contains(got, "service git answers on no node at port 22/tcp") != c.unwell {
+		if strings.Contains(got, "service git gets port 22/tcp on no node") != c.unwell {
 			t.Errorf("%s: Unwell = %q, want a line about the port: %t", c.name, got, c.unwell)
 		}
 	}

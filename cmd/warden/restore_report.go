@@ -55,7 +55,7 @@ func (o *restoreOptions) writeNextSteps(w io.Writer, r restore.Report) error {
 	}
 	if r.Waiting > 0 {
 		if r.Moved {
-			steps = append(steps, "on each node without --discovery, without waiting (after [wrong-key], the node goes on trying by itself): "+
+			steps = append(steps, "run this once on each node that has no --discovery; a node that answers [wrong-key] goes on trying by itself: "+
 				"wardenctl swarm reconnect "+r.Self.Address)
 		}
 		steps = append(steps, "wait until the old managers have been gone for "+warden.FormatSpan(warden.PinStale)+": only then do nodes accept the new manager's key")

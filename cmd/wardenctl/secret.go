@@ -12,6 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerview"
+	"warden/internal/listing"
 	"warden/secrets/recipe"
 )
 
@@ -74,12 +75,7 @@ func rotated(reply *api.RotateSecretReply) string {
 // namesShown bounds how many names a line holds.
 const namesShown = 10
 
-func some(names []string) string {
-	if n := len(names) - namesShown; n > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:namesShown], ", "), n)
-	}
-	return strings.Join(names, ", ")
-}
+func some(names []string) string { return listing.Some(names, namesShown) }
 
 func secretListCommand(c *cli) *cobra.Command {
 	return lists(c, secretFiles, "  wardenctl secret ls\n  wardenctl secret ls --filter label=team=payments -q")

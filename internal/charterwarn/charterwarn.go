@@ -7,10 +7,10 @@ package charterwarn
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"warden/api"
 	"warden/guard"
+	"warden/internal/listing"
 )
 
 // All returns the warnings about a charter. See OldKey for sealedTo.
@@ -62,10 +62,4 @@ func OldKey(c *guard.Charter, sealedTo func(*api.ValueLine) string) (warnings []
 }
 
 // some sorts the names, joins the first few, and counts the rest.
-func some(names []string) string {
-	const shown = 5
-	if slices.Sort(names); len(names) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-	}
-	return strings.Join(names, ", ")
-}
+func some(names []string) string { return listing.Some(slices.Sorted(slices.Values(names)), 5) }

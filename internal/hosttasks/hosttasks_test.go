@@ -3,7 +3,11 @@ package hosttasks
 import (
 	"net/netip"
 	"testing"
+
+	"warden/test/leaktest"
 )
+
+func TestMain(m *testing.M) { leaktest.Main(m) }
 
 func TestMountedID(t *testing.T) {
 	for line, want := range map[string]string{
