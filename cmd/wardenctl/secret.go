@@ -12,7 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerview"
-	"warden/internal/listing"
+	namelist "warden/internal/listing"
 	"warden/secrets/recipe"
 )
 
@@ -75,7 +75,7 @@ func rotated(reply *api.RotateSecretReply) string {
 // namesShown bounds how many names a line holds.
 const namesShown = 10
 
-func some(names []string) string { return listing.Some(names, namesShown) }
+func some(names []string) string { return namelist.Some(names, namesShown) }
 
 func secretListCommand(c *cli) *cobra.Command {
 	return lists(c, secretFiles, "  wardenctl secret ls\n  wardenctl secret ls --filter label=team=payments -q")
