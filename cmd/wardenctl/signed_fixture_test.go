@@ -44,6 +44,9 @@ type desk struct {
 	leaked atomic.Bool                     // A request contained plaintext.
 	fails  atomic.Value                    // the name of a call that fails
 	lie    atomic.Pointer[func(reply any)] // changes each reply
+
+	// attest answers for each node. If it is nil, the nodes are silent.
+	attest atomic.Pointer[func(*api.AttestRequest) (*api.SignedStatement, error)]
 }
 
 func newDesk(t *testing.T) *desk {
@@ -78,7 +81,10 @@ func (k *desk) serve(socket string, more ...*api.Object) {
 	k.store = storetest.Open(k.t, cluster.Id, self,
 		append([]*api.Object{store.Wrap(cluster), store.Wrap(storetest.Zone(warden.DefaultZone)), store.Wrap(storetest.Manager(self))}, more...)...)
 	k.server = control.New(control.Config{NodeID: self, ClusterID: cluster.Id, Store: k.store, Cluster: deskCluster{}, Logger: slog.New(slog.DiscardHandler),
-		Attest: func(context.Context, string, *api.AttestRequest) (*api.SignedStatement, error) {
+		Attest: func(_ context.Context, _ string, r *api.AttestRequest) (*api.SignedStatement, error) {
+			if attest := k.attest.Load(); attest != nil {
+				return (*attest)(r)
+			}
 			return nil, os.ErrClosed
 		}})
 	k.listen(socket, &api.Actor{Kind: "uid", Name: "0", Via: self})

@@ -186,7 +186,11 @@ func (c *cli) rollBackOrder(ctx context.Context, d *daemon, e *edit, name, order
 	if err != nil {
 		return nil, err
 	}
-	if known, _ := e.Charter().MatchService(previous); known != target {
+	// A service that already has the chosen older order needs only the signature. The managers'
+	// rollback would undo the last rotation of its secrets.
+	has, _ := e.Charter().MatchService(s.GetSpec())
+	agrees := order != "" && has == target && target != e.Charter().Orders(name)[0]
+	if known, _ := e.Charter().MatchService(previous); known != target || agrees {
 		return c.deployOrder(ctx, d, e, s, api.Clone(target.Spec), false)
 	}
 	if err := e.SetService(api.Clone(target.Spec)); err != nil {

@@ -92,6 +92,10 @@ func (o *zonePush) run(ctx context.Context, c *cli, d *daemon, zone string) erro
 			"record each node's volumes with `wardenctl volume create --node NODE NAME` first")
 	}
 	opts := signer.PlanOptions{Held: cluster.GetRestore().GetHeld(), Scale: o.scale}
+	if cluster.GetRestore() != nil && !opts.Held {
+		// No record has the time of the resume, but the resume has changed the cluster's record.
+		opts.ResumedByNs = cluster.GetMeta().GetUpdatedNs()
+	}
 	for replace := o.replace; ; replace = false {
 		plan, err := z.Plan(ctx, d.control, opts)
 		if err != nil {

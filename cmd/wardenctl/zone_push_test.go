@@ -4,8 +4,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"warden/api"
+	"warden/guard"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -97,4 +99,74 @@ func TestSignedPushNamesWhatANewClusterCannotKnow(t *testing.T) {
 	} {
 		k.passes("zone push --dry-run --scale batch=0 pci", want)
 	}
+}
+
+// restored makes the manager say that the cluster was restored. Unless the cluster is held, it was
+// resumed just now. Node w1 has the folder's newest entry, and runs the orders.
+func (k *desk) restored(held bool, runs ...*guard.Order) {
+	charter, now := k.zone().Charter(), time.Now().UnixNano()
+	k.attest.Store(new(func(r *api.AttestRequest) (*api.SignedStatement, error) {
+		s := &api.NodeStatement{Nonce: r.Nonce, Zone: "pci", Hostname: "w1", Report: &api.GuardReport{Length: charter.Length(), Pin: charter.Pin().Bytes()}}
+		for _, o := range runs {
+			s.Tasks = append(s.Tasks, &api.StatedTask{Order: o.Line()})
+		}
+		return k.keys.Attest(s)
+	}))
+	k.falsify(func(o *api.Object) {
+		if c := o.GetCluster(); c != nil {
+			c.Restore, c.Meta.UpdatedNs = &api.Restore{Held: held}, now
+		}
+	})
+}
+
+func TestSignedPushKeepsARollbackAfterTheResume(t *testing.T) {
+	k := newDesk(t)
+	k.addNode()
+	k.signs("service create --detach --zone pci --name rel host true", "")
+	k.signs("service create --detach --zone pci --name web host true", "")
+	k.interrupted("PushCharter", "service update --detach --env-add RELEASE=bad rel") // The backup lacks the release.
+	good, web := k.orders("rel")[1], k.orders("web")[0]
+	for _, held := range []bool{true, false} {
+		k.restored(held, good, web)
+		k.passes("zone push pci", "rel stays at the older order")
+	}
+	if env := k.store.View().ServiceByName("rel").Spec.Task.Env; len(env) > 0 {
+		t.Errorf("the variables of rel after two pushes = %q, want none", env)
+	}
+	k.refuses("zone verify pci", "`wardenctl service rollback --order HASH SERVICE`")
+	k.signs("service rollback --detach rel --order "+good.Hash.Short(), "")
+	k.restored(false, good, web)
+	k.passes("zone verify pci", "")
+
+	k.interrupted("UpdateService", "service update --detach --env-add A=1 web")
+	k.pushes("updated service web\n")
+}
+
+func TestSignedAgreementToARollbackKeepsARotation(t *testing.T) {
+	k := newDesk(t)
+	k.signs("secret create --zone pci db --generate", "")
+	k.signs("service create --detach --zone pci --name rel --secret db host true", "")
+	k.interrupted("UpdateService", "service update --detach --env-add RELEASE=bad rel")
+	good := k.orders("rel")[1]
+	k.falsify(func(o *api.Object) { // as after a rotation of db
+		if s := o.GetService(); s != nil {
+			s.Previous = &api.PreviousSpec{Spec: s.Spec}
+		}
+	})
+	k.fails.Store("RollBackService")
+	k.signs("service rollback --detach rel --order "+good.Hash.Short(), "")
+}
+
+func TestSignedPushNamesWhatTheResumeStarts(t *testing.T) {
+	k := newDesk(t)
+	k.addNode()
+	for _, name := range []string{"batch", "web"} {
+		k.signs("service create --detach --zone pci --name "+name+" host true", "")
+	}
+	k.restored(true)
+	k.passes("zone push --dry-run pci", "`--scale web=0`")
+	k.restored(true, k.orders("web")[0])
+	k.passes("zone push --dry-run pci", "`--scale batch=0`")
+	k.passes("zone push --scale batch=0 pci", "scaled service batch to 0")
+	k.pushes("")
 }

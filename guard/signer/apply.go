@@ -28,6 +28,9 @@ type PlanOptions struct {
 	Only *guard.Review
 	// Held is true if the managers say that the cluster is held after a restore.
 	Held bool
+	// ResumedByNs is a time by which the hold of the last restore had ended, or 0 if the cluster is
+	// held or was never restored.
+	ResumedByNs int64
 	// Scale has the numbers of replicas that the user has chosen, by service.
 	Scale map[string]uint64
 }

@@ -33,6 +33,8 @@ type past struct {
 	silent []string
 	// forgotten is true if the managers may lack events that have happened.
 	forgotten bool
+	// busy has the services of which a node has a task, with or without a listed order.
+	busy map[string]bool
 
 	// The next two fields are set only during the hold. runs has the newest order that a task of
 	// each service runs. All nodes have the entries up to seen, which is 0 if a node is silent.
@@ -41,7 +43,7 @@ type past struct {
 }
 
 func (p *Plan) readPast(ctx context.Context) (*past, error) {
-	s := &past{signed: map[string]*api.CharterEntry{}, times: map[guard.Hash]int{}, runs: map[string]*guard.Order{}}
+	s := &past{signed: map[string]*api.CharterEntry{}, times: map[guard.Hash]int{}, runs: map[string]*guard.Order{}, busy: map[string]bool{}}
 	for _, signed := range p.zone.entries {
 		e := decode(signed)
 		for _, o := range e.Add.GetOrders() {
@@ -67,6 +69,7 @@ func (p *Plan) readPast(ctx context.Context) (*past, error) {
 		length := v.Statement.Report.GetLength()
 		s.forgotten, seen = s.forgotten || length > p.has, min(seen, length)
 		for _, t := range v.Statement.Tasks {
+			s.busy[t.Order.GetService()] = true
 			if o := p.charter.Order(guard.HashOf(t.Order.GetHash())); p.Held && o != nil && p.charter.Newer(o, s.runs[o.Service]) {
 				s.runs[o.Service] = o
 			}
@@ -106,6 +109,8 @@ func (s *past) order(ctx context.Context, p *Plan, stored *api.Service, has *gua
 		}
 		if undone {
 			older, why = has, "the newest order was rolled back"
+		} else if s.lostInRestore(p, name) {
+			older, why = has, "the newest order may have been rolled back before the cluster was restored"
 		}
 	}
 	if older == nil {
@@ -145,6 +150,14 @@ func (s *past) rolledBack(ctx context.Context, p *Plan, stored *api.Service, las
 	return tried, err
 }
 
+// lostInRestore reports whether a restore may have erased the rollback of a service's newest order.
+// The managers have that order, so a push during the hold may have chosen the older one. Only the
+// nodes knew the reason, and the resume has replaced their tasks.
+func (s *past) lostInRestore(p *Plan, service string) bool {
+	entry := s.signed[service]
+	return entry.Number <= p.has && entry.TimeNs < p.ResumedByNs
+}
+
 // wasIdle reports whether a service should get no replicas, because it was scaled to 0 or is a job
 // that may have finished. Starting a task later is easy, but nothing undoes a second run of a job.
 func (s *past) wasIdle(p *Plan, o *guard.Order, created bool, replicas uint64) bool {
@@ -166,6 +179,21 @@ func (s *past) wasIdle(p *Plan, o *guard.Order, created bool, replicas uint64) b
 func (s *past) warnOfGlobalJob(p *Plan, o *guard.Order) {
 	if mode := o.Spec.Mode; mode.Job() && mode.Global() && s.forgotten {
 		p.warn("global job %[1]s runs on each node, even if it has run already. To prevent that, run `wardenctl service rm %[1]s` %[2]s", o.Service, s.inTime(p))
+	}
+}
+
+// warnOfStopped names the services of the backup that no node runs, and that the resume will start.
+// They keep their replicas, because their tasks may have been on a host that was lost or rebooted.
+func (s *past) warnOfStopped(p *Plan, steps []serviceStep) {
+	if !p.Held || s.nodes == 0 || len(s.silent) > 0 {
+		return
+	}
+	for _, step := range steps {
+		name, mode := step.order.Service, step.order.Spec.GetMode()
+		if _, chosen := p.Scale[name]; !chosen && step.stored != nil && step.replicas > 0 && !mode.Global() && !mode.Job() && !s.busy[name] {
+			p.warn("no node runs service %[1]s, but it has replicas in the backup, so it starts at the resume. "+
+				"If it was scaled to 0, push with `--scale %[1]s=0`", name)
+		}
 	}
 }
 

@@ -53,6 +53,7 @@ func (p *Plan) services(ctx context.Context) error {
 		}
 		steps = append(steps, step)
 	}
+	past.warnOfStopped(p, steps)
 	past.warnOfGaps(p, steps)
 	p.deploy(steps)
 	return nil
