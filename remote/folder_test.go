@@ -65,3 +65,22 @@ func TestAContextKeepsItsGuardFolder(t *testing.T) {
 	want("a new login", f.add(t.Context(), "a", plain), "/charters", "2")
 	want("SetSigner(no folder)", f.SetSigner(t.Context(), "a", new(""), nil), "", "1")
 }
+
+func TestALoginUnderAnotherNameFindsTheGuardFolder(t *testing.T) {
+	c := newCluster(t)
+	c.start(ca.RoleManager)
+	f := c.login(func(c *Context) { c.GuardDir, c.SignKey = "/charters", "/key" })
+	for name, tc := range map[string]struct {
+		context Context
+		want    string
+	}{
+		"the same operator": {Context{ClusterID: c.id, Operator: "alice"}, "/charters/key"},
+		"another operator":  {Context{ClusterID: c.id, Operator: "bob"}, ""},
+		"another cluster":   {Context{ClusterID: "other", Operator: "alice"}, ""},
+		"a static key":      {Context{ClusterID: c.id, Operator: "alice", Static: true}, ""},
+	} {
+		if dir, key := f.signerPathsFor(&tc.context); dir+key != tc.want {
+			t.Errorf("signerPathsFor(%s) = %q, %q, want %q", name, dir, key, tc.want)
+		}
+	}
+}

@@ -22,7 +22,7 @@ import (
 // Login makes a key, has a manager at one of the addresses accept the key for the invitation, and
 // stores the context as the current one. It returns the context's name. If name is empty, the
 // context is named after the operator. A context of the same operator at the same cluster is
-// replaced.
+// replaced if it has that name. Under any name, it passes on its guard folder and signing key.
 //
 // The key is stored before it is sent, so a login that has failed or was killed can be repeated.
 // Repeating a login that has succeeded only stores the addresses and makes its context current.
@@ -102,6 +102,7 @@ func (f Folder) login(ctx context.Context, name, pending string, invitation toke
 	if err := c.check(); err != nil {
 		return "", warden.Recode(warden.CodeInvalid, "checking the answer of "+address, err)
 	}
+	c.GuardDir, c.SignKey = f.signerPathsFor(c)
 	if name != "" {
 		return name, f.add(ctx, name, c)
 	}
@@ -112,6 +113,21 @@ func (f Folder) login(ctx context.Context, name, pending string, invitation toke
 	}
 	name = c.Operator + "@" + c.ClusterID[:min(12, len(c.ClusterID))]
 	return name, f.add(ctx, name, c)
+}
+
+// signerPathsFor returns the paths of a stored context of the same operator at the same cluster, so
+// that a login under another name does not forget which zones are guarded. The current context comes
+// first. A static key is for another machine, so it shares paths only with other static keys.
+func (f Folder) signerPathsFor(c *Context) (guardDir, signKey string) {
+	names, _ := f.Names()
+	current, _ := f.Current()
+	for _, name := range slices.Insert(names, 0, current) {
+		old, err := f.Read(name)
+		if err == nil && old.GuardDir != "" && old.ClusterID == c.ClusterID && old.Operator == c.Operator && old.Static == c.Static {
+			return old.GuardDir, old.SignKey
+		}
+	}
+	return "", ""
 }
 
 // askToLogIn tries the addresses of the sources until a manager grants the login or refuses the

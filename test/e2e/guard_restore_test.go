@@ -149,6 +149,7 @@ func TestThePrintedStepsRestoreAGuardedZone(t *testing.T) {
 		case command == "zone verify pci":
 			awaitStarts(t, w, before, "db new", "pay second", "api good", "late")
 			// The rollback counts as outdated until a signer agrees, as the push has said.
+			alice.says(0, "needs no change.*api stays at the older order", "zone push pci")
 			plan := alice.does("zone charter pci")
 			alice.does("service rollback --detach api --order", regexp.MustCompile(`order (\w+) of service api: older`).FindStringSubmatch(plan)[1])
 			testcluster.AwaitSuccess(t, alice, args...)
@@ -190,7 +191,8 @@ func TestARestoreWithoutAnExportAsksFirst(t *testing.T) {
 	if out, err := typed(t, m, "n", "node", "approve", "--all"); err == nil || !strings.Contains(out, "removed after the backup") {
 		t.Fatalf("node approve --all with the answer no = %v, %s; want a warning and a refusal", err, out)
 	}
-	alice.Ctl(strings.Fields(m.Ctl("operator", "invite", "alice"))[1:]...)
+	// A context with another name gets the guard folder, too.
+	alice.Ctl(append(strings.Fields(m.Ctl("operator", "invite", "alice"))[1:], "--name", "restored")...)
 	alice.says(0, "before you approve these nodes: w1", "swarm resume --dry-run")
 	alice.says(0, "cannot ask a node that is not approved.*first: w1", "zone push --dry-run pci")
 	alice.says(0, "no export.*These nodes wait: w1", "node approve --all")
