@@ -20,6 +20,7 @@ type charters struct {
 	byZone map[string]cachedCharter
 
 	sealings sealings
+	keyTimes keyTimes
 }
 
 type cachedCharter struct {

@@ -59,8 +59,9 @@ func (c *cli) noteTokens(old, next *api.CharterRules) {
 	}
 }
 
-// warnOfUnusedKey warns if hosts have got a new zone key that the owners have not signed.
-func (c *cli) warnOfUnusedKey(zone string, verdicts []*signer.Verdict) {
+// warnOfUnusedKey warns if hosts or this machine have a new zone key that the owners have not signed.
+func (c *cli) warnOfUnusedKey(charter *guard.Charter, verdicts []*signer.Verdict) {
+	zone := charter.Zone()
 	var hosts []string
 	for _, v := range verdicts {
 		if v.NewerKey && v.State == signer.Current {
@@ -69,6 +70,8 @@ func (c *cli) warnOfUnusedKey(zone string, verdicts []*signer.Verdict) {
 	}
 	if len(hosts) > 0 {
 		c.warn("%s", unusedKeyText(zone, strings.Join(hosts[:min(len(hosts), 5)], ", ")))
+	} else if file := rotatedKeyFile(charter.Rules().GetKey()); file != "" {
+		c.warn("%s", unusedKeyText(zone, "this machine, in "+file))
 	}
 }
 

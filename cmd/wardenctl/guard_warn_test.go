@@ -5,9 +5,11 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
@@ -49,7 +51,10 @@ func TestSignedRecipeForTwoPeopleNeedsBoth(t *testing.T) {
 	k := newDesk(t)
 	k.check(err)
 	_, recipe, _ := strings.Cut(string(page), "alice$ wardenctl ")
-	recipe, _, _ = strings.Cut(recipe, "\n")
+	recipe, rest, _ := strings.Cut(recipe, "\n")
+	if before, _, _ := strings.Cut(rest, "bob$ wardenctl zone verify"); !strings.Contains(before, "bob$ git -C charters pull") {
+		t.Error("Bob verifies before he pulls the folder, so the nodes are ahead")
+	}
 	bob := guardtest.KeyFile(t, "bob")
 	k.check(os.Symlink(bob+".pub", "bob.pub"))
 	for _, name := range []string{"spare.pub", "carol.pub"} {
@@ -95,6 +100,54 @@ func TestSignedSecretsOfAReplacedKeyAreNamed(t *testing.T) {
 	k.warns(false, newest)
 	k.signs("zone tidy pci", "")
 	k.warns(false, "replaced zone key")
+}
+
+func TestSignedVerifyRemembersAnUnsignedKey(t *testing.T) {
+	for _, flags := range []string{"", "--new pci"} {
+		k := newDesk(t)
+		warns := func(want bool) {
+			t.Helper()
+			var out strings.Builder
+			run(t.Context(), strings.Fields("zone verify pci"), strings.NewReader(""), &out, &out)
+			if strings.Contains(out.String(), "a newer key on this machine") != want {
+				t.Errorf("zone verify around zone rotate-key %s prints %q, want a warning: %t", flags, &out, want)
+			}
+		}
+		if flags == "" {
+			k.write("new.key", string(k.keys.Encode()))
+		}
+		warns(false)
+		k.passes("zone rotate-key new.key "+flags, "warns on this machine")
+		warns(true)
+		k.signs("zone update pci --key new.key", "")
+		warns(false)
+		k.passes("zone rotate-key --new other other.key", "nothing will remind you")
+	}
+}
+
+func TestSignedStatusSaysThatTheKeyIsStolen(t *testing.T) {
+	k := newDesk(t)
+	stolen := func(want bool) {
+		t.Helper()
+		if notes := k.notes(); strings.Contains(notes, "the key of zone pci is stolen") != want {
+			t.Errorf("the notes of status = %q, want a stolen key: %t", notes, want)
+		}
+	}
+	remove := func(compromised bool) {
+		k.addNode()
+		nodes := k.store.View().Nodes()
+		n := nodes[slices.IndexFunc(nodes, func(n *api.Node) bool { return n.Zone == "pci" })]
+		removal := &api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone, Compromised: compromised, RemovedNs: time.Now().UnixNano()}
+		storetest.Propose(t, k.store, store.Put(removal, 0), store.Delete(n))
+	}
+	remove(false)
+	stolen(false)
+	remove(true)
+	stolen(true)
+	k.signs("zone update --host-port-add 53/udp pci", "")
+	stolen(true)
+	k.newZoneKey("")
+	stolen(false)
 }
 
 func TestSignedChartersStayOffOtherClusters(t *testing.T) {

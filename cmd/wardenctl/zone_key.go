@@ -38,6 +38,11 @@ If no copy of the file is left, --new writes a file with only a new key. A node 
 			}
 			fmt.Fprintln(c.stdout, guard.KeyID(keys.Public()))
 			fmt.Fprintf(c.stderr, rotatedSteps, keys.Zone(), clean(args[0]))
+			if err := c.rememberRotation(keys, args[0]); err != nil {
+				c.warn("nothing will remind you of steps 1 and 2: %v", err)
+			} else {
+				fmt.Fprintf(c.stderr, "Until step 2, \"wardenctl zone verify %s\" warns on this machine.\n", keys.Zone())
+			}
 			if room := keys.Room(); room <= keyRoomLow {
 				c.warn("the file has room for %s: delete the lines of the oldest keys, if no secret needs them", plural(room, "more key", "more keys"))
 			}
@@ -58,7 +63,7 @@ const rotatedSteps = `%[2]s has a new key, which zone %[1]s does not use yet. Ne
   4. Give each secret a new value: wardenctl secret rotate NAME FILE
   5. Remove the old versions: wardenctl zone tidy %[1]s
   6. Give the file and the newest pin to the hosts that join by themselves: wardenctl zone charter -q %[1]s
-"wardenctl zone verify %[1]s" and "wardenctl status" warn until no listed secret is sealed to an old key.
+After step 2, "wardenctl zone verify %[1]s" and "wardenctl status" warn until no listed secret is sealed to an old key.
 `
 
 func readKeyFile(path string) (*guard.Keys, error) {

@@ -9,6 +9,7 @@ import (
 )
 
 func TestRotateKeyWarnsBeforeTheFileIsFull(t *testing.T) {
+	t.Setenv("WARDEN_CONFIG", filepath.Join(t.TempDir(), "config"))
 	keys, err := guard.NewKeys("pci")
 	for err == nil && keys.Room() > keyRoomLow+2 {
 		keys, err = keys.Rotated()

@@ -66,7 +66,7 @@ The states:
 			return err
 		}
 		c.warnOfCharter(z, z.Charter())
-		c.warnOfUnusedKey(z.Name(), verdicts)
+		c.warnOfUnusedKey(z.Charter(), verdicts)
 		if older := len(z.Charter().AllOrders()) - len(z.Charter().Services()); older > 0 {
 			fmt.Fprintf(c.stderr, "wardenctl: note: the charter lists %s; managers can keep an older order's ports open until `wardenctl zone tidy %s` removes the order\n", plural(older, "older order", "older orders"), z.Name())
 		}
@@ -104,9 +104,13 @@ func verdictListing(verdicts []*signer.Verdict) listing {
 const otherChainHint = "your folder may be outdated, so update it from version control or with `wardenctl zone pull ZONE`; " +
 	"if a node still differs, ask the owners for the newest pin before you run `wardenctl swarm guard PIN` there"
 
+// outdatedHint names the rollback first, because no push makes a rolled-back service pass the check.
+const outdatedHint = "read the column PROBLEMS; if a release was rolled back, sign the order that RUNNING shows as SERVICE@HASH with " +
+	"`wardenctl service rollback --order HASH SERVICE`; if a change was interrupted, run `wardenctl zone push ZONE`"
+
 // verifyHints says what to do about a host that is not well. ZONE stands for the zone's name.
 var verifyHints = map[signer.State]string{
-	signer.Current:     "read the column PROBLEMS; if outdated tasks remain after an update or a rollback, run `wardenctl zone push ZONE`",
+	signer.Current:     outdatedHint,
 	signer.Behind:      "run `wardenctl zone push ZONE`, and distrust the managers if a node stays behind",
 	signer.Ahead:       otherChainHint,
 	signer.OtherBranch: otherChainHint,

@@ -1,0 +1,68 @@
+package main
+
+import (
+	"cmp"
+	"path/filepath"
+
+	"warden"
+	"warden/api"
+	"warden/guard"
+	"warden/guard/signer"
+	"warden/internal/durable"
+	"warden/remote"
+)
+
+// This file remembers which zone keys "zone rotate-key" has outdated on this machine. Each has a
+// note among the user's settings. The note is named after the public ID of the outdated key, so it
+// stops counting when the owners sign another key. It holds the path of the key file.
+
+const (
+	rotatedKeysDir = "rotated-keys"
+	rotatedNoteMax = 4096
+)
+
+// rememberRotation notes that the key file at path has a newer key than its zone.
+func (c *cli) rememberRotation(keys *guard.Keys, path string) error {
+	settings := string(remote.UserFolder())
+	if settings == "" {
+		return warden.Errorf(warden.CodeNotFound, "", "this user has no folder for settings")
+	}
+	outdated, err := c.keyBefore(keys)
+	if err != nil {
+		return err
+	}
+	dir := filepath.Join(settings, rotatedKeysDir)
+	if err := durable.MkdirPrivate(dir); err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, outdated), []byte(absolutePath(path)), 0o600)
+}
+
+// keyBefore returns the ID of the key that the newest key replaces. For a file with only one key,
+// that is the key which the guard folder names.
+func (c *cli) keyBefore(keys *guard.Keys) (string, error) {
+	if ids := keys.IDs(); len(ids) > 1 {
+		return ids[len(ids)-2], nil
+	}
+	unknown := warden.Errorf(warden.CodeNotFound, "", "no guard folder has the charter of zone %s", keys.Zone())
+	dir, _, err := c.signerPaths()
+	if err != nil || dir == "" {
+		return "", cmp.Or[error](err, unknown)
+	}
+	z, err := signer.OpenZone(dir, keys.Zone())
+	if err != nil || z.Charter().Length() == 0 {
+		return "", cmp.Or[error](err, unknown)
+	}
+	return guard.KeyID(z.Charter().Rules().GetKey()), nil
+}
+
+// rotatedKeyFile returns the path of the file to which this user has added a successor of the key,
+// or "".
+func rotatedKeyFile(key *api.ZonePublicKey) string {
+	settings := string(remote.UserFolder())
+	if settings == "" {
+		return ""
+	}
+	path, _ := durable.ReadPrivate(filepath.Join(settings, rotatedKeysDir, guard.KeyID(key)), rotatedNoteMax) // Most keys have no note.
+	return string(path)
+}
