@@ -121,7 +121,7 @@ func (c *networked) stored(at *bed.Host) string {
 		{"secret", "ls", "--format", "{{.ID}} {{.Name}} {{.Version}} {{.Users}}"},
 		{"network", "inspect", "--format", "{{.ID}} {{json .IPAM}} {{.Internal}}", "back"},
 		{"volume", "ls", "--format", "{{.Name}} {{.Node}}"},
-		{"service", "inspect", "--format", "{{json .Spec}} {{json .Endpoint}}", "web", "db"},
+		{"service", "inspect", "--format", "{{json .Spec}} {{with .Endpoint}}{{json .Spec}} {{json .Ports}} {{json .VirtualIPs}}{{end}}", "web", "db"},
 		{"service", "ps", "--format", "{{.ID}} {{.Node}} {{.CurrentState}}", "web", "db"},
 	})
 }
