@@ -94,8 +94,8 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 			}
 		}
 		if err != nil {
-			log.Info("refused a change", "action", pasted.Redact(c.action), "resource", pasted.Redact(c.id),
-				"code", string(warden.CodeOf(err)), "reason", pasted.Redact(err.Error()))
+			// The name and the reason stay out, because they may quote a pasted secret.
+			log.Info("refused a change", "action", pasted.Redact(cmp.Or(c.audited, c.action)), "code", string(warden.CodeOf(err)))
 			return nil, err
 		}
 		if c.already != nil {
@@ -115,7 +115,7 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 			continue
 		}
 		if err != nil {
-			log.Info("failed to apply a change", "action", c.action, "resource", c.id, "name", c.name, "code", string(warden.CodeOf(err)))
+			log.Info("failed to apply a change", "action", cmp.Or(c.audited, c.action), "resource", c.id, "code", string(warden.CodeOf(err)))
 			return nil, c.reword(err)
 		}
 		if c.check != nil && !c.check(v) {

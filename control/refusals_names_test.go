@@ -64,11 +64,15 @@ func TestRefusalHoldsNoPastedSecret(t *testing.T) {
 	}
 }
 
-func TestTheDaemonsLogHoldsNoPastedKey(t *testing.T) {
+func TestTheDaemonsLogHoldsNoPastedSecret(t *testing.T) {
 	s, log := serverOf(t, "deployer")
-	s.As(operatorNamed("alice")).RemoveService(t.Context(), &api.ReferenceRequest{Reference: "WDNKEY-1-sesame"})
-	if got := log.String(); !strings.Contains(got, "WDNKEY-REDACTED") || strings.Contains(got, "sesame") {
-		t.Errorf("the log is %q, want a refusal without the key", got)
+	alice := s.As(operatorNamed("alice"))
+	alice.RemoveService(t.Context(), &api.ReferenceRequest{Reference: "WDNKEY-1-sesame"})
+	alice.RemoveSecret(t.Context(), &api.ReferenceRequest{Reference: "open-sesame"})
+	alice.RotateSecret(t.Context(), &api.RotateSecretRequest{Reference: "open-sesame", Data: []byte("x")})
+	alice.CreateSecret(t.Context(), &api.CreateSecretRequest{Name: "open sesame", Data: []byte("x")})
+	if got := log.String(); !strings.Contains(got, "refused a change") || strings.Contains(got, "sesame") {
+		t.Errorf("the log is %q, want refusals without the pasted text", got)
 	}
 }
 
