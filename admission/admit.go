@@ -14,6 +14,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -129,7 +130,7 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 	}
 	if t.UsesMax > 0 && t.Uses >= t.UsesMax {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUsedUp, op, "the token allows %d uses, and all of them are used up", t.UsesMax),
-			"create another with `wardenctl swarm join-token "+t.Role.Word()+"`")
+			fmt.Sprintf("create another with `wardenctl swarm join-token --zone %s %s`", cmp.Or(t.Zone, warden.DefaultZone), t.Role.Word()))
 	}
 	if err := checkGuard(v, t, a.GuardPin, a.KeptGuardPin); err != nil {
 		return nil, warden.Wrap(op, err)

@@ -69,7 +69,7 @@ func (c *credentials) addTaskData(e *eviction) {
 		if slices.Sort(names); len(names) == 0 {
 			return ""
 		}
-		return ". Its last tasks were those of " + some(slices.Compact(names))
+		return ". The node's last tasks belonged to " + some(slices.Compact(names))
 	}
 	if e.tombstone.HadIdentity {
 		c.add("identities of tasks", "valid until they expire, or the workload CA is replaced"+lately(identified))

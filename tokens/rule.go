@@ -40,7 +40,10 @@ type Attempt struct {
 // other checks have passed.
 func (r Rule) Admit(a Attempt) error {
 	const op = "admitting the node"
-	const mint = "create a new token on a manager: wardenctl swarm join-token "
+	mint := "create a new token on a manager: wardenctl swarm join-token "
+	if r.Zone != "" && r.Zone != warden.DefaultZone {
+		mint += "--zone " + r.Zone + " "
+	}
 	refuse := func(code warden.Code, hint, format string, args ...any) error {
 		return warden.Hint(warden.Errorf(code, op, format, args...), hint)
 	}

@@ -233,3 +233,12 @@ func TestParseCIDR(t *testing.T) {
 		}
 	}
 }
+
+func TestTheHintMintsATokenForTheSameZone(t *testing.T) {
+	for zone, want := range map[string]string{"prod": "join-token --zone prod worker", "": "join-token worker"} {
+		err := tokens.Rule{Role: "worker", Zone: zone}.Admit(tokens.Attempt{Now: time.Now()})
+		if got := warden.HintOf(err); !strings.HasSuffix(got, want) {
+			t.Errorf("the hint for an expired token of zone %q = %q, want %q", zone, got, want)
+		}
+	}
+}

@@ -132,7 +132,7 @@ func needsHost(what, reference string) error {
 // noOwnNode refuses a command that would use "this node" in a context.
 func (d *daemon) noOwnNode() error {
 	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "in context %s, this change would go to whichever manager answers", d.context),
-		"name a node, as an argument or with --node; see `wardenctl node ls`")
+		"name a node as --help shows; `wardenctl node ls` lists the nodes")
 }
 
 // maintain renews the context's key if a renewal is due. The result is a warning.
