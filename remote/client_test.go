@@ -31,6 +31,9 @@ func TestASilentOrDeadManagerIsPassedAndTheAnswerRemembered(t *testing.T) {
 	if warden.CodeOf(err) != warden.CodeUnavailable || !strings.Contains(err.Error(), dead.address) || !strings.Contains(err.Error(), live.address) {
 		t.Errorf("command without managers = %v, want [unavailable] with both addresses", err)
 	}
+	if hint := warden.HintOf(err); !strings.Contains(hint, "operator invite") {
+		t.Errorf("the hint = %q, want the way out for a context whose managers are all gone", hint)
+	}
 }
 
 // The address of the login leads to a manager that is not in the context's list. That may be a new

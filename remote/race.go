@@ -237,7 +237,8 @@ func (c *Context) unreachable(name string, failures []error) error {
 		}
 		texts = append(texts, err.Error())
 	}
-	hint := "check the network, and the addresses in `wardenctl context ls`; a manager that is locked or has no leader serves only its own socket: use `wardenctl --host ssh://MANAGER status`"
+	hint := "check the network, and the addresses in `wardenctl context ls`; a manager that is locked or has no leader serves only its " +
+		"own socket: use `wardenctl --host ssh://MANAGER status`. If all these managers were replaced, " + again
 	switch code {
 	case "":
 		code = warden.CodeUnavailable

@@ -62,6 +62,11 @@ func restore(s *story, r *rand.Rand) (end func()) {
 		s.must(s.join(m, s.mintToken(m)))
 		m.isRemoved = false
 	}
+	// A context learns of the new managers with its next command.
+	s.awaited = append(s.awaited, func() error {
+		_, err := s.as(deployer, "whoami")
+		return errors.Join(err, s.command("whoami")())
+	})
 	return nil
 }
 
