@@ -13,7 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
-	"warden/internal/listing"
+	"warden/internal/namelist"
 	"warden/store"
 )
 
@@ -217,7 +217,7 @@ func sharedRoots(v *store.View) []string {
 }
 
 // some joins the first few names and counts the rest.
-func some(names []string) string { return listing.Some(names, 5) }
+func some(names []string) string { return namelist.Some(names, 5) }
 
 // atMost truncates the per-node lines, so that they stay readable and fit into one message.
 func atMost(lines []string) []string {

@@ -12,7 +12,7 @@ import (
 	"warden/api"
 	"warden/dockerspec"
 	"warden/guard/deploy"
-	"warden/internal/listing"
+	"warden/internal/namelist"
 	"warden/servicespec"
 	"warden/stack/compose"
 )
@@ -183,7 +183,7 @@ func (p *planner) planRemovals(wanted []string) {
 }
 
 // some lists the first few names.
-func some(names []string) string { return listing.Some(names, 5) }
+func some(names []string) string { return namelist.Some(names, 5) }
 
 // report adds a problem about a field of the object that was declared at the origin. field is a
 // path in Docker's spec. The problem is a warning if code is empty, and concerns the whole stack if

@@ -12,7 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerview"
-	namelist "warden/internal/listing"
+	"warden/internal/namelist"
 	"warden/secrets/recipe"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"warden/api"
 	"warden/guard"
-	"warden/internal/listing"
+	"warden/internal/namelist"
 )
 
 // All returns the warnings about a charter. See OldKey for sealedTo.
@@ -62,4 +62,4 @@ func OldKey(c *guard.Charter, sealedTo func(*api.ValueLine) string) (warnings []
 }
 
 // some sorts the names, joins the first few, and counts the rest.
-func some(names []string) string { return listing.Some(slices.Sorted(slices.Values(names)), 5) }
+func some(names []string) string { return namelist.Some(slices.Sorted(slices.Values(names)), 5) }

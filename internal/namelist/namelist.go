@@ -1,5 +1,5 @@
-// Package listing keeps the lists of names in messages short.
-package listing
+// Package namelist keeps the lists of names in messages short.
+package namelist
 
 import (
 	"fmt"
