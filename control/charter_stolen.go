@@ -12,8 +12,8 @@ import (
 	"warden/store"
 )
 
-// keyTimes remembers since when each guarded zone has its key, so that a status call does not decode
-// the chain again.
+// keyTimes remembers since when each guarded zone has its key, so that a status call does not
+// decode the chain again.
 type keyTimes struct {
 	mu     sync.Mutex // guards byZone
 	byZone map[string]keyTime
@@ -51,7 +51,8 @@ func (k *keyTimes) since(v *store.View, c *guard.Charter) int64 {
 	found := keyTime{pin: c.Pin()}
 	for number := c.Length(); number > 0; number-- {
 		var entry api.CharterEntry
-		_ = proto.Unmarshal(v.CharterEntry(c.Zone(), number).GetBody(), &entry) // The charter has accepted the entry.
+		// The charter has accepted the entry.
+		_ = proto.Unmarshal(v.CharterEntry(c.Zone(), number).GetBody(), &entry)
 		if entry.Rules == nil {
 			continue
 		}

@@ -116,8 +116,8 @@ func (f Folder) login(ctx context.Context, name, pending string, invitation toke
 }
 
 // signerPathsFor returns the paths of a stored context of the same operator at the same cluster, so
-// that a login under another name does not forget which zones are guarded. The current context comes
-// first. A static key is for another machine, so it shares paths only with other static keys.
+// that a login under another name does not forget which zones are guarded. The current context
+// comes first. A static key is for another machine, so it shares paths only with other static keys.
 func (f Folder) signerPathsFor(c *Context) (guardDir, signKey string) {
 	names, _ := f.Names()
 	current, _ := f.Current()

@@ -59,7 +59,8 @@ func (c *cli) noteTokens(old, next *api.CharterRules) {
 	}
 }
 
-// warnOfUnusedKey warns if hosts or this machine have a new zone key that the owners have not signed.
+// warnOfUnusedKey warns if hosts or this machine have a new zone key that the owners have not
+// signed.
 func (c *cli) warnOfUnusedKey(charter *guard.Charter, verdicts []*signer.Verdict) {
 	zone := charter.Zone()
 	var hosts []string

@@ -63,6 +63,7 @@ func rotatedKeyFile(key *api.ZonePublicKey) string {
 	if settings == "" {
 		return ""
 	}
-	path, _ := durable.ReadPrivate(filepath.Join(settings, rotatedKeysDir, guard.KeyID(key)), rotatedNoteMax) // Most keys have no note.
+	// Most keys have no note.
+	path, _ := durable.ReadPrivate(filepath.Join(settings, rotatedKeysDir, guard.KeyID(key)), rotatedNoteMax)
 	return string(path)
 }

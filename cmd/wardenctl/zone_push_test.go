@@ -124,7 +124,8 @@ func TestSignedPushKeepsARollbackAfterTheResume(t *testing.T) {
 	k.addNode()
 	k.signs("service create --detach --zone pci --name rel host true", "")
 	k.signs("service create --detach --zone pci --name web host true", "")
-	k.interrupted("PushCharter", "service update --detach --env-add RELEASE=bad rel") // The backup lacks the release.
+	// The backup lacks the release.
+	k.interrupted("PushCharter", "service update --detach --env-add RELEASE=bad rel")
 	good, web := k.orders("rel")[1], k.orders("web")[0]
 	for _, held := range []bool{true, false} {
 		k.restored(held, good, web)

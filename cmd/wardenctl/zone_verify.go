@@ -104,7 +104,8 @@ func verdictListing(verdicts []*signer.Verdict) listing {
 const otherChainHint = "your folder may be outdated, so update it from version control or with `wardenctl zone pull ZONE`; " +
 	"if a node still differs, ask the owners for the newest pin before you run `wardenctl swarm guard PIN` there"
 
-// outdatedHint names the rollback first, because no push makes a rolled-back service pass the check.
+// outdatedHint names the rollback first, because no push makes a rolled-back service pass the
+// check.
 const outdatedHint = "read the column PROBLEMS; if a release was rolled back, sign the order that RUNNING shows as SERVICE@HASH with " +
 	"`wardenctl service rollback --order HASH SERVICE`; if a change was interrupted, run `wardenctl zone push ZONE`"
 

@@ -42,7 +42,8 @@ func (v *View) CharterEntry(zone string, number uint64) *api.SignedEntry {
 	return &api.SignedEntry{Body: item.Data, Signatures: item.Signatures}
 }
 
-// CharterEntryStoredNs returns the command time at which an entry of a zone's chain was stored, or 0.
+// CharterEntryStoredNs returns the command time at which an entry of a zone's chain was stored, or
+// 0.
 func (v *View) CharterEntryStoredNs(zone string, number uint64) int64 {
 	return get[*api.CharterItem](v, api.Kind_KIND_CHARTER_ITEM, CharterEntryID(zone, number)).GetMeta().GetCreatedNs()
 }
