@@ -27,7 +27,6 @@ var wholeViews = map[string]string{
 	"permit":          "reads the caller's own record",
 	"beginBackup":     "checks that the cluster has a backup key",
 	"sendBackup":      "the caller gets the state only encrypted",
-	"commitNote":      "reads the apply version",
 	"sendNotes":       "reads the apply version",
 	"named":           "describes a refusal for the audit log, not for the caller",
 	"hidden":          "describes hidden objects for the audit log, never for the caller",
