@@ -139,7 +139,7 @@ func TestTheReportListsEveryCredential(t *testing.T) {
 	if got := fmt.Sprint(credentialNames(r)); got != want {
 		t.Fatalf("the credentials of a worker = %s, want %s", got, want)
 	}
-	wantText(t, "the identities", r.Credentials[4].State, "those of web")
+	wantText(t, "the identities", r.Credentials[4].State, "belonged to web")
 
 	r = do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: m2.Id, Compromised: true})
 	wantText(t, "the credentials of a manager", credentialNames(r), "invitations", "login for ghcr.io", "root CA key", "issuing CA key", "keyset", "unlock key")
