@@ -72,7 +72,7 @@ var may = map[string]string{
 	"store/storetest":      ". api identity secrets store internal/keyset internal/sensitive",
 	"door":                 ". ca",
 	"join":                 ". advertise api ca tokens",
-	"dispatcher":           ". api taskspec store policy network/feed zoneview/feed identity internal/allowance internal/sensitive internal/tally guard",
+	"dispatcher":           ". api taskspec store policy network/feed zoneview/feed identity internal/allowance internal/fairshare internal/sensitive internal/tally guard",
 	"identity/keeper":      ". api executor internal/keystore internal/sensitive",
 	"identity":             ". api ca secrets taskspec internal/servicehost",
 	"internal/charterwarn": "api guard internal/namelist",

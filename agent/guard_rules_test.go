@@ -43,7 +43,7 @@ var fieldRules = map[protoreflect.Name]map[rule]string{
 	"WatchRequest":        {obeyed: "time_ns redial_spread_ns"},
 	"RenewRequest":        {obeyed: "reason"},
 	"EvictRequest":        {obeyed: "node_id index time_ns"},
-	"LogsRequest":         {obeyed: "task_id follow tail since_ns"},
+	"LogsRequest":         {obeyed: "task_id follow tail since_ns", ignored: "reader"},
 	"ImagesRequest":       {obeyed: "prune keep"},
 	"CheckNetworkRequest": {obeyed: "task_id address"},
 	"AttestRequest":       {obeyed: "nonce"},

@@ -554,15 +554,25 @@ func TestLogsHoldNothingUp(t *testing.T) {
 	const most = 512
 	ctx, cancel := context.WithCancel(t.Context())
 	first, ended := make(chan struct{}, 2*most), make(chan error, most)
-	follow := func() error {
-		return c.dispatcher.Logs(ctx, c.node.Id, &api.LogsRequest{TaskId: web.Id, Follow: true}, func(*api.LogChunk) error { first <- struct{}{}; return nil })
+	follow := func(reader string) error {
+		r := &api.LogsRequest{TaskId: web.Id, Follow: true, Reader: reader}
+		return c.dispatcher.Logs(ctx, c.node.Id, r, func(*api.LogChunk) error { first <- struct{}{}; return nil })
 	}
-	for range most {
-		go func() { ended <- follow() }()
-	}
-	c.await("two lines of each log", func() bool { return len(first) == 2*most })
-	if err := follow(); warden.CodeOf(err) != warden.CodeLimited {
-		t.Errorf("one more = %v, want %s", err, warden.CodeLimited)
+	// Each operator leaves room for the next one, and all of them leave room for admins.
+	open := 0
+	for _, share := range []struct {
+		reader string
+		logs   int
+	}{{"kim", 256}, {"lee", 128}, {"", 128}} {
+		for range share.logs {
+			go func() { ended <- follow(share.reader) }()
+		}
+		open += share.logs
+		c.await("two lines of each log", func() bool { return len(first) == 2*open })
+		err := c.dispatcher.Logs(ctx, c.node.Id, &api.LogsRequest{TaskId: web.Id, Reader: share.reader}, func(*api.LogChunk) error { return nil })
+		if warden.CodeOf(err) != warden.CodeLimited {
+			t.Errorf("one more log of %q = %v, want %s", share.reader, err, warden.CodeLimited)
+		}
 	}
 	c.awaitState(other.Id, api.TaskState_TASK_RUNNING)
 	c.setDesired(other.Id, api.TaskState_TASK_SHUTDOWN)
@@ -573,7 +583,7 @@ func TestLogsHoldNothingUp(t *testing.T) {
 			t.Error("a followed log came to an end")
 		}
 	}
-	err := c.dispatcher.Logs(t.Context(), c.node.Id, &api.LogsRequest{TaskId: web.Id}, func(*api.LogChunk) error { return nil })
+	err := c.dispatcher.Logs(t.Context(), c.node.Id, &api.LogsRequest{TaskId: web.Id, Reader: "kim"}, func(*api.LogChunk) error { return nil })
 	if err != nil {
 		t.Errorf("after all have ended: %v", err)
 	}

@@ -1218,7 +1218,10 @@ type LogsRequest struct {
 	// The number of lines to return from the end of the log, or -1 for all lines.
 	Tail int64 `protobuf:"varint,3,opt,name=tail,proto3" json:"tail,omitempty"`
 	// Lines from before this time are omitted. Older nodes ignore this field.
-	SinceNs       int64 `protobuf:"varint,4,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
+	SinceNs int64 `protobuf:"varint,4,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
+	// The operator whose share of the node's logs this call uses. It is empty for an admin. Only
+	// managers see this field: it is not sent to the node.
+	Reader        string `protobuf:"bytes,5,opt,name=reader,proto3" json:"reader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1279,6 +1282,13 @@ func (x *LogsRequest) GetSinceNs() int64 {
 		return x.SinceNs
 	}
 	return 0
+}
+
+func (x *LogsRequest) GetReader() string {
+	if x != nil {
+		return x.Reader
+	}
+	return ""
 }
 
 type LogChunk struct {
@@ -2690,12 +2700,13 @@ const file_node_proto_rawDesc = "" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x12(\n" +
 	"\x04lock\x18\x04 \x01(\v2\x14.warden.v1.LockStateR\x04lock\x122\n" +
 	"\bmanagers\x18\x05 \x01(\v2\x16.warden.v1.ManagerListR\bmanagers\"\x0e\n" +
-	"\fInstallReply\"m\n" +
+	"\fInstallReply\"\x85\x01\n" +
 	"\vLogsRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x16\n" +
 	"\x06follow\x18\x02 \x01(\bR\x06follow\x12\x12\n" +
 	"\x04tail\x18\x03 \x01(\x03R\x04tail\x12\x19\n" +
-	"\bsince_ns\x18\x04 \x01(\x03R\asinceNs\"\xbf\x01\n" +
+	"\bsince_ns\x18\x04 \x01(\x03R\asinceNs\x12\x16\n" +
+	"\x06reader\x18\x05 \x01(\tR\x06reader\"\xbf\x01\n" +
 	"\bLogChunk\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x17\n" +

@@ -17,9 +17,7 @@ type shares struct {
 	backups  fairshare.Share // backups that go to operators
 	// socketBackups is separate from backups, so that no operator can hold up the socket's backups.
 	socketBackups fairshare.Share
-	// logs counts followed logs. Each of them may occupy one of the 4,096 calls between two
-	// managers, which forwarded changes need too.
-	logs fairshare.Share
+	logs          fairshare.Share // logs of tasks that are being read
 	// auditChecks and pushes are queues in front of work that a manager does for one call at a
 	// time.
 	auditChecks, pushes fairshare.Share
@@ -50,13 +48,25 @@ func (s *call) turn(ctx context.Context, op string, share *fairshare.Share) (don
 	return done, warden.Recode(warden.CodeTimeout, op, err)
 }
 
-// mayFollow reserves one followed log, and reports whether the caller's share had room. Admins and
-// users at the socket have no limit, so that a log collector can follow a whole cluster.
-func (s *call) mayFollow() (done func(), room bool) {
+// logReader returns the key of the caller's share of logs. It returns "" for admins and users at
+// the socket. They have no limit, so that a log collector can follow a whole cluster.
+func (s *call) logReader() string {
 	if !s.limited() {
-		return func() {}, true
+		return ""
 	}
-	return s.shares.logs.Try(s.who(), 1)
+	return s.who()
+}
+
+// mayReadLog reserves the log of one task. Errors: CodeLimited.
+func (s *call) mayReadLog() (done func(), err error) {
+	if s.logReader() == "" {
+		return func() {}, nil
+	}
+	done, room := s.shares.logs.Try(s.logReader(), 1)
+	if !room {
+		return nil, warden.Errorf(warden.CodeLimited, "", "all your calls together read at most %d logs at a time", s.shares.logs.Each)
+	}
+	return done, nil
 }
 
 const (

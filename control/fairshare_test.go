@@ -66,6 +66,10 @@ func TestAFullShareStopsOnlyItsOperator(t *testing.T) {
 		}})
 		return err
 	}
+	read := func(ctx context.Context, who string) error {
+		r := &api.ControlLogsRequest{References: []string{"pci-web"}}
+		return api.FromError(w.As(staffActor(who)).Logs(r, &stream[api.LogChunk]{ctx: ctx, send: func(*api.LogChunk) error { return nil }}))
+	}
 	for _, c := range []struct {
 		share string
 		try   try
@@ -79,7 +83,8 @@ func TestAFullShareStopsOnlyItsOperator(t *testing.T) {
 		{"resolves", unary("ResolveImage", &api.ResolveImageRequest{Image: "registry.example/web", Zone: "pci"}), true, warden.CodeLimited, "too many registries"},
 		{"execs", unary("Exec", &api.ExecStart{Reference: w.tasks["pci-web"], Command: []string{"true"}}), false, warden.CodeLimited, "too many commands"},
 		{"backups", backUp, false, warden.CodeLimited, "backups"},
-		{"logs", follow, false, warden.CodeLimited, "all your calls follow"},
+		{"logs", follow, false, warden.CodeLimited, "all your calls together"},
+		{"logs", read, false, warden.CodeLimited, "all your calls together"},
 	} {
 		done, _ := control.UseUpShare(w.Server, c.share, staffID("kim"))
 		ctx := t.Context()
@@ -93,12 +98,26 @@ func TestAFullShareStopsOnlyItsOperator(t *testing.T) {
 		wantError(t, c.share+" of another operator", c.try(t.Context(), "lee"), "")
 		done()
 		wantError(t, c.share+" within the share", c.try(t.Context(), "kim"), "")
-		if _, free := control.UseUpShare(w.Server, c.share, staffID("kim")); !free {
-			t.Errorf("%s: a call that has ended still counts against the share", c.share)
+		done, free := control.UseUpShare(w.Server, c.share, staffID("kim"))
+		if !free {
+			t.Fatalf("%s: a call that has ended still counts against the share", c.share)
 		}
+		done()
 	}
 	control.UseUpShare(w.Server, "logs", staffID("ada"))
 	wantError(t, "logs of an admin", follow(t.Context(), "ada"), "")
+
+	// The manager that has the node's session learns whose share a log uses.
+	for who, want := range map[string]string{"kim": "operator:" + staffID("kim"), "ada": ""} {
+		got := "no request"
+		w.cluster.relay = func(_ context.Context, _ string, r *api.LogsRequest, _ func(*api.LogChunk) error) error {
+			got = r.Reader
+			return nil
+		}
+		if err := read(t.Context(), who); err != nil || got != want {
+			t.Errorf("the reader of %s's log = %q, %v, want %q", who, got, err, want)
+		}
+	}
 }
 
 func TestAnOperatorReadsTheAuditLogAtAPace(t *testing.T) {

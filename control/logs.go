@@ -197,7 +197,11 @@ func (l *logCall) readTasks(ctx context.Context) error {
 		l.reads.Go(func() {
 			defer out.end()
 			log := taskLog{id: t.Id, tail: l.r.Tail, since: l.r.SinceNs}
-			err := l.relay(ctx, t, &log, out)
+			done, err := l.s.mayReadLog()
+			if err == nil {
+				err = l.relay(ctx, t, &log, out)
+				done()
+			}
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			if err != nil {
@@ -279,7 +283,9 @@ func notice(t *api.Task, text string) *api.LogChunk {
 
 // relay reads the log, resuming after the last line that was read.
 func (l *logCall) relay(ctx context.Context, t *api.Task, log *taskLog, out *source) error {
-	return l.s.cfg.Cluster.RelayLogs(ctx, t.NodeId, log.request(), func(c *api.LogChunk) error {
+	r := log.request()
+	r.Reader = l.s.logReader()
+	return l.s.cfg.Cluster.RelayLogs(ctx, t.NodeId, r, func(c *api.LogChunk) error {
 		if c.Notice = false; log.passed(c) { // only this manager may send notices
 			return nil
 		}
@@ -359,10 +365,10 @@ func (l *logCall) followTasks(ctx context.Context) {
 			if t.NodeId == "" || known[t.Id] {
 				continue
 			}
-			done, room := l.s.mayFollow()
-			if !room {
+			done, err := l.s.mayReadLog()
+			if err != nil {
 				if l.once("share") {
-					l.tell(ctx, t, fmt.Sprintf("all your calls follow at most %d tasks: the logs of other tasks are missing until some of these tasks end", l.s.shares.logs.Each))
+					l.tell(ctx, t, err.Error()+": the logs of other tasks are missing until some of these logs end")
 				}
 				break
 			}

@@ -336,57 +336,6 @@ func (d *Dispatcher) Close(sessionID, reason string) {
 	}
 }
 
-// logsPerNode limits how many logs of one node are read concurrently. It is lower than the node's
-// limit of concurrent calls, so that assignments, renewals and the order to wipe never wait for a
-// log to end.
-const logsPerNode = 512
-
-// Logs streams the log of req's task from the node to send, until the log ends, ctx ends or send
-// fails. The caller has checked that the task belongs to the node.
-//
-// It returns CodeUnavailable if the node has no session with this manager, CodeLimited if
-// logsPerNode logs are being read already, or an error of the node.
-func (d *Dispatcher) Logs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error {
-	op := "reading the log of task " + req.GetTaskId()
-	d.mu.Lock()
-	s := d.sessions[nodeID]
-	d.mu.Unlock()
-	if s == nil || s.peer.RenewOnly {
-		return warden.Errorf(warden.CodeUnavailable, op, "node %s has no session with this manager", nodeID)
-	}
-	if s.logs.Add(1) > logsPerNode {
-		s.logs.Add(-1)
-		return warden.Hint(warden.Errorf(warden.CodeLimited, op, "%d commands are reading logs of node %s already; that is the limit", logsPerNode, nodeID), "stop a command that follows logs")
-	}
-	defer s.logs.Add(-1)
-	ctx, cancel := context.WithCancel(s.link.with(ctx))
-	defer cancel()
-	// Cancel the call when the session ends. On a dead connection it would otherwise block until
-	// the caller gives up.
-	defer context.AfterFunc(s.ctx, cancel)()
-	over := func(err error) error {
-		if err != nil && s.ctx.Err() != nil {
-			err = warden.Errorf(warden.CodeUnavailable, "", "the session with node %s has ended", nodeID)
-		}
-		return warden.Wrap(op, err)
-	}
-	stream, err := s.client.Logs(ctx, req, recvMax(lineMessageMax))
-	if err != nil {
-		return over(api.FromError(err))
-	}
-	for {
-		chunk, err := stream.Recv()
-		if done, err := ended(err); done {
-			return over(err)
-		}
-		// The node is not trusted to set these.
-		chunk.NodeId, chunk.TaskId = nodeID, req.GetTaskId()
-		if err := send(chunk); err != nil {
-			return err
-		}
-	}
-}
-
 // useLinks returns the gRPC client that all sessions share. The caller must call release when it is
 // done. The last release closes the client.
 func (d *Dispatcher) useLinks() (l *links, release func(), err error) {

@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/fairshare"
 )
 
 // Timeouts and limits of a session. No other package depends on them.
@@ -34,6 +35,8 @@ type session struct {
 	end    context.CancelCauseFunc // ends the session; the first error wins
 	ctx    context.Context         // ends with the session; routes calls over link
 	pusher *pusher                 // nil if RenewOnly; one goroutine at a time uses it
+
+	readers fairshare.Share // each operator's share of logs
 
 	logs      atomic.Int64  // number of logs being read
 	execs     atomic.Int64  // number of commands being run
@@ -108,7 +111,8 @@ func (d *Dispatcher) Serve(ctx context.Context, conn net.Conn, p Peer) error {
 	}
 
 	s := &session{d: d, id: warden.NewID(), peer: p, link: link, client: client, ctx: ctx, end: end, renewKick: make(chan struct{}, 1),
-		told: map[string]*api.TaskReport{}, flips: map[string]int{}}
+		told: map[string]*api.TaskReport{}, flips: map[string]int{},
+		readers: fairshare.Share{Each: logsPerReader, Total: logsOfReaders}}
 	if !p.RenewOnly {
 		s.pusher = newPusher(s)
 	}

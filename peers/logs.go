@@ -38,10 +38,13 @@ func (l *Logs) from(ctx context.Context, holder, nodeID string, req *api.LogsReq
 	if holder == l.Peers.self.NodeID {
 		return l.Own(ctx, nodeID, req, send)
 	}
-	client, err := l.Peers.Client(holder)
+	client, done, err := l.Peers.logClient(holder)
 	if err != nil {
 		return err
 	}
+	defer done()
+	ctx, cancel := context.WithCancel(ctx) // ends the stream before done frees its place
+	defer cancel()
 	stream, err := client.Relay(ctx, req)
 	if err != nil {
 		return api.FromError(err)

@@ -1,8 +1,8 @@
 // Package peers connects managers to each other.
 //
 // Peers finds another manager's address, verifies its identity, and keeps one gRPC connection to
-// it. Peers also dials the connections for raft. Server is the other end, which answers the calls
-// of other managers.
+// it. Peers also dials the connections for logs and for raft. Server is the other end, which
+// answers the calls of other managers.
 //
 // The packages manager and door decide who may connect to this manager. Package store/rafttransport
 // carries raft's own calls. Server only passes each call on to a function in its configuration.
@@ -37,15 +37,16 @@ type Peers struct {
 
 	mu     sync.Mutex // guards all below; not held across I/O
 	to     map[string]*grpc.ClientConn
-	led    string          // ID of the last known leader
-	tenure context.Context // ends shortly after another manager becomes the leader
+	lanes  map[string][]*lane // the connections for logs, by manager
+	led    string             // ID of the last known leader
+	tenure context.Context    // ends shortly after another manager becomes the leader
 	over   func()
 }
 
 // New returns the Peers for the managers in s. o supplies further addresses for managers that have
 // moved.
 func New(self Self, s *store.Store, o *Origins) *Peers {
-	p := &Peers{self: self, store: s, origins: o, to: map[string]*grpc.ClientConn{}}
+	p := &Peers{self: self, store: s, origins: o, to: map[string]*grpc.ClientConn{}, lanes: map[string][]*lane{}}
 	p.tenure, p.over = context.WithCancel(context.Background())
 	return p
 }
@@ -61,6 +62,16 @@ func (p *Peers) Client(id string) (api.PeerClient, error) {
 	if c, ok := p.to[id]; ok {
 		return api.NewPeerClient(c), nil
 	}
+	c, err := p.connect(id)
+	if err != nil {
+		return nil, err
+	}
+	p.to[id] = c
+	return api.NewPeerClient(c), nil
+}
+
+// connect returns a new connection to the manager id, which dials at its first call.
+func (p *Peers) connect(id string) (*grpc.ClientConn, error) {
 	c, err := grpc.NewClient("passthrough:///"+id,
 		grpc.WithTransportCredentials(door.Credentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
@@ -81,11 +92,7 @@ func (p *Peers) Client(id string) (api.PeerClient, error) {
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(warden.MessageMax), grpc.MaxCallSendMsgSize(warden.MessageMax)),
 	)
-	if err != nil {
-		return nil, warden.Recode(warden.CodeInternal, "connecting to manager "+id, err)
-	}
-	p.to[id] = c
-	return api.NewPeerClient(c), nil
+	return c, warden.Recode(warden.CodeInternal, "connecting to manager "+id, err)
 }
 
 // May returns an error if the node was removed or is recorded as a worker. It allows a node without
@@ -107,6 +114,12 @@ func (p *Peers) Rejudge() {
 		if p.May(id) != nil {
 			delete(p.to, id)
 			go c.Close() // Close may block for a few seconds if the peer does not read.
+		}
+	}
+	for id, lanes := range p.lanes {
+		if p.May(id) != nil {
+			delete(p.lanes, id)
+			go closeLanes(lanes)
 		}
 	}
 }
@@ -178,6 +191,9 @@ func (p *Peers) Close() {
 	p.over()
 	for _, c := range p.to {
 		c.Close()
+	}
+	for _, lanes := range p.lanes {
+		closeLanes(lanes)
 	}
 }
 

@@ -64,8 +64,8 @@ func (s *Server) caller(ctx context.Context) (ca.Identity, error) {
 	return id, warden.Recode(warden.CodeUnavailable, "", err)
 }
 
-// callsMax limits the concurrent calls of one manager. Further calls wait. Each followed log
-// and each command in a task occupies one call.
+// callsMax limits the concurrent calls on one connection. Further calls wait. Each log and each
+// command in a task occupies one call.
 const callsMax = 4096
 
 // refusals counts the calls that gRPC rejects before they reach a method, because they are too

@@ -1,0 +1,88 @@
+package dispatcher
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+)
+
+const (
+	// logsPerNode limits how many logs of one node are read concurrently. It is lower than the
+	// node's limit of concurrent calls, so that assignments, renewals and the order to wipe never
+	// wait for a log to end.
+	logsPerNode = 512
+	// An operator who is not an admin reads at most logsPerReader of them, which is as many as one
+	// call reads. All such operators together leave room for admins.
+	logsPerReader, logsOfReaders = 256, 384
+)
+
+// Logs streams the log of req's task from the node to send, until the log ends, ctx ends or send
+// fails. The caller has checked that the task belongs to the node.
+//
+// It returns CodeUnavailable if the node has no session with this manager, CodeLimited if too many
+// of the node's logs are being read already, or an error of the node.
+func (d *Dispatcher) Logs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error {
+	op := "reading the log of task " + req.GetTaskId()
+	d.mu.Lock()
+	s := d.sessions[nodeID]
+	d.mu.Unlock()
+	if s == nil || s.peer.RenewOnly {
+		return warden.Errorf(warden.CodeUnavailable, op, "node %s has no session with this manager", nodeID)
+	}
+	done, err := s.reserveLog(req.GetReader())
+	if err != nil {
+		return warden.Hint(warden.Wrap(op, err), "stop a command that follows logs")
+	}
+	defer done()
+	req = proto.CloneOf(req)
+	req.Reader = ""
+	ctx, cancel := context.WithCancel(s.link.with(ctx))
+	defer cancel()
+	// Cancel the call when the session ends. On a dead connection it would otherwise block until
+	// the caller gives up.
+	defer context.AfterFunc(s.ctx, cancel)()
+	over := func(err error) error {
+		if err != nil && s.ctx.Err() != nil {
+			err = warden.Errorf(warden.CodeUnavailable, "", "the session with node %s has ended", nodeID)
+		}
+		return warden.Wrap(op, err)
+	}
+	stream, err := s.client.Logs(ctx, req, recvMax(lineMessageMax))
+	if err != nil {
+		return over(api.FromError(err))
+	}
+	for {
+		chunk, err := stream.Recv()
+		if done, err := ended(err); done {
+			return over(err)
+		}
+		// The node is not trusted to set these.
+		chunk.NodeId, chunk.TaskId = nodeID, req.GetTaskId()
+		if err := send(chunk); err != nil {
+			return err
+		}
+	}
+}
+
+// reserveLog takes one of the node's logs for the reader, or for an admin if reader is "". Errors:
+// CodeLimited.
+func (s *session) reserveLog(reader string) (done func(), err error) {
+	leave, room := func() {}, true
+	if reader != "" {
+		leave, room = s.readers.Try(reader, 1)
+	}
+	if !room {
+		return nil, warden.Errorf(warden.CodeLimited, "", "too many logs of node %s are being read: an operator may read %d at a time, "+
+			"and all operators who are not admins %d", s.peer.NodeID, logsPerReader, logsOfReaders)
+	}
+	done = func() { s.logs.Add(-1); leave() }
+	if s.logs.Add(1) > logsPerNode {
+		done()
+		return nil, warden.Errorf(warden.CodeLimited, "", "%d commands are reading logs of node %s already; that is the limit",
+			logsPerNode, s.peer.NodeID)
+	}
+	return done, nil
+}
