@@ -1,7 +1,5 @@
 package api
 
-import "slices"
-
 // LocalAuthor is the author of a record that no operator has created, such as one from a manager's
 // socket.
 const LocalAuthor = "local"
@@ -18,18 +16,4 @@ func (a *Actor) Author() string {
 // one with the ID. The ID is empty for a user at a socket.
 func OtherOperator(author, operatorID string) bool {
 	return author != "" && author != LocalAuthor && author != operatorID
-}
-
-// LoginOfZone returns the login that the zone's nodes use, among the logins for one registry: the
-// login that names the zone, or else the one without zones, or else nil.
-func LoginOfZone(logins []*Secret, zone string) (found *Secret) {
-	for _, s := range logins {
-		if slices.Contains(s.GetZones(), zone) {
-			return s
-		}
-		if len(s.GetZones()) == 0 {
-			found = s
-		}
-	}
-	return found
 }

@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/shellword"
 	"warden/store"
 )
 
@@ -60,7 +61,8 @@ func unconfirmed(v *store.View) (notes []*api.NodeFinding) {
 		for _, ip := range n.UnconfirmedIPs() {
 			if reported[ip] == 1 && len(notes) < findingsMax {
 				notes = append(notes, &api.NodeFinding{NodeId: n.Id, Hostname: n.Hostname, Finding: &api.NetworkFinding{Class: "address", Text: fmt.Sprintf("tasks can call its programs at %s, an address that only the node itself reports", ip),
-					Hint: fmt.Sprintf("if this is right, refuse the address to tasks: `wardenctl node update --address-add %s %s`", ip, n.Hostname)}})
+					Hint: fmt.Sprintf("if this is right, refuse the address to tasks: `wardenctl node update --address-add %s %s`",
+						ip, shellword.Quote(n.Hostname))}})
 			}
 		}
 	}

@@ -24,6 +24,12 @@ func TestAddedAddresses(t *testing.T) {
 	if got := notes(); len(got) != 1 || !strings.HasPrefix(got[0], "w1: ") || !strings.Contains(got[0], "`wardenctl node update --address-add 198.51.100.1 w1`") {
 		t.Errorf("notes = %q, want one on 198.51.100.1", got)
 	}
+	odd := api.Clone(a)
+	odd.Hostname = "w;1"
+	found := do[*api.DiagnoseNetworkReply](t, newWorld(t, odd, b).Server, "DiagnoseNetwork", &api.DiagnoseNetworkRequest{}).Notes
+	if len(found) != 1 || !strings.HasSuffix(found[0].Finding.Hint, " 'w;1'`") {
+		t.Errorf("notes = %v, want a command with the host name in quotes", found)
+	}
 	change := func(add, remove string) *api.ChangeReply {
 		r := &api.UpdateNodeRequest{Reference: "w1"}
 		if add != "" {

@@ -217,7 +217,6 @@ func noLogin(op string, s *api.Secret) error {
 	if s.GetLogin() == nil {
 		return nil
 	}
-	target := strings.Join(append([]string{s.Login.Registry}, s.Zones...), " --zone ")
 	return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is the login for registry %s", s.Login.Registry),
-		"change it with `wardenctl registry login --username "+s.Login.User+" "+target+"`. Nodes use it by themselves")
+		"change it with `"+s.RenewCommand()+"`. Nodes use it by themselves")
 }

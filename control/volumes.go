@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/shellword"
 	"warden/policy"
 	"warden/store"
 	"warden/taskspec"
@@ -205,7 +206,7 @@ func (s *call) keepVolume(ctx context.Context, op string, node *api.Node, name s
 
 // finishRemoval says how to go on with the removal of a volume.
 func finishRemoval(v *api.Volume, node *api.Node) string {
-	return fmt.Sprintf("go on with `wardenctl volume rm --node %s %s`", node.Hostname, v.GetName())
+	return fmt.Sprintf("go on with `wardenctl volume rm --node %s %s`", shellword.Quote(node.Hostname), v.GetName())
 }
 
 // forgetVolume removes the record of a volume that is marked.

@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/shellword"
 )
 
 // Remedy says what the operator can do for a service whose verdict is Unplaced. It ignores nodes of
@@ -22,7 +23,8 @@ func Remedy(spec *api.ServiceSpec, nodes []*api.Node) string {
 	case len(nodes) == 0:
 		return "its tasks start once a node joins the zone, see " + join
 	case !slices.ContainsFunc(nodes, func(n *api.Node) bool { return n.GetAvailability() == api.Availability_AVAILABILITY_ACTIVE }):
-		return fmt.Sprintf("its tasks start once a worker joins, see %s, or once an existing node accepts tasks: `wardenctl node update --availability active %s`", join, nodes[0].GetHostname())
+		return fmt.Sprintf("its tasks start once a worker joins, see %s, or once an existing node accepts tasks: "+
+			"`wardenctl node update --availability active %s`", join, shellword.Quote(nodes[0].GetHostname()))
 	}
 	return fmt.Sprintf("its tasks start once a node can take them: see `wardenctl node ls` and `wardenctl service ps %s`", spec.GetName())
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/shellword"
 )
 
 // refused describes the nodes that one filter rejected.
@@ -51,7 +52,8 @@ func (p *placer) explain(g *Group) warden.Reason {
 	remedy := p.volumeRemedy(g, last.by, ReasonMax-len(reason.Text))
 	// If inactive is the last filter that rejected a node, the zone has no active node to use.
 	if remedy == "" && last.by == inactive {
-		remedy = ": let one take tasks with `wardenctl node update --availability active " + p.nodes[p.zones[g.Zone].first()].Hostname + "`"
+		remedy = ": let one take tasks with `wardenctl node update --availability active " +
+			shellword.Quote(p.nodes[p.zones[g.Zone].first()].Hostname) + "`"
 	}
 	if len(reason.Text)+len(remedy) <= ReasonMax {
 		reason.Text += remedy

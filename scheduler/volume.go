@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/shellword"
 )
 
 // Volume is a named volume that a task needs. Volumes of the same name on different nodes hold
@@ -238,7 +239,7 @@ func (p *placer) volumeRemedy(g *Group, last filter, room int) string {
 		}
 		for _, host := range p.hostnames(bound) {
 			const more = " and 10000 more"
-			command := fmt.Sprintf("%s`wardenctl volume rm --force --node %s %s`", joint, host, g.Volumes[i].Name)
+			command := fmt.Sprintf("%s`wardenctl volume rm --force --node %s %s`", joint, shellword.Quote(host), g.Volumes[i].Name)
 			if joint = " and "; left > 0 || len(text)+len(command)+len(more) > room {
 				left++
 				continue

@@ -51,6 +51,7 @@ func TestMounts(t *testing.T) {
 // named.
 func TestBindMountPolicy(t *testing.T) {
 	for _, c := range []struct{ source, allowed, want string }{
+		{"/srv/a;b c", "", "--bind-mount-add '/srv/a;b c' pci"},
 		{"/srv/a", "", "--bind-mount-add /srv/a pci"}, {"/srv/a", "/srv", ""}, {"/srv", "/srv", ""}, {"/srvx", "/srv", "--bind-mount-add /srvx pci"}, {"/srv/a", "/", ""}, {"/srv", "/srv/a", "--bind-mount-add /srv pci"},
 		{"/run/docker.sock", "/run", "--bind-mount-add /run/docker.sock pci"}, {"/run/docker.sock", "/run /run/docker.sock", ""}, {"/run/docker.sock", "/run/docker.sock", ""}, {"/run/docker.sock", "", "add /run/docker.sock pci"},
 		{"/var/lib", "/var", "--bind-mount-add /var/lib/warden pci"}, {"/var/lib/warden/raft", "/var/lib", "--bind-mount-add /var/lib/warden/raft pci"}, {"/var/lib/warden/x", "/var/lib/warden", ""},

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/internal/shellword"
 )
 
 // Policy is what a zone allows its tasks. The zero value allows ordinary confinement, its standard
@@ -112,7 +113,8 @@ func (p Policy) Check(zone string, s Program, had *Program) error {
 			continue
 		}
 		if paths := LacksPaths(m.Source, p.BindMounts, guarded); len(paths) > 0 {
-			err := refuse("--bind-mount-add "+strings.Join(paths, " --bind-mount-add "), "", "does not allow tasks to mount %s of their nodes", strings.Join(paths, ", "))
+			err := refuse(shellword.Flags("--bind-mount-add", paths), "",
+				"does not allow tasks to mount %s of their nodes", strings.Join(paths, ", "))
 			if p.OffersReadAPI {
 				return offerReadAPI(err, zone, m, paths)
 			}

@@ -51,7 +51,7 @@ func parsePorts(args []string) (ports []*api.HostPort, err error) {
 		}
 		first, badFirst := strconv.ParseUint(from, 10, 16)
 		last, badLast := strconv.ParseUint(to, 10, 16)
-		protocol, ok := protocols[word]
+		protocol, ok := protocols[strings.ToLower(word)]
 		if !ok || badFirst != nil || badLast != nil || first == 0 || last < first {
 			return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "reading the ports", "%q is not a port", warden.Clip(arg)),
 				"write a port or a range, such as 80, 53/udp or 21000-21999")

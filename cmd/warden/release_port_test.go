@@ -7,7 +7,7 @@ import (
 
 func TestParsePorts(t *testing.T) {
 	for args, want := range map[string]string{
-		"80 53/udp 443/tcp": "80/tcp 53/udp 443/tcp", "65534-65535/udp": "65534/udp 65535/udp",
+		"80 53/UDP 443/tcp": "80/tcp 53/udp 443/tcp", "65534-65535/udp": "65534/udp 65535/udp",
 		"0": "", "65536": "", "9-8": "", "80/sctp": "", "http": "", "80-": "",
 	} {
 		ports, err := parsePorts(strings.Fields(args))

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"warden/api"
+	"warden/internal/shellword"
 )
 
 // exportDocker runs `context export --docker`. args are the context's name, and the folder unless
@@ -68,9 +68,4 @@ func dockerHost(me *api.WhoAmIReply, dialled string) string {
 }
 
 // shellValue returns s as the value of an assignment in a POSIX shell.
-func shellValue(s string) string {
-	if s = clean(s); strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./:@+-") == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
+func shellValue(s string) string { return shellword.Quote(clean(s)) }

@@ -85,7 +85,7 @@ func rotateSeen(c *cli, cmd *cobra.Command, evicted []*api.RemoveNodeReply, gene
 		}
 		if login != nil {
 			failed = append(failed, warden.Hint(warden.Errorf(warden.CodeDenied, "", "the node had the password of user %s for registry %s", login.GetUser(), login.GetRegistry()),
-				"change it at the registry, then run `"+renewCommand(s.Secret)+"`"))
+				"change it at the registry, then run `"+s.Secret.RenewCommand()+"`"))
 			continue
 		}
 		value, random, err := newValue(c, cmd.Context(), name, generate)

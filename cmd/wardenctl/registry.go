@@ -243,13 +243,6 @@ func loginReferences(registry string, zones []string, allZones bool) (references
 	return references
 }
 
-// renewCommand returns the command that gives this login a new password. It names the zones,
-// because the registry may have other logins.
-func renewCommand(s *api.Secret) string {
-	target := strings.Join(append([]string{s.GetLogin().GetRegistry()}, s.GetZones()...), " --zone ")
-	return "wardenctl registry login --username " + s.GetLogin().GetUser() + " " + target
-}
-
 // loginZones says which zones use a login.
 func loginZones(s *api.Secret) string {
 	switch zones := s.GetZones(); len(zones) {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/shellword"
 	"warden/taskspec"
 )
 
@@ -42,7 +43,7 @@ func (n Node) openPath(s *Source) error {
 	s.Hidden = below
 	if lacks := taskspec.LacksPaths(real, places, append(resolve(n.Guarded), around...)); len(lacks) > 0 {
 		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s, and the task's zone does not allow tasks to mount %s", leads, warden.Clip(strings.Join(lacks, ", "))),
-			"an operator can allow it: `wardenctl zone update --bind-mount-add "+strings.Join(lacks, " --bind-mount-add ")+" ZONE`")
+			"an operator can allow it: `wardenctl zone update "+shellword.Flags("--bind-mount-add", lacks)+" ZONE`")
 	}
 	// The source must resolve to a place inside the allowed path that it names. Otherwise, anyone
 	// who can write below one allowed path could plant a symlink into another one.

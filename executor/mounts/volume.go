@@ -15,6 +15,7 @@ import (
 
 	"warden"
 	"warden/internal/durable"
+	"warden/internal/shellword"
 	"warden/taskspec"
 )
 
@@ -112,7 +113,8 @@ func admit(path string, m taskspec.Mount) error {
 	if cluster != m.Cluster {
 		zone += " of another cluster"
 	}
-	return warden.Errorf(warden.CodeInvalid, "", "volume %s of this node has data of zone %s, which tasks of zone %s may not use: delete it with `wardenctl volume rm --force --node %s %s`", m.Source, zone, m.Zone, m.Node, m.Source)
+	return warden.Errorf(warden.CodeInvalid, "", "volume %s of this node has data of zone %s, which tasks of zone %s may not use: "+
+		"delete it with `wardenctl volume rm --force --node %s %s`", m.Source, zone, m.Zone, shellword.Quote(m.Node), m.Source)
 }
 
 // make creates the volume's directory atomically, so that a partly created volume is never visible.

@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/shellword"
 	"warden/policy"
 )
 
@@ -31,7 +32,8 @@ func checkManagersOutOfReach(x *tx, grants []*api.Grant) error {
 		for _, zone := range zonesOf(n) {
 			if deploysOnlyIn(grants, zone) && takesTasks(x, n) {
 				return warden.Hint(warden.Errorf(warden.CodeInUse, "", "tasks of zone %s can run on the manager %s, so the right to deploy there would endanger the whole cluster", zone, n.GetHostname()),
-					fmt.Sprintf("choose a zone without managers, or run `wardenctl node update --availability drain %s` and wait until the manager's tasks have ended", n.GetHostname()))
+					fmt.Sprintf("choose a zone without managers, or run `wardenctl node update --availability drain %s` "+
+						"and wait until the manager's tasks have ended", shellword.Quote(n.GetHostname())))
 			}
 		}
 	}

@@ -1,0 +1,29 @@
+package api
+
+import (
+	"slices"
+	"strings"
+
+	"warden/internal/shellword"
+)
+
+// LoginOfZone returns the login that the zone's nodes use, among the logins for one registry: the
+// login that names the zone, or else the one without zones, or else nil.
+func LoginOfZone(logins []*Secret, zone string) (found *Secret) {
+	for _, s := range logins {
+		if slices.Contains(s.GetZones(), zone) {
+			return s
+		}
+		if len(s.GetZones()) == 0 {
+			found = s
+		}
+	}
+	return found
+}
+
+// RenewCommand returns the command that gives a registry login a new password. It names the zones,
+// because the registry may have other logins.
+func (s *Secret) RenewCommand() string {
+	user, registry := shellword.Quote(s.GetLogin().GetUser()), shellword.Quote(s.GetLogin().GetRegistry())
+	return strings.TrimSpace("wardenctl registry login --username " + user + " " + registry + " " + shellword.Flags("--zone", s.GetZones()))
+}

@@ -1,0 +1,20 @@
+package api_test
+
+import (
+	"testing"
+
+	"warden/api"
+)
+
+// After an eviction, the printed command must replace the stolen login and no other. A deployer
+// chooses the user's name, and an admin pastes the command.
+func TestRenewCommand(t *testing.T) {
+	for want, login := range map[string]*api.Secret{
+		"ci registry.example --zone lab --zone pci": {Login: &api.RegistryLogin{Registry: "registry.example", User: "ci"}, Zones: []string{"lab", "pci"}},
+		"'robot$ci' registry.example":               {Login: &api.RegistryLogin{Registry: "registry.example", User: "robot$ci"}},
+	} {
+		if got, want := login.RenewCommand(), "wardenctl registry login --username "+want; got != want {
+			t.Errorf("RenewCommand(%v) = %q, want %q", login, got, want)
+		}
+	}
+}
