@@ -32,7 +32,8 @@ func (s *call) createBackup(client api.Control_CreateBackupServer) error {
 	}
 	done, room := share.Try(s.who(), 1)
 	if !room {
-		return warden.Hint(warden.Errorf(warden.CodeLimited, op, "this manager is already sending at least %d backups", backupsAtOnce), "try again when one of them has ended")
+		return warden.Hint(warden.Errorf(warden.CodeLimited, op, "this manager is already sending at least %d backups", backupsAtOnce),
+			"try again when one of them has ended")
 	}
 	defer done()
 	ctx, cancel := context.WithTimeout(client.Context(), backupWithin)

@@ -32,7 +32,8 @@ func (d *diagnosis) hostNetwork(services []*api.Service) {
 		d.notes = append(d.notes, &api.NodeFinding{Finding: &api.NetworkFinding{Class: "host-network",
 			Text: fmt.Sprintf("in zone %s, service %s uses the host network, and so reaches every task of its nodes without a shared network",
 				zone, some(names[zone])),
-			Hint: fmt.Sprintf("run `wardenctl service update --network-add bridge %s`; `wardenctl zone update --host-network forbid %s` refuses further such services",
+			Hint: fmt.Sprintf("run `wardenctl service update --network-add bridge %s`; "+
+				"`wardenctl zone update --host-network forbid %s` refuses further such services",
 				names[zone][0], zone)}})
 	}
 }

@@ -20,7 +20,8 @@ func (s *call) exec(from execStream, asked *api.ExecStart) error {
 	}
 	return e.relay(from, "the node kills the command; check what the command has done before you repeat it", func(ctx context.Context) error {
 		if !room {
-			return warden.Hint(warden.Errorf(warden.CodeLimited, "", "too many commands are running through this manager; the limit is %d for one caller, and %d for all",
+			return warden.Hint(warden.Errorf(warden.CodeLimited, "", "too many commands are running through this manager; "+
+				"the limit is %d for one caller, and %d for all",
 				execsMax, s.shares.execs.Total), "end one of these commands, or use another manager")
 		}
 		// The record leaves out the command, whose arguments may be secret.

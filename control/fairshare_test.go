@@ -32,8 +32,9 @@ func TestAFullShareStopsOnlyItsOperator(t *testing.T) {
 	t.Parallel()
 	var records []store.Record
 	for _, name := range []string{"kim", "lee"} {
-		records = append(records, &api.Operator{Id: staffID(name), Meta: &api.Meta{Version: 1}, Name: name, Grants: typedGrants("deployer:pci,vault auditor backup"),
-			Keys: []*api.OperatorKey{{Id: "key", Hash: storetest.Hash(), ExpiresNs: 1 << 62}}})
+		records = append(records, &api.Operator{Id: staffID(name), Meta: &api.Meta{Version: 1}, Name: name,
+			Grants: typedGrants("deployer:pci,vault auditor backup"),
+			Keys:   []*api.OperatorKey{{Id: "key", Hash: storetest.Hash(), ExpiresNs: 1 << 62}}})
 	}
 	w, vault := newStaffed(t, records...), guardtest.New(t, "vault")
 	w.config.Audit.Signer = func(*api.Cluster) (*audit.Signer, error) { return nil, io.EOF }
@@ -80,7 +81,8 @@ func TestAFullShareStopsOnlyItsOperator(t *testing.T) {
 		{"plans", unary("CheckPlan", &api.CheckPlanRequest{}), true, warden.CodeTimeout, ""},
 		{"pushes", unary("PushCharter", pushOf(vault)), true, warden.CodeTimeout, ""},
 		{"auditChecks", unary("CheckAudit", &api.CheckAuditRequest{}), true, warden.CodeTimeout, ""},
-		{"resolves", unary("ResolveImage", &api.ResolveImageRequest{Image: "registry.example/web", Zone: "pci"}), true, warden.CodeLimited, "too many registries"},
+		{"resolves", unary("ResolveImage", &api.ResolveImageRequest{Image: "registry.example/web", Zone: "pci"}),
+			true, warden.CodeLimited, "too many registries"},
 		{"execs", unary("Exec", &api.ExecStart{Reference: w.tasks["pci-web"], Command: []string{"true"}}), false, warden.CodeLimited, "too many commands"},
 		{"backups", backUp, false, warden.CodeLimited, "backups"},
 		{"logs", follow, false, warden.CodeLimited, "all your calls together"},
@@ -126,7 +128,8 @@ func TestAnOperatorReadsTheAuditLogAtAPace(t *testing.T) {
 	w.must("dana", "CreateService", inZone("pci"))
 	control.LimitAuditCalls(w.Server, 1)
 	events := func(ctx context.Context, name string) (n int) {
-		w.As(staffActor(name)).Events(&api.EventsRequest{UntilNs: time.Now().UnixNano()}, &stream[api.Event]{ctx: ctx, send: func(*api.Event) error { n++; return nil }})
+		w.As(staffActor(name)).Events(&api.EventsRequest{UntilNs: time.Now().UnixNano()},
+			&stream[api.Event]{ctx: ctx, send: func(*api.Event) error { n++; return nil }})
 		return n
 	}
 	search := func(ctx context.Context, name string) (n int) {

@@ -88,7 +88,8 @@ func (r report) identities(v *store.View, now time.Time) {
 		r.expiring("identities of tasks", "the renewal of SVIDs is overdue on "+some(overdue)+advice)
 	}
 	if v.SeesAllZones() && slices.ContainsFunc(v.Tombstones(), func(t *api.Tombstone) bool { return slowed(c.WorkloadCa, t) }) {
-		r.Unwell = append(r.Unwell, "the SVIDs of a compromised node are still trusted, because the maintainer who removed it has used up their urgent rotations: "+
+		r.Unwell = append(r.Unwell, "the SVIDs of a compromised node are still trusted, "+
+			"because the maintainer who removed it has used up their urgent rotations: "+
 			"`wardenctl identity rotate --compromised` replaces the workload CA at once")
 	}
 	if c.WorkloadCa.Rotation != nil {

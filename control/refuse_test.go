@@ -340,7 +340,8 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	for _, m := range api.Control_ServiceDesc.Methods {
-		if !slices.Contains([]string{"Status", "IdentityStatus", "RotateDEK", "ResetTime", "Resume", "RotateTunnelKeys", "ResolveImage", "WhoAmI", "CheckAudit", "ReportRefusal"}, m.MethodName) && !methods[m.MethodName] {
+		if !slices.Contains([]string{"Status", "IdentityStatus", "RotateDEK", "ResetTime", "Resume", "RotateTunnelKeys",
+			"ResolveImage", "WhoAmI", "CheckAudit", "ReportRefusal"}, m.MethodName) && !methods[m.MethodName] {
 			t.Errorf("no refusal of %s is in the table", m.MethodName)
 		}
 	}

@@ -74,7 +74,8 @@ func (s *call) logIn(ctx context.Context, r *api.LogInRequest) (*api.ChangeReply
 		reply.Warnings = append(reply.Warnings, fmt.Sprintf("a password for this registry was on nodes that were removed as compromised (%s): if it was this one, change it at the registry", some(nodes)))
 	}
 	if v := s.view(); len(v.Secret(reply.Id).GetZones()) == 0 && slices.ContainsFunc(v.Operators(), deploysInZones) {
-		reply.Warnings = append(reply.Warnings, "the login names no zone, so in zones without a login of their own, only admins can deploy images of this registry: "+
+		reply.Warnings = append(reply.Warnings, "the login names no zone, so in zones without a login of their own, "+
+			"only admins can deploy images of this registry: "+
 			"repeat the command with --zone for each zone that may use the login")
 	}
 	return reply, nil

@@ -67,7 +67,8 @@ func TestLogIn(t *testing.T) {
 	}
 	// The same password again is no new one: a node that had it knows it.
 	again, err := in("ci", password, "default", "pci")
-	if s := w.store.View().Login("registry.example"); err != nil || again.Id != first.Id || s.CurrentVersion != 2 || !slices.Equal(s.Zones, []string{"default", "pci"}) {
+	if s := w.store.View().Login("registry.example"); err != nil || again.Id != first.Id || s.CurrentVersion != 2 ||
+		!slices.Equal(s.Zones, []string{"default", "pci"}) {
 		t.Errorf("LogIn with the same password in another zone = %v, %v, which leaves %v", again, err, s)
 	}
 	_, err = in("ci", password, "pci")

@@ -65,7 +65,8 @@ func (s *call) earlierZones(v *store.View, logins []*api.Secret, user string) (z
 	} else if theirs := slices.DeleteFunc(slices.Clone(logins), otherUser); len(theirs) > 0 && !s.limited() {
 		// The admin probably means to renew that login, and not to give its password to other
 		// zones.
-		err = warden.Errorf(warden.CodeWrongZone, "", "a deployer has stored the login of user %s for %s, and the request names no zone", user, zonesText(theirs[0].Zones))
+		err = warden.Errorf(warden.CodeWrongZone, "", "a deployer has stored the login of user %s for %s, and the request names no zone",
+			user, zonesText(theirs[0].Zones))
 		return nil, "", warden.Hint(err, hint)
 	}
 	switch {
@@ -87,9 +88,11 @@ func (s *call) earlierZones(v *store.View, logins []*api.Secret, user string) (z
 	case !doubtful:
 		return l.Zones, "", nil
 	case !s.limited() && l.Login.User != user:
-		return nil, "", warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "%s has a login of user %s, which a deployer may have stored", zonesText(l.Zones), l.Login.User), hint)
+		return nil, "", warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "%s has a login of user %s, which a deployer may have stored",
+			zonesText(l.Zones), l.Login.User), hint)
 	}
-	return l.Zones, "the password goes to " + zonesText(l.Zones) + ", because it replaces a login that another operator may have stored: name the zones with --zone", nil
+	return l.Zones, "the password goes to " + zonesText(l.Zones) +
+		", because it replaces a login that another operator may have stored: name the zones with --zone", nil
 }
 
 // deploysIn reports whether the operator may deploy in one of the zones.
@@ -157,7 +160,8 @@ func newLoginName(v *store.View, registry, id string) (string, error) {
 	case (taken || err != nil) && v.ApplyVersion() >= warden.ZoneLoginsVersion:
 		return taskspec.FurtherLoginName(registry, id), nil
 	case taken:
-		return "", warden.Hint(warden.Errorf(warden.CodeExists, "", "the login needs the name %s, but an ordinary secret has it", name), "create that secret again under another name, and remove this one")
+		return "", warden.Hint(warden.Errorf(warden.CodeExists, "", "the login needs the name %s, but an ordinary secret has it", name),
+			"create that secret again under another name, and remove this one")
 	case err != nil:
 		return "", warden.Hint(err, "the login needs the name "+name+": create that secret again under another name, and remove the old one")
 	}
@@ -176,9 +180,11 @@ func loginEffects(v *store.View, registry string, zones []string, record *api.Se
 		switch kept := zonesOutside(l.Zones, zones); {
 		case l.Id == record.GetId():
 		case len(l.Zones) == 0:
-			warnings = append(warnings, fmt.Sprintf("the other zones keep the login of user %s; `wardenctl registry logout --all-zones %s` removes it", l.Login.User, registry))
+			warnings = append(warnings, fmt.Sprintf("the other zones keep the login of user %s; `wardenctl registry logout --all-zones %s` removes it",
+				l.Login.User, registry))
 		case len(kept) > 0 && (len(zones) == 0 || slices.Contains(replaced, l)):
-			warnings = append(warnings, fmt.Sprintf("the login of user %s stays in %s; `wardenctl registry logout --zone ZONE %s` removes it", l.Login.User, zonesText(kept), registry))
+			warnings = append(warnings, fmt.Sprintf("the login of user %s stays in %s; `wardenctl registry logout --zone ZONE %s` removes it",
+				l.Login.User, zonesText(kept), registry))
 		}
 	}
 	return warnings

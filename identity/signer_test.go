@@ -85,7 +85,8 @@ func TestSign(t *testing.T) {
 	w := newWorld()
 	w.zone.TaskPolicy = &api.TaskPolicy{IdentityDns: []string{"*.shop.example.org"}}
 	w.task.Spec.Identity.DnsNames = []string{"db.shop.example.org", "withdrawn.example.org"}
-	w.wantSVID(t, must(w.sign()), "spiffe://example.org/zone/pci/service/Shop_db", "CN=Shop_db,OU=pci", "shop_db", "db.shop.svc.warden.internal", "db.shop.example.org")
+	w.wantSVID(t, must(w.sign()), "spiffe://example.org/zone/pci/service/Shop_db", "CN=Shop_db,OU=pci",
+		"shop_db", "db.shop.svc.warden.internal", "db.shop.example.org")
 }
 
 func TestNobodyElseGetsAHostName(t *testing.T) {

@@ -113,7 +113,8 @@ func (s *meteredStream) await(share *fairshare.Share, n int64) (release func(), 
 	ctx, cancel := context.WithTimeout(s.Context(), memoryPatience)
 	defer cancel()
 	if release, err = share.Wait(ctx, s.who.ID, n); err != nil {
-		err = warden.Errorf(warden.CodeLimited, "accepting the call", "other calls of operator %s use up the operator's share of this manager's memory", s.who.Name)
+		err = warden.Errorf(warden.CodeLimited, "accepting the call",
+			"other calls of operator %s use up the operator's share of this manager's memory", s.who.Name)
 		return nil, api.Error(warden.Hint(err, "wait until other commands have ended"))
 	}
 	return release, nil

@@ -123,8 +123,10 @@ func (p *planner) checkFileZones(ctx context.Context) error {
 					continue
 				}
 			}
-			p.report(f.origin, "", warden.CodeWrongZone, fmt.Sprintf("%s %s is open to zone %s, where the files have no service, so it does not get the new value", f.Noun(), f.Name, zone),
-				fmt.Sprintf("if that zone may read the value, give the %s `x-warden: {zones: [%s]}`; otherwise choose another name", f.Noun(), strings.Join(f.stored.Zones, ", ")))
+			p.report(f.origin, "", warden.CodeWrongZone,
+				fmt.Sprintf("%s %s is open to zone %s, where the files have no service, so it does not get the new value", f.Noun(), f.Name, zone),
+				fmt.Sprintf("if that zone may read the value, give the %s `x-warden: {zones: [%s]}`; otherwise choose another name",
+					f.Noun(), strings.Join(f.stored.Zones, ", ")))
 			break
 		}
 	}

@@ -60,11 +60,14 @@ func (p *planner) checkAuthors(ctx context.Context) error {
 		}
 	}
 	for _, zone := range foreign {
-		p.report(nil, "", warden.CodeWrongZone, fmt.Sprintf("another operator has created stack %s in zone %s, and this deploy does not name that zone", p.stack.Name, zone),
-			fmt.Sprintf("to update that stack, add --zone %s, or give its services `x-warden: {zone: %[1]s}`; otherwise choose another name for your stack", zone))
+		p.report(nil, "", warden.CodeWrongZone,
+			fmt.Sprintf("another operator has created stack %s in zone %s, and this deploy does not name that zone", p.stack.Name, zone),
+			fmt.Sprintf("to update that stack, add --zone %s, or give its services `x-warden: {zone: %[1]s}`; "+
+				"otherwise choose another name for your stack", zone))
 	}
 	if len(unknown) > 0 {
-		p.report(nil, "", "", fmt.Sprintf("stack %s is in zone %s, which this deploy does not name, and the cluster does not know who has created the stack", p.stack.Name, strings.Join(unknown, ", ")),
+		p.report(nil, "", "", fmt.Sprintf("stack %s is in zone %s, which this deploy does not name, "+
+			"and the cluster does not know who has created the stack", p.stack.Name, strings.Join(unknown, ", ")),
 			"name the zone with --zone or in the file, so that no other team's stack can get your variables and secrets")
 	}
 	return nil

@@ -43,7 +43,8 @@ func TestAnotherOperatorsStackNeedsItsZone(t *testing.T) {
 	)
 	w := newWorld(t)
 	deployer := &api.Grant{Role: "deployer", Zones: []string{"pci"}}
-	root, dana, dora, ada := operatorClient{w.client, ""}, w.operator("dana", deployer), w.operator("dora", deployer), w.operator("ada", &api.Grant{Role: "admin"})
+	root, dana, dora, ada := operatorClient{w.client, ""}, w.operator("dana", deployer), w.operator("dora", deployer),
+		w.operator("ada", &api.Grant{Role: "admin"})
 	inPCI := Options{OwnZone: func(context.Context) (string, error) { return "pci", nil }}
 	w.client = dana
 	w.deploy(web, inPCI)
@@ -67,7 +68,8 @@ func TestAnotherOperatorsStackNeedsItsZone(t *testing.T) {
 	} {
 		w.client = c.client
 		p := w.plan(c.yaml, c.opt)
-		if got := problemsOf(p); strings.Contains(got, "[wrong-zone] another operator has created stack app in zone pci") != c.refused || (Errors(p.Problems) > 0) != c.refused {
+		if got := problemsOf(p); strings.Contains(got, "[wrong-zone] another operator has created stack app in zone pci") != c.refused ||
+			(Errors(p.Problems) > 0) != c.refused {
 			t.Errorf("%s: the problems are %q, want a refusal: %t", name, got, c.refused)
 		}
 	}
@@ -75,7 +77,8 @@ func TestAnotherOperatorsStackNeedsItsZone(t *testing.T) {
 	// A stack from before the upgrade has no author, and the scripts that deploy it keep working.
 	old := api.Clone(w.service("web"))
 	old.Author = ""
-	p := &planner{Plan: &Plan{}, stack: &compose.Stack{Name: "app"}, now: &cluster{records: map[key]record{}}, ownZone: func() (string, error) { return "", nil }}
+	p := &planner{Plan: &Plan{}, stack: &compose.Stack{Name: "app"}, now: &cluster{records: map[key]record{}},
+		ownZone: func() (string, error) { return "", nil }}
 	p.now.add(store.Wrap(old))
 	if err := p.checkAuthors(t.Context()); err != nil || len(p.Problems) != 1 || Errors(p.Problems) > 0 {
 		t.Errorf("checkAuthors for an old stack = %v with %q, want one warning", err, problemsOf(p.Plan))

@@ -58,7 +58,8 @@ func (o *restoreOptions) writeNextSteps(w io.Writer, r restore.Report) error {
 			steps = append(steps, "run this once on each node that has no --discovery; a node that answers [wrong-key] goes on trying by itself: "+
 				"wardenctl swarm reconnect "+r.Self.Address)
 		}
-		steps = append(steps, "wait until the old managers have been gone for "+warden.FormatSpan(warden.PinStale)+": only then do nodes accept the new manager's key")
+		steps = append(steps, "wait until the old managers have been gone for "+warden.FormatSpan(warden.PinStale)+
+			": only then do nodes accept the new manager's key")
 		steps = append(steps, "check the nodes: wardenctl node ls")
 		if o.export == "" {
 			steps = append(steps, "remove each node that was removed after the backup, or the next step lets it back in: wardenctl node rm --force NAME")

@@ -287,7 +287,8 @@ func (u *serviceChange) checkLogin(c *cli, ctx context.Context, d *daemon, t *ap
 	case err != nil:
 		return err
 	case len(logins[registry]) == 0:
-		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "--with-registry-auth: there is no login for registry %s", registry), "log in first: `wardenctl registry login --username USER "+registry+"`")
+		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "--with-registry-auth: there is no login for registry %s", registry),
+			"log in first: `wardenctl registry login --username USER "+registry+"`")
 	case api.LoginOfZone(logins[registry], zone) == nil:
 		c.warnOfNoLogin(registry, zone)
 	}

@@ -128,7 +128,8 @@ fewest tasks of the service, "binpack" the one with the most tasks, so that othe
 				if cmd.Flags().Changed("autolock") {
 					return updateAutolock(c, ctx, d, request, lock, &split)
 				}
-				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 && auto == nil && insist == nil && domain == "" && ttl == 0 && beat == 0 {
+				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 &&
+					auto == nil && insist == nil && domain == "" && ttl == 0 && beat == 0 {
 					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"),
 						"give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port, "+
 							"--dispatcher-heartbeat, --placement-strategy, --trust-domain, --identity-ttl or --unlock-shares")

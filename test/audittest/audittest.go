@@ -92,7 +92,8 @@ func tenant(name, zone string) []store.Record {
 	login.Login = &api.RegistryLogin{Registry: name + ".test", User: "robot"}
 	further := storetest.Secret(taskspec.FurtherLoginName("shared.test", ID(name, "login")), zone)
 	further.Id, further.Login = ID(name, "login"), &api.RegistryLogin{Registry: "shared.test", User: "robot"}
-	return []store.Record{further, storetest.SecretVersion(further, 1), storetest.Zone(zone), token, node, service, box, task, secret, storetest.SecretVersion(secret, 1), config, data,
+	return []store.Record{further, storetest.SecretVersion(further, 1), storetest.Zone(zone), token, node, service, box, task,
+		secret, storetest.SecretVersion(secret, 1), config, data,
 		login, storetest.SecretVersion(login, 1), storetest.Network(name, zone),
 		&api.Volume{Id: store.VolumeID(node.Id, name), NodeId: node.Id, Name: name, Zone: zone}}
 }

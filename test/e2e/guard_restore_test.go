@@ -264,7 +264,8 @@ func TestZonePushRepeatsNothingUnasked(t *testing.T) {
 	alice.does(idle + "--name inner --network back host true")
 	alice.does(idle + "--name reader --network host --config site host true")
 	alice.does(idle + "--name agent --mode global --network host host true")
-	moved.says(0, "created network back.*stored version 1 of config site.*created service agent.*created service inner.*created service reader", "zone push pci")
+	moved.says(0, "created network back.*stored version 1 of config site.*"+
+		"created service agent.*created service inner.*created service reader", "zone push pci")
 	moved.says(0, "reader 0/3", "service ls --format", "{{.Name}} {{.Replicas}}")
 	moved.says(0, "needs no change", "zone push pci")
 }
