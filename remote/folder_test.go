@@ -84,3 +84,25 @@ func TestALoginUnderAnotherNameFindsTheGuardFolder(t *testing.T) {
 		}
 	}
 }
+
+func TestALoginMixesNoPathsOfTwoContexts(t *testing.T) {
+	c := newCluster(t)
+	c.start(ca.RoleManager)
+	f := c.login(func(c *Context) { c.GuardDir, c.SignKey = "/charters", "/key" })
+	logIn := func(want string) {
+		t.Helper()
+		fresh := must(f.Read("a"))
+		fresh.GuardDir, fresh.SignKey = "", ""
+		err := f.addLogin(t.Context(), "b", fresh)
+		if got := must(f.Read("b")); err != nil || got.GuardDir+got.SignKey != want {
+			t.Errorf("addLogin(b) = %v with %q and %q, want %q", err, got.GuardDir, got.SignKey, want)
+		}
+	}
+	logIn("/charters/key")
+	for _, dir := range []string{"/other", ""} {
+		if err := f.SetSigner(t.Context(), "b", &dir, new("")); err != nil {
+			t.Fatal(err)
+		}
+		logIn(dir)
+	}
+}

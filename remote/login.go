@@ -22,7 +22,8 @@ import (
 // Login makes a key, has a manager at one of the addresses accept the key for the invitation, and
 // stores the context as the current one. It returns the context's name. If name is empty, the
 // context is named after the operator. A context of the same operator at the same cluster is
-// replaced if it has that name. Under any name, it passes on its guard folder and signing key.
+// replaced if it has that name, and keeps its guard folder and signing key. A context with a new
+// name takes both paths from such a context.
 //
 // The key is stored before it is sent, so a login that has failed or was killed can be repeated.
 // Repeating a login that has succeeded only stores the addresses and makes its context current.
@@ -102,17 +103,25 @@ func (f Folder) login(ctx context.Context, name, pending string, invitation toke
 	if err := c.check(); err != nil {
 		return "", warden.Recode(warden.CodeInvalid, "checking the answer of "+address, err)
 	}
-	c.GuardDir, c.SignKey = f.signerPathsFor(c)
 	if name != "" {
-		return name, f.add(ctx, name, c)
+		return name, f.addLogin(ctx, name, c)
 	}
 	if CheckName(c.Operator) == nil {
-		if err := f.add(ctx, c.Operator, c); warden.CodeOf(err) != warden.CodeExists {
+		if err := f.addLogin(ctx, c.Operator, c); warden.CodeOf(err) != warden.CodeExists {
 			return c.Operator, err
 		}
 	}
 	name = c.Operator + "@" + c.ClusterID[:min(12, len(c.ClusterID))]
-	return name, f.add(ctx, name, c)
+	return name, f.addLogin(ctx, name, c)
+}
+
+// addLogin is like add. A context with a new name also gets the paths from signerPathsFor. An
+// existing context keeps its own paths, so that it never pairs its folder with another's key.
+func (f Folder) addLogin(ctx context.Context, name string, c *Context) error {
+	if _, err := f.Read(name); warden.CodeOf(err) == warden.CodeNotFound {
+		c.GuardDir, c.SignKey = f.signerPathsFor(c)
+	}
+	return f.add(ctx, name, c)
 }
 
 // signerPathsFor returns the paths of a stored context of the same operator at the same cluster, so
