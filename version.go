@@ -163,4 +163,7 @@ const (
 	// ManagerPortsVersion checks the ports and routes of a manager from both sides: when a service
 	// or network changes, and when a manager enters a zone.
 	ManagerPortsVersion = 13
+	// CharterPastVersion records what a guarded zone's chain does not show: which removed nodes
+	// lack its first key, and which entries came before the resume of a restored cluster.
+	CharterPastVersion = 13
 )

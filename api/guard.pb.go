@@ -978,8 +978,10 @@ type ReadCharterRequest struct {
 	// The reply has the entries after this number, as many as fit.
 	After uint64 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
 	// The hashes of the specs and of the values to return, as many as fit.
-	Specs         [][]byte `protobuf:"bytes,3,rep,name=specs,proto3" json:"specs,omitempty"`
-	Values        [][]byte `protobuf:"bytes,4,rep,name=values,proto3" json:"values,omitempty"`
+	Specs  [][]byte `protobuf:"bytes,3,rep,name=specs,proto3" json:"specs,omitempty"`
+	Values [][]byte `protobuf:"bytes,4,rep,name=values,proto3" json:"values,omitempty"`
+	// The number of the entry whose arrival the reply describes, or 0.
+	ArrivalOf     uint64 `protobuf:"varint,5,opt,name=arrival_of,json=arrivalOf,proto3" json:"arrival_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1042,11 +1044,20 @@ func (x *ReadCharterRequest) GetValues() [][]byte {
 	return nil
 }
 
+func (x *ReadCharterRequest) GetArrivalOf() uint64 {
+	if x != nil {
+		return x.ArrivalOf
+	}
+	return 0
+}
+
 type ReadCharterReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Part          *CharterPart           `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
-	Values        [][]byte               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
-	Progress      *CharterProgress       `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Part     *CharterPart           `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
+	Values   [][]byte               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
+	Progress *CharterProgress       `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
+	// Absent if the managers lack the entry, or run an older version.
+	Arrival       *EntryArrival `protobuf:"bytes,4,opt,name=arrival,proto3" json:"arrival,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1102,6 +1113,69 @@ func (x *ReadCharterReply) GetProgress() *CharterProgress {
 	return nil
 }
 
+func (x *ReadCharterReply) GetArrival() *EntryArrival {
+	if x != nil {
+		return x.Arrival
+	}
+	return nil
+}
+
+// EntryArrival says since when the managers have had the orders of an entry. A first entry repeats
+// the orders of an earlier chain, so it counts as older than everything else.
+type EntryArrival struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The command time at which the entry was stored, or 0 for a first entry.
+	StoredNs int64 `protobuf:"varint,1,opt,name=stored_ns,json=storedNs,proto3" json:"stored_ns,omitempty"`
+	// True if the cluster was restored, and had the entry when it was resumed.
+	BeforeResume  bool `protobuf:"varint,2,opt,name=before_resume,json=beforeResume,proto3" json:"before_resume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EntryArrival) Reset() {
+	*x = EntryArrival{}
+	mi := &file_guard_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EntryArrival) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EntryArrival) ProtoMessage() {}
+
+func (x *EntryArrival) ProtoReflect() protoreflect.Message {
+	mi := &file_guard_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EntryArrival.ProtoReflect.Descriptor instead.
+func (*EntryArrival) Descriptor() ([]byte, []int) {
+	return file_guard_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *EntryArrival) GetStoredNs() int64 {
+	if x != nil {
+		return x.StoredNs
+	}
+	return 0
+}
+
+func (x *EntryArrival) GetBeforeResume() bool {
+	if x != nil {
+		return x.BeforeResume
+	}
+	return false
+}
+
 type AttestRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 32 random bytes that the verifier chose.
@@ -1112,7 +1186,7 @@ type AttestRequest struct {
 
 func (x *AttestRequest) Reset() {
 	*x = AttestRequest{}
-	mi := &file_guard_proto_msgTypes[16]
+	mi := &file_guard_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1124,7 +1198,7 @@ func (x *AttestRequest) String() string {
 func (*AttestRequest) ProtoMessage() {}
 
 func (x *AttestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_guard_proto_msgTypes[16]
+	mi := &file_guard_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1137,7 +1211,7 @@ func (x *AttestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttestRequest.ProtoReflect.Descriptor instead.
 func (*AttestRequest) Descriptor() ([]byte, []int) {
-	return file_guard_proto_rawDescGZIP(), []int{16}
+	return file_guard_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AttestRequest) GetNonce() []byte {
@@ -1160,7 +1234,7 @@ type SignedStatement struct {
 
 func (x *SignedStatement) Reset() {
 	*x = SignedStatement{}
-	mi := &file_guard_proto_msgTypes[17]
+	mi := &file_guard_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1172,7 +1246,7 @@ func (x *SignedStatement) String() string {
 func (*SignedStatement) ProtoMessage() {}
 
 func (x *SignedStatement) ProtoReflect() protoreflect.Message {
-	mi := &file_guard_proto_msgTypes[17]
+	mi := &file_guard_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1185,7 +1259,7 @@ func (x *SignedStatement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedStatement.ProtoReflect.Descriptor instead.
 func (*SignedStatement) Descriptor() ([]byte, []int) {
-	return file_guard_proto_rawDescGZIP(), []int{17}
+	return file_guard_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SignedStatement) GetBody() []byte {
@@ -1221,7 +1295,7 @@ type NodeStatement struct {
 
 func (x *NodeStatement) Reset() {
 	*x = NodeStatement{}
-	mi := &file_guard_proto_msgTypes[18]
+	mi := &file_guard_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1307,7 @@ func (x *NodeStatement) String() string {
 func (*NodeStatement) ProtoMessage() {}
 
 func (x *NodeStatement) ProtoReflect() protoreflect.Message {
-	mi := &file_guard_proto_msgTypes[18]
+	mi := &file_guard_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1320,7 @@ func (x *NodeStatement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatement.ProtoReflect.Descriptor instead.
 func (*NodeStatement) Descriptor() ([]byte, []int) {
-	return file_guard_proto_rawDescGZIP(), []int{18}
+	return file_guard_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodeStatement) GetNonce() []byte {
@@ -1312,7 +1386,7 @@ type StatedTask struct {
 
 func (x *StatedTask) Reset() {
 	*x = StatedTask{}
-	mi := &file_guard_proto_msgTypes[19]
+	mi := &file_guard_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1398,7 @@ func (x *StatedTask) String() string {
 func (*StatedTask) ProtoMessage() {}
 
 func (x *StatedTask) ProtoReflect() protoreflect.Message {
-	mi := &file_guard_proto_msgTypes[19]
+	mi := &file_guard_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1411,7 @@ func (x *StatedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatedTask.ProtoReflect.Descriptor instead.
 func (*StatedTask) Descriptor() ([]byte, []int) {
-	return file_guard_proto_rawDescGZIP(), []int{19}
+	return file_guard_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StatedTask) GetTaskId() string {
@@ -1378,7 +1452,7 @@ type VerifyZoneRequest struct {
 
 func (x *VerifyZoneRequest) Reset() {
 	*x = VerifyZoneRequest{}
-	mi := &file_guard_proto_msgTypes[20]
+	mi := &file_guard_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1464,7 @@ func (x *VerifyZoneRequest) String() string {
 func (*VerifyZoneRequest) ProtoMessage() {}
 
 func (x *VerifyZoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_guard_proto_msgTypes[20]
+	mi := &file_guard_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1477,7 @@ func (x *VerifyZoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyZoneRequest.ProtoReflect.Descriptor instead.
 func (*VerifyZoneRequest) Descriptor() ([]byte, []int) {
-	return file_guard_proto_rawDescGZIP(), []int{20}
+	return file_guard_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *VerifyZoneRequest) GetZone() string {
@@ -1434,7 +1508,7 @@ type VerifyZoneReply struct {
 
 func (x *VerifyZoneReply) Reset() {
 	*x = VerifyZoneReply{}
-	mi := &file_guard_proto_msgTypes[21]
+	mi := &file_guard_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1520,7 @@ func (x *VerifyZoneReply) String() string {
 func (*VerifyZoneReply) ProtoMessage() {}
 
 func (x *VerifyZoneReply) ProtoReflect() protoreflect.Message {
-	mi := &file_guard_proto_msgTypes[21]
+	mi := &file_guard_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1533,7 @@ func (x *VerifyZoneReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyZoneReply.ProtoReflect.Descriptor instead.
 func (*VerifyZoneReply) Descriptor() ([]byte, []int) {
-	return file_guard_proto_rawDescGZIP(), []int{21}
+	return file_guard_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *VerifyZoneReply) GetNodeId() string {
@@ -1574,16 +1648,22 @@ const file_guard_proto_rawDesc = "" +
 	"\x12PushCharterRequest\x12\x12\n" +
 	"\x04zone\x18\x01 \x01(\tR\x04zone\x12*\n" +
 	"\x04part\x18\x02 \x01(\v2\x16.warden.v1.CharterPartR\x04part\x12\x18\n" +
-	"\areplace\x18\x03 \x01(\bR\areplace\"l\n" +
+	"\areplace\x18\x03 \x01(\bR\areplace\"\x8b\x01\n" +
 	"\x12ReadCharterRequest\x12\x12\n" +
 	"\x04zone\x18\x01 \x01(\tR\x04zone\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05specs\x18\x03 \x03(\fR\x05specs\x12\x16\n" +
-	"\x06values\x18\x04 \x03(\fR\x06values\"\x8e\x01\n" +
+	"\x06values\x18\x04 \x03(\fR\x06values\x12\x1d\n" +
+	"\n" +
+	"arrival_of\x18\x05 \x01(\x04R\tarrivalOf\"\xc1\x01\n" +
 	"\x10ReadCharterReply\x12*\n" +
 	"\x04part\x18\x01 \x01(\v2\x16.warden.v1.CharterPartR\x04part\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\fR\x06values\x126\n" +
-	"\bprogress\x18\x03 \x01(\v2\x1a.warden.v1.CharterProgressR\bprogress\"%\n" +
+	"\bprogress\x18\x03 \x01(\v2\x1a.warden.v1.CharterProgressR\bprogress\x121\n" +
+	"\aarrival\x18\x04 \x01(\v2\x17.warden.v1.EntryArrivalR\aarrival\"P\n" +
+	"\fEntryArrival\x12\x1b\n" +
+	"\tstored_ns\x18\x01 \x01(\x03R\bstoredNs\x12#\n" +
+	"\rbefore_resume\x18\x02 \x01(\bR\fbeforeResume\"%\n" +
 	"\rAttestRequest\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\fR\x05nonce\"E\n" +
 	"\x0fSignedStatement\x12\x12\n" +
@@ -1628,7 +1708,7 @@ func file_guard_proto_rawDescGZIP() []byte {
 	return file_guard_proto_rawDescData
 }
 
-var file_guard_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_guard_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_guard_proto_goTypes = []any{
 	(*SignedEntry)(nil),        // 0: warden.v1.SignedEntry
 	(*CharterEntry)(nil),       // 1: warden.v1.CharterEntry
@@ -1646,19 +1726,20 @@ var file_guard_proto_goTypes = []any{
 	(*PushCharterRequest)(nil), // 13: warden.v1.PushCharterRequest
 	(*ReadCharterRequest)(nil), // 14: warden.v1.ReadCharterRequest
 	(*ReadCharterReply)(nil),   // 15: warden.v1.ReadCharterReply
-	(*AttestRequest)(nil),      // 16: warden.v1.AttestRequest
-	(*SignedStatement)(nil),    // 17: warden.v1.SignedStatement
-	(*NodeStatement)(nil),      // 18: warden.v1.NodeStatement
-	(*StatedTask)(nil),         // 19: warden.v1.StatedTask
-	(*VerifyZoneRequest)(nil),  // 20: warden.v1.VerifyZoneRequest
-	(*VerifyZoneReply)(nil),    // 21: warden.v1.VerifyZoneReply
-	nil,                        // 22: warden.v1.NetworkLine.LabelsEntry
-	nil,                        // 23: warden.v1.NetworkLine.OptionsEntry
-	nil,                        // 24: warden.v1.ValueLine.LabelsEntry
-	(*TaskPolicy)(nil),         // 25: warden.v1.TaskPolicy
-	(*HostPort)(nil),           // 26: warden.v1.HostPort
-	(*SecretRecipe)(nil),       // 27: warden.v1.SecretRecipe
-	(*GuardReport)(nil),        // 28: warden.v1.GuardReport
+	(*EntryArrival)(nil),       // 16: warden.v1.EntryArrival
+	(*AttestRequest)(nil),      // 17: warden.v1.AttestRequest
+	(*SignedStatement)(nil),    // 18: warden.v1.SignedStatement
+	(*NodeStatement)(nil),      // 19: warden.v1.NodeStatement
+	(*StatedTask)(nil),         // 20: warden.v1.StatedTask
+	(*VerifyZoneRequest)(nil),  // 21: warden.v1.VerifyZoneRequest
+	(*VerifyZoneReply)(nil),    // 22: warden.v1.VerifyZoneReply
+	nil,                        // 23: warden.v1.NetworkLine.LabelsEntry
+	nil,                        // 24: warden.v1.NetworkLine.OptionsEntry
+	nil,                        // 25: warden.v1.ValueLine.LabelsEntry
+	(*TaskPolicy)(nil),         // 26: warden.v1.TaskPolicy
+	(*HostPort)(nil),           // 27: warden.v1.HostPort
+	(*SecretRecipe)(nil),       // 28: warden.v1.SecretRecipe
+	(*GuardReport)(nil),        // 29: warden.v1.GuardReport
 }
 var file_guard_proto_depIdxs = []int32{
 	2,  // 0: warden.v1.CharterEntry.rules:type_name -> warden.v1.CharterRules
@@ -1667,31 +1748,32 @@ var file_guard_proto_depIdxs = []int32{
 	3,  // 3: warden.v1.CharterRules.owners:type_name -> warden.v1.Signers
 	3,  // 4: warden.v1.CharterRules.deployers:type_name -> warden.v1.Signers
 	5,  // 5: warden.v1.CharterRules.key:type_name -> warden.v1.ZonePublicKey
-	25, // 6: warden.v1.CharterRules.task_policy:type_name -> warden.v1.TaskPolicy
-	26, // 7: warden.v1.CharterRules.host_ports:type_name -> warden.v1.HostPort
+	26, // 6: warden.v1.CharterRules.task_policy:type_name -> warden.v1.TaskPolicy
+	27, // 7: warden.v1.CharterRules.host_ports:type_name -> warden.v1.HostPort
 	4,  // 8: warden.v1.Signers.keys:type_name -> warden.v1.Signer
 	7,  // 9: warden.v1.CharterLines.networks:type_name -> warden.v1.NetworkLine
 	8,  // 10: warden.v1.CharterLines.values:type_name -> warden.v1.ValueLine
 	9,  // 11: warden.v1.CharterLines.orders:type_name -> warden.v1.OrderLine
-	22, // 12: warden.v1.NetworkLine.labels:type_name -> warden.v1.NetworkLine.LabelsEntry
-	23, // 13: warden.v1.NetworkLine.options:type_name -> warden.v1.NetworkLine.OptionsEntry
-	24, // 14: warden.v1.ValueLine.labels:type_name -> warden.v1.ValueLine.LabelsEntry
-	27, // 15: warden.v1.ValueLine.recipe:type_name -> warden.v1.SecretRecipe
+	23, // 12: warden.v1.NetworkLine.labels:type_name -> warden.v1.NetworkLine.LabelsEntry
+	24, // 13: warden.v1.NetworkLine.options:type_name -> warden.v1.NetworkLine.OptionsEntry
+	25, // 14: warden.v1.ValueLine.labels:type_name -> warden.v1.ValueLine.LabelsEntry
+	28, // 15: warden.v1.ValueLine.recipe:type_name -> warden.v1.SecretRecipe
 	0,  // 16: warden.v1.Proposal.entry:type_name -> warden.v1.SignedEntry
 	0,  // 17: warden.v1.CharterPart.entries:type_name -> warden.v1.SignedEntry
 	11, // 18: warden.v1.PushCharterRequest.part:type_name -> warden.v1.CharterPart
 	11, // 19: warden.v1.ReadCharterReply.part:type_name -> warden.v1.CharterPart
 	12, // 20: warden.v1.ReadCharterReply.progress:type_name -> warden.v1.CharterProgress
-	28, // 21: warden.v1.NodeStatement.report:type_name -> warden.v1.GuardReport
-	19, // 22: warden.v1.NodeStatement.tasks:type_name -> warden.v1.StatedTask
-	9,  // 23: warden.v1.StatedTask.order:type_name -> warden.v1.OrderLine
-	8,  // 24: warden.v1.StatedTask.values:type_name -> warden.v1.ValueLine
-	17, // 25: warden.v1.VerifyZoneReply.statement:type_name -> warden.v1.SignedStatement
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	16, // 21: warden.v1.ReadCharterReply.arrival:type_name -> warden.v1.EntryArrival
+	29, // 22: warden.v1.NodeStatement.report:type_name -> warden.v1.GuardReport
+	20, // 23: warden.v1.NodeStatement.tasks:type_name -> warden.v1.StatedTask
+	9,  // 24: warden.v1.StatedTask.order:type_name -> warden.v1.OrderLine
+	8,  // 25: warden.v1.StatedTask.values:type_name -> warden.v1.ValueLine
+	18, // 26: warden.v1.VerifyZoneReply.statement:type_name -> warden.v1.SignedStatement
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_guard_proto_init() }
@@ -1706,7 +1788,7 @@ func file_guard_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_guard_proto_rawDesc), len(file_guard_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4004,11 +4004,15 @@ func (x *Zone) GetWaitForLostVolumes() bool {
 
 // ZoneGuard names the newest entry of a guarded zone's chain that the managers have.
 type ZoneGuard struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Length        uint64                 `protobuf:"varint,1,opt,name=length,proto3" json:"length,omitempty"`
-	Pin           []byte                 `protobuf:"bytes,2,opt,name=pin,proto3" json:"pin,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Length uint64                 `protobuf:"varint,1,opt,name=length,proto3" json:"length,omitempty"`
+	Pin    []byte                 `protobuf:"bytes,2,opt,name=pin,proto3" json:"pin,omitempty"`
+	// The ID of the zone's last node that was removed before the zone got the key of the chain's
+	// first entry. That key may come from an earlier chain. If the ID is empty, every removed node
+	// may have the key. Always empty before apply version 13.
+	RemovedBeforeKey string `protobuf:"bytes,3,opt,name=removed_before_key,json=removedBeforeKey,proto3" json:"removed_before_key,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ZoneGuard) Reset() {
@@ -4053,6 +4057,13 @@ func (x *ZoneGuard) GetPin() []byte {
 		return x.Pin
 	}
 	return nil
+}
+
+func (x *ZoneGuard) GetRemovedBeforeKey() string {
+	if x != nil {
+		return x.RemovedBeforeKey
+	}
+	return ""
 }
 
 // CharterItem holds one entry of a guarded zone's chain, or the spec of one listed order.
@@ -8870,10 +8881,11 @@ const file_objects_proto_rawDesc = "" +
 	"taskPolicy\x12(\n" +
 	"\x10offline_limit_ns\x18\a \x01(\x03R\x0eofflineLimitNs\x12*\n" +
 	"\x05guard\x18\b \x01(\v2\x14.warden.v1.ZoneGuardR\x05guard\x121\n" +
-	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"5\n" +
+	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"c\n" +
 	"\tZoneGuard\x12\x16\n" +
 	"\x06length\x18\x01 \x01(\x04R\x06length\x12\x10\n" +
-	"\x03pin\x18\x02 \x01(\fR\x03pin\"\x8a\x01\n" +
+	"\x03pin\x18\x02 \x01(\fR\x03pin\x12,\n" +
+	"\x12removed_before_key\x18\x03 \x01(\tR\x10removedBeforeKey\"\x8a\x01\n" +
 	"\vCharterItem\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +

@@ -38,7 +38,10 @@ type Restore struct {
 	Outdated []*OutdatedFile `protobuf:"bytes,4,rep,name=outdated,proto3" json:"outdated,omitempty"`
 	// True if the restore had an export of the audit log, and so knew which nodes were removed after
 	// the backup.
-	Exported      bool `protobuf:"varint,5,opt,name=exported,proto3" json:"exported,omitempty"`
+	Exported bool `protobuf:"varint,5,opt,name=exported,proto3" json:"exported,omitempty"`
+	// The raft index of the last change during the hold. 0 while the cluster is held, and if it was
+	// resumed before apply version 13.
+	ResumedIndex  uint64 `protobuf:"varint,6,opt,name=resumed_index,json=resumedIndex,proto3" json:"resumed_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -106,6 +109,13 @@ func (x *Restore) GetExported() bool {
 		return x.Exported
 	}
 	return false
+}
+
+func (x *Restore) GetResumedIndex() uint64 {
+	if x != nil {
+		return x.ResumedIndex
+	}
+	return 0
 }
 
 // OutdatedFile is a secret or config whose newest value was lost.
@@ -587,14 +597,15 @@ var File_restore_proto protoreflect.FileDescriptor
 
 const file_restore_proto_rawDesc = "" +
 	"\n" +
-	"\rrestore.proto\x12\twarden.v1\"\xaa\x01\n" +
+	"\rrestore.proto\x12\twarden.v1\"\xcf\x01\n" +
 	"\aRestore\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\bR\x04held\x12\x19\n" +
 	"\bknown_ns\x18\x02 \x01(\x03R\aknownNs\x12\x1f\n" +
 	"\vissuer_sums\x18\x03 \x03(\fR\n" +
 	"issuerSums\x123\n" +
 	"\boutdated\x18\x04 \x03(\v2\x17.warden.v1.OutdatedFileR\boutdated\x12\x1a\n" +
-	"\bexported\x18\x05 \x01(\bR\bexported\"8\n" +
+	"\bexported\x18\x05 \x01(\bR\bexported\x12#\n" +
+	"\rresumed_index\x18\x06 \x01(\x04R\fresumedIndex\"8\n" +
 	"\fOutdatedFile\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\"L\n" +

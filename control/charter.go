@@ -19,8 +19,8 @@ type charters struct {
 	mu     sync.Mutex // guards byZone
 	byZone map[string]cachedCharter
 
-	sealings sealings
-	keyTimes keyTimes
+	sealings   sealings
+	keyEntries keyEntries
 }
 
 type cachedCharter struct {
@@ -94,6 +94,7 @@ func (s *call) readCharter(ctx context.Context, r *api.ReadCharterRequest) (*api
 		return nil, err
 	}
 	reply := &api.ReadCharterReply{Part: v.Whole().CharterPart(r.Zone, min(r.After, c.Length()), r.Specs, guard.PartBytes/2), Progress: c.Progress()}
+	reply.Arrival = arrival(v.Whole(), r.Zone, r.ArrivalOf)
 	wanted, room := map[guard.Hash]bool{}, guard.PartBytes
 	for _, hash := range r.Values {
 		wanted[guard.HashOf(hash)] = true
@@ -125,6 +126,19 @@ func (s *call) readCharter(ctx context.Context, r *api.ReadCharterRequest) (*api
 		}
 	}
 	return reply, nil
+}
+
+// arrival describes an entry of a zone's chain. It returns nil if the managers lack the entry.
+func arrival(v *store.View, zone string, number uint64) *api.EntryArrival {
+	stored := v.Object(api.Kind_KIND_CHARTER_ITEM, store.CharterEntryID(zone, number)).GetCharterItem()
+	resumed := v.Cluster().GetRestore().GetResumedIndex()
+	switch {
+	case stored == nil:
+		return nil
+	case number == 1:
+		return &api.EntryArrival{BeforeResume: resumed > 0}
+	}
+	return &api.EntryArrival{StoredNs: stored.Meta.CreatedNs, BeforeResume: stored.Meta.Index <= resumed}
 }
 
 // storesLine reports whether file, which may be nil, has the version that a zone's charter lists. A

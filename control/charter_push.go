@@ -55,6 +55,9 @@ func (s *call) pushCharter(ctx context.Context, r *api.PushCharterRequest) (*api
 			return stored.Progress(), warden.Wrap(op, err)
 		}
 		zone := p.zone()
+		if p.first != nil && v.ApplyVersion() >= warden.CharterPastVersion {
+			zone.Guard.RemovedBeforeKey = s.charters.keyEntries.removedBefore(p.v, stored, p.first)
+		}
 		ops := slices.Insert(p.ops, 0, store.Put(zone, zone.Meta.GetVersion()))
 		if err := s.authorise(v, ops...); err != nil {
 			if stored.Length() > 0 && !r.Replace && s.authorise(v, ops[0]) != nil {
@@ -75,7 +78,8 @@ func (s *call) pushCharter(ctx context.Context, r *api.PushCharterRequest) (*api
 // push plans the next command of pushCharter.
 type push struct {
 	v       *store.View
-	charter *guard.Charter // as it is after ops
+	charter *guard.Charter    // as it is after ops
+	first   *api.CharterEntry // set if ops start a chain
 	ops     []*api.Operation
 	bytes   int
 }
@@ -88,8 +92,7 @@ func (p *push) add(op *api.Operation) (full bool) {
 
 func (p *push) plan(r *api.PushCharterRequest) error {
 	for i, entry := range r.Part.GetEntries() {
-		var body api.CharterEntry
-		_ = proto.Unmarshal(entry.GetBody(), &body) // Append refuses a malformed entry.
+		body := decodeEntry(entry)
 		if p.charter.PinAt(body.Number) == guard.Sum(entry.GetBody()) {
 			continue
 		}
@@ -102,6 +105,9 @@ func (p *push) plan(r *api.PushCharterRequest) error {
 		}
 		if err := p.charter.Append(entry); err != nil {
 			return err
+		}
+		if body.Number == 1 {
+			p.first = body
 		}
 		// The store recognises a new chain by a head that does not advance.
 		if p.add(store.Put(&api.CharterItem{Id: store.CharterEntryID(r.Zone, body.Number), Zone: r.Zone, Data: entry.Body, Signatures: entry.Signatures}, 0)) || replaces {
@@ -149,7 +155,7 @@ func (p *push) removeUnlisted() {
 func (p *push) zone() *api.Zone {
 	c, rules := p.charter, p.charter.Rules()
 	z := api.Clone(cmp.Or(p.v.Zone(c.Zone()), &api.Zone{Id: warden.NewID(), Name: c.Zone()}))
-	z.Guard = &api.ZoneGuard{Length: c.Length(), Pin: c.Pin().Bytes()}
+	z.Guard = &api.ZoneGuard{Length: c.Length(), Pin: c.Pin().Bytes(), RemovedBeforeKey: z.Guard.GetRemovedBeforeKey()}
 	z.TaskPolicy, z.HostNetworkForbidden, z.HostPorts = rules.TaskPolicy, rules.HostNetworkForbidden, api.ChangeHostPorts(nil, nil, rules.HostPorts)
 	return z
 }

@@ -151,7 +151,9 @@ func (s *call) checkGuardedRemoval(v *store.View, o *api.Object) error {
 	_, record := store.Unwrap(o)
 	switch r := record.(type) {
 	case *api.Service:
-		return s.signed(v, r.Spec.Task.Zone, "service rm", func(c *guard.Charter) bool { return len(c.Orders(r.Spec.Name)) == 0 || obsolete(v, c, r) })
+		return s.signed(v, r.Spec.Task.Zone, "service rm", func(c *guard.Charter) bool {
+			return len(c.Orders(r.Spec.Name)) == 0 || obsolete(v, c, r)
+		})
 	case *api.Network:
 		return s.signed(v, firstGuarded(v, r.Zones...), "network rm", func(c *guard.Charter) bool { return !c.ListsNetwork(r) })
 	case *api.Secret:

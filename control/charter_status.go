@@ -25,7 +25,7 @@ func (s *call) charterNotes(v *store.View) (notes []string) {
 		if c, err := s.charters.of(v, z.Name); err != nil {
 			notes = append(notes, "zone "+z.Name+": "+err.Error())
 		} else {
-			notes = append(notes, s.charters.keyTimes.stolen(v, c)...)
+			notes = append(notes, s.charters.keyEntries.stolen(v, c)...)
 			notes = append(notes, s.charters.sealings.warnings(v.Whole(), c)...)
 		}
 	}

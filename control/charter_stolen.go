@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -12,24 +13,30 @@ import (
 	"warden/store"
 )
 
-// keyTimes remembers since when each guarded zone has its key, so that a status call does not
-// decode the chain again.
-type keyTimes struct {
+// A zone key counts as stolen if a node was removed as compromised after the zone got that key. If
+// the managers cannot tell which came first, the key also counts as stolen.
+
+// signerSkew is how far a signer's clock may be behind without making a new key look older than the
+// theft that it answers.
+const signerSkew = 5 * time.Minute
+
+// keyEntries remembers the entry that brought each guarded zone its key, so that a status call does
+// not decode the chain again. It holds no stored time, because the managers may correct those.
+type keyEntries struct {
 	mu     sync.Mutex // guards byZone
-	byZone map[string]keyTime
+	byZone map[string]keyEntry
 }
 
-// keyTime holds for the chain that ends with pin.
-type keyTime struct {
-	pin     guard.Hash
-	sinceNs int64
+type keyEntry struct {
+	*api.CharterEntry
+	pin guard.Hash
 }
 
-// stolen returns a note if a node that was removed as compromised had the zone's current key.
-func (k *keyTimes) stolen(v *store.View, c *guard.Charter) []string {
+// stolen returns a note if the zone's current key counts as stolen.
+func (k *keyEntries) stolen(v *store.View, c *guard.Charter) []string {
 	var hosts []string
 	for _, t := range v.Tombstones() {
-		if t.Compromised && t.Zone == c.Zone() && t.RemovedNs >= k.since(v.Whole(), c) {
+		if t.Compromised && t.Zone == c.Zone() && t.RemovedNs >= k.since(v, c, c.Rules().GetKey()) {
 			hosts = append(hosts, t.Hostname)
 		}
 	}
@@ -37,33 +44,68 @@ func (k *keyTimes) stolen(v *store.View, c *guard.Charter) []string {
 		return nil
 	}
 	slices.Sort(hosts)
-	return []string{fmt.Sprintf("the key of zone %s is stolen, because these nodes had it and were removed as compromised: %s. "+
+	return []string{fmt.Sprintf("the key of zone %s counts as stolen, because these nodes may have it and were removed as compromised: %s. "+
 		"An owner replaces the key with `wardenctl zone rotate-key FILE` and the steps that the command prints", c.Zone(), some(hosts))}
 }
 
-// since returns the time at which the managers stored the entry that brought the current zone key.
-func (k *keyTimes) since(v *store.View, c *guard.Charter) int64 {
+// since returns the time from which the zone's nodes may have had a key, or 0 if that time is
+// unknown. c is the stored charter.
+func (k *keyEntries) since(v *store.View, c *guard.Charter, key *api.ZonePublicKey) int64 {
+	v = v.Whole()
+	switch e := k.first(v, c, key); e.GetNumber() {
+	case 0:
+		return 0
+	case 1:
+		if t := v.Tombstone(v.Zone(c.Zone()).GetGuard().GetRemovedBeforeKey()); t != nil {
+			return t.RemovedNs + 1
+		}
+		return 0
+	default:
+		// Nodes get a key before it is signed, and restored managers store the entry much later.
+		return min(v.CharterEntryStoredNs(c.Zone(), e.Number), e.TimeNs+int64(signerSkew))
+	}
+}
+
+// first returns the first entry of the stored charter that has the key, or nil. Only the entry's
+// number, time and rules are set.
+func (k *keyEntries) first(v *store.View, c *guard.Charter, key *api.ZonePublicKey) *api.CharterEntry {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if known := k.byZone[c.Zone()]; known.pin == c.Pin() {
-		return known.sinceNs
+	if e := k.byZone[c.Zone()]; e.CharterEntry != nil && c.PinAt(e.Number) == e.pin && proto.Equal(e.Rules.Key, key) {
+		return e.CharterEntry
 	}
-	found := keyTime{pin: c.Pin()}
-	for number := c.Length(); number > 0; number-- {
-		var entry api.CharterEntry
-		// The charter has accepted the entry.
-		_ = proto.Unmarshal(v.CharterEntry(c.Zone(), number).GetBody(), &entry)
-		if entry.Rules == nil {
-			continue
+	for number := uint64(1); number <= c.Length(); number++ {
+		if e := decodeEntry(v.CharterEntry(c.Zone(), number)); e.Rules != nil && proto.Equal(e.Rules.Key, key) {
+			if k.byZone == nil {
+				k.byZone = map[string]keyEntry{}
+			}
+			e.Add, e.Remove = nil, nil
+			k.byZone[c.Zone()] = keyEntry{e, c.PinAt(number)}
+			return e
 		}
-		if !proto.Equal(entry.Rules.Key, c.Rules().GetKey()) {
-			break
+	}
+	return nil
+}
+
+// removedBefore returns ZoneGuard.removed_before_key for a chain that starts with the entry. stored
+// is the charter that the new chain replaces, and may be empty.
+func (k *keyEntries) removedBefore(v *store.View, stored *guard.Charter, first *api.CharterEntry) string {
+	since := first.TimeNs + int64(signerSkew)
+	if stored.Length() > 0 {
+		since = k.since(v, stored, first.Rules.GetKey())
+	}
+	var last *api.Tombstone
+	for _, t := range v.Tombstones() {
+		if t.Zone == stored.Zone() && t.RemovedNs < since && t.RemovedNs > last.GetRemovedNs() {
+			last = t
 		}
-		found.sinceNs = v.CharterEntryStoredNs(c.Zone(), number)
 	}
-	if k.byZone == nil {
-		k.byZone = map[string]keyTime{}
-	}
-	k.byZone[c.Zone()] = found
-	return found.sinceNs
+	return last.GetId()
+}
+
+// decodeEntry returns the body of an entry. Charter.Append refuses a malformed one.
+func decodeEntry(signed *api.SignedEntry) *api.CharterEntry {
+	entry := &api.CharterEntry{}
+	_ = proto.Unmarshal(signed.GetBody(), entry)
+	return entry
 }

@@ -82,6 +82,9 @@ func (s *call) endHold(ctx context.Context) error {
 	}
 	_, err := s.changeCluster(ctx, "resume cluster", func(c *api.Cluster) (bool, error) {
 		c.Restore.Held, c.Restore.Outdated = false, s.view().Outdated()
+		if c.ApplyVersion >= warden.CharterPastVersion {
+			c.Restore.ResumedIndex = s.view().Index()
+		}
 		return true, nil
 	})
 	return err

@@ -54,7 +54,7 @@ var wholeViews = map[string]string{
 	"versionToPrune":  "keeps the versions that hidden services need, and names none of those",
 	"namesHidden":     "looks for hidden names in order to remove them",
 	"charterNotes":    "reads the sealed values of a visible guarded zone, and names only its own secrets",
-	"stolen":          "reads the charter of a visible guarded zone",
+	"since":           "reads the charter of a visible guarded zone",
 	"sendNote":        "reads the apply version",
 	"handedOut":       "decides on a record for the audit log, and changes no answer",
 	"unansweredPorts": "says that a visible service's port answers nowhere, and names no node",

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"golang.org/x/crypto/ssh"
 	"google.golang.org/protobuf/proto"
@@ -14,6 +13,7 @@ import (
 	"warden/guard"
 	"warden/guard/signer"
 	"warden/internal/charterwarn"
+	"warden/internal/namelist"
 )
 
 // showEntry shows all that an entry changes, and warns of the weaknesses of new rules.
@@ -70,7 +70,7 @@ func (c *cli) warnOfUnusedKey(charter *guard.Charter, verdicts []*signer.Verdict
 		}
 	}
 	if len(hosts) > 0 {
-		c.warn("%s", unusedKeyText(zone, strings.Join(hosts[:min(len(hosts), 5)], ", ")))
+		c.warn("%s", unusedKeyText(zone, namelist.Some(hosts, 5)))
 	} else if file := rotatedKeyFile(charter.Rules().GetKey()); file != "" {
 		c.warn("%s", unusedKeyText(zone, "this machine, in "+file))
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -125,29 +126,109 @@ func TestSignedVerifyRemembersAnUnsignedKey(t *testing.T) {
 	}
 }
 
+// The file of an owner may lack the key that another owner has signed.
+func TestSignedVerifyRemembersAKeyInAnOutdatedFile(t *testing.T) {
+	k := newDesk(t)
+	k.newZoneKey("")
+	k.passes("zone rotate-key old.key", "warns on this machine")
+	k.refuses("zone verify pci", "a newer key on this machine")
+}
+
+// removeNode adds a node to zone pci, and removes it.
+func (k *desk) removeNode(compromised bool) {
+	k.addNode()
+	nodes := k.store.View().Nodes()
+	n := nodes[slices.IndexFunc(nodes, func(n *api.Node) bool { return n.Zone == "pci" })]
+	removal := &api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone, Compromised: compromised}
+	storetest.Propose(k.t, k.store, store.Put(removal, 0), store.Delete(n))
+}
+
+func (k *desk) stolen(want bool) {
+	k.t.Helper()
+	if notes := k.notes(); strings.Contains(notes, "the key of zone pci ") != want {
+		k.t.Errorf("the notes of status = %q, want a stolen key: %t", notes, want)
+	}
+}
+
 func TestSignedStatusSaysThatTheKeyIsStolen(t *testing.T) {
 	k := newDesk(t)
-	stolen := func(want bool) {
+	lasts := func(stolen bool) {
 		t.Helper()
-		if notes := k.notes(); strings.Contains(notes, "the key of zone pci is stolen") != want {
-			t.Errorf("the notes of status = %q, want a stolen key: %t", notes, want)
+		k.stolen(stolen)
+		for range 2 {
+			k.output("zone guard --replace pci")
+			k.stolen(stolen)
+			k.output("zone update --host-port-add 53/udp pci")
+			k.output("zone update --host-port-rm 53/udp pci")
+			k.stolen(stolen)
 		}
 	}
-	remove := func(compromised bool) {
-		k.addNode()
-		nodes := k.store.View().Nodes()
-		n := nodes[slices.IndexFunc(nodes, func(n *api.Node) bool { return n.Zone == "pci" })]
-		removal := &api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone, Compromised: compromised, RemovedNs: time.Now().UnixNano()}
-		storetest.Propose(t, k.store, store.Put(removal, 0), store.Delete(n))
-	}
-	remove(false)
-	stolen(false)
-	remove(true)
-	stolen(true)
-	k.signs("zone update --host-port-add 53/udp pci", "")
-	stolen(true)
+	k.removeNode(false)
+	lasts(false)
+	k.removeNode(true)
+	lasts(true)
+	k.check(os.CopyFS("earlier", os.DirFS("charters")))
 	k.newZoneKey("")
-	stolen(false)
+	lasts(false)
+
+	// An earlier folder brings the stolen key back.
+	k.output("zone guard --replace --guard-dir earlier pci")
+	k.stolen(true)
+}
+
+func TestSignedStatusKnowsOfATheftThatIsNoticedAfterANewChain(t *testing.T) {
+	k := newDesk(t)
+	k.removeNode(false)
+	k.output("zone guard --replace pci")
+	late := api.Clone(k.store.View().Tombstones()[0])
+	late.Compromised = true
+	storetest.Propose(t, k.store, store.Put(late, late.Meta.Version))
+	k.stolen(true)
+}
+
+// After a restore, the managers get a key that the nodes have had for long.
+func TestSignedStatusKnowsOfATheftBeforeThePush(t *testing.T) {
+	for age, want := range map[time.Duration]bool{time.Hour: true, time.Minute: false} {
+		k := newDesk(t)
+		k.removeNode(true)
+		keys, err := k.keys.Rotated()
+		k.check(err)
+		rules := api.Clone(k.zone().Charter().Rules())
+		rules.Key = keys.Public()
+		k.signsAt(-age, func(d *guard.Draft) { d.SetRules(rules) })
+		k.upload()
+		k.stolen(want)
+	}
+}
+
+func TestSignedStatusIgnoresATheftBeforeTheZoneWasGuarded(t *testing.T) {
+	k := newDesk(t)
+	k.serve(filepath.Join(t.TempDir(), "s"), store.Wrap(storetest.Zone("pci")))
+	k.removeNode(true)
+	for _, token := range k.store.View().Tokens() {
+		storetest.Propose(t, k.store, store.Delete(token))
+	}
+	k.upload()
+	k.stolen(false)
+	k.output("zone guard --replace pci")
+	k.stolen(false)
+}
+
+// Before the upgrade, a new chain does not record the age of its key.
+func TestSignedStatusKeepsAStolenKeyDuringTheUpgrade(t *testing.T) {
+	k := newDesk(t)
+	k.serveAt(warden.GuardVersion, filepath.Join(t.TempDir(), "s"))
+	k.upload()
+	k.signs("network create --zone pci back", "")
+	k.removeNode(false)
+	k.newZoneKey("")
+	k.removeNode(true)
+	k.output("zone guard --replace pci")
+	k.stolen(true)
+	head := k.store.View().Zone("pci").Guard
+	if want := (&api.ZoneGuard{Length: head.Length, Pin: head.Pin}); !proto.Equal(head, want) {
+		t.Errorf("the head of the chain = %v, want only the fields that older managers keep", head)
+	}
 }
 
 func TestSignedChartersStayOffOtherClusters(t *testing.T) {
@@ -156,7 +237,10 @@ func TestSignedChartersStayOffOtherClusters(t *testing.T) {
 	k.serve(filepath.Join(t.TempDir(), "s"))
 	k.passes("service create --name open host true", "")
 	k.passes("config create site charters/pci/.gitignore", "")
-	for _, command := range []string{"service update --force open", "config rotate site charters/pci/entries/00000001", "service rm open", "stack rm shop", "secret rm db"} {
+	for _, command := range []string{
+		"service update --force open", "config rotate site charters/pci/entries/00000001",
+		"service rm open", "stack rm shop", "secret rm db",
+	} {
 		var out strings.Builder
 		run(t.Context(), strings.Fields(command), strings.NewReader(""), &out, &out)
 		if k.store.View().Zone("pci") != nil {
@@ -171,8 +255,9 @@ func TestSignedChartersStayOffOtherClusters(t *testing.T) {
 // asDeployer moves the zone to a cluster in which the desk's user has only the role deployer. It
 // returns the flag with which a command runs as an admin.
 func (k *desk) asDeployer() (admin string) {
-	o := &api.Operator{Id: warden.NewID(), Meta: &api.Meta{Version: 1}, Name: "dana", Grants: []*api.Grant{{Role: "deployer", Zones: []string{"pci"}}},
-		Keys: []*api.OperatorKey{{Id: warden.NewID(), Hash: storetest.Hash(), ExpiresNs: 1 << 62}}}
+	o := &api.Operator{Id: warden.NewID(), Meta: &api.Meta{Version: 1}, Name: "dana",
+		Grants: []*api.Grant{{Role: "deployer", Zones: []string{"pci"}}},
+		Keys:   []*api.OperatorKey{{Id: warden.NewID(), Hash: storetest.Hash(), ExpiresNs: 1 << 62}}}
 	k.serve(filepath.Join(k.t.TempDir(), "s"), store.Wrap(storetest.Zone("pci")), store.Wrap(o))
 	k.passes("zone push pci", "")
 	admin = " --host " + os.Getenv("WARDEN_HOST")

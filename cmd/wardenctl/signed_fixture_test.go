@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -35,9 +36,10 @@ const plaintext = "hunter2-e81c"
 
 // desk is the working directory of the only signer of zone pci, and a manager without nodes.
 type desk struct {
-	t     *testing.T
-	store *store.Store
-	keys  *guard.Keys
+	t      *testing.T
+	store  *store.Store
+	keys   *guard.Keys
+	signer ssh.Signer
 
 	server *control.Server
 
@@ -72,15 +74,20 @@ func (k *desk) check(err error) {
 func (k *desk) write(name, content string) { k.check(os.WriteFile(name, []byte(content), 0o600)) }
 
 func (k *desk) serve(socket string, more ...*api.Object) {
+	k.serveAt(warden.ApplyVersion, socket, more...)
+}
+
+func (k *desk) serveAt(applyVersion uint32, socket string, more ...*api.Object) {
 	self, cluster := warden.NewID(), storetest.Cluster(warden.NewID())
-	cluster.ApplyVersion = warden.ApplyVersion
+	cluster.ApplyVersion = applyVersion
 	keyset, err := secrets.NewKeyset()
 	k.check(err)
 	cluster.Keyset, err = keyset.Bytes()
 	k.check(err)
 	k.store = storetest.Open(k.t, cluster.Id, self,
 		append([]*api.Object{store.Wrap(cluster), store.Wrap(storetest.Zone(warden.DefaultZone)), store.Wrap(storetest.Manager(self))}, more...)...)
-	k.server = control.New(control.Config{NodeID: self, ClusterID: cluster.Id, Store: k.store, Cluster: deskCluster{}, Logger: slog.New(slog.DiscardHandler),
+	k.server = control.New(control.Config{NodeID: self, ClusterID: cluster.Id, Store: k.store, Cluster: deskCluster{k: k},
+		Logger: slog.New(slog.DiscardHandler),
 		Attest: func(_ context.Context, _ string, r *api.AttestRequest) (*api.SignedStatement, error) {
 			if attest := k.attest.Load(); attest != nil {
 				return (*attest)(r)
@@ -116,7 +123,18 @@ func (k *desk) listen(socket string, actor *api.Actor) {
 }
 
 // deskCluster also serves WhoAmI.
-type deskCluster struct{ noSessions }
+type deskCluster struct {
+	noSessions
+	k *desk
+}
+
+// NodeStates reports the nodes as ready if they answer.
+func (c deskCluster) NodeStates(ids []string) []*api.NodeState {
+	if c.k.attest.Load() == nil {
+		return c.noSessions.NodeStates(ids)
+	}
+	return slices.Repeat([]*api.NodeState{{Liveness: api.Liveness_LIVENESS_READY}}, len(ids))
+}
 
 func (deskCluster) Managers() *api.ManagerList { return nil }
 
@@ -168,10 +186,16 @@ func (k *desk) guard() {
 	k.check(err)
 	k.check(guard.Sign(p.Entry, key))
 	k.check(z.Store(k.t.Context(), p))
+	k.signer = key
+	k.upload()
+}
+
+// upload gives the manager the folder's entries, and makes no other call.
+func (k *desk) upload() {
 	d, err := new(cli).connect()
 	k.check(err)
 	defer d.close()
-	k.check(z.Push(k.t.Context(), d.control, false))
+	k.check(k.zone().Push(k.t.Context(), d.control, false))
 }
 
 func (k *desk) zone() *signer.Zone {

@@ -167,8 +167,12 @@ func zoneUpdateCommand(c *cli) *cobra.Command {
 
 Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` +
 			readAPIHelp + offlineHelp + lostVolumeHelp + rulesHelp,
-		Example: "  wardenctl zone update --host-network forbid pci\n  wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci\n  wardenctl zone update --cap-add NET_ADMIN default\n  wardenctl zone update --offline-limit 12h shops\n  wardenctl zone update --owner-add bob.pub --owner-rm spare.pub --owner-threshold 2 --deployer-add bob.pub --deployer-threshold 2 pci",
-		Args:    takes(1, 1), ValidArgsFunction: name(c, api.Kind_KIND_ZONE, noFiles),
+		Example: `  wardenctl zone update --host-network forbid pci
+  wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci
+  wardenctl zone update --cap-add NET_ADMIN default
+  wardenctl zone update --offline-limit 12h shops
+  wardenctl zone update --owner-add bob.pub --owner-rm spare.pub --owner-threshold 2 --deployer-add bob.pub --deployer-threshold 2 pci`,
+		Args: takes(1, 1), ValidArgsFunction: name(c, api.Kind_KIND_ZONE, noFiles),
 	}
 	cmd.RunE = c.with(func(ctx context.Context, d *daemon, args []string) error {
 		if cmd.Flags().Changed("host-network") {

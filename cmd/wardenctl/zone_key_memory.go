@@ -27,29 +27,36 @@ func (c *cli) rememberRotation(keys *guard.Keys, path string) error {
 	if settings == "" {
 		return warden.Errorf(warden.CodeNotFound, "", "this user has no folder for settings")
 	}
-	outdated, err := c.keyBefore(keys)
-	if err != nil {
+	// The file may be an old copy that lacks the zone's key, and this machine may lack the folder.
+	var outdated []string
+	if ids := keys.IDs(); len(ids) > 1 {
+		outdated = append(outdated, ids[len(ids)-2])
+	}
+	if signed, err := c.signedKey(keys.Zone()); err == nil {
+		outdated = append(outdated, signed)
+	} else if len(outdated) == 0 {
 		return err
 	}
 	dir := filepath.Join(settings, rotatedKeysDir)
 	if err := durable.MkdirPrivate(dir); err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(dir, outdated), []byte(absolutePath(path)), 0o600)
+	for _, id := range outdated {
+		if err := durable.WriteFile(filepath.Join(dir, id), []byte(absolutePath(path)), 0o600); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// keyBefore returns the ID of the key that the newest key replaces. For a file with only one key,
-// that is the key which the guard folder names.
-func (c *cli) keyBefore(keys *guard.Keys) (string, error) {
-	if ids := keys.IDs(); len(ids) > 1 {
-		return ids[len(ids)-2], nil
-	}
-	unknown := warden.Errorf(warden.CodeNotFound, "", "no guard folder has the charter of zone %s", keys.Zone())
+// signedKey returns the ID of the zone key that the guard folder names.
+func (c *cli) signedKey(zone string) (string, error) {
+	unknown := warden.Errorf(warden.CodeNotFound, "", "no guard folder has the charter of zone %s", zone)
 	dir, _, err := c.signerPaths()
 	if err != nil || dir == "" {
 		return "", cmp.Or[error](err, unknown)
 	}
-	z, err := signer.OpenZone(dir, keys.Zone())
+	z, err := signer.OpenZone(dir, zone)
 	if err != nil || z.Charter().Length() == 0 {
 		return "", cmp.Or[error](err, unknown)
 	}

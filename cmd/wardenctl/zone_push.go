@@ -28,20 +28,24 @@ func zonePushCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "push [flags] ZONE",
 		Short: "Make the cluster match the guard folder",
-		Long: `Upload the charter of a guarded zone, and make the cluster match it. Use the command after an interrupted change, after a restore, and for a new
-cluster. It needs no signing key. It also pulls the managers' newer entries, and stores --guard-dir in the context.
+		Long: `Upload the charter of a guarded zone, and make the cluster match it. Use the command after an interrupted change, after
+a restore, and for a new cluster. It needs no signing key. It also pulls the managers' newer entries, and stores --guard-dir in
+the context.
 
-The command first shows what it will change. If standard input is a terminal, it then asks, unless you pass --yes. It does not wait for tasks.
+The command first shows what it will change. If standard input is a terminal, it then asks, unless you pass --yes. It does not
+wait for tasks.
 
-The command creates the listed networks, secrets, configs and services. It removes each network, secret, config and service of the zone that the
-charter does not list. Each service gets its newest order, unless that order was rolled back. Existing services keep their number of replicas.
+The command creates the listed networks, secrets, configs and services. It removes each network, secret, config and service of the
+zone that the charter does not list. Each service gets its newest order, unless that order was rolled back. Existing services keep
+their number of replicas.
 
-A charter does not record scaling, automatic rollbacks, or the end of a job. After a restore, the command asks the nodes what they run. After a
-restore and in a zone without nodes, a replicated job gets 0 replicas, so that it does not run again. --scale overrides these choices.
-A global job has no replicas, so it runs again. The command warns of such a job, and of each service whose past it cannot know.
+A charter does not record scaling, automatic rollbacks, or the end of a job. After a restore, the command asks the nodes what they
+run. After a restore and in a zone without nodes, a replicated job gets 0 replicas, so that it does not run again. --scale
+overrides these choices. A global job has no replicas, so it runs again. The command warns of such a job, and of each service
+whose past it cannot know.
 
-If the zone has no nodes yet, a service that the command creates gets no new volumes. Its tasks wait until you confirm the volumes that the nodes
-bring along, with "wardenctl volume confirm", or until you run "wardenctl service accept-empty".
+If the zone has no nodes yet, a service that the command creates gets no new volumes. Its tasks wait until you confirm the volumes
+that the nodes bring along, with "wardenctl volume confirm", or until you run "wardenctl service accept-empty".
 
 Update the folder before you use --replace, because an outdated folder puts the old charter back on the managers.`,
 		Example: "  wardenctl zone push --dry-run pci\n  wardenctl zone push pci\n" +
@@ -92,10 +96,6 @@ func (o *zonePush) run(ctx context.Context, c *cli, d *daemon, zone string) erro
 			"record each node's volumes with `wardenctl volume create --node NODE NAME` first")
 	}
 	opts := signer.PlanOptions{Held: cluster.GetRestore().GetHeld(), Scale: o.scale}
-	if cluster.GetRestore() != nil && !opts.Held {
-		// No record has the time of the resume, but the resume has changed the cluster's record.
-		opts.ResumedByNs = cluster.GetMeta().GetUpdatedNs()
-	}
 	for replace := o.replace; ; replace = false {
 		plan, err := z.Plan(ctx, d.control, opts)
 		if err != nil {
@@ -172,8 +172,8 @@ func (c *cli) printApplied() func(what string, warnings []string) {
 // reportApplied returns the errors of the calls, or says what to do next.
 func (c *cli) reportApplied(z *signer.Zone, failed []error, held bool) error {
 	if len(failed) > 0 {
-		return join(append(failed, warden.Hint(warden.Errorf(warden.CodeConflict, "", "the cluster does not match the charter of zone %s yet", z.Name()),
-			"fix the errors above, and run `wardenctl zone push "+z.Name()+"`"))...)
+		err := warden.Errorf(warden.CodeConflict, "", "the cluster does not match the charter of zone %s yet", z.Name())
+		return join(append(failed, warden.Hint(err, "fix the errors above, and run `wardenctl zone push "+z.Name()+"`"))...)
 	}
 	when := ""
 	if held {

@@ -28,9 +28,6 @@ type PlanOptions struct {
 	Only *guard.Review
 	// Held is true if the managers say that the cluster is held after a restore.
 	Held bool
-	// ResumedByNs is a time by which the hold of the last restore had ended, or 0 if the cluster is
-	// held or was never restored.
-	ResumedByNs int64
 	// Scale has the numbers of replicas that the user has chosen, by service.
 	Scale map[string]uint64
 }
@@ -120,7 +117,8 @@ func (p *Plan) remove(what string, call removeCall, reference string) {
 		switch reply, err := call(ctx, request); {
 		case isNotFound(err):
 		case err != nil && warden.CodeOf(api.FromError(err)) == warden.CodeInUse:
-			p.done("kept the record of "+what, []string{fmt.Sprintf("%v; run `wardenctl zone push %s` when the tasks have ended", api.FromError(err), p.zone.Name())})
+			warning := fmt.Sprintf("%v; run `wardenctl zone push %s` when the tasks have ended", api.FromError(err), p.zone.Name())
+			p.done("kept the record of "+what, []string{warning})
 		default:
 			p.note("removed "+what, reply, err)
 		}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"warden/api"
 	"warden/guard"
 	"warden/internal/records"
@@ -26,8 +24,6 @@ const periodicDelay = 10 * time.Second
 type past struct {
 	// signed has, for each service, the last entry that signed its newest order.
 	signed map[string]*api.CharterEntry
-	// times counts how often each order has been signed.
-	times map[guard.Hash]int
 	// nodes is the number of the zone's nodes. silent names those without a usable statement.
 	nodes  int
 	silent []string
@@ -43,12 +39,11 @@ type past struct {
 }
 
 func (p *Plan) readPast(ctx context.Context) (*past, error) {
-	s := &past{signed: map[string]*api.CharterEntry{}, times: map[guard.Hash]int{}, runs: map[string]*guard.Order{}, busy: map[string]bool{}}
+	s := &past{signed: map[string]*api.CharterEntry{}, runs: map[string]*guard.Order{}, busy: map[string]bool{}}
 	for _, signed := range p.zone.entries {
 		e := decode(signed)
 		for _, o := range e.Add.GetOrders() {
 			s.signed[o.Service] = e
-			s.times[guard.HashOf(o.Hash)]++
 		}
 	}
 	verdicts, err := p.zone.Verify(ctx, p.control, nil)
@@ -84,7 +79,8 @@ func (p *Plan) readPast(ctx context.Context) (*past, error) {
 			"Approve or remove them first: %s", strings.Join(s.silent, ", "))
 	}
 	if len(ahead) > 0 {
-		p.warn("these nodes have more entries than the folder, so update the folder from version control first: %s", strings.Join(ahead, ", "))
+		p.warn("these nodes have more entries than the folder, so update the folder from version control first: %s",
+			strings.Join(ahead, ", "))
 	}
 	return s, nil
 }
@@ -103,59 +99,82 @@ func (s *past) order(ctx context.Context, p *Plan, stored *api.Service, has *gua
 	case runs != nil && runs.Err == nil && s.witnessed(name):
 		older, why = runs, "the nodes run only that order, as after a rollback"
 	case has != last && has != nil && !p.charter.Newer(runs, has):
-		undone, err := s.rolledBack(ctx, p, stored, last)
-		if err != nil {
+		var err error
+		if why, err = s.whyOlder(ctx, p, stored, last); err != nil {
 			return nil, err
-		}
-		if undone {
-			older, why = has, "the newest order was rolled back"
-		} else if s.lostInRestore(p, name) {
-			older, why = has, "the newest order may have been rolled back before the cluster was restored"
+		} else if why != "" {
+			older = has
 		}
 	}
 	if older == nil {
 		return last, nil
 	}
-	p.warn("service %[1]s stays at the older order %[2]s, because %[3]s. `wardenctl service rollback --order %[2]s %[1]s` signs that choice, "+
-		"and `wardenctl service update %[1]s` deploys the newest order", name, older.Hash.Short(), why)
+	p.warn("service %[1]s stays at the older order %[2]s, because %[3]s. "+
+		"`wardenctl service rollback --order %[2]s %[1]s` signs that choice, and `wardenctl service update %[1]s` deploys the newest order",
+		name, older.Hash.Short(), why)
 	return older, nil
 }
 
-// rolledBack reports whether a service with an older order has already had its newest order. The
-// status of its update says so until the next rotation, and its ended tasks say so until they are
-// pruned. Otherwise the update to the newest order was interrupted.
-func (s *past) rolledBack(ctx context.Context, p *Plan, stored *api.Service, last *guard.Order) (tried bool, err error) {
-	entry, status := s.signed[last.Service], stored.UpdateStatus
-	// The managers cannot have tried an order that they lack.
-	if p.has > 0 && entry.Number > p.has {
-		return false, nil
+// whyOlder returns the reason for which a stored service keeps an older order than last, or "" if
+// the update to last was interrupted.
+func (s *past) whyOlder(ctx context.Context, p *Plan, stored *api.Service, last *guard.Order) (string, error) {
+	entry := s.signed[last.Service]
+	// The managers cannot have tried an order that they lack. They may know the orders of a first
+	// entry from the chain that it replaces.
+	if entry.Number > max(p.has, 1) {
+		return "", nil
 	}
-	back := []api.UpdateState{api.UpdateState_UPDATE_ROLLING_BACK, api.UpdateState_UPDATE_ROLLBACK_PAUSED, api.UpdateState_UPDATE_ROLLED_BACK}
-	if slices.Contains(back, status.GetState()) && entry.Number <= p.has && entry.TimeNs <= status.StartedNs {
-		return true, nil
+	arrival, err := p.arrival(ctx, entry)
+	if err != nil {
+		return "", err
 	}
-	// If an earlier release had the same tasks, only tasks that are newer than the entry count. For
-	// any other order, all tasks count, because the entry's time comes from the signer's clock,
-	// which may be ahead.
-	again := s.times[last.Hash] > 1 || slices.ContainsFunc(p.charter.Orders(last.Service)[1:], func(o *guard.Order) bool {
-		return o.Err == nil && proto.Equal(o.Spec.Task, last.Spec.Task)
-	})
-	err = records.Browse(ctx, p.control, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{stored.Id}, Whole: true}, func(o *api.Object) {
-		t := o.GetTask()
-		if again && t.GetMeta().GetCreatedNs() < entry.TimeNs {
-			return
-		}
-		tried = tried || guard.Covers(last.Spec.Task, t.GetSpec()) && !guard.Covers(last.Spec.Task, stored.Spec.Task)
-	})
-	return tried, err
+	switch undone, err := p.rolledBack(ctx, stored, last, arrival.StoredNs); {
+	case err != nil:
+		return "", err
+	case undone:
+		return "the newest order was rolled back", nil
+	case arrival.BeforeResume:
+		// Only the nodes knew of such a rollback, and the resume has replaced their tasks.
+		return "the newest order may have been rolled back before the cluster was restored", nil
+	}
+	return "", nil
 }
 
-// lostInRestore reports whether a restore may have erased the rollback of a service's newest order.
-// The managers have that order, so a push during the hold may have chosen the older one. Only the
-// nodes knew the reason, and the resume has replaced their tasks.
-func (s *past) lostInRestore(p *Plan, service string) bool {
-	entry := s.signed[service]
-	return entry.Number <= p.has && entry.TimeNs < p.ResumedByNs
+// arrival asks the managers since when they have had the orders of an entry. If they cannot say,
+// the signer's clock stands in for theirs.
+func (p *Plan) arrival(ctx context.Context, entry *api.CharterEntry) (*api.EntryArrival, error) {
+	reply, err := p.control.ReadCharter(ctx, &api.ReadCharterRequest{Zone: p.zone.Name(), After: math.MaxUint64, ArrivalOf: entry.Number})
+	switch {
+	case err != nil && !isNotFound(err):
+		return nil, err
+	case reply.GetArrival() != nil:
+		return reply.Arrival, nil
+	case entry.Number == 1:
+		return &api.EntryArrival{}, nil
+	}
+	return &api.EntryArrival{StoredNs: entry.TimeNs}, nil
+}
+
+// rolledBack reports whether a service with an older order has had the order last since the given
+// time. The status of its update says so until the next rotation, and its ended tasks say so until
+// they are pruned. Earlier tasks prove nothing, because an earlier release may have had the same.
+func (p *Plan) rolledBack(ctx context.Context, stored *api.Service, last *guard.Order, sinceNs int64) (bool, error) {
+	status := stored.UpdateStatus
+	if status.GetStartedNs() < sinceNs { // A rollback starts an update.
+		return false, nil
+	}
+	// other is true if the service's spec before the present one had other tasks than last.
+	var tried, other bool
+	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{stored.Id}, Whole: true}
+	err := records.Browse(ctx, p.control, tasks, func(o *api.Object) {
+		if t := o.GetTask(); guard.Covers(last.Spec.Task, t.GetSpec()) {
+			tried = tried || t.GetMeta().GetCreatedNs() >= sinceNs
+		} else {
+			other = other || t.GetSpecVersion()+1 == stored.SpecVersion
+		}
+	})
+	back := []api.UpdateState{api.UpdateState_UPDATE_ROLLING_BACK, api.UpdateState_UPDATE_ROLLBACK_PAUSED, api.UpdateState_UPDATE_ROLLED_BACK}
+	return slices.Contains(back, status.GetState()) && !other || tried && !guard.Covers(last.Spec.Task, stored.Spec.Task), err
 }
 
 // wasIdle reports whether a service should get no replicas, because it was scaled to 0 or is a job
@@ -178,7 +197,8 @@ func (s *past) wasIdle(p *Plan, o *guard.Order, created bool, replicas uint64) b
 // warnOfGlobalJob warns of a global job that may have finished. It has no replicas that could be 0.
 func (s *past) warnOfGlobalJob(p *Plan, o *guard.Order) {
 	if mode := o.Spec.Mode; mode.Job() && mode.Global() && s.forgotten {
-		p.warn("global job %[1]s runs on each node, even if it has run already. To prevent that, run `wardenctl service rm %[1]s` %[2]s", o.Service, s.inTime(p))
+		p.warn("global job %[1]s runs on each node, even if it has run already. "+
+			"To prevent that, run `wardenctl service rm %[1]s` %[2]s", o.Service, s.inTime(p))
 	}
 }
 
@@ -234,7 +254,8 @@ func (s *past) warnOfGaps(p *Plan, steps []serviceStep) {
 		}
 	}
 	if len(started) > 0 {
-		p.warn("%s, so these services start even if they were scaled to 0: %s. To keep one stopped, push with `--scale SERVICE=0`", why, strings.Join(started, ", "))
+		p.warn("%s, so these services start even if they were scaled to 0: %s. "+
+			"To keep one stopped, push with `--scale SERVICE=0`", why, strings.Join(started, ", "))
 	}
 	if len(newer) > 0 {
 		p.warn("%s, so these services get their newest order even if it was rolled back automatically: %s. "+

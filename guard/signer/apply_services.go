@@ -25,7 +25,8 @@ type serviceStep struct {
 func (p *Plan) services(ctx context.Context) error {
 	for _, name := range slices.Sorted(maps.Keys(p.Scale)) {
 		if o := newest(p.charter, name); o.Spec == nil || o.Spec.Mode.Global() {
-			return warden.Errorf(warden.CodeUsage, "scaling service "+warden.Clip(name), "the charter lists no replicated service or job with this name")
+			return warden.Errorf(warden.CodeUsage, "scaling service "+warden.Clip(name),
+				"the charter lists no replicated service or job with this name")
 		}
 	}
 	stored, err := servicesOf(ctx, p.control, p.zone.Name())
