@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -24,7 +25,7 @@ func RunHidden(t *testing.T, open func(hidden []string) executor.Executor, h Hos
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := suite{Host: h, e: open([]string{at("warden"), at("warden/pins"), at("link"), at("missing")})}
+	s := suite{Host: h, e: open([]string{at("warden"), at("warden/pins"), at("link"), at("missing"), at("foreign/token")})}
 	s.needsMounts(t)
 	readOnly, allowed := bind(dir, dir, "/ro"), bind(dir, dir, "/allowed")
 	readOnly.ReadOnly, allowed.Allowed = true, []string{dir, at("warden"), at("token")}
@@ -37,10 +38,27 @@ func RunHidden(t *testing.T, open func(hidden []string) executor.Executor, h Hos
 		ordinary.Container.Confinement = taskspec.ConfinementOrdinary
 		s.want(t, ordinary, want)
 	}
+	if h.OwnFiles {
+		s.hiddenBelowAForeignFolder(t, dir)
+	}
 	for _, path := range []string{"warden", "warden/pins/hsm", "token", "link"} {
 		_, err := s.e.Start(t.Context(), mounting(s.spec("true"), bind(dir, at(path), "/x")))
 		if warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), "does not allow") {
 			t.Errorf("Start(a mount of %s) = %v, want a refusal", path, err)
 		}
 	}
+}
+
+// hiddenBelowAForeignFolder hides a file in a folder whose owner has no uid in the task. The root
+// user of the task cannot search that folder, but a member of the folder's group can.
+func (s suite) hiddenBelowAForeignFolder(t *testing.T, dir string) {
+	const owner, group = 1_000_000, 4321
+	folder := filepath.Join(dir, "foreign")
+	err := errors.Join(os.Mkdir(folder, 0o750), os.WriteFile(folder+"/token", []byte("token\n"), 0o644), os.Chown(folder, owner, group))
+	if err != nil {
+		t.Fatal(err)
+	}
+	spec := mounting(s.spec("cat /x/foreign/token 2>/dev/null; cat /x/hostname"), bind(dir, dir, "/x"))
+	spec.Container.Confinement, spec.Container.Groups = taskspec.ConfinementOrdinary, []string{strconv.Itoa(group)}
+	s.want(t, spec, "hostname\n")
 }

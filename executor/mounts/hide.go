@@ -53,11 +53,14 @@ func Hide(tree *os.File, paths []string) error {
 func cover(tree int, path string) error {
 	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS}
 	point, err := unix.Openat2(tree, path, &how)
-	// The mount may lack the file system of the path. The task cannot search a folder that its root
-	// user cannot search.
-	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EACCES) {
+	switch {
+	case errors.Is(err, unix.ENOENT): // The mount may lack the file system of the path.
 		return nil
-	} else if err != nil {
+	case errors.Is(err, unix.EACCES) && filepath.Dir(path) != ".":
+		// Root of a user namespace cannot search a folder whose owner has no uid there. The task
+		// may still be in the folder's group, so the whole folder is hidden.
+		return cover(tree, filepath.Dir(path))
+	case err != nil:
 		return err
 	}
 	defer unix.Close(point)
