@@ -138,7 +138,8 @@ const (
 	ZoneTokensVersion = 13
 	// RenamesVersion gives a node's change of its host name a record in the audit log.
 	RenamesVersion = 13
-	// RestoredExposuresVersion lets a restore add the exposures that followed the backup.
+	// RestoredExposuresVersion lets a restore add the exposures that followed the backup, and note
+	// in a tombstone that the node has since been a manager.
 	RestoredExposuresVersion = 13
 	// DisksVersion lets a node report that its disk is short of space.
 	DisksVersion = 13

@@ -11,7 +11,7 @@ import (
 )
 
 // repeatThefts marks the nodes that were removed before the backup, and found to be compromised
-// after it.
+// after it. It must precede repeatRemovals, which forgets the registry logins of unmarked nodes.
 func (r *restorer) repeatThefts() error {
 	var ops []*api.Operation
 	for _, t := range r.seed.View().Tombstones() {
@@ -44,7 +44,9 @@ func (r *restorer) repeatExposures() error {
 		// The restore may have brought a version back, and with it the need for a removed exposure.
 		// A lost version counts, too, because operators tend to enter its value again.
 		present, hasVersion := v.Node(e.NodeId) != nil, v.SecretVersion(e.SecretId, e.Version) != nil
-		if present && !f.removed || hasVersion && (present || v.Tombstone(e.NodeId) != nil) {
+		// The state remembers for good which registries' passwords a compromised node had.
+		stolenLogin := e.Registry != "" && v.Tombstone(e.NodeId).GetCompromised()
+		if (present || stolenLogin) && !f.removed || hasVersion && (present || v.Tombstone(e.NodeId) != nil) {
 			ops = append(ops, store.Put(e, 0))
 		}
 	}

@@ -1,6 +1,7 @@
 package restore_test
 
 import (
+	"strings"
 	"testing"
 
 	"warden"
@@ -39,4 +40,72 @@ func TestTheExportSaysWhichSecretsNodesGot(t *testing.T) {
 		"no other exposure is repeated":              len(v.Exposures()) == 3,
 		"a theft that was noticed later still shows": v.Tombstone(retired.Id).GetCompromised(),
 	})
+}
+
+// describe stores what the first session of a node stores.
+func (c cluster) describe(n *api.Node) {
+	d := &api.DescribeNode{NodeId: n.Id, Description: &api.NodeDescription{Hostname: n.Hostname, ApplyVersion: warden.ApplyVersion}}
+	c.do(&api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: d}})
+}
+
+func TestTheRestoreRemembersStolenLogins(t *testing.T) {
+	c := newCluster(t)
+	stolen, retired := c.join("stolen", api.Role_ROLE_WORKER), c.join("retired", api.Role_ROLE_WORKER)
+	// use gives the node a new login for the registry, and returns the removal of that login.
+	use := func(n *api.Node, registry string) *api.Operation {
+		login, version := storetest.Sealed(t, c.View().Cluster(), registry, "password")
+		login.Login = &api.RegistryLogin{Registry: registry, User: "ci"}
+		c.describe(n)
+		service := storetest.Service(n.Hostname, warden.DefaultZone)
+		service.Spec.Task.Image = registry + "/web"
+		c.do(store.Put(login, 0), store.Put(version, 0), store.Put(service, 0))
+		c.do(store.Put(storetest.Placed(storetest.Task(service, 1), n.Id), 0))
+		return store.Delete(stored(c, login))
+	}
+	logOut := use(retired, "old.example")
+	c.do(store.Put(&api.Tombstone{Id: retired.Id, Hostname: retired.Hostname, Role: retired.Role}, 0), store.Delete(stored(c, retired)))
+	file := c.backUp()
+
+	edit(c, c.View().Tombstone(retired.Id), func(t *api.Tombstone) { t.Compromised = true })
+	c.do(logOut)
+	use(stolen, "new.example")
+	c.evict(stolen)
+
+	restored, _ := prepare(t, input(file, c.export(1)))
+	for when, v := range map[string]*store.View{"before": c.View(), "after": restored} {
+		for n, want := range map[*api.Node]string{retired: "old.example", stolen: "new.example"} {
+			if got := v.ExposuresByNode(n.Id); len(got) != 1 || got[0].Registry != want {
+				t.Errorf("%s the restore, ExposuresByNode(%s) = %v, want the login for %s", when, n.Hostname, got, want)
+			}
+		}
+	}
+}
+
+func TestATombstoneKnowsOfAPromotionAfterTheBackup(t *testing.T) {
+	c, nodes := newCluster(t), map[string]*api.Node{}
+	for _, name := range []string{"stolen", "left behind", "worker", "retired"} {
+		nodes[name] = c.join(strings.Fields(name)[0], api.Role_ROLE_WORKER)
+	}
+	promote := func(n *api.Node) {
+		edit(c, n, func(n *api.Node) { n.Role, n.DesiredRole = api.Role_ROLE_MANAGER, api.Role_ROLE_MANAGER })
+		c.describe(n)
+	}
+	retired := nodes["retired"]
+	promote(retired)
+	c.do(store.Put(&api.Tombstone{Id: retired.Id, Hostname: retired.Hostname, Role: retired.Role}, 0), store.Delete(stored(c, retired)))
+	file := c.backUp()
+
+	promote(nodes["stolen"])
+	promote(nodes["left behind"])
+	c.evict(nodes["stolen"])
+	c.evict(nodes["worker"])
+	edit(c, c.View().Tombstone(retired.Id), func(t *api.Tombstone) { t.Compromised = true })
+
+	v, report := prepare(t, input(file, c.export(1)))
+	for name, n := range nodes {
+		if got := v.Tombstone(n.Id); got == nil || got.WasManager != (name != "worker") {
+			t.Errorf("Tombstone(%s) = %v, want one that says whether the node was a manager", name, got)
+		}
+	}
+	wantLines(t, report.Warnings, "manager stolen was removed as compromised", "manager retired was removed as compromised")
 }

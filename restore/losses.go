@@ -151,10 +151,12 @@ func (r *restorer) warn() {
 		slices.Sort(names)
 		if r.backup.Node(f.ID).GetWasManager() || r.backup.Tombstone(f.ID).GetWasManager() ||
 			f.value("role") == api.Role_ROLE_MANAGER.Word() || r.Later.of(api.Kind_KIND_NODE, f.ID).touched("role") {
-			add("manager %s was removed as compromised, and knew every secret and key of the backup. Rotate all secrets%s and the root CA", cmp.Or(f.name, f.ID), unguarded)
+			add("manager %s was removed as compromised, and knew every secret and key of the backup. "+
+				"Rotate all secrets%s and the root CA", cmp.Or(f.name, f.ID), unguarded)
 		} else if push := r.pushFor(f); push != "" {
 			add("node %s was removed as compromised, and had the key of zone %s. %s brings back what the signers have done since. "+
-				"If they have not replaced the key and the secrets yet, run `wardenctl zone rotate-key` after the resume", cmp.Or(f.name, f.ID), f.zones[0], push)
+				"If they have not replaced the key and the secrets yet, run `wardenctl zone rotate-key` after the resume",
+				cmp.Or(f.name, f.ID), f.zones[0], push)
 		} else if len(names) > 0 {
 			add("node %s was removed as compromised. Before the resume, rotate the secrets that it had: %s", cmp.Or(f.name, f.ID), strings.Join(slices.Compact(names), ", "))
 		}

@@ -107,7 +107,9 @@ func (r *restorer) suspendNodes() error {
 // are left behind, which only refuses them, because a manager may have a newer state.
 func (r *restorer) bringUpToDate(n *api.Node) *api.Tombstone {
 	t := &api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role, Zone: n.Zone, LeftBehind: true}
-	switch f := r.Later.of(api.Kind_KIND_NODE, n.Id); {
+	f := r.Later.of(api.Kind_KIND_NODE, n.Id)
+	t.WasManager = f.touched("role") // A node that was promoted after the backup knew every secret.
+	switch {
 	case f != nil && f.removed:
 		t.LeftBehind = f.action == action || f.action == "recover cluster"
 		t.Compromised = r.Later.of(api.Kind_KIND_TOMBSTONE, n.Id).value("compromised") != ""

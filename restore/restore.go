@@ -87,7 +87,7 @@ func Prepare(ctx context.Context, in Input) (*store.Seed, Report, error) {
 	if r.seed, err = store.NewSeed(in.State, in.AuditStart, store.System("restore", in.Manager.Id), in.Now); err != nil {
 		return nil, Report{}, err
 	}
-	for _, step := range []func() error{r.raiseVersion, r.revokeTokens, r.suspendNodes, r.repeatRemovals, r.repeatThefts, r.repeatExposures,
+	for _, step := range []func() error{r.raiseVersion, r.revokeTokens, r.suspendNodes, r.repeatThefts, r.repeatRemovals, r.repeatExposures,
 		r.lockOperatorsOut, func() error { return r.takeOver(ctx) }} {
 		if err := step(); err != nil {
 			return nil, Report{}, err

@@ -91,7 +91,8 @@ func (v *View) Shown(o *api.Object) *api.Object {
 				restore = &api.Restore{Held: r.Restore.Held, Exported: r.Restore.Exported}
 			}
 			return Wrap(&api.Cluster{
-				Restore: restore, Id: r.Id, Meta: r.Meta, ApplyVersion: r.ApplyVersion, RootCert: r.RootCert, IssuingCert: r.IssuingCert, PlacementStrategy: r.PlacementStrategy,
+				Restore: restore, Id: r.Id, Meta: r.Meta, ApplyVersion: r.ApplyVersion,
+				RootCert: r.RootCert, IssuingCert: r.IssuingCert, PlacementStrategy: r.PlacementStrategy,
 				LeafTtlNs: r.LeafTtlNs, Autolock: r.Autolock, AddressPools: r.AddressPools, AddressMaskLength: r.AddressMaskLength, DataPathPort: r.DataPathPort,
 			})
 		}

@@ -62,7 +62,8 @@ func (g *guard) keepLogins(x *tx) error {
 		registry := old.GetLogin().GetRegistry()
 		for _, zone := range old.GetZones() {
 			if now := api.LoginOfZone(loginsOf(x.txn, registry), zone); now != nil && len(now.GetZones()) == 0 && pullsFrom(x, registry, zone) {
-				what := fmt.Sprintf("remove the login of zone %s for registry %s, because the zone's services would then use the login without zones", zone, registry)
+				what := fmt.Sprintf("remove the login of zone %s for registry %s, "+
+					"because the zone's services would then use the login without zones", zone, registry)
 				return warden.Hint(g.adminOnly(what), "first remove the services that have or had an image of that registry, or ask an admin")
 			}
 		}

@@ -220,7 +220,9 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 	if next.Issued = nil; x.version() >= warden.ServingVersion {
 		next.Issued = node.GetIssued()
 	}
-	next.RemovedNs, next.WasManager = x.now, mayHaveManagerData(x, node) || node.GetWasManager()
+	// A restore knows from the audit log whether the node became a manager after the backup.
+	promoted := x.version() >= warden.RestoredExposuresVersion && x.catchesUp(node) && next.GetWasManager()
+	next.RemovedNs, next.WasManager = x.now, mayHaveManagerData(x, node) || node.GetWasManager() || promoted
 	if x.version() >= warden.IdentityVersion {
 		next.HadIdentity = node.GetHadIdentity()
 	}
