@@ -186,11 +186,17 @@ func (s *Schedule) write(ctx context.Context, v *store.View, path string) error 
 }
 
 // markOf returns a checksum of the things whose change makes an older backup restore badly: the
-// CAs, the removed nodes, the operators and their grants, the backup keys, and the number of
-// recoveries. A file's name has the mark, so a manager also notices what changed while it was down.
+// CAs, the removed and the compromised nodes, the operators and their grants, the backup keys, and
+// the number of recoveries. A file's name has the mark, so a manager also notices what changed
+// while it was down.
 func markOf(v *store.View) string {
 	c, sum := v.Cluster(), sha256.New()
 	fmt.Fprintln(sum, c.RootCert, c.IssuingCert, c.GetRootRotation().UnderWay(), c.AuditEpoch, c.BackupKeyIDs(), len(v.Tombstones()))
+	for _, t := range v.Tombstones() {
+		if t.Compromised {
+			fmt.Fprintln(sum, t.Id)
+		}
+	}
 	for _, o := range v.Operators() {
 		fmt.Fprintln(sum, o.Id)
 		for _, g := range o.Grants {

@@ -137,3 +137,17 @@ func TestRetentionRemovesOnlyOwnFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestATheftThatIsNoticedLateCausesABackup(t *testing.T) {
+	s, token := newScheduled(t), storetest.Token(api.Role_ROLE_WORKER)
+	n := storetest.Node("w1", token)
+	storetest.Propose(t, s.Store, store.Put(token, 0))
+	storetest.Propose(t, s.Store, storetest.Join(n)...)
+	storetest.Propose(t, s.Store, store.Put(&api.Tombstone{Id: n.Id, Hostname: n.Hostname, Role: n.Role}, 0), store.Delete(s.View().Node(n.Id)))
+	s.at("0100", "0100")
+	marked := api.Clone(s.View().Tombstone(n.Id))
+	marked.Compromised = true
+	storetest.Propose(t, s.Store, store.Put(marked, marked.Meta.Version))
+	s.restart()
+	s.at("0101", "0100 0101+")
+}
