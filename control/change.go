@@ -115,7 +115,7 @@ func (s *call) commit(ctx context.Context, plan func(v *store.View) (change, err
 			continue
 		}
 		if err != nil {
-			log.Info("failed to apply a change", "action", cmp.Or(c.audited, c.action), "resource", c.id, "code", string(warden.CodeOf(err)))
+			log.Info("failed to apply a change", "action", cmp.Or(c.audited, c.action), "code", string(warden.CodeOf(err)))
 			return nil, c.reword(err)
 		}
 		if c.check != nil && !c.check(v) {

@@ -45,7 +45,7 @@ func (s *call) createNetwork(ctx context.Context, r *api.CreateNetworkRequest) (
 	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_NETWORK)
 	return s.alter(ctx, func(v *store.View) (change, error) {
 		if err := needsNetworks(op, v.ApplyVersion()); err != nil {
-			return change{kind: api.Kind_KIND_NETWORK, action: op, name: r.Name}, err
+			return change{kind: api.Kind_KIND_NETWORK, action: op, audited: "create network", name: r.Name}, err
 		}
 		c, err := create(v, op, r.Name, &api.Network{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, Internal: r.Internal, Subnet: r.Subnet,
 			Attachable: r.Attachable, Options: r.Options})

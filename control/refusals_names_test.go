@@ -71,6 +71,9 @@ func TestTheDaemonsLogHoldsNoPastedSecret(t *testing.T) {
 	alice.RemoveSecret(t.Context(), &api.ReferenceRequest{Reference: "open-sesame"})
 	alice.RotateSecret(t.Context(), &api.RotateSecretRequest{Reference: "open-sesame", Data: []byte("x")})
 	alice.CreateSecret(t.Context(), &api.CreateSecretRequest{Name: "open sesame", Data: []byte("x")})
+	root := s.As(&api.Actor{Kind: "uid", Name: "0"})
+	root.CreateZone(t.Context(), &api.CreateZoneRequest{Name: "open-sesame", OfflineLimitNs: 1})
+	root.CreateZone(t.Context(), &api.CreateZoneRequest{Name: "open-sesame", TaskPolicy: &api.TaskPolicy{BindMounts: []string{"relative"}}})
 	if got := log.String(); !strings.Contains(got, "refused a change") || strings.Contains(got, "sesame") {
 		t.Errorf("the log is %q, want refusals without the pasted text", got)
 	}

@@ -21,13 +21,13 @@ func (s *call) createZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	return s.alter(ctx, func(v *store.View) (change, error) {
 		policy, err := r.GetTaskPolicy().Normalized()
 		if err != nil {
-			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
+			return change{kind: api.Kind_KIND_ZONE, action: op, audited: "create zone", name: r.Name}, warden.Wrap(op, err)
 		}
 		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden,
 			HostPorts: api.ChangeHostPorts(nil, nil, r.HostPorts), TaskPolicy: policy,
 			OfflineLimitNs: r.OfflineLimitNs, WaitForLostVolumes: r.WaitForLostVolumes}
 		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
-			return change{kind: api.Kind_KIND_ZONE, action: op, name: r.Name}, warden.Wrap(op, err)
+			return change{kind: api.Kind_KIND_ZONE, action: op, audited: "create zone", name: r.Name}, warden.Wrap(op, err)
 		}
 		c, err := create(v, op, r.Name, z)
 		switch {
