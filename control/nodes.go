@@ -236,8 +236,7 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 	reply.SilentManagers = s.cfg.Cluster.AwaitManagers(ctx, e.index)
 	switch {
 	case e.knew:
-		reply.AllSecrets = true
-		reply.Exposures, reply.OlderExposures = fitting(allSecrets(s.view(), t.Id), exposuresBytesMax)
+		listManagersSecrets(reply, s.view(), t)
 		reply.Todo = slices.Concat(reply.Todo, changeLogins(reply.Exposures), exportAgain(s.view()))
 		if r.Compromised {
 			reply.Todo = append(reply.Todo, checkAdminsWork()...)
@@ -265,7 +264,8 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 		// Such a node would get the new values, so this step comes before the rotation of secrets.
 		reply.Todo = append(checkJoiners(s.view(), e.node), reply.Todo...)
 		if firstGuarded(s.view(), t.Zone) != "" {
-			reply.Todo = slices.Insert(reply.Todo, 0, "first replace the key of zone "+t.Zone+" with `wardenctl zone rotate-key`, and then rotate every secret of the zone: the node had the zone key")
+			reply.Todo = slices.Insert(reply.Todo, 0, "first replace the key of zone "+t.Zone+" with `wardenctl zone rotate-key`, "+
+				"and then rotate every secret of the zone: the node had the zone key")
 		}
 	}
 	reply.Credentials = hostCredentials(s.view(), e, reply.Exposures)
@@ -463,7 +463,8 @@ func (s *call) afterManager(ctx context.Context, reply *api.RemoveNodeReply, rev
 		reply.Todo = append(reply.Todo, "not all keys were rotated ("+err.Error()+"): the removed manager still knows the keys that were not rotated. Fix the cause, then restart the leader's daemon: the next leader completes the rotation")
 	}
 	if len(s.view().Operators()) > 0 {
-		reply.Todo = append(reply.Todo, "check the operators, their grants and their keys with `wardenctl operator ls`: the removed manager may have added some in anybody's name")
+		reply.Todo = append(reply.Todo, "check the operators, their grants and their keys with `wardenctl operator ls`: "+
+			"the removed manager may have added some in anybody's name")
 	}
 	reply.SecretsTodo = "rotate every secret with `wardenctl secret rotate`: the removed manager could read all of them"
 	for _, z := range s.view().Zones() {

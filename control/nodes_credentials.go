@@ -130,7 +130,8 @@ func exportAgain(v *store.View) []string {
 	if owners == "" {
 		return nil
 	}
-	return []string{"have these operators run `wardenctl context export --docker CONTEXT FOLDER` again, because their Docker folders lack the new API CA: " + owners}
+	return []string{"have these operators run `wardenctl context export --docker CONTEXT FOLDER` again, " +
+		"because their Docker folders lack the new API CA: " + owners}
 }
 
 // foldersAtStake returns a warning for the demotion of a manager, which usually precedes its
@@ -140,7 +141,8 @@ func foldersAtStake(v *store.View, n *api.Node) []string {
 	if owners == "" || !n.WasManager {
 		return nil
 	}
-	return []string{fmt.Sprintf("a later removal of %s replaces the API CA, and the Docker folders of these operators then need a new export: %s", n.Hostname, owners)}
+	return []string{fmt.Sprintf("a later removal of %s replaces the API CA, "+
+		"and the Docker folders of these operators then need a new export: %s", n.Hostname, owners)}
 }
 
 // staleFolders returns a note for the status that names the keys which were exported before the

@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/store"
 )
 
@@ -25,4 +26,22 @@ func listExposures(reply *api.RemoveNodeReply, v *store.View, all []*api.Exposur
 			"`wardenctl audit ls --object %s` shows those that the audit log still has", n, past[0].NodeId))
 	}
 	reply.Exposures, reply.OlderExposures = fitting(all, exposuresBytesMax)
+}
+
+// listManagersSecrets puts the secret versions that a removed manager knew into the reply. If the
+// theft is noticed late, the list leaves out the versions that were stored after the removal.
+// `node rm --rotate --generate` would otherwise overwrite these safe values with random ones.
+func listManagersSecrets(reply *api.RemoveNodeReply, v *store.View, t *api.Tombstone) {
+	all := allSecrets(v, t.Id)
+	known := slices.DeleteFunc(slices.Clone(all), func(e *api.Exposure) bool {
+		return markedLate(t) && !storedBefore(v.SecretVersion(e.SecretId, e.Version), t)
+	})
+	reply.Exposures, reply.OlderExposures = fitting(known, exposuresBytesMax)
+	if reply.AllSecrets = len(known) == len(all); reply.AllSecrets {
+		return
+	}
+	reply.Todo = slices.DeleteFunc(reply.Todo, func(step string) bool { return step == reply.SecretsTodo })
+	reply.SecretsTodo = "rotate each listed secret with `wardenctl secret rotate`, unless its current version is newer than the listed ones"
+	reply.Todo = append(reply.Todo, reply.SecretsTodo, clusterhealth.AboutIncomplete+"the manager knew every value outside guarded zones until "+
+		removalTime(t)+". Also rotate each later value that repeats an older one, and all values if the attacker has kept access to the cluster")
 }

@@ -20,8 +20,9 @@ func (s *call) afterIdentities(ctx context.Context, reply *api.RemoveNodeReply) 
 	if err := s.cfg.TendWorkloadCA(ctx); err != nil {
 		reply.Todo = append(reply.Todo, "check with `wardenctl identity status` that the workload CA is being replaced: the leader keeps trying after this error: "+err.Error())
 	} else if w := s.cfg.Store.View().Cluster().GetWorkloadCa(); slowed(w, v.Tombstone(reply.Id)) {
-		reply.Todo = append(reply.Todo, fmt.Sprintf("ask an admin to run `wardenctl identity rotate --compromised`: your removals have started %d urgent replacements "+
-			"of the workload CA within %s, so this one has an overlap, during which the node's SVIDs stay valid", identity.UrgentShare, warden.FormatSpan(identity.UrgentPeriod)))
+		reply.Todo = append(reply.Todo, fmt.Sprintf("ask an admin to run `wardenctl identity rotate --compromised`: "+
+			"your removals have started %d urgent replacements of the workload CA within %s, "+
+			"so this one has an overlap, during which the node's SVIDs stay valid", identity.UrgentShare, warden.FormatSpan(identity.UrgentPeriod)))
 	} else if overlap := time.Duration(s.cfg.Store.View().Cluster().GetWorkloadCa().GetRotation().GetOverlapNs()); overlap > 0 {
 		reply.Done = append(reply.Done, "began to replace the workload CA, whose key the node knows. The old CA stays trusted for "+warden.FormatSpan(overlap)+
 			"; `wardenctl identity rotate --overlap 0` removes the old CA sooner")

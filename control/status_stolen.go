@@ -31,12 +31,17 @@ func theftsOf(v *store.View) thefts {
 		}
 		for _, e := range v.ExposuresByNode(t.Id) {
 			// After a restore, a later value can get the number of a lost version.
-			if version := v.SecretVersion(e.SecretId, e.Version); version != nil && version.GetMeta().GetCreatedNs() <= t.RemovedNs {
+			if version := v.SecretVersion(e.SecretId, e.Version); version != nil && storedBefore(version, t) {
 				all.exposed[version.Id] = t
 			}
 		}
 	}
 	return all
+}
+
+// storedBefore reports whether the version was stored before the node was removed.
+func storedBefore(version *api.SecretVersion, t *api.Tombstone) bool {
+	return version.GetMeta().GetCreatedNs() <= t.RemovedNs
 }
 
 func (t thefts) none() bool { return t.manager == nil && len(t.exposed) == 0 }
@@ -48,7 +53,7 @@ func (t thefts) thief(s *api.Secret, number uint64) *api.Tombstone {
 		return nil
 	case t.exposed[version.Id] != nil:
 		return t.exposed[version.Id]
-	case !s.Guarded && version.GetMeta().GetCreatedNs() < t.manager.GetRemovedNs():
+	case t.manager != nil && !s.Guarded && storedBefore(version, t.manager):
 		return t.manager
 	}
 	return nil
@@ -96,7 +101,10 @@ func (r report) stolen(v *store.View) {
 		}
 	}
 	slices.Sort(pins)
-	r.Unwell = append(r.Unwell, pins[:min(len(pins), problemsMax)]...)
+	if rest := len(pins) - problemsMax; rest > 0 {
+		pins = append(pins[:problemsMax], fmt.Sprintf("and %d more pins of stolen values, which appear when you have removed those above", rest))
+	}
+	r.Unwell = append(r.Unwell, pins...)
 	note := func(names map[string]bool, format string) {
 		if len(names) > 0 {
 			r.Notes = append(r.Notes, fmt.Sprintf(format, some(slices.Sorted(maps.Keys(names)))))

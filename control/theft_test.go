@@ -1,6 +1,7 @@
 package control_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -148,9 +149,62 @@ func TestTheAuditLogFindsANodeByItsFormerName(t *testing.T) {
 	box := worker("box")
 	w := newWorld(t, box)
 	rename := &api.DescribeNode{NodeId: box.Id, Description: &api.NodeDescription{Hostname: "other"}}
+	index := w.store.View().Index()
 	storetest.Propose(t, w.store, &api.Operation{Of: &api.Operation_DescribeNode{DescribeNode: rename}})
+	wantText(t, "the past events", past(t, w, root, index), "renamed from box")
 	found, _, err := searched(t, w, &api.SearchAuditRequest{Kind: api.Kind_KIND_NODE, Object: "box"})
 	if err != nil || len(found) != 1 || found[0].Action != "rename node" || found[0].Objects[0].Id != box.Id {
 		t.Errorf("SearchAudit(box) = %v, %v, want the record of the new name", found, err)
 	}
+}
+
+// --rotate replaces each value that the reply lists, and all values if the reply has AllSecrets.
+func TestALateMarkOfAManagerSparesLaterValues(t *testing.T) {
+	for _, later := range []bool{false, true} {
+		m2 := storetest.Manager(warden.NewID())
+		m2.Hostname = "m2"
+		w := newRobbed(t, m2)
+		w.remove("m2", false)
+		if later {
+			do[*api.RotateSecretReply](t, w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "db", Data: []byte("new")})
+		}
+		r := w.remove("m2", true)
+		seen := clusterhealth.SeenBy([]*api.RemoveNodeReply{r}, w.store.View().Secrets())
+		if len(seen) != 1 || !seen[0].Had(1) || seen[0].Current() == later || r.AllSecrets == later {
+			t.Errorf("with a later value: %t, RemoveNode() = %v, want only the values from before the removal", later, r)
+		}
+		if later {
+			wantText(t, "to do", r.Todo, clusterhealth.AboutIncomplete, "rotate each listed secret", "!rotate every secret", r.SecretsTodo)
+		}
+	}
+}
+
+func TestStatusCountsThePinsThatItLeavesOut(t *testing.T) {
+	w := newRobbed(t)
+	for i := range 23 {
+		storetest.Propose(t, w.store, store.Put(storetest.Service(fmt.Sprint("pinned", i), "default", storetest.Reference(w.db)), 0))
+	}
+	w.remove("box", true)
+	do[*api.RotateSecretReply](t, w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "db", Data: []byte("new")})
+	w.wantStatus("with 23 pins", "and 3 more pins", "!pins")
+}
+
+// A restore has lost version 2, which the node had. A later value gets the same number.
+func TestAReusedVersionNumberIsNotStolen(t *testing.T) {
+	gone := &api.Tombstone{Id: warden.NewID(), Hostname: "gone", Role: api.Role_ROLE_WORKER, Zone: "default", RemovedNs: 1, Compromised: true}
+	key := storetest.Secret("key")
+	lost := &api.Exposure{Id: store.ExposureID(gone.Id, key.Id, 2), NodeId: gone.Id, SecretId: key.Id, Version: 2}
+	ref := storetest.Reference(key)
+	ref.Version = 0
+	w := newRobbed(t, gone, key, storetest.SecretVersion(key, 1), lost, storetest.Service("api", "default", ref))
+	do[*api.RotateSecretReply](t, w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "key", Data: []byte("new")})
+	w.wantStatus("after the rotation", "!compromised node", "!compromised node")
+}
+
+func TestTheRemovalOfAZoneNamesItsTokens(t *testing.T) {
+	own, other := storetest.Token(api.Role_ROLE_WORKER), storetest.Token(api.Role_ROLE_WORKER)
+	own.Zone = "lab"
+	w := newWorld(t, storetest.Zone("lab"), own, other)
+	r := do[*api.ChangeReply](t, w.Server, "RemoveZone", &api.ReferenceRequest{Reference: "lab"})
+	wantText(t, "the warnings", r.Warnings, own.Id, "!"+other.Id)
 }

@@ -13,6 +13,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/dockerview"
 	"warden/internal/keyio"
 	"warden/internal/sensitive"
@@ -235,5 +236,13 @@ func TestManagerStatus(t *testing.T) {
 	worker := &api.Node{Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER}
 	if got := managerStatus(worker, &api.NodeState{Reachable: true, Raft: "voter"}); got != "" {
 		t.Errorf("a worker is shown as %q", got)
+	}
+}
+
+func TestAnIncompleteListOfSecretsPromisesNothing(t *testing.T) {
+	var out bytes.Buffer
+	reply := &api.RemoveNodeReply{Id: warden.NewID(), Role: api.Role_ROLE_WORKER, Todo: []string{clusterhealth.AboutIncomplete + "a gap"}}
+	if err := writeRemoval(&out, reply, true, false); err != nil || !strings.Contains(out.String(), "The cluster knows of none") {
+		t.Errorf("writeRemoval() = %q, %v, want no claim that the node never had a secret", &out, err)
 	}
 }
