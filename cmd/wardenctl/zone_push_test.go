@@ -161,6 +161,16 @@ func TestSignedPushTellsARollbackFromAnInterruptedUpdate(t *testing.T) {
 				}
 			})
 		}, keeps},
+		"a rollback whose status and tasks are gone": {func(k *desk) {
+			k.rollBack()
+			k.falsify(func(o *api.Object) {
+				if s := o.GetService(); s != nil {
+					s.UpdateStatus.State = api.UpdateState_UPDATE_UPDATING
+				} else if task := o.GetTask(); task != nil {
+					task.Spec, task.SpecVersion = nil, 0
+				}
+			})
+		}, "may hide that this order was rolled back"},
 		"an update after a rollback, signed by a slow clock": {func(k *desk) {
 			k.rollBack()
 			k.uploadsRelease(-time.Hour, "3")

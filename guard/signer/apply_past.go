@@ -136,6 +136,10 @@ func (s *past) whyOlder(ctx context.Context, p *Plan, stored *api.Service, last 
 	case arrival.BeforeResume:
 		// Only the nodes knew of such a rollback, and the resume has replaced their tasks.
 		return "the newest order may have been rolled back before the cluster was restored", nil
+	case stored.UpdateStatus.GetStartedNs() > arrival.StoredNs:
+		p.warn("service %[1]s gets its newest order, but a later update may hide that this order was rolled back. "+
+			"To keep an older order from `wardenctl zone charter %[2]s`, run `wardenctl service rollback --order HASH %[1]s`",
+			last.Service, p.zone.Name())
 	}
 	return "", nil
 }
