@@ -15,7 +15,8 @@ import (
 )
 
 // Many requests end here before they become the call that they stand for: the object is not found,
-// or a setting is refused. This file tells the manager about them, for the audit log.
+// a setting is refused, or the endpoint is unsupported. This file tells the manager about them, for
+// the audit log.
 
 // intended names the call that a route stands for, if the route can end early. Any other route that
 // looks an object up only shows that object.
@@ -47,6 +48,24 @@ var intended = map[string]string{
 	"POST /swarm/join":              api.Local_Join_FullMethodName,
 	"POST /swarm/leave":             api.Local_Leave_FullMethodName,
 	"POST /swarm/unlock":            api.Local_Unlock_FullMethodName,
+
+	// An unsupported endpoint stands for the call that comes closest to it.
+	"GET /containers/{id}/archive":               api.Control_Exec_FullMethodName,
+	"PUT /containers/{id}/archive":               api.Control_Exec_FullMethodName,
+	"GET /containers/{id}/export":                api.Control_Exec_FullMethodName,
+	"GET /containers/{id}/changes":               api.Control_Exec_FullMethodName,
+	"GET /containers/{id}/top":                   api.Control_Exec_FullMethodName,
+	"POST /commit":                               api.Control_Exec_FullMethodName,
+	"GET /containers/{id}/attach/ws":             api.Control_Attach_FullMethodName,
+	"POST /containers/{id}/pause":                api.Control_SignalTask_FullMethodName,
+	"POST /containers/{id}/unpause":              api.Control_SignalTask_FullMethodName,
+	"POST /containers/{id}/update":               api.Control_UpdateService_FullMethodName,
+	"POST /containers/{id}/checkpoints":          api.Control_UpdateService_FullMethodName,
+	"DELETE /containers/{id}/checkpoints/{name}": api.Control_UpdateService_FullMethodName,
+	"POST /networks/{id}/connect":                api.Control_UpdateService_FullMethodName,
+	"POST /networks/{id}/disconnect":             api.Control_UpdateService_FullMethodName,
+	"POST /volumes/create":                       api.Control_CreateVolume_FullMethodName,
+	"DELETE /volumes/{id}":                       api.Control_RemoveVolume_FullMethodName,
 }
 
 // incidental marks the lookup of an object that the client has not named, or that an earlier call
@@ -64,10 +83,21 @@ func (r *request) lookUp(kind api.Kind, ref string, local bool) iter.Seq2[*api.L
 // missesMax bounds the lookups that one list makes for the audit log.
 const missesMax = 16
 
-// reportMisses looks up the names that a list has not found, so that the manager can record those
-// of hidden objects. The docker command finds services, secrets and configs with filtered lists.
+// isOperator reports whether the caller is neither a task nor a local user, who sees everything.
+func (r *request) isOperator() bool { return r.Control != nil && r.Local == nil }
+
+// reportContainer looks up a container, so that the manager can record the attempt if it is hidden.
+func (r *request) reportContainer(ref string) {
+	if r.isOperator() {
+		_, _ = r.containerOf(ref)
+	}
+}
+
+// reportMisses looks up the names that a request has not found, so that the manager can record
+// those of hidden objects. The docker command finds services, secrets and configs with filtered
+// lists.
 func (r *request) reportMisses(kind api.Kind, names []string) {
-	if r.Control == nil || r.Local != nil { // a task, or a user who sees everything
+	if !r.isOperator() {
 		return
 	}
 	for _, name := range names[:min(len(names), missesMax)] {

@@ -113,9 +113,6 @@ var attemptsByRoute = map[string][]attempt{
 	"GET /networks/{id}":    {onHidden("GET /networks/hidden", "inspect", "network")},
 	"POST /networks/create": {{`POST /networks/create {"Name":"hidden"}`, "create network [exists] network/hidden"}},
 	"DELETE /networks/{id}": {onHidden("DELETE /networks/hidden", "remove network", "network")},
-	// These two are unsupported for every network, and look nothing up.
-	"POST /networks/{id}/connect":    {{"POST /networks/hidden/connect {}", ""}},
-	"POST /networks/{id}/disconnect": {{"POST /networks/hidden/disconnect {}", ""}},
 
 	"GET /volumes":      namesNothing,
 	"GET /volumes/{id}": {onHidden("GET /volumes/hidden", "inspect", "volume"), onHidden("GET /volumes/hidden/hidden", "inspect", "volume")},
@@ -147,6 +144,38 @@ var attemptsByRoute = map[string][]attempt{
 	"POST /exec/{id}/start":  namesNothing,
 	"POST /exec/{id}/resize": namesNothing,
 	"GET /exec/{id}/json":    namesNothing,
+
+	// The next routes are unsupported, whatever they name.
+	"GET /containers/{id}/archive": append(onContainers("GET /containers/{id}/archive", "exec"),
+		onHidden("HEAD /containers/hidden/hidden.1/archive?path=/", "exec", "service"), attempt{"GET /containers/own.1/archive", ""}),
+	"PUT /containers/{id}/archive":      onContainers("PUT /containers/{id}/archive", "exec"),
+	"GET /containers/{id}/export":       onContainers("GET /containers/{id}/export", "exec"),
+	"GET /containers/{id}/changes":      onContainers("GET /containers/{id}/changes", "exec"),
+	"GET /containers/{id}/top":          onContainers("GET /containers/{id}/top", "exec"),
+	"GET /containers/{id}/stats":        onContainers("GET /containers/{id}/stats", "inspect"),
+	"GET /containers/{id}/attach/ws":    onContainers("GET /containers/{id}/attach/ws", "attach"),
+	"POST /containers/{id}/pause":       onContainers("POST /containers/{id}/pause", "signal task"),
+	"POST /containers/{id}/unpause":     onContainers("POST /containers/{id}/unpause", "signal task"),
+	"POST /containers/{id}/update":      onContainers("POST /containers/{id}/update", "update service"),
+	"GET /containers/{id}/checkpoints":  onContainers("GET /containers/{id}/checkpoints", "inspect"),
+	"POST /containers/{id}/checkpoints": onContainers("POST /containers/{id}/checkpoints", "update service"),
+
+	"DELETE /containers/{id}/checkpoints/{name}": onContainers("DELETE /containers/{id}/checkpoints/first", "update service"),
+
+	"POST /commit": onContainers("POST /commit?container={id}", "exec"),
+	"POST /build": append(onContainers("POST /build?networkmode=container:{id}", "inspect"),
+		onHidden("POST /build?networkmode=hidden", "inspect", "network")),
+	"POST /volumes/create": {onHidden(`POST /volumes/create {"Driver":"local","Name":"hidden"}`, "create volume", "volume")},
+	"PUT /volumes/{id}":    {onHidden("PUT /volumes/hidden {}", "inspect", "volume")},
+	"DELETE /volumes/{id}": {
+		onHidden("DELETE /volumes/hidden", "remove volume", "volume"),
+		onHidden("DELETE /volumes/hidden/hidden?force=1", "remove volume", "volume"),
+		{"DELETE /volumes/own", ""},
+	},
+	"POST /networks/{id}/connect": append(onContainers(`POST /networks/own/connect {"Container":"{id}"}`, "update service"),
+		onHidden(`POST /networks/hidden/connect {"Container":"ownbox"}`, "update service", "network")),
+	"POST /networks/{id}/disconnect": append(onContainers(`POST /networks/own/disconnect {"Container":"{id}","Force":true}`, "update service"),
+		onHidden("POST /networks/hidden/disconnect {}", "update service", "network")),
 }
 
 // danaAt returns a client of the manager's operator.
@@ -261,5 +290,32 @@ func TestVisibleNamesHideNoAttempt(t *testing.T) {
 	danaAt(t, m).call(`GET /secrets?filters={"name":{"hidden":true}}`, nil)
 	if got, want := m.Records(t), "inspect [not-found] secret/hidden"; got != want {
 		t.Errorf("the records are %q, want %q", got, want)
+	}
+}
+
+// A list looks up at most missesMax names. Those that it has found, and repeated ones, do not
+// count.
+func TestALongFilterHidesNoAttempt(t *testing.T) {
+	m := audittest.New(t, nil)
+	dana := danaAt(t, m)
+	var visible, absent []string // All of them sort before "hidden".
+	for i := range missesMax {
+		visible, absent = append(visible, audittest.ID("own", "service")[:i+5]), append(absent, fmt.Sprint("absent", i))
+	}
+	const recorded = "inspect [not-found] service/hidden"
+	for _, c := range []struct {
+		ids  []string
+		want string
+	}{
+		{visible, recorded},
+		{slices.Repeat([]string{"absent"}, missesMax), recorded},
+		{absent[1:], recorded},
+		{absent, ""},
+	} {
+		filter, _ := json.Marshal(filters{"id": c.ids, "name": {"hidden"}})
+		status, _ := dana.call("GET /services?filters="+string(filter), nil)
+		if got := m.Records(t); status != http.StatusOK || got != c.want {
+			t.Errorf("GET /services with %s = %d and the records %q, want 200 and %q", filter, status, got, c.want)
+		}
 	}
 }

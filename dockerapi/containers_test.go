@@ -226,6 +226,7 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 		for line, want := range map[string]string{
 			"POST /commit": "Dockerfile", "PUT /containers/n1/web.1/archive": "docker exec -i", "GET /containers/web.1/top": "ps", "POST /images/create": "docker run",
 			"POST /images/a/b/push": "Docker Engine", "POST /volumes/create": "wardenctl volume", "DELETE /volumes/n1/data": "wardenctl volume", "GET /plugins": "no plugins",
+			"GET /containers/n1/web.1/attach/ws": "WebSocket", "DELETE /containers/n1/web.1/checkpoints/first": "docker run",
 		} {
 			w.fails(line, nil, http.StatusNotImplemented, want)
 		}

@@ -22,8 +22,6 @@ var networkRoutes = []route{
 	{pattern: "POST /networks/create", handle: createNetwork},
 	{pattern: "DELETE /networks/{id}", handle: removeNetwork},
 	{pattern: "POST /networks/prune", handle: pruneNetworks},
-	{pattern: "POST /networks/{id}/connect", handle: refuseContainer},
-	{pattern: "POST /networks/{id}/disconnect", handle: refuseContainer},
 }
 
 func listNetworks(r *request) error {
@@ -209,8 +207,4 @@ func removeNetwork(r *request) error {
 		return namedError(err, n.ID, n.Name)
 	}
 	return r.reply(http.StatusNoContent, nil)
-}
-
-func refuseContainer(*request) error {
-	return dockerError(http.StatusNotImplemented, "only the tasks of services join networks; use `docker service update --network-add` or `--network-rm`")
 }

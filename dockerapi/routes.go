@@ -29,7 +29,7 @@ type route struct {
 
 func routes() []route {
 	return slices.Concat(systemRoutes, swarmRoutes, nodeRoutes, eventRoutes, serviceRoutes, taskRoutes, fileRoutes, networkRoutes,
-		containerRoutes, runRoutes, streamRoutes)
+		containerRoutes, runRoutes, streamRoutes, unsupportedRoutes)
 }
 
 // router matches requests with routes. Its ResponseWriter must be a *routeMatch.
@@ -108,7 +108,7 @@ func (r *request) dispatch() (err error) {
 	case r.Control == nil && !match.route.readOnly:
 		return errReadOnly
 	case match.route.handle == nil:
-		return unknownEndpoint(r.http.Method, path)
+		return r.unsupported()
 	}
 	return match.route.handle(r)
 }
@@ -145,6 +145,10 @@ func escapeName(method, path string) string {
 	switch last := strings.LastIndexByte(name, '/'); {
 	case last < 0, area != "containers" && area != "images" && area != "volumes":
 		return ""
+	case area == "containers" && (method == http.MethodGet && strings.HasSuffix(name, "/attach/ws") ||
+		method == http.MethodDelete && strings.HasSuffix(name[:last], "/checkpoints")):
+		first := strings.LastIndexByte(name[:last], '/') // These two actions have two elements.
+		name, action = name[:first], name[first:last+1]+url.PathEscape(name[last+1:])
 	case area != "volumes" && method != http.MethodDelete:
 		name, action = name[:last], "/"+url.PathEscape(name[last+1:])
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"warden"
+	"warden/api"
 )
 
 var errNoPage = dockerError(http.StatusNotFound, "page not found")
@@ -38,18 +39,87 @@ var engineAdvice = map[string]string{
 	"system":             "see `docker images` and `docker volume ls`",
 }
 
+// unsupportedRoutes are the endpoints of an engine that a cluster does not offer, and that name an
+// object of the cluster. They look that object up only for the audit log. All other endpoints of an
+// engine need no route.
+var unsupportedRoutes = []route{
+	{pattern: "GET /containers/{id}/archive", handle: refuseOnContainer},
+	{pattern: "PUT /containers/{id}/archive", handle: refuseOnContainer},
+	{pattern: "GET /containers/{id}/export", handle: refuseOnContainer},
+	{pattern: "GET /containers/{id}/changes", handle: refuseOnContainer},
+	{pattern: "GET /containers/{id}/top", handle: refuseOnContainer},
+	{pattern: "GET /containers/{id}/stats", handle: refuseOnContainer},
+	{pattern: "GET /containers/{id}/attach/ws", handle: refuseOnContainer},
+	{pattern: "POST /containers/{id}/pause", handle: refuseOnContainer},
+	{pattern: "POST /containers/{id}/unpause", handle: refuseOnContainer},
+	{pattern: "POST /containers/{id}/update", handle: refuseOnContainer},
+	{pattern: "GET /containers/{id}/checkpoints", handle: refuseOnContainer},
+	{pattern: "POST /containers/{id}/checkpoints", handle: refuseOnContainer},
+	{pattern: "DELETE /containers/{id}/checkpoints/{name}", handle: refuseOnContainer},
+	{pattern: "POST /commit", handle: refuseCommit},
+	{pattern: "POST /build", handle: refuseBuild},
+	{pattern: "POST /volumes/create", handle: refuseNewVolume},
+	{pattern: "PUT /volumes/{id}", handle: refuseOnVolume},
+	{pattern: "DELETE /volumes/{id}", handle: refuseOnVolume},
+	{pattern: "POST /networks/{id}/connect", handle: refuseConnect},
+	{pattern: "POST /networks/{id}/disconnect", handle: refuseConnect},
+}
+
+func refuseOnContainer(r *request) error {
+	r.reportContainer(r.id())
+	return r.unsupported()
+}
+
+func refuseCommit(r *request) error {
+	r.reportContainer(r.query("container"))
+	return r.unsupported()
+}
+
+func refuseBuild(r *request) error {
+	if container, ok := strings.CutPrefix(r.query("networkmode"), "container:"); ok {
+		r.reportContainer(container)
+	} else {
+		r.reportMisses(api.Kind_KIND_NETWORK, []string{r.query("networkmode")})
+	}
+	return r.unsupported()
+}
+
+func refuseOnVolume(r *request) error {
+	r.reportMisses(api.Kind_KIND_VOLUME, []string{r.id()})
+	return r.unsupported()
+}
+
+// refuseNewVolume reports the name, because an engine answers with the volume that has it.
+func refuseNewVolume(r *request) error {
+	var body struct{ Name string }
+	_ = r.decode(&body) // Other fields are an error, but the name is decoded all the same.
+	r.reportMisses(api.Kind_KIND_VOLUME, []string{body.Name})
+	return r.unsupported()
+}
+
+func refuseConnect(r *request) error {
+	var body struct{ Container string }
+	_ = r.decode(&body) // as in refuseNewVolume
+	r.reportMisses(api.Kind_KIND_NETWORK, []string{r.id()})
+	r.reportContainer(body.Container)
+	return dockerError(http.StatusNotImplemented,
+		"only the tasks of services join networks; use `docker service update --network-add` or `--network-rm`")
+}
+
 // refuseSession accepts the session of a build with BuildKit, and ends it at once. The docker
 // command then prints the refusal of the build. Of a refused session it prints only the status.
 func refuseSession(r *request) error {
 	if r.http.Header.Get("Upgrade") == "" {
-		return unknownEndpoint(r.http.Method, "/session")
+		return r.unsupported()
 	}
 	return r.hijack(logFormat{raw: true}, func(*console) {})
 }
 
-// unknownEndpoint returns the answer to a request that has no route. Inspecting a plugin gives 404,
-// so that `docker inspect` goes on to secrets and configs.
-func unknownEndpoint(method, path string) error {
+// unsupported returns the answer to an endpoint that a cluster does not offer. The answer depends
+// only on the method and the path. Inspecting a plugin gives 404, so that `docker inspect` goes on
+// to secrets and configs.
+func (r *request) unsupported() error {
+	method, path := r.http.Method, r.http.URL.Path
 	first, rest, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	advice, ok := engineAdvice[first]
 	if !ok {
@@ -61,5 +131,7 @@ func unknownEndpoint(method, path string) error {
 	if exact := first + "/" + rest[strings.LastIndexByte(rest, '/')+1:]; engineAdvice[exact] != "" {
 		advice = engineAdvice[exact]
 	}
-	return dockerError(http.StatusNotImplemented, "%s %s is not supported, because this is a Warden cluster and not a single Docker Engine: %s", warden.Clip(method), warden.Clip(path), advice)
+	return dockerError(http.StatusNotImplemented,
+		"%s %s is not supported, because this is a Warden cluster and not a single Docker Engine: %s",
+		warden.Clip(method), warden.Clip(path), advice)
 }

@@ -23,12 +23,14 @@ func (r *request) checkAuthor(current *api.Service, posted *wireSpec) (warnings 
 	}
 	advice := "set the label " + dockerspec.ZoneLabel + "=" + zone + ", or the header " + zoneHeader
 	if current.GetAuthor() == "" {
-		return []string{"service " + name + " is in zone " + zone + ", which the request does not name, and the cluster does not know who has created the service: " + advice}, nil
+		return []string{"service " + name + " is in zone " + zone + ", which the request does not name, " +
+			"and the cluster does not know who has created the service: " + advice}, nil
 	}
 	me, err := r.Control.WhoAmI(r.ctx, &api.WhoAmIRequest{})
 	if err != nil || !api.OtherOperator(current.GetAuthor(), me.GetOperatorId()) {
 		return nil, err
 	}
-	return nil, warden.Hint(warden.Errorf(warden.CodeWrongZone, "updating service "+name, "another operator has created it in zone %s, and the request does not name that zone", zone),
-		"to update that service, "+advice+"; otherwise choose another name")
+	err = warden.Errorf(warden.CodeWrongZone, "updating service "+name,
+		"another operator has created it in zone %s, and the request does not name that zone", zone)
+	return nil, warden.Hint(err, "to update that service, "+advice+"; otherwise choose another name")
 }

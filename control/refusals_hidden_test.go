@@ -1,0 +1,24 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"warden/api"
+)
+
+// Each reference costs a lookup, so their number is bounded. Repeats must not use that bound up.
+func TestARepeatedReferenceCountsOnce(t *testing.T) {
+	request := &api.ListRequest{Kind: api.Kind_KIND_SECRET, References: append(slices.Repeat([]string{"own"}, 2*referencesMax), "hidden")}
+	want := []reference{{request.Kind, "own"}, {request.Kind, "hidden"}}
+	if got := referencesOf(request.Kind, request); !slices.Equal(got, want) {
+		t.Errorf("referencesOf(one name many times, and another) has %d references, want %v", len(got), want)
+	}
+	for i := range request.References {
+		request.References[i] = fmt.Sprint("name", i)
+	}
+	if got := referencesOf(request.Kind, request); len(got) != 2*referencesMax {
+		t.Errorf("referencesOf(%d names) has %d references, want %d", len(request.References), len(got), 2*referencesMax)
+	}
+}
