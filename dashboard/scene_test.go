@@ -179,6 +179,18 @@ func TestTheftOfAManagerSparesGuardedSecrets(t *testing.T) {
 	}
 }
 
+// Without its zones, the command would store another login, and leave the stolen password in place.
+func TestTheStepForALoginNamesItsZones(t *testing.T) {
+	const command = "wardenctl registry login --username USER 127.0.0.1:5999"
+	for flags, zones := range map[string][]string{"": nil, " --zone pci": {"pci"}, " --zone dev --zone pci": {"dev", "pci"}} {
+		login := storetest.Secret("login", zones...)
+		login.Login = &api.RegistryLogin{Registry: "127.0.0.1:5999", User: "ci"}
+		if got := new(scene).rotation(login).Command; got != command+flags {
+			t.Errorf("rotation(a login for the zones %q) = %q, want %q", zones, got, command+flags)
+		}
+	}
+}
+
 func TestTheftOfIdentitiesAndGeneratedSecrets(t *testing.T) {
 	n, secret := worker("a", "default"), storetest.Secret("key")
 	secret.Recipe = &api.SecretRecipe{}
@@ -352,7 +364,8 @@ func TestAnOpenPageLeavesNoAuditRecord(t *testing.T) {
 		b := w.open(asViewer)
 		b.after(idleRound)
 		// The page asks once more for the exposures of a node that has left the viewer's zones.
-		_, err := list(t.Context(), &reader{control: api.NewControlClient(b.line)}, api.Kind_KIND_EXPOSURE, (*api.Object).GetExposure, w.store.View().Node(w.self).Hostname)
+		r := &reader{control: api.NewControlClient(b.line)}
+		_, err := list(t.Context(), r, api.Kind_KIND_EXPOSURE, (*api.Object).GetExposure, w.store.View().Node(w.self).Hostname)
 		if warden.CodeOf(api.FromError(err)) != warden.CodeNotFound {
 			t.Fatalf("the exposures of a hidden node = %v, want [not-found]", err)
 		}

@@ -107,7 +107,8 @@ func (s *scene) rotation(secret *api.Secret) step {
 	}
 	if login := secret.GetLogin(); login != nil {
 		st = s.step("Change the password at "+login.GetRegistry()+", then store the new one",
-			"registry login --username USER %s"+strings.Repeat(" --zone %s", len(secret.GetZones())), append([]string{login.GetRegistry()}, secret.GetZones()...)...)
+			"registry login --username USER %s"+strings.Repeat(" --zone %s", len(secret.GetZones())),
+			append([]string{login.GetRegistry()}, secret.GetZones()...)...)
 	}
 	// A change needs the right in every zone of the secret, or in the cluster if it names none.
 	zones := secret.GetZones()
