@@ -31,25 +31,31 @@ const (
 type Socket struct {
 	Inode   uint64
 	pid, fd int
+	task    origin
 }
 
 // Sockets yields the sockets of the tasks in the calling thread's network namespace. It reads a
-// link for each process of the host, and one for each open file of these tasks.
+// link for each process of the host, and one for each open file of each process of these tasks. The
+// tasks therefore decide how long it takes, and the caller should hold no lock.
 func Sockets() iter.Seq[Socket] {
 	return func(yield func(Socket) bool) {
 		network, _ := os.Readlink("/proc/thread-self/ns/net")
-		own := link(os.Getpid(), "ns/pid")
+		all := newTree()
 		for _, pid := range numbers("/proc") {
-			if link(pid, "ns/pid") == own || link(pid, "ns/net") != network {
+			if all.isOutside(pid) || link(pid, "ns/net") != network {
 				continue
 			}
-			if id, _ := taskOf(pid); id == "" {
+			task := all.taskOf(pid)
+			if task.id == "" {
 				continue
 			}
 			for _, fd := range numbers(path(pid, "fd")) {
 				text, isSocket := strings.CutPrefix(link(pid, "fd/"+strconv.Itoa(fd)), "socket:[")
+				if !isSocket {
+					continue
+				}
 				inode, err := strconv.ParseUint(strings.TrimSuffix(text, "]"), 10, 64)
-				if isSocket && err == nil && !yield(Socket{inode, pid, fd}) {
+				if err == nil && !yield(Socket{inode, pid, fd, task}) {
 					return
 				}
 			}
@@ -57,19 +63,43 @@ func Sockets() iter.Seq[Socket] {
 	}
 }
 
-// taskOf returns the ID of the task that a process belongs to, or "". first is the process at the
-// top of the task's PID namespace.
-func taskOf(pid int) (id string, first int) {
-	// A process that has called chroot does not see the mount, but its parent may.
-	for own := link(os.Getpid(), "ns/pid"); pid > 0 && link(pid, "ns/pid") != own; pid = parent(pid) {
-		if first = pid; id == "" {
-			id = mountedID(read(pid, "mountinfo"))
+// origin names the task that a process belongs to.
+type origin struct {
+	id    string // "" if the process belongs to no task
+	first int    // the process at the top of the PID namespace
+}
+
+// tree finds the tasks of processes. It reads each process once, however deep the tasks nest them,
+// so its answers are only as new as the tree.
+type tree struct {
+	own   string // the PID namespace of this process
+	known map[int]origin
+}
+
+func newTree() tree { return tree{link(os.Getpid(), "ns/pid"), map[int]origin{}} }
+
+// isOutside reports whether the process is in no container.
+func (t tree) isOutside(pid int) bool { return pid <= 0 || link(pid, "ns/pid") == t.own }
+
+func (t tree) taskOf(pid int) origin {
+	o, ok := t.known[pid]
+	if ok || t.isOutside(pid) {
+		return o
+	}
+	t.known[pid] = o // Reused PIDs could lead in a circle.
+	// A process that has called chroot does not see the mount, so its ancestors decide first.
+	above := parent(pid)
+	if o = t.taskOf(above); o.first == 0 {
+		o.first = pid
+		if args := strings.Split(string(read(above, "cmdline")), "\x00"); len(args) > 2 && args[1] == Supervisor {
+			o.id = args[2]
 		}
 	}
-	if args := strings.Split(string(read(pid, "cmdline")), "\x00"); first != 0 && len(args) > 2 && args[1] == Supervisor {
-		id = args[2]
+	if o.id == "" {
+		o.id = mountedID(read(pid, "mountinfo"))
 	}
-	return id, first
+	t.known[pid] = o
+	return o
 }
 
 // mountedID returns the name of the folder from which GateSocket is mounted, or "".
@@ -103,20 +133,16 @@ func At(at netip.AddrPort) iter.Seq[Task] {
 	return func(yield func(Task) bool) {
 		seen := map[string]bool{}
 		for s := range Sockets() {
-			if !overlap(s.address(), at) {
+			id := s.task.id
+			if seen[id] || !overlap(s.address(), at) {
 				continue
 			}
-			id, first := taskOf(s.pid)
-			if id == "" || seen[id] {
-				continue
-			}
-			pidfd, err := unix.PidfdOpen(first, 0)
+			pidfd, err := unix.PidfdOpen(s.task.first, 0)
 			if err != nil {
 				continue
 			}
 			// Either PID may have been reused before the pidfd was open.
-			idNow, firstNow := taskOf(s.pid)
-			seen[id] = idNow == id && firstNow == first && overlap(s.address(), at)
+			seen[id] = newTree().taskOf(s.pid) == s.task && overlap(s.address(), at)
 			more := !seen[id] || yield(Task{id, pidfd})
 			unix.Close(pidfd)
 			if !more {
