@@ -8,6 +8,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	wire.Enter(holdName, Main)
+	wire.Enter(holdName, reopen, Main)
 	leaktest.Main(m)
 }

@@ -29,7 +29,10 @@ type ports struct {
 	// single addresses at which programs keep a port, with the service's ID
 	beside   map[place]string
 	programs programs
-	tunnels  map[port]bool // the ports of the open tunnels, which may be from before a change
+	census   *census // the newest one, or nil
+	// the ports of the open tunnels, which may be from before a change. A census reads this map and
+	// programs.daemon, so both are replaced and never changed.
+	tunnels map[port]bool
 
 	// learn sets the next fields from the network state.
 	names     map[string]string // service names, by ID
@@ -128,10 +131,33 @@ func (p *ports) isWhole(at place) bool {
 	return at.address.IsUnspecified() || slices.Contains(p.addresses, at.address)
 }
 
-// watch notes the ports on which the programs of the host listen.
-func (p *ports) watch(now time.Time) {
+// watch notes the ports on which the programs of the host listen. It waits at most censusWait for
+// them, and leaves a later result to the next call.
+func (p *ports) watch() {
+	defer p.programs.save()
+	if last := p.census; last != nil {
+		if !last.isDone() {
+			return
+		}
+		if p.note(last); time.Now().Before(last.next) {
+			return
+		}
+	}
+	select {
+	case <-p.beginCensus().done:
+		p.note(p.census)
+	case <-time.After(censusWait):
+	}
+}
+
+// note passes the result of a finished census to p.programs, once.
+func (p *ports) note(c *census) {
+	if c.isNoted {
+		return
+	}
+	c.isNoted, p.programs.blind = true, c.err
 	var present []ready.Listener
-	for _, l := range p.programs.look(now) {
+	for _, l := range c.programs {
 		at := placeOf(l)
 		_, isHeld := p.held[at.port]
 		switch {
@@ -142,8 +168,7 @@ func (p *ports) watch(now time.Time) {
 			present = append(present, l)
 		}
 	}
-	p.programs.note(present, func(at place) bool { return p.published[at.port] }, now)
-	p.programs.save()
+	p.programs.note(present, func(at place) bool { return p.published[at.port] }, time.Now())
 }
 
 // kept returns the ports that programs keep on all addresses.
@@ -175,7 +200,7 @@ func (p *ports) hold(s *network.State, local map[string]bool) (changed bool) {
 		}
 	}
 	if isNew { // a program may have opened the port since the last look
-		p.watch(time.Now())
+		p.watch()
 	}
 	p.taken, p.beside = map[port]withheld{}, map[place]string{}
 	kept := p.kept()

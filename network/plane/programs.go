@@ -1,19 +1,16 @@
 package plane
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"io/fs"
 	"maps"
 	"net/netip"
 	"os"
-	"slices"
 	"time"
 
 	"warden/api"
 	"warden/internal/durable"
-	"warden/internal/hosttasks"
 	"warden/network/ready"
 )
 
@@ -22,8 +19,6 @@ const (
 	// port is contested. The time starts again with each network process, so a program has all of
 	// it after a boot.
 	absenceTime = 10 * time.Minute
-	// clientTime is how long a UDP socket with a high port must exist before it counts as a server.
-	clientTime = 30 * time.Second
 	// programsMax limits the remembered listeners. Those of ordinary users are not added beyond
 	// usersMax, so that a user cannot crowd out the system's servers.
 	programsMax = 16384
@@ -39,10 +34,9 @@ type programs struct {
 	file    string
 	daemon  map[port]bool
 	had     map[place]*program
-	sockets map[uint64]*sighting // the listeners of the last look, by inode
-	isDirty bool                 // the file is outdated
-	blind   error                // why the last look failed
-	unsaved error                // why the file could not be written
+	isDirty bool  // the file is outdated
+	blind   error // why the last census failed
+	unsaved error // why the file could not be written
 }
 
 // place is a port at one IPv4 address of the host, or at 0.0.0.0 for all of them.
@@ -57,27 +51,13 @@ func placeOf(l ready.Listener) place {
 
 // program is what the node knows of the program at one place.
 type program struct {
-	seen      time.Time
+	seen      time.Time // when the node last took the program to be present
 	isPresent bool
 	// isContested is true if a service has published the port while a server of the system
 	// listened. The service would take the port at the server's next outage, so only root ends the
 	// claim.
 	isContested bool
 }
-
-// sighting is what the node knows of one listening socket.
-type sighting struct {
-	since time.Time
-	owner owner
-}
-
-type owner int
-
-const (
-	ownerUnknown owner = iota
-	ownerTask
-	ownerProgram
-)
 
 // storedPort is an entry of the file. The daemon's ports have no address.
 type storedPort struct {
@@ -127,39 +107,6 @@ func (p *programs) save() {
 	p.isDirty, p.unsaved = err != nil, err
 }
 
-// look returns the listeners of the host's programs.
-func (p *programs) look(now time.Time) []ready.Listener {
-	all, err := ready.Listeners()
-	sockets := map[uint64]*sighting{}
-	for _, l := range all {
-		sockets[l.Inode] = cmp.Or(p.sockets[l.Inode], &sighting{since: now})
-	}
-	p.sockets, p.blind = sockets, err
-	all = slices.DeleteFunc(all, func(l ready.Listener) bool {
-		return l.IsClient() && now.Sub(sockets[l.Inode].since) < clientTime && p.had[placeOf(l)] == nil
-	})
-	if slices.ContainsFunc(all, func(l ready.Listener) bool { return sockets[l.Inode].owner == ownerUnknown }) {
-		p.findOwners()
-	}
-	return slices.DeleteFunc(all, func(l ready.Listener) bool { return sockets[l.Inode].owner != ownerProgram })
-}
-
-// findOwners tells the sockets of tasks from those of programs. A socket that closes during the
-// search keeps an unknown owner, because it may have belonged to a task.
-func (p *programs) findOwners() {
-	for s := range hosttasks.Sockets() {
-		if seen := p.sockets[s.Inode]; seen != nil {
-			seen.owner = cmp.Or(seen.owner, ownerTask)
-		}
-	}
-	still, _ := ready.Listeners()
-	for _, l := range still {
-		if seen := p.sockets[l.Inode]; seen != nil {
-			seen.owner = cmp.Or(seen.owner, ownerProgram)
-		}
-	}
-}
-
 // note records the places at which programs listen, and forgets the programs that have been gone
 // for too long. isWanted reports whether a service waits for a place.
 func (p *programs) note(present []ready.Listener, isWanted func(place) bool, now time.Time) {
@@ -167,7 +114,9 @@ func (p *programs) note(present []ready.Listener, isWanted func(place) bool, now
 		p.had = map[place]*program{}
 	}
 	for _, had := range p.had {
-		had.isPresent = false
+		if had.isPresent { // The last census may be old, so an absence begins only now.
+			had.seen, had.isPresent = now, false
+		}
 	}
 	for _, l := range present {
 		at := placeOf(l)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"warden/api"
-	"warden/internal/netns"
 	"warden/network"
 	"warden/network/ready"
 	"warden/test/wire"
@@ -71,10 +70,12 @@ func TestOnlyServersOfTheSystemKeepAPortForGood(t *testing.T) {
 		var p programs
 		at := place{c.at, netip.IPv4Unspecified()}
 		p.note([]ready.Listener{listener(at, c.uid)}, always, now)
-		if p.note(nil, always, now.Add(absenceTime)); p.had[at] == nil {
+		gone := now.Add(time.Hour) // A slow census does not shorten the time.
+		p.note(nil, always, gone)
+		if p.note(nil, always, gone.Add(absenceTime)); p.had[at] == nil {
 			t.Errorf("port %s of uid %d is not kept during a restart", c.at, c.uid)
 		}
-		if p.note(nil, always, now.Add(absenceTime+time.Second)); (p.had[at] != nil) != c.kept {
+		if p.note(nil, always, gone.Add(absenceTime+time.Second)); (p.had[at] != nil) != c.kept {
 			t.Errorf("port %s of uid %d is kept for good: %t, want %t", c.at, c.uid, !c.kept, c.kept)
 		}
 	}
@@ -104,7 +105,8 @@ func TestWhoGetsAPort(t *testing.T) {
 		program = api.PortHolder_PORT_HOLDER_PROGRAM
 		absent  = api.PortHolder_PORT_HOLDER_ABSENT_PROGRAM
 	)
-	ns := wire.Hosts(t, 1)[0]
+	replace(t, &censusWait, time.Minute)
+	other := otherAddress(t)
 	for _, c := range []struct {
 		network, address string
 		at               port
@@ -118,7 +120,7 @@ func TestWhoGetsAPort(t *testing.T) {
 		{"udp4", "", port{udp, 12000}, program, service, 0}, // a resolver's query
 		{"udp4", "127.0.0.53", port{udp, 54}, service, service, 0},
 		// an address that managers do not know
-		{"tcp4", ns.IP(), port{tcp, 55}, service, service, 1},
+		{"tcp4", other, port{tcp, 55}, service, service, 1},
 		{"tcp6", "", port{tcp, 56}, service, service, 0},
 		{"tcp", "", port{tcp, 2376}, warden, warden, 0},
 		{"udp", "", port{udp, 51821}, warden, warden, 0},
@@ -135,12 +137,13 @@ func TestWhoGetsAPort(t *testing.T) {
 			check := func(when string, want api.PortHolder) {
 				p.hold(&s, map[string]bool{web: true})
 				refused := p.refusal(published) != nil
-				if got := p.taken[c.at].holder; got != want || len(p.beside) != c.beside || refused != (want != service && mode == api.PublishMode_PUBLISH_HOST) {
+				wantRefused := want != service && mode == api.PublishMode_PUBLISH_HOST
+				if got := p.taken[c.at].holder; got != want || len(p.beside) != c.beside || refused != wantRefused {
 					t.Errorf("%s %q %s, %s, %s: holder = %s, single addresses %v, task refused: %t; want %s and %d",
 						c.network, c.address, c.at, mode, when, got, p.beside, refused, want, c.beside)
 				}
 			}
-			if err := netns.Do(ns.Netns, func() (err error) {
+			if err := func() (err error) {
 				defer p.close()
 				var socket interface{ Close() error }
 				if at := net.JoinHostPort(c.address, fmt.Sprint(c.at.number)); c.at.protocol == tcp {
@@ -155,10 +158,11 @@ func TestWhoGetsAPort(t *testing.T) {
 				}
 				check("running", c.running)
 				socket.Close()
-				p.watch(time.Now())
+				p.census.next = time.Time{}
+				p.watch()
 				check("ended", c.ended)
 				return nil
-			}); err != nil {
+			}(); err != nil {
 				t.Fatal(err)
 			}
 		}

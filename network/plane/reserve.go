@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"warden"
 	"warden/api"
@@ -51,8 +50,8 @@ func (s *server) Reserve(_ context.Context, r *api.PlanePorts) (*api.DetachReply
 	return &api.DetachReply{}, api.Error(s.keeper.reserve(portSet(r.GetPorts())))
 }
 
-func (s *server) Release(_ context.Context, r *api.PlanePorts) (*api.DetachReply, error) {
-	return &api.DetachReply{}, api.Error(s.keeper.handOver(portSet(r.GetPorts())))
+func (s *server) Release(ctx context.Context, r *api.PlanePorts) (*api.DetachReply, error) {
+	return &api.DetachReply{}, api.Error(s.keeper.handOver(ctx, portSet(r.GetPorts())))
 }
 
 func portSet(all []*api.HostPort) map[port]bool {
@@ -76,11 +75,20 @@ func (k *keeper) reserve(own map[port]bool) error {
 }
 
 // handOver forgets the programs that had the ports. It changes nothing if one of them still
-// listens.
-func (k *keeper) handOver(given map[port]bool) error {
+// listens. It waits for a new census, because root has usually just stopped the program.
+func (k *keeper) handOver(ctx context.Context, given map[port]bool) error {
+	k.mu.Lock()
+	c := k.ports.beginCensus()
+	k.mu.Unlock()
+	select {
+	case <-c.done:
+	case <-ctx.Done():
+		return warden.Wrap("reading which ports are open", ctx.Err())
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.watchPrograms()
+	k.ports.learn(k.believed())
+	k.ports.note(c)
 	p := &k.ports.programs
 	for at := range given {
 		if k.ports.isOwn(at) {
@@ -106,5 +114,5 @@ func (k *keeper) handOver(given map[port]bool) error {
 // watchPrograms looks at the ports on which the programs of the host listen.
 func (k *keeper) watchPrograms() {
 	k.ports.learn(k.believed())
-	k.ports.watch(time.Now())
+	k.ports.watch()
 }
