@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"net"
 	"net/netip"
 	"slices"
 
@@ -149,7 +150,8 @@ func (n *Network) HasOutsideSubnet(pools []string) bool {
 }
 
 // SeenIPs returns the addresses at which the managers know the node: the one that they see, and the
-// one that a manager advertises.
+// one that a manager advertises. A host name can stand for any address of the manager's host, so a
+// manager that advertises one is also known at all addresses that it reports.
 func (n *Node) SeenIPs() (ips []netip.Addr) {
 	if at, err := netip.ParseAddr(n.GetIp()); err == nil {
 		ips = append(ips, at.Unmap())
@@ -157,5 +159,23 @@ func (n *Node) SeenIPs() (ips []netip.Addr) {
 	if at, err := netip.ParseAddrPort(n.GetAddress()); err == nil && !slices.Contains(ips, at.Addr().Unmap()) {
 		ips = append(ips, at.Addr().Unmap())
 	}
+	if n.AdvertisedName() == "" {
+		return ips
+	}
+	for _, text := range n.GetDescription().GetNetwork().GetIps() {
+		if at, err := netip.ParseAddr(text); err == nil && !slices.Contains(ips, at) {
+			ips = append(ips, at)
+		}
+	}
 	return ips
+}
+
+// AdvertisedName returns the host name at which nodes dial this manager. It returns "" if they dial
+// an IP address.
+func (n *Node) AdvertisedName() string {
+	host, _, _ := net.SplitHostPort(n.GetAddress())
+	if _, err := netip.ParseAddr(host); err == nil {
+		return ""
+	}
+	return host
 }

@@ -43,6 +43,7 @@ func (s *call) createNetwork(ctx context.Context, r *api.CreateNetworkRequest) (
 		zones = []string{warden.DefaultZone}
 	}
 	id := s.request.newID(s.cfg.ClusterID, api.Kind_KIND_NETWORK)
+	hidesManager := s.sparesManagers(ctx, r.Subnet)
 	return s.alter(ctx, func(v *store.View) (change, error) {
 		if err := needsNetworks(op, v.ApplyVersion()); err != nil {
 			return change{kind: api.Kind_KIND_NETWORK, action: op, audited: "create network", name: r.Name}, err
@@ -65,6 +66,9 @@ func (s *call) createNetwork(ctx context.Context, r *api.CreateNetworkRequest) (
 		}
 		if v.NetworkByName(r.Name) != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a network with this name exists"), "use it, or choose another name")
+		}
+		if hidesManager != nil {
+			return c, warden.Wrap(op, hidesManager)
 		}
 		return c, checkCase(v, op, api.Kind_KIND_NETWORK, r.Name)
 	})

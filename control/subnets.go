@@ -2,13 +2,52 @@ package control
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
+	"time"
 
+	"warden"
 	"warden/api"
 	"warden/store"
 )
+
+// lookUpMax bounds the time for resolving the host names of all managers.
+const lookUpMax = 2 * time.Second
+
+// sparesManagers refuses a subnet that contains the address behind a manager's host name. The store
+// cannot resolve names. The nodes of the network's zones would lose that manager, and so might
+// never hear that the network was removed.
+//
+// Nodes may resolve a name differently, so a deployer's subnet must also avoid each address that
+// such a manager reports. An admin may know better. Errors: CodeInvalid.
+func (s *call) sparesManagers(ctx context.Context, text string) error {
+	subnet, err := netip.ParsePrefix(text)
+	if err != nil {
+		return nil // The network has no subnet, or one that the store refuses.
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookUpMax)
+	defer cancel()
+	for _, m := range s.cfg.Store.View().Managers() {
+		if m.AdvertisedName() == "" {
+			continue
+		}
+		// A name that does not resolve must not prevent all subnets.
+		ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip4", m.AdvertisedName())
+		if s.limited() {
+			ips = append(ips, m.SeenIPs()...)
+		}
+		for _, at := range ips {
+			if at = at.Unmap(); subnet.Contains(at) {
+				return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s contains %s, the address of a manager", subnet, at),
+					"choose another subnet, or leave out --subnet")
+			}
+		}
+	}
+	return nil
+}
 
 // nodesInSubnets names the nodes whose addresses lie in the subnet of a network. The store refuses
 // such a subnet, but a node can join or change its address later. Pure.
