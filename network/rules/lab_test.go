@@ -365,6 +365,10 @@ func TestPoolOverlaps(t *testing.T) {
 	if err != nil || len(found) != 1 || found[0].GetClass() != "pool" || !strings.Contains(found[0].GetText(), "10.200.7.0/24") {
 		t.Fatalf("Mend() = %v, %v", found, err)
 	}
+	// A node gets the subnets of its zone's networks among the pools, and cannot tell them apart.
+	if !strings.Contains(found[0].GetText(), "subnet of a network") || !strings.Contains(found[0].GetHint(), "another subnet") {
+		t.Errorf("Mend() = %v, want a finding that also fits the subnet of a network", found)
+	}
 	l.try("b", both, "10.200.7.9:22", "lan sees 10.200.7.1")
 	l.try("lan", "tcp", "10.200.7.1:9999", "host-b sees 10.200.7.9")
 	l.try("lan", both, "10.200.7.1:80", "b1 sees 10.192.2.1")

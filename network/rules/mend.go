@@ -51,8 +51,10 @@ func (h *Host) findings() ([]*api.NetworkFinding, error) {
 	for _, p := range h.foreign {
 		all = append(all, &api.NetworkFinding{
 			Class: "pool",
-			Text:  fmt.Sprintf("a route of this host overlaps the address pools of the cluster: %s. Tasks on this node cannot reach the hosts behind this route", p),
-			Hint:  "change the route, or give these hosts other addresses",
+			Text: fmt.Sprintf("a route of this host overlaps an address pool or the subnet of a network: %s. "+
+				"Tasks on this node cannot reach the hosts behind this route, and the node loses each address that the cluster uses", p),
+			Hint: "if `wardenctl network ls --format '{{.Name}} {{.Subnet}}'` shows these addresses, create that network again with another subnet. " +
+				"Otherwise change the route, or give these hosts other addresses",
 		})
 	}
 	return all, nil
