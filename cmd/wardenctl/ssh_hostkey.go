@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"net"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -21,9 +22,12 @@ var knownHostsOnly = []string{"-o", "StrictHostKeyChecking=yes", "-o", "LogLevel
 // that end may come from the host.
 var unknownHost = regexp.MustCompile(`host key is known for \S+ and you have requested strict checking\. Host key verification failed\.$`)
 
+// strictSetting matches `StrictHostKeyChecking yes` in the output of `ssh -G`.
+var strictSetting = regexp.MustCompile(`(?m)^stricthostkeychecking (true|yes)\s*$`)
+
 // willSendKey must precede the first call of a command that sends a key to the daemon. Over ssh://,
 // a host whose host key has changed is then refused. For a host that ssh does not know, the user
-// gets a warning, and a question at a terminal.
+// gets a warning, and a question at a terminal, unless ssh's configuration refuses such a host.
 func (c *cli) willSendKey(d *daemon, key string) {
 	if d.to.checkHost == nil {
 		return
@@ -54,10 +58,19 @@ func (d *sshDialer) logInChecked(ctx context.Context) (net.Conn, error) {
 		return conn, err
 	case !unknownHost.MatchString(err.Error()):
 		return nil, warden.Hint(err, "another host may be posing as that host, so no key was sent. "+
-			"If the host was installed anew, check its new host key, and remove the old one with `ssh-keygen -R HOST`")
+			"If the host was installed anew, check its new host key, and remove the old one with `ssh-keygen -R HOST`. "+
+			"For a port other than 22, write '[HOST]:PORT'")
+	case d.isStrict(ctx):
+		return nil, warden.Hint(err, "no key was sent. Check the host key, and add it to known_hosts")
 	}
 	if err := d.mayTrust(d.life); err != nil {
 		return nil, err
 	}
 	return d.logIn(ctx, d.args)
+}
+
+// isStrict reports whether ssh's own configuration refuses an unknown host. It connects to no host.
+func (d *sshDialer) isStrict(ctx context.Context) bool {
+	settings, _ := exec.CommandContext(ctx, "ssh", slices.Concat([]string{"-G"}, d.args)...).Output()
+	return strictSetting.Match(settings)
 }

@@ -90,6 +90,7 @@ func startSSHD(ts *testscript.TestScript, _ bool, _ []string) {
 
 		"ssh_config": "Host stranger\nIdentityFile $WORK/stranger\nHost unknown\nHostKeyAlias unknown\nHost * !stranger\nIdentityFile $WORK/user\n" +
 			"Host lax\nHostKeyAlias lax\nStrictHostKeyChecking no\nLogLevel QUIET\n" +
+			"Host strict\nHostKeyAlias strict\nStrictHostKeyChecking yes\n" +
 			"Host *\nHostName 127.0.0.1\nHostKeyAlias m1\nUserKnownHostsFile $WORK/known_hosts\nIdentitiesOnly yes\nBatchMode yes\nKexAlgorithms curve25519-sha256\n",
 		"sshd_config": "HostKey $WORK/host\nAuthorizedKeysFile $WORK/user.pub\nStrictModes no\nPasswordAuthentication no\nKbdInteractiveAuthentication no\nPermitUserRC no\n" +
 			"Banner $WORK/banner\n" + // sshd sends no banner while the file is missing.
