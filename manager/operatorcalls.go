@@ -18,8 +18,10 @@ import (
 
 // Limits on the calls of operators.
 const (
-	streamsPerConnection = 64
-	callsPerOperator     = 256      // in progress at one manager, over all connections
+	callsPerOperator = 256 // in progress at one manager, over all connections
+	// A client waits silently once its connection is full, so a connection has room for all calls
+	// of its operator, and for refusals.
+	streamsPerConnection = callsPerOperator + 16
 	headerBytesMax       = 16 << 10 // of one call
 	// flow-control window of one stream, which a call can fill before it is read
 	operatorWindow = 256 << 10

@@ -315,17 +315,18 @@ func testCallLimits(t *testing.T, c *cluster, b *host) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	for range callsPerOperator / streamsPerConnection {
-		busy := api.NewControlClient(c.connect(b, key))
-		for range streamsPerConnection {
-			must[grpc.ServerStreamingClient[api.Event]](t)(busy.Events(ctx, &api.EventsRequest{}))
-		}
+	// `docker serve` makes all its calls on one connection.
+	busy := api.NewControlClient(c.connect(b, key))
+	stuck := time.AfterFunc(time.Minute, cancel)
+	for range callsPerOperator {
+		must[grpc.ServerStreamingClient[api.Event]](t)(busy.Events(ctx, &api.EventsRequest{}))
 	}
+	stuck.Stop()
 	// A probe can hold the last place just when a stream arrives, and that stream is then refused.
 	// So each probe that gets through is followed by another stream.
 	spare := api.NewControlClient(c.connect(b, key))
 	await(t, "the operator's calls are limited", func() bool {
-		if _, err := client.WhoAmI(t.Context(), &api.WhoAmIRequest{}); warden.CodeOf(api.FromError(err)) == warden.CodeLimited {
+		if _, err := busy.WhoAmI(t.Context(), &api.WhoAmIRequest{}); warden.CodeOf(api.FromError(err)) == warden.CodeLimited {
 			return true
 		}
 		must[grpc.ServerStreamingClient[api.Event]](t)(spare.Events(ctx, &api.EventsRequest{}))
