@@ -83,6 +83,9 @@ func (s *call) updateCluster(ctx context.Context, r *api.UpdateClusterRequest) (
 				return false, err
 			}
 			if !slices.Contains(c.AddressPools, pool) {
+				if err := s.sparesManagers(ctx, pool); err != nil {
+					return false, warden.Wrap(op, err)
+				}
 				c.AddressPools, changed = append(c.AddressPools, pool), true
 				warnings = append(warnings, poolWarnings(s.view(), pool)...)
 			}

@@ -17,9 +17,9 @@ import (
 // lookUpMax bounds the time for resolving the host names of all managers.
 const lookUpMax = 2 * time.Second
 
-// sparesManagers refuses a subnet that contains the address behind a manager's host name. The store
-// cannot resolve names. The nodes of the network's zones would lose that manager, and so might
-// never hear that the network was removed.
+// sparesManagers refuses a subnet or an address pool that contains the address behind a manager's
+// host name. The store cannot resolve names. The nodes that route these addresses would lose that
+// manager, and so might never hear of a correction.
 //
 // Nodes may resolve a name differently, so a deployer's subnet must also avoid each address that
 // such a manager reports. An admin may know better. Errors: CodeInvalid.
@@ -42,7 +42,7 @@ func (s *call) sparesManagers(ctx context.Context, text string) error {
 		for _, at := range ips {
 			if at = at.Unmap(); subnet.Contains(at) {
 				return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s contains %s, the address of a manager", subnet, at),
-					"choose another subnet, or leave out --subnet")
+					"choose a range of addresses that no node uses")
 			}
 		}
 	}

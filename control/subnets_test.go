@@ -22,6 +22,8 @@ func TestSubnetThatHidesAManagerWithAHostName(t *testing.T) {
 		warden.CodeInvalid, "contains 127.0.0.1, the address of a manager")
 	wantError(t, "a deployer's subnet with a reported address", create(staffActor("dana"), "reported", "192.168.60.0/24"),
 		warden.CodeInvalid, "contains 192.168.60.12, the address of a manager")
+	_, err := w.As(root).UpdateCluster(t.Context(), &api.UpdateClusterRequest{AddressPoolsAdd: []string{"127.0.0.0/16"}})
+	wantError(t, "a pool with the resolved address", api.FromError(err), warden.CodeInvalid, "contains 127.0.0.1, the address of a manager")
 	if err := create(staffActor("dana"), "beside", "192.168.61.0/24"); err != nil {
 		t.Errorf("CreateNetwork(a deployer's subnet beside the manager) = %v, want success", err)
 	}

@@ -87,7 +87,8 @@ func rulePools(x *tx, old, next *api.Cluster) error {
 func noHostIn(x *tx, p netip.Prefix) error {
 	for n, at := range nodeAddresses(x) {
 		if p.Contains(at) {
-			return invalid("%s contains %s, the address of %s", p, at, x.mention(n, n.GetHostname()))
+			return warden.Hint(invalid("%s contains %s, the address of %s", p, at, x.mention(n, n.GetHostname())),
+				"choose a range of addresses that no node uses")
 		}
 	}
 	return nil
