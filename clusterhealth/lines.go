@@ -28,6 +28,11 @@ func RemoveStolen(nodeID string) string {
 	return ". Remove the node with `wardenctl node rm --force --compromised " + nodeID + "`"
 }
 
+// RemoveIfStolen ends the note about the secrets of a node that is down.
+func RemoveIfStolen(nodeID string) string {
+	return ". If the host is stolen, run `wardenctl node rm --compromised --rotate " + nodeID + "`"
+}
+
 // AboutManagers begins the line that names the unreachable managers.
 func AboutManagers(r *api.StatusReply) string {
 	return fmt.Sprintf("%d of %d managers reachable, %d are needed for a majority", r.GetManagersReachable(), r.GetManagers(), r.GetManagers()/2+1)

@@ -256,7 +256,7 @@ func (s *call) removeNode(ctx context.Context, r *api.RemoveNodeRequest) (*api.R
 			reply.Todo = append(reply.Todo, "tell an admin: the node may also have had secrets that you cannot see, which `wardenctl audit ls --object "+t.Id+"` shows")
 		}
 	default:
-		reply.Warnings = tokensLeft(s.view(), e.node)
+		reply.Warnings = slices.Concat(tokensLeft(s.view(), e.node), e.kept)
 		return reply, nil
 	}
 	if r.Compromised {
@@ -304,6 +304,7 @@ type eviction struct {
 	index   uint64
 	// seen is read before the command, which deletes the exposures of removed versions.
 	seen    []*api.Exposure
+	kept    []string // the result of secretsLeft
 	volumes []string // names of the node's volumes, whose data it holds
 	losses  []string // one line for each service that loses volumes
 }
@@ -331,7 +332,8 @@ func (s *call) evict(ctx context.Context, r *api.RemoveNodeRequest) (*eviction, 
 		}
 		// Without WasManager, the node joined as a manager but never became one.
 		manager := n.WasManager && (n.Role == api.Role_ROLE_MANAGER || n.DesiredRole == api.Role_ROLE_MANAGER)
-		e = &eviction{node: n, knew: n.WasManager, tasks: v.TasksByNode(id), seen: v.ExposuresByNode(id), losses: volumeLosses(v, n)}
+		e = &eviction{node: n, knew: n.WasManager, tasks: v.TasksByNode(id), seen: v.ExposuresByNode(id), losses: volumeLosses(v, n),
+			kept: s.secretsLeft(v, n)}
 		for _, o := range v.VolumesByNode(id) {
 			e.volumes = append(e.volumes, o.Name)
 		}

@@ -64,8 +64,18 @@ func (r report) kept(v *store.View, n *api.Node, state *api.NodeState) {
 	}
 	if names := keptSecrets(v, n); len(names) > 0 {
 		r.Notes = append(r.Notes, clusterhealth.AboutNode(n)+": is down, and may still have these secrets: "+some(names)+
-			". If the host is stolen, run `wardenctl node rm --compromised --rotate "+n.Id+"`")
+			clusterhealth.RemoveIfStolen(n.Id))
 	}
+}
+
+// secretsLeft returns a warning for the plain removal of a node that is down and has secrets,
+// because the note in the status ends with the removal. Call it before the removal.
+func (s *call) secretsLeft(v *store.View, n *api.Node) []string {
+	names := keptSecrets(v, n)
+	if len(names) == 0 || !slices.ContainsFunc(s.cfg.Cluster.NodeStates([]string{n.Id}), isDown) {
+		return nil
+	}
+	return []string{"node " + n.Hostname + " was down, and may still have these secrets: " + some(names) + clusterhealth.RemoveIfStolen(n.Id)}
 }
 
 // addKeptSecrets fills in the secrets of the nodes that are down.

@@ -198,4 +198,7 @@ func TestEveryViewShowsWhatASilentNodeHas(t *testing.T) {
 			t.Errorf("with %v, the node, the secret, the metric and the status say %s, want %s", liveness, got, want)
 		}
 	}
+	w.cluster.liveness[box.Id] = api.Liveness_LIVENESS_DOWN
+	wantText(t, "the warnings of a plain removal", do[*api.RemoveNodeReply](t, w.Server, "RemoveNode", &api.RemoveNodeRequest{Reference: "box"}).Warnings,
+		"may still have these secrets: db, pinned.", "--compromised --rotate "+box.Id)
 }

@@ -63,7 +63,7 @@ func (c *cli) askAboutFolders(ctx context.Context, d *daemon, ref string, force 
 
 // previewRemoval prints what the removal of the node would stop.
 func (c *cli) previewRemoval(ctx context.Context, d *daemon, ref string, compromised bool) error {
-	n, _, err := d.node(ctx, ref, false)
+	n, state, err := d.node(ctx, ref, false)
 	if err != nil {
 		return err
 	}
@@ -82,6 +82,7 @@ func (c *cli) previewRemoval(ctx context.Context, d *daemon, ref string, comprom
 		}
 	}
 	writeLines(c.stdout, head, append(lines, "the node's own tasks"))
+	writeLines(c.stdout, "The node is down, and may still have these secrets:", state.GetKeptSecrets())
 	losses, err := d.volumeLosses(ctx, n)
 	writeLines(c.stdout, lossesHead(n), losses)
 	return err

@@ -37,6 +37,7 @@ func TestAnEvictedHostStaysOut(t *testing.T) {
 	testcluster.AwaitOutput(t, m, "Orphaned", "node", "ps", "w1")
 	testcluster.AwaitOutput(t, m, `May still have: +db\n`, "node", "inspect", "--pretty", "w1")
 	testcluster.AwaitOutput(t, m, `On nodes that are down: +w1\n`, "secret", "inspect", "--pretty", "db")
+	testcluster.AwaitOutput(t, m, `may still have these secrets:\n +db\n`, "node", "rm", "--dry-run", "w1")
 
 	out, stderr, _ := m.Try("node", "rm", "--force", "w2")
 	if wantWords(t, "a plain node rm", stderr, "swarm token revoke "+id); out != "w2\n" {
