@@ -139,7 +139,7 @@ const (
 	// RenamesVersion gives a node's change of its host name a record in the audit log.
 	RenamesVersion = 13
 	// RestoredExposuresVersion lets a restore add the exposures that followed the backup, and note
-	// in a tombstone that the node has since been a manager.
+	// in a tombstone that the node became a manager after the backup.
 	RestoredExposuresVersion = 13
 	// DisksVersion lets a node report that its disk is short of space.
 	DisksVersion = 13
@@ -164,7 +164,8 @@ const (
 	// ManagerPortsVersion checks the ports and routes of a manager from both sides: when a service
 	// or network changes, and when a manager enters a zone.
 	ManagerPortsVersion = 13
-	// CharterPastVersion records what a guarded zone's chain does not show: which removed nodes
-	// lack its first key, and which entries came before the resume of a restored cluster.
+	// CharterPastVersion records what a guarded zone's chain does not show: which nodes were
+	// removed before the zone got the chain's first key, and which entries came before the resume
+	// of a restored cluster.
 	CharterPastVersion = 13
 )

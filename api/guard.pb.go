@@ -1120,8 +1120,8 @@ func (x *ReadCharterReply) GetArrival() *EntryArrival {
 	return nil
 }
 
-// EntryArrival says since when the managers have had the orders of an entry. A first entry repeats
-// the orders of an earlier chain, so it counts as older than everything else.
+// EntryArrival says when the managers got the orders of an entry. The first entry of a chain may
+// repeat the orders of an earlier chain, so it counts as older than all tasks and updates.
 type EntryArrival struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The command time at which the entry was stored, or 0 for a first entry.

@@ -150,8 +150,8 @@ func (n *Network) HasOutsideSubnet(pools []string) bool {
 }
 
 // SeenIPs returns the addresses at which the managers know the node: the one that they see, and the
-// one that a manager advertises. A host name can stand for any address of the manager's host, so a
-// manager that advertises one is also known at all addresses that it reports.
+// one that a manager advertises. A host name can stand for any address of the manager's host, so
+// for a manager that advertises a name, the result also has all addresses that the manager reports.
 func (n *Node) SeenIPs() (ips []netip.Addr) {
 	if at, err := netip.ParseAddr(n.GetIp()); err == nil {
 		ips = append(ips, at.Unmap())

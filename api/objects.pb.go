@@ -4007,9 +4007,10 @@ type ZoneGuard struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Length uint64                 `protobuf:"varint,1,opt,name=length,proto3" json:"length,omitempty"`
 	Pin    []byte                 `protobuf:"bytes,2,opt,name=pin,proto3" json:"pin,omitempty"`
-	// The ID of the zone's last node that was removed before the zone got the key of the chain's
-	// first entry. That key may come from an earlier chain. If the ID is empty, every removed node
-	// may have the key. Always empty before apply version 13.
+	// Says how old the key in the chain's first entry is, because that key may come from an earlier
+	// chain. It is the ID of the last node that was removed from the zone before the zone got that
+	// key. If the ID is empty, every removed node may have the key. Always empty before apply version
+	// 13.
 	RemovedBeforeKey string `protobuf:"bytes,3,opt,name=removed_before_key,json=removedBeforeKey,proto3" json:"removed_before_key,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

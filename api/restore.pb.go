@@ -39,8 +39,8 @@ type Restore struct {
 	// True if the restore had an export of the audit log, and so knew which nodes were removed after
 	// the backup.
 	Exported bool `protobuf:"varint,5,opt,name=exported,proto3" json:"exported,omitempty"`
-	// The raft index of the last change during the hold. 0 while the cluster is held, and if it was
-	// resumed before apply version 13.
+	// The raft index of the last change during the hold. It is 0 while the cluster is held, and if
+	// the cluster was resumed before apply version 13.
 	ResumedIndex  uint64 `protobuf:"varint,6,opt,name=resumed_index,json=resumedIndex,proto3" json:"resumed_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -128,7 +128,8 @@ func (s *call) readCharter(ctx context.Context, r *api.ReadCharterRequest) (*api
 	return reply, nil
 }
 
-// arrival describes an entry of a zone's chain. It returns nil if the managers lack the entry.
+// arrival says when the managers got an entry of a zone's chain. It returns nil if the managers
+// lack the entry.
 func arrival(v *store.View, zone string, number uint64) *api.EntryArrival {
 	stored := v.Object(api.Kind_KIND_CHARTER_ITEM, store.CharterEntryID(zone, number)).GetCharterItem()
 	resumed := v.Cluster().GetRestore().GetResumedIndex()

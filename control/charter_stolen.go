@@ -16,12 +16,13 @@ import (
 // A zone key counts as stolen if a node was removed as compromised after the zone got that key. If
 // the managers cannot tell which came first, the key also counts as stolen.
 
-// signerSkew is how far a signer's clock may be behind without making a new key look older than the
-// theft that it answers.
+// signerSkew is how far a signer's clock may be behind. If the clock is further behind, a key that
+// replaces a stolen one can look older than the theft.
 const signerSkew = 5 * time.Minute
 
 // keyEntries remembers the entry that brought each guarded zone its key, so that a status call does
-// not decode the chain again. It holds no stored time, because the managers may correct those.
+// not decode the chain again. It does not remember when an entry was stored, because a reset of the
+// cluster's time can change that value.
 type keyEntries struct {
 	mu     sync.Mutex // guards byZone
 	byZone map[string]keyEntry
@@ -61,7 +62,8 @@ func (k *keyEntries) since(v *store.View, c *guard.Charter, key *api.ZonePublicK
 		}
 		return 0
 	default:
-		// Nodes get a key before it is signed, and restored managers store the entry much later.
+		// The time of storing can be too late: nodes get a key before it is signed, and restored
+		// managers store the entry long after that. So the time of signing counts too.
 		return min(v.CharterEntryStoredNs(c.Zone(), e.Number), e.TimeNs+int64(signerSkew))
 	}
 }
@@ -87,8 +89,8 @@ func (k *keyEntries) first(v *store.View, c *guard.Charter, key *api.ZonePublicK
 	return nil
 }
 
-// removedBefore returns ZoneGuard.removed_before_key for a chain that starts with the entry. stored
-// is the charter that the new chain replaces, and may be empty.
+// removedBefore returns ZoneGuard.removed_before_key for a chain that starts with the entry first.
+// stored is the charter that the new chain replaces, and may be empty.
 func (k *keyEntries) removedBefore(v *store.View, stored *guard.Charter, first *api.CharterEntry) string {
 	since := first.TimeNs + int64(signerSkew)
 	if stored.Length() > 0 {

@@ -49,7 +49,7 @@ func (s *call) turn(ctx context.Context, op string, share *fairshare.Share) (don
 }
 
 // logReader returns the key of the caller's share of logs. It returns "" for admins and users at
-// the socket. They have no limit, so that a log collector can follow a whole cluster.
+// the socket. These callers have no limit, so that a log collector can follow a whole cluster.
 func (s *call) logReader() string {
 	if !s.limited() {
 		return ""
@@ -57,14 +57,15 @@ func (s *call) logReader() string {
 	return s.who()
 }
 
-// mayReadLog reserves the log of one task. Errors: CodeLimited.
+// mayReadLog counts the log of one task against the caller's share, until done is called. Errors:
+// CodeLimited.
 func (s *call) mayReadLog() (done func(), err error) {
 	if s.logReader() == "" {
 		return func() {}, nil
 	}
 	done, room := s.shares.logs.Try(s.logReader(), 1)
 	if !room {
-		return nil, warden.Errorf(warden.CodeLimited, "", "all your calls together read at most %d logs at a time", s.shares.logs.Each)
+		return nil, warden.Errorf(warden.CodeLimited, "", "all your calls together may read at most %d logs at a time", s.shares.logs.Each)
 	}
 	return done, nil
 }

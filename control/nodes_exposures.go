@@ -43,5 +43,6 @@ func listManagersSecrets(reply *api.RemoveNodeReply, v *store.View, t *api.Tombs
 	reply.Todo = slices.DeleteFunc(reply.Todo, func(step string) bool { return step == reply.SecretsTodo })
 	reply.SecretsTodo = "rotate each listed secret with `wardenctl secret rotate`, unless its current version is newer than the listed ones"
 	reply.Todo = append(reply.Todo, reply.SecretsTodo, clusterhealth.AboutIncomplete+"the manager knew every value outside guarded zones until "+
-		removalTime(t)+". Also rotate each later value that repeats an older one, and all values if the attacker has kept access to the cluster")
+		removalTime(t)+". Also rotate each later value that equals an older one. "+
+		"If the attacker has kept access to the cluster, rotate all values")
 }

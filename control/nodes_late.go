@@ -18,8 +18,8 @@ import (
 
 func removalTime(t *api.Tombstone) string { return warden.FormatTime(time.Unix(0, t.RemovedNs)) }
 
-// markedLate reports whether the node was marked as compromised after its removal. Only a reset of
-// the cluster's time changes a tombstone in another way.
+// markedLate reports whether the node was marked as compromised after its removal. The only other
+// change that raises a tombstone's version is a reset of the cluster's time.
 func markedLate(t *api.Tombstone) bool { return t.GetMeta().GetVersion() > 1 }
 
 // removedAs returns the removed nodes that the reference names, the last removal first.
@@ -109,7 +109,7 @@ func reportDoubts(reply *api.RemoveNodeReply, v *store.View, e *eviction, ref st
 				"Check that you meant this node, because %s", t.Id, removalTime(t), findRenamed(ref)))
 		}
 	}
-	if e.knew { // The list does not depend on exposures.
+	if e.knew { // A manager's list does not come from exposures, so it has none of the gaps below.
 		return
 	}
 	if markedLate(t) {

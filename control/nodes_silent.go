@@ -68,8 +68,9 @@ func (r report) kept(v *store.View, n *api.Node, state *api.NodeState) {
 	}
 }
 
-// secretsLeft returns a warning for the plain removal of a node that is down and has secrets,
-// because the note in the status ends with the removal. Call it before the removal.
+// secretsLeft returns a warning if the node is down and may still have secrets. A removal without
+// --compromised prints this warning, because the status has no note about a removed node. Call
+// secretsLeft before the removal.
 func (s *call) secretsLeft(v *store.View, n *api.Node) []string {
 	names := keptSecrets(v, n)
 	if len(names) == 0 || !slices.ContainsFunc(s.cfg.Cluster.NodeStates([]string{n.Id}), isDown) {

@@ -8,7 +8,8 @@ import (
 	"warden/api"
 )
 
-// Each reference costs a lookup, so their number is bounded. Repeats must not use that bound up.
+// Each reference costs a lookup, so the number of references is limited. A repeated reference must
+// count only once against that limit.
 func TestARepeatedReferenceCountsOnce(t *testing.T) {
 	request := &api.ListRequest{Kind: api.Kind_KIND_SECRET, References: append(slices.Repeat([]string{"own"}, 2*referencesMax), "hidden")}
 	want := []reference{{request.Kind, "own"}, {request.Kind, "hidden"}}

@@ -27,7 +27,7 @@ var wholeViews = map[string]string{
 	"permit":          "reads the caller's own record",
 	"beginBackup":     "checks that the cluster has a backup key",
 	"sendBackup":      "the caller gets the state only encrypted",
-	"sparesManagers":  "tells which address of a manager a subnet contains, as the store does for every node",
+	"sparesManagers":  "names the manager's address that lies in a subnet, as the store does for every node",
 	"sendNotes":       "reads the apply version",
 	"named":           "describes a refusal for the audit log, not for the caller",
 	"hidden":          "describes hidden objects for the audit log, never for the caller",

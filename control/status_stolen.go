@@ -102,7 +102,7 @@ func (r report) stolen(v *store.View) {
 	}
 	slices.Sort(pins)
 	if rest := len(pins) - problemsMax; rest > 0 {
-		pins = append(pins[:problemsMax], fmt.Sprintf("and %d more pins of stolen values, which appear when you have removed those above", rest))
+		pins = append(pins[:problemsMax], fmt.Sprintf("and %d more pins of stolen values, which appear once you remove the pins above", rest))
 	}
 	r.Unwell = append(r.Unwell, pins...)
 	note := func(names map[string]bool, format string) {

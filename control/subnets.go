@@ -19,14 +19,15 @@ const lookUpMax = 2 * time.Second
 
 // sparesManagers refuses a subnet or an address pool that contains the address behind a manager's
 // host name. The store cannot resolve names. The nodes that route these addresses would lose that
-// manager, and so might never hear of a correction.
+// manager, and so might never learn that the subnet was removed.
 //
 // Nodes may resolve a name differently, so a deployer's subnet must also avoid each address that
-// such a manager reports. An admin may know better. Errors: CodeInvalid.
+// such a manager reports. An admin's subnet may contain a reported address, because the admin may
+// know that no node dials it. Errors: CodeInvalid.
 func (s *call) sparesManagers(ctx context.Context, text string) error {
 	subnet, err := netip.ParsePrefix(text)
 	if err != nil {
-		return nil // The network has no subnet, or one that the store refuses.
+		return nil // The text is empty, or is malformed and the store refuses it.
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookUpMax)
 	defer cancel()
@@ -34,7 +35,7 @@ func (s *call) sparesManagers(ctx context.Context, text string) error {
 		if m.AdvertisedName() == "" {
 			continue
 		}
-		// A name that does not resolve must not prevent all subnets.
+		// Ignore the error, or a name that does not resolve would block every new subnet.
 		ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip4", m.AdvertisedName())
 		if s.limited() {
 			ips = append(ips, m.SeenIPs()...)

@@ -14,8 +14,9 @@ const (
 	// node's limit of concurrent calls, so that assignments, renewals and the order to wipe never
 	// wait for a log to end.
 	logsPerNode = 512
-	// An operator who is not an admin reads at most logsPerReader of them, which is as many as one
-	// call reads. All such operators together leave room for admins.
+	// An operator who is not an admin reads at most logsPerReader logs of one node, which is also
+	// the limit of one call. All such operators together read at most logsOfReaders, so that the
+	// rest stays free for admins.
 	logsPerReader, logsOfReaders = 256, 384
 )
 
@@ -67,8 +68,8 @@ func (d *Dispatcher) Logs(ctx context.Context, nodeID string, req *api.LogsReque
 	}
 }
 
-// reserveLog takes one of the node's logs for the reader, or for an admin if reader is "". Errors:
-// CodeLimited.
+// reserveLog counts one log against the node's limit and the reader's share, until done is called.
+// An admin's reader is "", and has no share. Errors: CodeLimited.
 func (s *session) reserveLog(reader string) (done func(), err error) {
 	leave, room := func() {}, true
 	if reader != "" {
@@ -76,12 +77,12 @@ func (s *session) reserveLog(reader string) (done func(), err error) {
 	}
 	if !room {
 		return nil, warden.Errorf(warden.CodeLimited, "", "too many logs of node %s are being read: an operator may read %d at a time, "+
-			"and all operators who are not admins %d", s.peer.NodeID, logsPerReader, logsOfReaders)
+			"and all operators except admins may together read %d", s.peer.NodeID, logsPerReader, logsOfReaders)
 	}
 	done = func() { s.logs.Add(-1); leave() }
 	if s.logs.Add(1) > logsPerNode {
 		done()
-		return nil, warden.Errorf(warden.CodeLimited, "", "%d commands are reading logs of node %s already; that is the limit",
+		return nil, warden.Errorf(warden.CodeLimited, "", "%d logs of node %s are being read already; that is the limit",
 			logsPerNode, s.peer.NodeID)
 	}
 	return done, nil

@@ -49,7 +49,7 @@ var intended = map[string]string{
 	"POST /swarm/leave":             api.Local_Leave_FullMethodName,
 	"POST /swarm/unlock":            api.Local_Unlock_FullMethodName,
 
-	// An unsupported endpoint stands for the call that comes closest to it.
+	// An unsupported endpoint stands for the most similar call.
 	"GET /containers/{id}/archive":               api.Control_Exec_FullMethodName,
 	"PUT /containers/{id}/archive":               api.Control_Exec_FullMethodName,
 	"GET /containers/{id}/export":                api.Control_Exec_FullMethodName,
@@ -83,10 +83,11 @@ func (r *request) lookUp(kind api.Kind, ref string, local bool) iter.Seq2[*api.L
 // missesMax bounds the lookups that one list makes for the audit log.
 const missesMax = 16
 
-// isOperator reports whether the caller is neither a task nor a local user, who sees everything.
+// isOperator reports whether the caller is neither a task nor a local user. A local user sees all
+// objects, so none is hidden.
 func (r *request) isOperator() bool { return r.Control != nil && r.Local == nil }
 
-// reportContainer looks up a container, so that the manager can record the attempt if it is hidden.
+// reportContainer looks up a container, so that the manager can record an attempt on a hidden one.
 func (r *request) reportContainer(ref string) {
 	if r.isOperator() {
 		_, _ = r.containerOf(ref)

@@ -293,8 +293,8 @@ func TestVisibleNamesHideNoAttempt(t *testing.T) {
 	}
 }
 
-// A list looks up at most missesMax names. Those that it has found, and repeated ones, do not
-// count.
+// A list looks up at most missesMax names. Names that the list has found and repeated names do not
+// count against that limit.
 func TestALongFilterHidesNoAttempt(t *testing.T) {
 	m := audittest.New(t, nil)
 	dana := danaAt(t, m)

@@ -147,7 +147,8 @@ func escapeName(method, path string) string {
 		return ""
 	case area == "containers" && (method == http.MethodGet && strings.HasSuffix(name, "/attach/ws") ||
 		method == http.MethodDelete && strings.HasSuffix(name[:last], "/checkpoints")):
-		first := strings.LastIndexByte(name[:last], '/') // These two actions have two elements.
+		// These two actions have two path segments.
+		first := strings.LastIndexByte(name[:last], '/')
 		name, action = name[:first], name[first:last+1]+url.PathEscape(name[last+1:])
 	case area != "volumes" && method != http.MethodDelete:
 		name, action = name[:last], "/"+url.PathEscape(name[last+1:])

@@ -40,8 +40,8 @@ var engineAdvice = map[string]string{
 }
 
 // unsupportedRoutes are the endpoints of an engine that a cluster does not offer, and that name an
-// object of the cluster. They look that object up only for the audit log. All other endpoints of an
-// engine need no route.
+// object of the cluster. Their handlers look that object up only for the audit log. The other
+// unsupported endpoints need no route.
 var unsupportedRoutes = []route{
 	{pattern: "GET /containers/{id}/archive", handle: refuseOnContainer},
 	{pattern: "PUT /containers/{id}/archive", handle: refuseOnContainer},
@@ -89,10 +89,11 @@ func refuseOnVolume(r *request) error {
 	return r.unsupported()
 }
 
-// refuseNewVolume reports the name, because an engine answers with the volume that has it.
+// refuseNewVolume looks the name up for the audit log. On an engine, this request returns an
+// existing volume of that name, so it counts as an attempt on that volume.
 func refuseNewVolume(r *request) error {
 	var body struct{ Name string }
-	_ = r.decode(&body) // Other fields are an error, but the name is decoded all the same.
+	_ = r.decode(&body) // Unknown fields cause an error, but the name is still decoded.
 	r.reportMisses(api.Kind_KIND_VOLUME, []string{body.Name})
 	return r.unsupported()
 }

@@ -19,8 +19,8 @@ import (
 // Limits on the calls of operators.
 const (
 	callsPerOperator = 256 // in progress at one manager, over all connections
-	// A client waits silently once its connection is full, so a connection has room for all calls
-	// of its operator, and for refusals.
+	// A client whose connection has no free stream waits without an error. So a connection has a
+	// stream for each call of its operator, and a few more on which further calls are refused.
 	streamsPerConnection = callsPerOperator + 16
 	headerBytesMax       = 16 << 10 // of one call
 	// flow-control window of one stream, which a call can fill before it is read

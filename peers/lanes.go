@@ -9,7 +9,8 @@ import (
 	"warden/api"
 )
 
-// lanesMax limits the connections for logs to one manager. A door allows 64 connections of a node.
+// lanesMax limits the connections for logs to one manager. That manager's door allows 64
+// connections from each node.
 const lanesMax = 16
 
 // lane is a connection to another manager that carries only logs. A followed log occupies a call

@@ -67,7 +67,8 @@ func serve(t *testing.T, cfg ServerConfig, records ...*api.Object) (id string, p
 	return callee.Id, p
 }
 
-// More logs are followed than one connection has calls. They all flow, and other calls still pass.
+// The test follows more logs than one connection can carry. Each log still delivers its line, and
+// another call still succeeds.
 func TestLogsHoldNoCallUp(t *testing.T) {
 	const logs = callsMax + 1
 	task := storetest.Task(storetest.Service("web", warden.DefaultZone), 1)

@@ -21,9 +21,9 @@ import (
 
 // Login makes a key, has a manager at one of the addresses accept the key for the invitation, and
 // stores the context as the current one. It returns the context's name. If name is empty, the
-// context is named after the operator. A context of the same operator at the same cluster is
-// replaced if it has that name, and keeps its guard folder and signing key. A context with a new
-// name takes both paths from such a context.
+// context is named after the operator. If a context of the same operator and cluster has that name,
+// Login replaces it, but keeps the paths of its guard folder and signing key. A context with a new
+// name copies both paths from another context of that operator and cluster.
 //
 // The key is stored before it is sent, so a login that has failed or was killed can be repeated.
 // Repeating a login that has succeeded only stores the addresses and makes its context current.
@@ -116,7 +116,8 @@ func (f Folder) login(ctx context.Context, name, pending string, invitation toke
 }
 
 // addLogin is like add. A context with a new name also gets the paths from signerPathsFor. An
-// existing context keeps its own paths, so that it never pairs its folder with another's key.
+// existing context keeps its own paths, so that its guard folder is never combined with the signing
+// key of another context.
 func (f Folder) addLogin(ctx context.Context, name string, c *Context) error {
 	if _, err := f.Read(name); warden.CodeOf(err) == warden.CodeNotFound {
 		c.GuardDir, c.SignKey = f.signerPathsFor(c)

@@ -26,8 +26,8 @@ func auditVerifyCommand(c *cli) *cobra.Command {
 With FILE, verify the output of "wardenctl audit export". This needs no daemon. "-" is standard input.
 
 The exit code is 0 only if everything was verified. Without FILE, the command warns if managers may have pruned records earlier than the
-retention allows. With FILE, it does not judge the pruning, and warns if the file ends with a key that was replaced. With --strict, it fails
-instead of warning.`,
+retention allows. With FILE, the command does not check for early pruning, but warns if the file ends with a key that was replaced.
+With --strict, the command fails instead of warning.`,
 		Example: "  wardenctl audit verify\n  wardenctl audit verify audit.jsonl --key audit.key\n  zcat audit.jsonl.gz | wardenctl audit verify - --key audit.key",
 		Args:    takes(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

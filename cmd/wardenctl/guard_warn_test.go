@@ -126,7 +126,7 @@ func TestSignedVerifyRemembersAnUnsignedKey(t *testing.T) {
 	}
 }
 
-// The file of an owner may lack the key that another owner has signed.
+// An owner's key file may lack the key that another owner has signed.
 func TestSignedVerifyRemembersAKeyInAnOutdatedFile(t *testing.T) {
 	k := newDesk(t)
 	k.newZoneKey("")
@@ -186,7 +186,7 @@ func TestSignedStatusKnowsOfATheftThatIsNoticedAfterANewChain(t *testing.T) {
 	k.stolen(true)
 }
 
-// After a restore, the managers get a key that the nodes have had for long.
+// After a restore, the managers may get a key long after the nodes got it.
 func TestSignedStatusKnowsOfATheftBeforeThePush(t *testing.T) {
 	for age, want := range map[time.Duration]bool{time.Hour: true, time.Minute: false} {
 		k := newDesk(t)

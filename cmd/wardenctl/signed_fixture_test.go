@@ -128,7 +128,7 @@ type deskCluster struct {
 	k *desk
 }
 
-// NodeStates reports the nodes as ready if they answer.
+// NodeStates reports the nodes as ready once the test has set their answer in k.attest.
 func (c deskCluster) NodeStates(ids []string) []*api.NodeState {
 	if c.k.attest.Load() == nil {
 		return c.noSessions.NodeStates(ids)

@@ -26,8 +26,8 @@ var unknownHost = regexp.MustCompile(`host key is known for \S+ and you have req
 var strictSetting = regexp.MustCompile(`(?m)^stricthostkeychecking (true|yes)\s*$`)
 
 // willSendKey must precede the first call of a command that sends a key to the daemon. Over ssh://,
-// a host whose host key has changed is then refused. For a host that ssh does not know, the user
-// gets a warning, and a question at a terminal, unless ssh's configuration refuses such a host.
+// a host whose host key has changed is then refused. A host that ssh does not know is refused if
+// ssh's configuration says so. Otherwise the user gets a warning, and a question at a terminal.
 func (c *cli) willSendKey(d *daemon, key string) {
 	if d.to.checkHost == nil {
 		return
@@ -59,7 +59,7 @@ func (d *sshDialer) logInChecked(ctx context.Context) (net.Conn, error) {
 	case !unknownHost.MatchString(err.Error()):
 		return nil, warden.Hint(err, "another host may be posing as that host, so no key was sent. "+
 			"If the host was installed anew, check its new host key, and remove the old one with `ssh-keygen -R HOST`. "+
-			"For a port other than 22, write '[HOST]:PORT'")
+			"For a port other than 22, use `ssh-keygen -R '[HOST]:PORT'`")
 	case d.isStrict(ctx):
 		return nil, warden.Hint(err, "no key was sent. Check the host key, and add it to known_hosts")
 	}

@@ -27,7 +27,8 @@ func (c *cli) rememberRotation(keys *guard.Keys, path string) error {
 	if settings == "" {
 		return warden.Errorf(warden.CodeNotFound, "", "this user has no folder for settings")
 	}
-	// The file may be an old copy that lacks the zone's key, and this machine may lack the folder.
+	// Note both the file's previous key and the key that the guard folder names. The file may be an
+	// old copy that lacks the signed key, and this machine may lack the guard folder.
 	var outdated []string
 	if ids := keys.IDs(); len(ids) > 1 {
 		outdated = append(outdated, ids[len(ids)-2])

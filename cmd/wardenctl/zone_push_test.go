@@ -87,7 +87,7 @@ func TestSignedPushReturnsToAnEarlierRelease(t *testing.T) {
 	}
 }
 
-// addTask stores a task with the present spec of the service.
+// addTask stores a task with the current spec of the service.
 func (k *desk) addTask(service string) {
 	s := k.store.View().ServiceByName(service)
 	storetest.Propose(k.t, k.store, store.Put(storetest.Task(s, s.SpecVersion), 0))
@@ -170,7 +170,7 @@ func TestSignedPushTellsARollbackFromAnInterruptedUpdate(t *testing.T) {
 					task.Spec, task.SpecVersion = nil, 0
 				}
 			})
-		}, "may hide that this order was rolled back"},
+		}, "may have forgotten a rollback of that order"},
 		"an update after a rollback, signed by a slow clock": {func(k *desk) {
 			k.rollBack()
 			k.uploadsRelease(-time.Hour, "3")

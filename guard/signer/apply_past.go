@@ -115,12 +115,12 @@ func (s *past) order(ctx context.Context, p *Plan, stored *api.Service, has *gua
 	return older, nil
 }
 
-// whyOlder returns the reason for which a stored service keeps an older order than last, or "" if
-// the update to last was interrupted.
+// whyOlder says why a stored service keeps its older order instead of getting last, the newest one.
+// It returns "" if the service should get last, because that update seems to have been interrupted.
 func (s *past) whyOlder(ctx context.Context, p *Plan, stored *api.Service, last *guard.Order) (string, error) {
 	entry := s.signed[last.Service]
-	// The managers cannot have tried an order that they lack. They may know the orders of a first
-	// entry from the chain that it replaces.
+	// The managers cannot have tried an order that they lack. The first entry of a chain is an
+	// exception, because the managers may know its orders from the previous chain.
 	if entry.Number > max(p.has, 1) {
 		return "", nil
 	}
@@ -137,15 +137,16 @@ func (s *past) whyOlder(ctx context.Context, p *Plan, stored *api.Service, last 
 		// Only the nodes knew of such a rollback, and the resume has replaced their tasks.
 		return "the newest order may have been rolled back before the cluster was restored", nil
 	case stored.UpdateStatus.GetStartedNs() > arrival.StoredNs:
-		p.warn("service %[1]s gets its newest order, but a later update may hide that this order was rolled back. "+
-			"To keep an older order from `wardenctl zone charter %[2]s`, run `wardenctl service rollback --order HASH %[1]s`",
+		p.warn("service %[1]s gets its newest order, but the managers may have forgotten a rollback of that order. "+
+			"To keep an older order, take its hash from `wardenctl zone charter %[2]s`, "+
+			"and run `wardenctl service rollback --order HASH %[1]s`",
 			last.Service, p.zone.Name())
 	}
 	return "", nil
 }
 
-// arrival asks the managers since when they have had the orders of an entry. If they cannot say,
-// the signer's clock stands in for theirs.
+// arrival asks the managers when they got the orders of an entry. If they cannot say, arrival uses
+// the time at which the entry was signed, or 0 for a first entry.
 func (p *Plan) arrival(ctx context.Context, entry *api.CharterEntry) (*api.EntryArrival, error) {
 	reply, err := p.control.ReadCharter(ctx, &api.ReadCharterRequest{Zone: p.zone.Name(), After: math.MaxUint64, ArrivalOf: entry.Number})
 	switch {
@@ -159,15 +160,17 @@ func (p *Plan) arrival(ctx context.Context, entry *api.CharterEntry) (*api.Entry
 	return &api.EntryArrival{StoredNs: entry.TimeNs}, nil
 }
 
-// rolledBack reports whether a service with an older order has had the order last since the given
-// time. The status of its update says so until the next rotation, and its ended tasks say so until
-// they are pruned. Earlier tasks prove nothing, because an earlier release may have had the same.
+// rolledBack reports whether the service was rolled back from the order last after sinceNs. The
+// status of the service's update shows a rollback until the next rotation, and the ended tasks show
+// it until they are pruned. Tasks from before sinceNs prove nothing, because an earlier release may
+// have had the same task spec.
 func (p *Plan) rolledBack(ctx context.Context, stored *api.Service, last *guard.Order, sinceNs int64) (bool, error) {
 	status := stored.UpdateStatus
 	if status.GetStartedNs() < sinceNs { // A rollback starts an update.
 		return false, nil
 	}
-	// other is true if the service's spec before the present one had other tasks than last.
+	// tried is true if a task of last was created after sinceNs. other is true if a task of the
+	// service's previous spec does not match last. A rollback has then undone another order.
 	var tried, other bool
 	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{stored.Id}, Whole: true}
 	err := records.Browse(ctx, p.control, tasks, func(o *api.Object) {

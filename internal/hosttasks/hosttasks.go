@@ -35,8 +35,8 @@ type Socket struct {
 }
 
 // Sockets yields the sockets of the tasks in the calling thread's network namespace. It reads a
-// link for each process of the host, and one for each open file of each process of these tasks. The
-// tasks therefore decide how long it takes, and the caller should hold no lock.
+// link for each process of the host, and one for each open file of each process of these tasks. A
+// task can therefore make the search very slow, so the caller should hold no lock.
 func Sockets() iter.Seq[Socket] {
 	return func(yield func(Socket) bool) {
 		network, _ := os.Readlink("/proc/thread-self/ns/net")
@@ -69,8 +69,8 @@ type origin struct {
 	first int    // the process at the top of the PID namespace
 }
 
-// tree finds the tasks of processes. It reads each process once, however deep the tasks nest them,
-// so its answers are only as new as the tree.
+// tree finds the tasks of processes. It reads each process once, however deeply the processes are
+// nested, and remembers the result. Make a new tree to get a current answer.
 type tree struct {
 	own   string // the PID namespace of this process
 	known map[int]origin
@@ -86,8 +86,9 @@ func (t tree) taskOf(pid int) origin {
 	if ok || t.isOutside(pid) {
 		return o
 	}
-	t.known[pid] = o // Reused PIDs could lead in a circle.
-	// A process that has called chroot does not see the mount, so its ancestors decide first.
+	t.known[pid] = o // This ends the recursion if reused PIDs form a cycle.
+	// A process that has called chroot does not see the mount of GateSocket, so the task of its
+	// ancestors takes precedence.
 	above := parent(pid)
 	if o = t.taskOf(above); o.first == 0 {
 		o.first = pid

@@ -99,7 +99,8 @@ func TestAChrootedChildBelongsToItsContainer(t *testing.T) {
 	}
 }
 
-// Allocations stand for the cost, because they do not depend on the load of the machine.
+// The test counts allocations instead of time, because they do not depend on the load of the
+// machine.
 func TestTheCostOfNestedProcessesIsLinear(t *testing.T) {
 	wire.NeedRoot(t)
 	const nest = `if [ $1 -gt 1 ]; then sh -c "$0" "$0" $(($1 - 1)); else echo; exec cat; fi; exit`

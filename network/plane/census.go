@@ -16,7 +16,7 @@ import (
 const (
 	// clientTime is how long a UDP socket with a high port must exist before it counts as a server.
 	clientTime = 30 * time.Second
-	// After a census, the next one waits for censusRest times the CPU time that it has used.
+	// The pause after a census is censusRest times the CPU time that this census has used.
 	censusRest = 10
 )
 
@@ -27,10 +27,10 @@ var (
 	taskSockets = hosttasks.Sockets
 )
 
-// census finds the listeners of the host's programs, once. Tasks on the host network decide how
-// long that takes, by the number of their listeners, processes and open files. A census therefore
-// runs without the keeper's lock. Until its result arrives, the node keeps the ports that it knows,
-// and no service can bind the port of a new listener.
+// census is one search for the listeners of the host's programs. The search is slow if tasks on the
+// host network have many listeners, processes or open files. A census therefore runs without the
+// keeper's lock. Until its result arrives, the node keeps the ports that it knows, and no service
+// can bind the port of a new listener.
 type census struct {
 	isNoted bool          // the keeper has used the result; guarded by the keeper's lock
 	done    chan struct{} // closed when the fields below are set
@@ -58,7 +58,8 @@ const (
 // beginCensus starts a census, which waits for the previous one to end.
 func (p *ports) beginCensus() *census {
 	last, c := p.census, &census{done: make(chan struct{})}
-	// Warden may close its own ports before the result arrives.
+	// The census uses the ports that Warden has at this moment, because Warden may close them
+	// before the result arrives.
 	daemon, tunnels, had := p.programs.daemon, p.tunnels, maps.Clone(p.programs.had)
 	go func() { // ends with the census
 		defer close(c.done)
@@ -96,7 +97,8 @@ func (c *census) isDone() bool {
 	}
 }
 
-// count sets the result. It searches the tasks only if before lacks the owner of a listener.
+// count sets the result. before has the sockets of the previous census. count searches the tasks
+// only if the owner of a listener is still unknown.
 func (c *census) count(before map[uint64]sighting, isIgnored func(l ready.Listener, age time.Duration) bool) {
 	all, err := ready.Listeners()
 	now := time.Now()

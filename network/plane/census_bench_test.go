@@ -85,8 +85,9 @@ func startListeners(t testing.TB, count int) {
 }
 
 // BenchmarkHostTasks measures what tasks on the host network cost the network process, while one of
-// them opens listeners all the time. An iteration lasts a second, in which the host changes, so the
-// keeper checks the host as often as it can. ms/stall is the longest wait for the keeper's lock.
+// them opens listeners all the time. Each iteration lasts a second and wakes the keeper, as a
+// change of the host does, so the keeper checks the host as often as it can. ms/stall is the
+// longest wait for the keeper's lock.
 func BenchmarkHostTasks(b *testing.B) {
 	wire.NeedRoot(b)
 	const nest = `if [ $1 -gt 1 ]; then sh -c "$0" "$0" $(($1 - 1)); else echo; exec cat; fi; exit`

@@ -101,7 +101,7 @@ func TestASlowCensusHoldsUpNothing(t *testing.T) {
 		t.Errorf("after the census, the node remembers %v, and rests: %t; want port 80 and a rest", p.programs.had, p.census == slow)
 	}
 
-	// Root does not wait for the end of the rest.
+	// handOver starts a census even during the rest.
 	given := map[port]bool{http.port: true}
 	if err := k.handOver(t.Context(), given); warden.CodeOf(err) != warden.CodeInUse {
 		t.Errorf("handOver(the port of a running program) = %v, want code %s", err, warden.CodeInUse)

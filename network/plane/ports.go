@@ -31,7 +31,7 @@ type ports struct {
 	programs programs
 	census   *census // the newest one, or nil
 	// the ports of the open tunnels, which may be from before a change. A census reads this map and
-	// programs.daemon, so both are replaced and never changed.
+	// programs.daemon, so replace these maps instead of changing them.
 	tunnels map[port]bool
 
 	// learn sets the next fields from the network state.
@@ -131,8 +131,8 @@ func (p *ports) isWhole(at place) bool {
 	return at.address.IsUnspecified() || slices.Contains(p.addresses, at.address)
 }
 
-// watch notes the ports on which the programs of the host listen. It waits at most censusWait for
-// them, and leaves a later result to the next call.
+// watch notes the ports on which the programs of the host listen. It waits at most censusWait for a
+// census. If the census takes longer, a later call notes its result.
 func (p *ports) watch() {
 	defer p.programs.save()
 	if last := p.census; last != nil {

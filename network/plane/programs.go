@@ -51,7 +51,7 @@ func placeOf(l ready.Listener) place {
 
 // program is what the node knows of the program at one place.
 type program struct {
-	seen      time.Time // when the node last took the program to be present
+	seen      time.Time // when the program last counted as present
 	isPresent bool
 	// isContested is true if a service has published the port while a server of the system
 	// listened. The service would take the port at the server's next outage, so only root ends the

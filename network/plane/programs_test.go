@@ -70,7 +70,7 @@ func TestOnlyServersOfTheSystemKeepAPortForGood(t *testing.T) {
 		var p programs
 		at := place{c.at, netip.IPv4Unspecified()}
 		p.note([]ready.Listener{listener(at, c.uid)}, always, now)
-		gone := now.Add(time.Hour) // A slow census does not shorten the time.
+		gone := now.Add(time.Hour) // A slow census does not shorten absenceTime.
 		p.note(nil, always, gone)
 		if p.note(nil, always, gone.Add(absenceTime)); p.had[at] == nil {
 			t.Errorf("port %s of uid %d is not kept during a restart", c.at, c.uid)

@@ -52,7 +52,8 @@ func (h *Host) findings() ([]*api.NetworkFinding, error) {
 		all = append(all, &api.NetworkFinding{
 			Class: "pool",
 			Text: fmt.Sprintf("a route of this host overlaps an address pool or the subnet of a network: %s. "+
-				"Tasks on this node cannot reach the hosts behind this route, and the node loses each address that the cluster uses", p),
+				"Tasks on this node cannot reach the hosts behind this route. "+
+				"The node itself cannot reach those whose addresses the cluster uses", p),
 			Hint: "if `wardenctl network ls --format '{{.Name}} {{.Subnet}}'` shows these addresses, create that network again with another subnet. " +
 				"Otherwise change the route, or give these hosts other addresses",
 		})
