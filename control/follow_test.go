@@ -23,6 +23,7 @@ type nodes struct {
 type taskOutput struct {
 	lines   []*api.LogChunk
 	ended   bool
+	full bool // its node serves too many logs
 	away    bool          // its node does not answer
 	changed chan struct{} // closed and replaced at each change
 }
@@ -56,8 +57,11 @@ func (n *nodes) relay(ctx context.Context, _ string, r *api.LogsRequest, send fu
 			n.mu.Unlock()
 			return warden.Errorf(warden.CodeNotFound, "", "the task has not been started on this node")
 		}
-		away, ended, changed, lines := o.away, o.ended, o.changed, o.lines[sent:]
+		full, away, ended, changed, lines := o.full, o.away, o.ended, o.changed, o.lines[sent:]
 		n.mu.Unlock()
+		if full {
+			return warden.Errorf(warden.CodeLimited, "", "too many logs")
+		}
 		if away {
 			return warden.Errorf(warden.CodeUnavailable, "", "no session")
 		}
@@ -112,9 +116,12 @@ func TestFollowService(t *testing.T) {
 	storetest.Propose(t, w.store, store.Put(storetest.Placed(first, box.Id), 1))
 	n.say(first.Id, "one")
 	want("false one")
+	n.change(second.Id, func(o *taskOutput) { o.full = true })
 	storetest.Propose(t, w.store, store.Put(second, 0))
 	storetest.Propose(t, w.store, store.Put(storetest.Placed(second, box.Id), 1))
 	n.say(second.Id, "two")
+	want("true some logs on node box wait until other logs end")
+	n.change(second.Id, func(o *taskOutput) { o.full = false })
 	want("false two")
 	n.change(first.Id, func(o *taskOutput) { o.away = true })
 	want("true node box has been unreachable since")

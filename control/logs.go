@@ -496,6 +496,14 @@ func (l *logCall) followTask(ctx context.Context, t *api.Task, log *taskLog, out
 					l.tell(ctx, t, l.host(t)+" has been unreachable"+l.since(ctx, t.NodeId, lost)+": the logs of its tasks continue when it is back")
 				}
 			}
+		case now != nil && code == warden.CodeLimited:
+			if log.tail == 0 {
+				log.begins(called.UnixNano())
+			}
+			lost, retry = time.Time{}, min(2*retry, logRetryMax)
+			if l.once("full " + t.NodeId) {
+				l.tell(ctx, t, "some logs on "+l.host(t)+" wait until other logs end: "+err.Error())
+			}
 		default:
 			l.s.cfg.Logger.Warn("failed to follow the log of a task", "task_id", t.Id, "node_id", t.NodeId, "error", err)
 			l.tell(ctx, t, l.missing(ctx, t, err))
