@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"warden"
@@ -16,6 +17,9 @@ import (
 
 // lookUpMax bounds the time for resolving the host names of all managers.
 const lookUpMax = 2 * time.Second
+
+// lookUpIP is a variable so that tests can replace it.
+var lookUpIP = net.DefaultResolver.LookupNetIP
 
 // sparesManagers refuses a subnet or an address pool that contains the address behind a manager's
 // host name. The store cannot resolve names. The nodes that route these addresses would lose that
@@ -31,20 +35,25 @@ func (s *call) sparesManagers(ctx context.Context, text string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookUpMax)
 	defer cancel()
-	for _, m := range s.cfg.Store.View().Managers() {
+	managers := s.cfg.Store.View().Managers()
+	found := make([][]netip.Addr, len(managers))
+	var lookups sync.WaitGroup
+	for i, m := range managers {
 		if m.AdvertisedName() == "" {
 			continue
 		}
-		// Ignore the error, or a name that does not resolve would block every new subnet.
-		ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip4", m.AdvertisedName())
-		if s.limited() {
-			ips = append(ips, m.SeenIPs()...)
-		}
-		for _, at := range ips {
-			if at = at.Unmap(); subnet.Contains(at) {
-				return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s contains %s, the address of a manager", subnet, at),
-					"choose a range of addresses that no node uses")
+		lookups.Go(func() { // side by side, so that a slow name leaves time for the others
+			// Ignore the error, or a name that does not resolve would block every new subnet.
+			if found[i], _ = lookUpIP(ctx, "ip4", m.AdvertisedName()); s.limited() {
+				found[i] = append(found[i], m.SeenIPs()...)
 			}
+		})
+	}
+	lookups.Wait()
+	for _, at := range slices.Concat(found...) {
+		if at = at.Unmap(); subnet.Contains(at) {
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "%s contains %s, the address of a manager", subnet, at),
+				"choose a range of addresses that no node uses")
 		}
 	}
 	return nil

@@ -1,11 +1,15 @@
 package control_test
 
 import (
+	"context"
+	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"warden"
 	"warden/api"
+	"warden/control"
 	"warden/store/storetest"
 )
 
@@ -34,4 +38,21 @@ func TestSubnetThatHidesAManagerWithAHostName(t *testing.T) {
 	if !strings.Contains(notes, "network chosen contains 192.168.60.12, the address of node m3") {
 		t.Errorf("the notes of status = %q, want one about the admin's subnet", notes)
 	}
+}
+
+func TestASlowHostNameHidesNoOtherManager(t *testing.T) {
+	a, b := storetest.Manager(warden.NewID()), storetest.Manager(warden.NewID())
+	a.Hostname, a.Address, b.Hostname, b.Address = "a", "a.example:2377", "b", "b.example:2377"
+	var asked atomic.Bool
+	control.ResolveWith(t, func(ctx context.Context, _, _ string) ([]netip.Addr, error) {
+		if !asked.Swap(true) {
+			<-ctx.Done()
+		}
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		return []netip.Addr{netip.MustParseAddr("192.168.60.12")}, nil
+	})
+	_, err := newWorld(t, a, b).As(root).CreateNetwork(t.Context(), &api.CreateNetworkRequest{Name: "n", Subnet: "192.168.60.0/24"})
+	wantError(t, "CreateNetwork", api.FromError(err), warden.CodeInvalid, "the address of a manager")
 }
