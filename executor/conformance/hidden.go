@@ -61,4 +61,21 @@ func (s suite) hiddenBelowAForeignFolder(t *testing.T, dir string) {
 	spec := mounting(s.spec("cat /x/foreign/token 2>/dev/null; cat /x/hostname"), bind(dir, dir, "/x"))
 	spec.Container.Confinement, spec.Container.Groups = taskspec.ConfinementOrdinary, []string{strconv.Itoa(group)}
 	s.want(t, spec, "hostname\n")
+
+	// Nothing can cover the source of a mount. A task without a user namespace starts all the same,
+	// because its root user can search every folder.
+	spec = mounting(s.spec("cat /x/token"), bind(dir, folder, "/x"))
+	spec.Container.Confinement, spec.Container.Groups = taskspec.ConfinementOrdinary, []string{strconv.Itoa(group)}
+	task, err := s.e.Start(t.Context(), spec)
+	if err != nil {
+		if warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), "may not search") {
+			t.Errorf("Start(a mount of the foreign folder) = %v, want a refusal that names the cause", err)
+		}
+		return
+	}
+	wait(t, task)
+	out, _ := output(t, task)
+	if err := task.Remove(t.Context()); err != nil || out != "" {
+		t.Errorf("a task with the foreign folder reads %q, and Remove() = %v, want nothing", out, err)
+	}
 }

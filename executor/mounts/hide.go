@@ -43,8 +43,12 @@ func (n Node) hiddenFrom(source string, allowed []string) (around, below []strin
 // one, and a file with /dev/null. Hide has the same requirements on the calling thread as Attach.
 func Hide(tree *os.File, paths []string) error {
 	for _, path := range paths {
-		if err := cover(int(tree.Fd()), path); err != nil {
-			return warden.Recode(warden.CodeInternal, "hiding "+warden.Clip(path)+" in a bind mount", err)
+		op := "hiding " + warden.Clip(path) + " in a bind mount"
+		if err := cover(int(tree.Fd()), path); errors.Is(err, unix.EACCES) {
+			return warden.Errorf(warden.CodeInvalid, op, "the task's root user may not search the source of the mount, "+
+				"which holds a credential of the node: move the credential to /etc/warden, or mount another folder")
+		} else if err != nil {
+			return warden.Recode(warden.CodeInternal, op, err)
 		}
 	}
 	return nil
