@@ -121,11 +121,23 @@ func (c *census) findOwners() {
 			c.sockets[inode] = sighting{seen.since, o}
 		}
 	}
-	for s := range taskSockets() {
-		assign(s.Inode, ownerTask)
+	// A search misses a socket that a server passes to a new process meanwhile. So a socket belongs
+	// to a program only if a second search has missed it too.
+	var unclaimed []ready.Listener
+	for range 2 {
+		for s := range taskSockets() {
+			assign(s.Inode, ownerTask)
+		}
+		still, _ := ready.Listeners()
+		unclaimed = slices.DeleteFunc(still, func(l ready.Listener) bool {
+			seen, ok := c.sockets[l.Inode]
+			return !ok || seen.owner != ownerUnknown
+		})
+		if len(unclaimed) == 0 {
+			break
+		}
 	}
-	still, _ := ready.Listeners()
-	for _, l := range still {
+	for _, l := range unclaimed {
 		assign(l.Inode, ownerProgram)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"warden/api"
 	"warden/internal/hosttasks"
 	"warden/internal/netns"
+	"warden/network/ready"
 	"warden/test/wire"
 )
 
@@ -122,5 +124,27 @@ func TestALateCensusTakesNoPortOfTheDaemonForAProgram(t *testing.T) {
 	p.programs.reserve(nil)
 	if p.note(p.census); p.programs.had[door] != nil {
 		t.Error("the node remembers the daemon's former port as that of a program")
+	}
+}
+
+// A task's server forks into the background during the first search, which so misses its socket.
+func TestASocketThatChangesHandsBelongsToItsTask(t *testing.T) {
+	wire.NeedRoot(t)
+	k := known(t)
+	listenAt(t, ":80")
+	searches := 0
+	replace(t, &taskSockets, func() iter.Seq[hosttasks.Socket] {
+		var found []hosttasks.Socket
+		if searches++; searches > 1 {
+			all, _ := ready.Listeners()
+			for _, l := range all {
+				found = append(found, hosttasks.Socket{Inode: l.Inode})
+			}
+		}
+		return slices.Values(found)
+	})
+	c := k.ports.beginCensus()
+	if <-c.done; len(c.sockets) == 0 || len(c.programs) > 0 {
+		t.Errorf("of %d listeners, the census takes %v for programs, want none", len(c.sockets), c.programs)
 	}
 }
