@@ -23,7 +23,7 @@ type nodes struct {
 type taskOutput struct {
 	lines   []*api.LogChunk
 	ended   bool
-	full bool // its node serves too many logs
+	full    bool          // its node serves too many logs
 	away    bool          // its node does not answer
 	changed chan struct{} // closed and replaced at each change
 }

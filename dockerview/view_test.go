@@ -65,6 +65,8 @@ func TestInspectShowsNothingSecret(t *testing.T) {
 		for _, field := range []string{"author", "description.manager_ports", "description.network.withheld.port.port"} {
 			delete(marks, field)
 		}
+		// `status` says whether the zone key counts as stolen.
+		delete(marks, "guard.removed_before_key")
 		// it is the image of the spec
 		maps.DeleteFunc(marks, func(field, _ string) bool { return strings.HasSuffix(field, "platforms.image") })
 		// its prefix alone is of use to anybody
