@@ -92,7 +92,7 @@ func (p *push) add(op *api.Operation) (full bool) {
 
 func (p *push) plan(r *api.PushCharterRequest) error {
 	for i, entry := range r.Part.GetEntries() {
-		body := decodeEntry(entry)
+		body := guard.EntryOf(entry)
 		if p.charter.PinAt(body.Number) == guard.Sum(entry.GetBody()) {
 			continue
 		}

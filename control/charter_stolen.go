@@ -77,7 +77,7 @@ func (k *keyEntries) first(v *store.View, c *guard.Charter, key *api.ZonePublicK
 		return e.CharterEntry
 	}
 	for number := uint64(1); number <= c.Length(); number++ {
-		if e := decodeEntry(v.CharterEntry(c.Zone(), number)); e.Rules != nil && proto.Equal(e.Rules.Key, key) {
+		if e := guard.EntryOf(v.CharterEntry(c.Zone(), number)); e.Rules != nil && proto.Equal(e.Rules.Key, key) {
 			if k.byZone == nil {
 				k.byZone = map[string]keyEntry{}
 			}
@@ -103,11 +103,4 @@ func (k *keyEntries) removedBefore(v *store.View, stored *guard.Charter, first *
 		}
 	}
 	return last.GetId()
-}
-
-// decodeEntry returns the body of an entry. Charter.Append refuses a malformed one.
-func decodeEntry(signed *api.SignedEntry) *api.CharterEntry {
-	entry := &api.CharterEntry{}
-	_ = proto.Unmarshal(signed.GetBody(), entry)
-	return entry
 }

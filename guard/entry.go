@@ -142,3 +142,11 @@ func checkPrefix(what, text string) error {
 	}
 	return nil
 }
+
+// EntryOf decodes the body of an entry, and verifies nothing. Trust the result only if
+// Charter.Append accepts the entry.
+func EntryOf(signed *api.SignedEntry) *api.CharterEntry {
+	entry := &api.CharterEntry{}
+	_ = proto.Unmarshal(signed.GetBody(), entry) // Append refuses a malformed entry.
+	return entry
+}

@@ -41,7 +41,7 @@ type past struct {
 func (p *Plan) readPast(ctx context.Context) (*past, error) {
 	s := &past{signed: map[string]*api.CharterEntry{}, runs: map[string]*guard.Order{}, busy: map[string]bool{}}
 	for _, signed := range p.zone.entries {
-		e := decode(signed)
+		e := guard.EntryOf(signed)
 		for _, o := range e.Add.GetOrders() {
 			s.signed[o.Service] = e
 		}

@@ -24,18 +24,11 @@ type record struct {
 	under   *api.CharterRules // the rules that let the signers sign
 }
 
-// decode cannot fail, because guard.Charter.Append has accepted the entry.
-func decode(signed *api.SignedEntry) *api.CharterEntry {
-	entry := &api.CharterEntry{}
-	_ = proto.Unmarshal(signed.Body, entry)
-	return entry
-}
-
 // history decodes a whole chain that guard.Charter.Append has accepted.
 func history(chain []*api.SignedEntry) (records []record) {
 	var rules *api.CharterRules
 	for _, signed := range chain {
-		r := record{CharterEntry: decode(signed), pin: guard.Sum(signed.Body)}
+		r := record{CharterEntry: guard.EntryOf(signed), pin: guard.Sum(signed.Body)}
 		r.under = cmp.Or(rules, r.Rules)
 		for _, encoded := range signed.Signatures {
 			sig, _ := sshsig.ParseSignature(encoded)
@@ -92,7 +85,7 @@ func (z *Zone) Retired(key *api.ZonePublicKey) bool {
 			entries = append(entries, entry)
 		}
 	}
-	return !proto.Equal(key, z.charter.Rules().GetKey()) && slices.ContainsFunc(entries, func(e *api.SignedEntry) bool { return proto.Equal(decode(e).Rules.GetKey(), key) })
+	return !proto.Equal(key, z.charter.Rules().GetKey()) && slices.ContainsFunc(entries, func(e *api.SignedEntry) bool { return proto.Equal(guard.EntryOf(e).Rules.GetKey(), key) })
 }
 
 // Rotated reports whether the last change of a service is a rotation: after the service's newest
@@ -100,7 +93,7 @@ func (z *Zone) Retired(key *api.ZonePublicKey) bool {
 func (z *Zone) Rotated(service string) bool {
 	task := newest(z.charter, service).Spec.GetTask()
 	for _, signed := range slices.Backward(z.entries) {
-		e := decode(signed)
+		e := guard.EntryOf(signed)
 		if slices.ContainsFunc(e.Add.GetOrders(), func(o *api.OrderLine) bool { return o.Service == service }) {
 			break
 		}

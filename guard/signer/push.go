@@ -62,7 +62,7 @@ func (z *Zone) nextPart(p *api.CharterProgress) (part *api.CharterPart, first gu
 		// The specs travel with their entries as far as they fit. An interrupted push would
 		// otherwise leave a charter that no node can adopt.
 		for _, entry := range part.Entries {
-			for _, line := range decode(entry).Add.GetOrders() {
+			for _, line := range guard.EntryOf(entry).Add.GetOrders() {
 				if o := z.charter.Order(guard.HashOf(line.Hash)); o != nil && o.Encoded != nil && size < guard.PartBytes {
 					part.Specs, size = append(part.Specs, o.Encoded), size+len(o.Encoded)
 				}
