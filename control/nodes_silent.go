@@ -72,8 +72,11 @@ func (r report) kept(v *store.View, n *api.Node, state *api.NodeState) {
 // --compromised prints this warning, because the status has no note about a removed node. Call
 // secretsLeft before the removal.
 func (s *call) secretsLeft(v *store.View, n *api.Node) []string {
+	if !slices.ContainsFunc(s.cfg.Cluster.NodeStates([]string{n.Id}), isDown) {
+		return nil
+	}
 	names := keptSecrets(v, n)
-	if len(names) == 0 || !slices.ContainsFunc(s.cfg.Cluster.NodeStates([]string{n.Id}), isDown) {
+	if len(names) == 0 {
 		return nil
 	}
 	return []string{"node " + n.Hostname + " was down, and may still have these secrets: " + some(names) + clusterhealth.RemoveIfStolen(n.Id)}

@@ -3,8 +3,6 @@ package dispatcher
 import (
 	"context"
 
-	"google.golang.org/protobuf/proto"
-
 	"warden"
 	"warden/api"
 )
@@ -38,7 +36,7 @@ func (d *Dispatcher) Logs(ctx context.Context, nodeID string, req *api.LogsReque
 		return warden.Hint(warden.Wrap(op, err), "stop a command that follows logs")
 	}
 	defer done()
-	req = proto.CloneOf(req)
+	req = api.Clone(req)
 	req.Reader = ""
 	ctx, cancel := context.WithCancel(s.link.with(ctx))
 	defer cancel()
