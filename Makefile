@@ -276,7 +276,7 @@ generate: ## the Go code of api/*.proto
 	cd tools && $(GO) run ./genproto ../api
 
 # The output has one line per benchmark and run, for benchstat:
-# `make bench BENCH=Join COUNT=10 >old.txt`. docs/benchmarks.md says what each benchmark measures.
+# `make bench BENCH=Join COUNT=10 >old.txt`. docs/reference/measurements.md says what each benchmark measures.
 BENCH     ?= .
 COUNT     ?= 1
 BENCHTIME ?= 1s
@@ -298,7 +298,7 @@ peers: bin/peers
 	@cd test/bench/peers && ../../../bin/peers -svg ../../../bin/peers.svg -md ../../../bin/peers.md $(PEERS)
 .PHONY: peers
 
-# `make scale` takes a cluster of NODES nodes through the steps of docs/scale.md, and saves the
+# `make scale` takes a cluster of NODES nodes through the steps of docs/reference/measurements.md, and saves the
 # table as bin/scale.md.
 NODES ?= 9000
 scale: bin/peers
@@ -338,7 +338,7 @@ traefik: setup setup-engine bin/test/warden
 # `make picture` takes the README's picture of the dashboard from a real cluster.
 # `make picture SHOTS=FOLDER` also saves each view there: light, dark and on a phone.
 picture: setup bin/test/warden
-	@WARDEN_TEST_PICTURE=$(CURDIR)/docs/dashboard.png WARDEN_TEST_SHOTS=$(abspath $(SHOTS)) WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/dashboard -run TestPicture -count=1 -v
+	@WARDEN_TEST_PICTURE=$(CURDIR)/docs/operate/dashboard.png WARDEN_TEST_SHOTS=$(abspath $(SHOTS)) WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/dashboard -run TestPicture -count=1 -v
 .PHONY: picture
 
 # `make guest` runs the process executor's tests on a kernel with cgroup v2, with and without

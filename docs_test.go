@@ -71,7 +71,7 @@ var (
 	quoted   = regexp.MustCompile("`([^`]+)`")
 )
 
-// TestInvariantsNameTheirTests wants a line for each of I1 to I12 in docs/invariants.md, a test on
+// TestInvariantsNameTheirTests wants a line for each of I1 to I12 in docs/contributing/internals.md, a test on
 // it that is named after the invariant, and each test and benchmark that any document names in the
 // tree.
 func TestInvariantsNameTheirTests(t *testing.T) {
@@ -84,7 +84,7 @@ func TestInvariantsNameTheirTests(t *testing.T) {
 		}
 	})
 	lines := map[string]string{}
-	for line := range strings.Lines(document(t, "docs/invariants.md")) {
+	for line := range strings.Lines(document(t, "docs/contributing/internals.md")) {
 		if cells := strings.Split(line, "|"); len(cells) > 3 {
 			lines[strings.TrimSpace(cells[1])] = cells[3]
 		}
@@ -112,7 +112,7 @@ func TestInvariantsNameTheirTests(t *testing.T) {
 
 func documents(t *testing.T) (paths []string) {
 	t.Helper()
-	for _, pattern := range []string{"*.md", "docs/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md"} {
 		found, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
@@ -251,13 +251,13 @@ func tableRows(text string) (all [][]string) {
 }
 
 // TestFiguresHaveOneSource wants each figure of README.md to be the only one that
-// docs/benchmarks.md and docs/comparison.md have for that measurement.
+// docs/reference/measurements.md and docs/reference/measurements.md have for that measurement.
 func TestFiguresHaveOneSource(t *testing.T) {
 	measured := map[string][]string{}
-	for _, row := range tableRows(document(t, "docs/benchmarks.md")) {
+	for _, row := range tableRows(document(t, "docs/reference/measurements.md")) {
 		measured[row[0]] = append(measured[row[0]], row[1])
 	}
-	for _, row := range tableRows(document(t, "docs/comparison.md")) {
+	for _, row := range tableRows(document(t, "docs/reference/measurements.md")) {
 		// Warden's value and its unit
 		measured[row[0]] = append(measured[row[0]], row[2]+" "+row[1])
 	}
@@ -273,7 +273,7 @@ func TestFiguresHaveOneSource(t *testing.T) {
 	}
 }
 
-// TestDependenciesAreExplained wants a row in docs/dependencies.md for each module of go.mod that
+// TestDependenciesAreExplained wants a row in docs/contributing/dependencies.md for each module of go.mod that
 // our own code imports, and no row for another.
 func TestDependenciesAreExplained(t *testing.T) {
 	imported := map[string]bool{}
@@ -290,7 +290,7 @@ func TestDependenciesAreExplained(t *testing.T) {
 		}
 	})
 	rows := map[string]bool{}
-	for line := range strings.Lines(document(t, "docs/dependencies.md")) {
+	for line := range strings.Lines(document(t, "docs/contributing/dependencies.md")) {
 		if m := quoted.FindStringSubmatch(line); m != nil && strings.HasPrefix(line, "| `") {
 			rows[m[1]] = true
 		}
@@ -301,12 +301,12 @@ func TestDependenciesAreExplained(t *testing.T) {
 			direct = direct || path == m[1] || strings.HasPrefix(path, m[1]+"/")
 		}
 		if direct != rows[m[1]] {
-			t.Errorf("docs/dependencies.md has a row for %s = %v, our code imports it = %v", m[1], rows[m[1]], direct)
+			t.Errorf("docs/contributing/dependencies.md has a row for %s = %v, our code imports it = %v", m[1], rows[m[1]], direct)
 		}
 		delete(rows, m[1])
 	}
 	for module := range rows {
-		t.Errorf("docs/dependencies.md has a row for %s, which is not in go.mod", module)
+		t.Errorf("docs/contributing/dependencies.md has a row for %s, which is not in go.mod", module)
 	}
 }
 
@@ -503,7 +503,7 @@ func TestFirstScreen(t *testing.T) {
 	testcluster.NoFailedTask(t, sh.run(t, "wardenctl service ps --no-trunc db web"))
 }
 
-// TestTour does what docs/tour.md says.
+// TestTour does what docs/start/tour.md says.
 func TestTour(t *testing.T) {
 	testcluster.Root(t)
 	t.Parallel()
@@ -521,7 +521,7 @@ func TestTour(t *testing.T) {
 		os.RemoveAll(dir)
 	})
 	unlockKey := ""
-	for i, s := range transcript(t, "docs/tour.md") {
+	for i, s := range transcript(t, "docs/start/tour.md") {
 		s.command = strings.NewReplacer("/tmp/wd", dir, "127.66.7.", network()).Replace(s.command)
 		switch {
 		case i == 0: // builds; the test has its own programs

@@ -6,7 +6,7 @@ import (
 	"fmt"
 )
 
-// Code is the kind of an error, from a closed list. Codes are sent over the wire. docs/errors.md
+// Code is the kind of an error, from a closed list. Codes are sent over the wire. docs/reference/errors.md
 // has a row for each.
 type Code string
 

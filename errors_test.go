@@ -50,7 +50,7 @@ func codes(t *testing.T) map[string]bool {
 }
 
 func TestEveryCodeIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("docs/errors.md")
+	page, err := os.ReadFile("docs/reference/errors.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,28 +64,28 @@ func TestEveryCodeIsDocumented(t *testing.T) {
 		}
 		code, cells := m[1], strings.Split(m[2], " | ")
 		if documented[code] {
-			t.Errorf("docs/errors.md: code %q has two rows", code)
+			t.Errorf("docs/reference/errors.md: code %q has two rows", code)
 		}
 		documented[code] = true
 		if !known[code] {
-			t.Errorf("docs/errors.md: the row %q is no code of errors.go", code)
+			t.Errorf("docs/reference/errors.md: the row %q is no code of errors.go", code)
 		}
 		if len(cells) != 4 {
-			t.Errorf("docs/errors.md: row %q has %d cells after the code, want exit, meaning, cause, what to do", code, len(cells))
+			t.Errorf("docs/reference/errors.md: row %q has %d cells after the code, want exit, meaning, cause, what to do", code, len(cells))
 			continue
 		}
 		for _, cell := range cells {
 			if strings.TrimSpace(cell) == "" {
-				t.Errorf("docs/errors.md: row %q has an empty cell", code)
+				t.Errorf("docs/reference/errors.md: row %q has an empty cell", code)
 			}
 		}
 		if got, want := strings.TrimSpace(cells[0]), exit(warden.Code(code)); got != want {
-			t.Errorf("docs/errors.md: exit of %q = %q, want %q", code, got, want)
+			t.Errorf("docs/reference/errors.md: exit of %q = %q, want %q", code, got, want)
 		}
 	}
 	for code := range known {
 		if !documented[code] {
-			t.Errorf("docs/errors.md: code %q has no row", code)
+			t.Errorf("docs/reference/errors.md: code %q has no row", code)
 		}
 	}
 }

@@ -20,7 +20,7 @@ const (
 	signed rule = iota + 1
 	// checked: the node takes the value only if the charter allows it.
 	checked
-	// obeyed: the manager decides. docs/guarded-zones.md says what a manager gains by that.
+	// obeyed: the manager decides. docs/secure/guarded-zones.md says what a manager gains by that.
 	obeyed
 	// ignored: the node does not use the value.
 	ignored

@@ -5606,7 +5606,7 @@ type RefusalCount struct {
 	// The protocol that the refused client chose: "join", "node", "peer", "raft" or "control". The
 	// value is "none" if the client had not chosen one.
 	Door string `protobuf:"bytes,1,opt,name=door,proto3" json:"door,omitempty"`
-	// An error code from docs/errors.md.
+	// An error code from docs/reference/errors.md.
 	Code          string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
 	Count         uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -1,6 +1,6 @@
 // Package backup writes and reads the backups of a cluster, and runs a manager's schedule of
 // backups. A backup is one age file with a manifest, the replicated state and the newest audit
-// records. docs/backup-files.md describes the format, which every later version must read.
+// records. docs/operate/backups.md describes the format, which every later version must read.
 //
 // Package backupkey has the keys, and package control decides who may take a backup.
 //

@@ -9,7 +9,7 @@ import (
 )
 
 // shares divides the resources of one manager, so that one caller cannot lock the others out.
-// docs/limits.md lists the numbers.
+// docs/reference/limits.md lists the numbers.
 type shares struct {
 	plans    fairshare.Share // calls of CheckPlan
 	resolves fairshare.Share // calls that contact a registry

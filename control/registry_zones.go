@@ -13,7 +13,7 @@ import (
 )
 
 // This file decides which zones get a new password for a registry, and what becomes of the
-// registry's other logins. docs/images.md explains the rules to users.
+// registry's other logins. docs/run/images.md explains the rules to users.
 
 // loginZones returns the zones that get the password, or none for the login without zones. It
 // refuses a caller who may not store that login. The warning is set if the zones come from a login

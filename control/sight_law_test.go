@@ -26,7 +26,7 @@ import (
 	"warden/policy"
 )
 
-// TestOtherZonesChangeNoAnswer holds the law of docs/visibility.md. Two clusters agree in what
+// TestOtherZonesChangeNoAnswer holds the law of docs/reference/roles.md. Two clusters agree in what
 // alice may see. They differ in the other zones, in what happens there, and in the values that
 // alice may not read. Alice makes every call of Control in both, and watches the events meanwhile.
 func TestOtherZonesChangeNoAnswer(t *testing.T) {
@@ -345,7 +345,7 @@ func (s sightScenario) play(t *testing.T, cluster int) (answers []sightAnswer) {
 // varying matches the raft indexes and the times in a message.
 var varying = regexp.MustCompile(`index \d+|\d{4}-\d\d-\d\d[T ][\d:]+`)
 
-// masked returns the messages as text, without the values that docs/visibility.md lists as shared
+// masked returns the messages as text, without the values that docs/reference/roles.md lists as shared
 // by all zones, and without times and random tokens.
 func masked(messages []proto.Message) (lines []string) {
 	for _, m := range messages {

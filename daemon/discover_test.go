@@ -283,7 +283,7 @@ func TestANodeThatLostItsKeyDoesNotJoinByItself(t *testing.T) {
 	p.wantNoJoin()
 }
 
-// TestDiscoveryAndALoosePin holds what docs/discovery-threats.md says about a removed manager.
+// TestDiscoveryAndALoosePin holds what docs/secure/threats.md says about a removed manager.
 func TestDiscoveryAndALoosePin(t *testing.T) {
 	t.Parallel()
 	cluster, p := newPKI(t, warden.NewID()), newPlace(t)

@@ -16,7 +16,7 @@ import (
 
 // A disk is short of space if less than a tenth of it is free. For a large disk, the limit is
 // shortBytesMax instead. For a small disk, it is shortBytesMin, but at most a quarter of the disk.
-// docs/disks.md has a table.
+// docs/operate/failures.md has a table.
 const (
 	shortBytesMin  = 64 << 20
 	shortBytesMax  = 4 << 30

@@ -11,7 +11,7 @@ import (
 	"warden"
 )
 
-// Limits of one request. docs/docker-api.md lists them.
+// Limits of one request. docs/reference/docker-api.md lists them.
 const (
 	headerBytesMax = 64 << 10
 	bodyBytesMax   = 2 << 20 // holds the largest config in base64

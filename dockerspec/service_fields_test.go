@@ -16,7 +16,7 @@ import (
 	"warden/dockerspec"
 )
 
-// The classes of fields, as docs/docker-fields.md names them.
+// The classes of fields, as docs/reference/docker-options.md names them.
 const (
 	mapped  = "mapped"
 	stored  = "stored"
@@ -222,10 +222,10 @@ func TestEveryFieldHasAnEffect(t *testing.T) {
 	}
 }
 
-// The tables of docs/docker-fields.md give each field its class. A row stands for all fields below
+// The tables of docs/reference/docker-options.md give each field its class. A row stands for all fields below
 // its path that have no row of their own.
 func TestPageListsEveryField(t *testing.T) {
-	page, err := os.ReadFile("../docs/docker-fields.md")
+	page, err := os.ReadFile("../docs/reference/docker-options.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ const (
 	counter = prometheus.CounterValue
 )
 
-// families lists all of Warden's own metrics. docs/metrics.md has a row for each.
+// families lists all of Warden's own metrics. docs/reference/metrics.md has a row for each.
 var families = []family{
 	{name: "warden_build_info", help: "Version of the daemon, always 1.", kind: gauge, labels: []string{"version"},
 		read: func(f *api.Facts, set func(float64, ...string)) { set(1, f.GetVersion()) }},

@@ -223,9 +223,9 @@ func TestHandler(t *testing.T) {
 
 var row = regexp.MustCompile("(?m)^\\| `(warden_[a-z_]+)`(?:\\{([a-z_, ]+)\\})? \\|")
 
-// docs/metrics.md has a row for each metric, with its labels, and no other.
+// docs/reference/metrics.md has a row for each metric, with its labels, and no other.
 func TestDocumented(t *testing.T) {
-	b, err := os.ReadFile("../docs/metrics.md")
+	b, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,12 +243,12 @@ func TestDocumented(t *testing.T) {
 		}
 		labels, ok := shown[m[1]]
 		if want := strings.ReplaceAll(m[2], ",", ", "); !ok || labels != want {
-			t.Errorf("docs/metrics.md has {%s} for %s (row there: %v), want {%s}", labels, m[1], ok, want)
+			t.Errorf("docs/reference/metrics.md has {%s} for %s (row there: %v), want {%s}", labels, m[1], ok, want)
 		}
 		delete(shown, m[1])
 	}
 	for name := range shown {
-		t.Errorf("docs/metrics.md has a row for %s, which does not exist", name)
+		t.Errorf("docs/reference/metrics.md has a row for %s, which does not exist", name)
 	}
 }
 

@@ -29,9 +29,9 @@ func TestTheManualHasTheTableOfRoles(t *testing.T) {
 			t.Errorf("the right %s of the role %s has no column", role.Rights[i], role.Name)
 		}
 	}
-	page, err := os.ReadFile("../docs/roles.md")
+	page, err := os.ReadFile("../docs/reference/roles.md")
 	if err != nil || !strings.Contains(string(page), want+"\n") {
-		t.Errorf("docs/roles.md (%v) lacks this table:%s", err, want)
+		t.Errorf("docs/reference/roles.md (%v) lacks this table:%s", err, want)
 	}
 }
 

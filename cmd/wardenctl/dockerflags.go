@@ -53,7 +53,7 @@ var (
 		"choose the network with --advertise-addr; `wardenctl node update --address-add` gives a node an address to fall back on"}
 )
 
-// dockerFlags lists those flags for each command. docs/docker.md explains them to users.
+// dockerFlags lists those flags for each command. docs/reference/docker-options.md explains them to users.
 var dockerFlags = map[string][]dockerFlag{
 	"service create": dockerServiceFlags,
 	"service update": dockerServiceFlags,

@@ -59,7 +59,7 @@ func TestEveryFlagOfDockerIsKnown(t *testing.T) {
 }
 
 func TestRefusedFlagsAreExplained(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/docker.md")
+	manual, err := os.ReadFile("../../docs/reference/docker-options.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func TestRefusedFlagsAreExplained(t *testing.T) {
 				t.Errorf("%s --help lists the refused flag --%s", path, f.name)
 			}
 			if !bytes.Contains(manual, []byte("`--"+f.name+"`")) {
-				t.Errorf("docs/docker.md does not explain %s --%s", path, f.name)
+				t.Errorf("docs/reference/docker-options.md does not explain %s --%s", path, f.name)
 			}
 		}
 	}

@@ -48,7 +48,7 @@ func (k *desk) warns(want bool, text string) {
 }
 
 func TestSignedRecipeForTwoPeopleNeedsBoth(t *testing.T) {
-	page, err := os.ReadFile("../../docs/zone-signers.md")
+	page, err := os.ReadFile("../../docs/secure/guarded-zones.md")
 	k := newDesk(t)
 	k.check(err)
 	_, recipe, _ := strings.Cut(string(page), "alice$ wardenctl ")

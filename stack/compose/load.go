@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// The limits of one call of Load. docs/stack-files.md lists them.
+// The limits of one call of Load. docs/reference/stack-files.md lists them.
 const (
 	fileBytesMax = 4 << 20   // of a stack file or an env file
 	readBytesMax = 128 << 20 // of all files, with secrets and configs

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestManualNamesEveryField holds docs/audit-records.md to the closed list of fields.
+// TestManualNamesEveryField holds docs/reference/audit-records.md to the closed list of fields.
 func TestManualNamesEveryField(t *testing.T) {
-	page, err := os.ReadFile("../../docs/audit-records.md")
+	page, err := os.ReadFile("../../docs/reference/audit-records.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func TestManualNamesEveryField(t *testing.T) {
 	}
 	for _, field := range fields {
 		if !strings.Contains(string(page), "`"+string(field[1])+"`") {
-			t.Errorf("docs/audit-records.md does not name the field %s", field[1])
+			t.Errorf("docs/reference/audit-records.md does not name the field %s", field[1])
 		}
 	}
 }

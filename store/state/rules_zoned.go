@@ -13,7 +13,7 @@ import (
 	"warden/taskspec"
 )
 
-// This file says which records an operator who is not an admin may write. docs/roles.md explains
+// This file says which records an operator who is not an admin may write. docs/reference/roles.md explains
 // the rules to users. The check of a record also covers the records that change along with it, such
 // as the services that follow a secret.
 

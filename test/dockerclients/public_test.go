@@ -22,7 +22,7 @@ import (
 
 const (
 	publicStacks = "../../../shared/stacks"
-	page         = "../../docs/from-swarm.md"
+	page         = "../../docs/start/from-swarm.md"
 )
 
 // dataPaths are the bind mounts that the zone allows. They leave out what gives a task the node:

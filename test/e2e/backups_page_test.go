@@ -14,7 +14,7 @@ import (
 	"warden/test/testcluster"
 )
 
-// backupsPage runs the commands of docs/backups.md. All hosts share one working directory.
+// backupsPage runs the commands of docs/operate/backups.md. All hosts share one working directory.
 type backupsPage struct {
 	t         *testing.T
 	text, dir string
@@ -113,7 +113,7 @@ func serveWeb(t *testing.T, b *bed.Bed, m *bed.Host, workers []*bed.Host) {
 // the renewed node keeps its identity, and the removed node gets nothing.
 func TestBackupsPage(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/backups.md")
+	text, err := os.ReadFile("../../docs/operate/backups.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ mount -t overlay o -o "lowerdir=$1/usr:/usr" /usr && mount --rbind "$0/local" /u
 mount -t overlay o -o "lowerdir=$1/etc:/etc,upperdir=$0/etc,workdir=$0/work" /etc && `
 
 // firewalls start one on a host, with the defaults of its Debian package but for the ports that
-// docs/firewalls.md has operators open.
+// docs/operate/install.md has operators open.
 var firewalls = []struct{ program, start, reload string }{
 	{"ufw", `ufw allow 2377/tcp && ufw allow 51820:51821/udp && ufw --force enable`, "ufw reload"},
 	{"firewalld", `mkdir -p /run/dbus && mount -t tmpfs t /run/dbus &&
@@ -51,7 +51,7 @@ func TestBesideFirewalls(t *testing.T) {
 		reloads[h] = f.reload
 	}
 	serve(m, "web", 3, "-p", "80:80")
-	// TCP sends again what a firewall drops while it is loaded: see docs/firewalls.md
+	// TCP sends again what a firewall drops while it is loaded: see docs/operate/install.md
 	client.Patience(time.Minute)
 	var held []func() error
 	for _, h := range hosts {

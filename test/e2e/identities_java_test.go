@@ -12,7 +12,7 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestJavaCallsHAProxy runs the second example of docs/identities.md, also across a rotation.
+// TestJavaCallsHAProxy runs the second example of docs/run/identities.md, also across a rotation.
 func TestJavaCallsHAProxy(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

@@ -26,7 +26,7 @@ import (
 // lookup of the digest therefore fails at once.
 const exampleImage = "localhost:1/debian:tls"
 
-// TestIdentitiesPage runs the example of docs/identities.md on both executors.
+// TestIdentitiesPage runs the example of docs/run/identities.md on both executors.
 func TestIdentitiesPage(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
@@ -87,13 +87,13 @@ func runIdentitiesExample(t *testing.T, m *bed.Host, image, create string) {
 	testcluster.NoFailedTask(t, m.Ctl(ps...))
 }
 
-// identitiesBlock returns the code block of docs/identities.md that follows the words and a colon.
+// identitiesBlock returns the code block of docs/run/identities.md that follows the words and a colon.
 func identitiesBlock(t *testing.T, words string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/identities.md")
+	page, err := os.ReadFile("../../docs/run/identities.md")
 	block := regexp.MustCompile(regexp.QuoteMeta(words) + ":\n\n```\\w*\n([^`]+)```").FindSubmatch(page)
 	if block == nil {
-		t.Fatalf("docs/identities.md (%v) has no code block after %q", err, words)
+		t.Fatalf("docs/run/identities.md (%v) has no code block after %q", err, words)
 	}
 	return string(block[1])
 }

@@ -12,17 +12,17 @@ import (
 )
 
 // pageCommands returns the arguments of the wardenctl commands in the first code block after a
-// heading of docs/networks.md.
+// heading of docs/run/networks.md.
 func pageCommands(t *testing.T, heading string) (commands [][]string) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/networks.md")
+	page, err := os.ReadFile("../../docs/run/networks.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, section, _ := strings.Cut(string(page), heading)
 	parts := strings.Split(section, "```")
 	if len(parts) < 3 {
-		t.Fatalf("docs/networks.md has no code block after %q", heading)
+		t.Fatalf("docs/run/networks.md has no code block after %q", heading)
 	}
 	out, err := exec.Command("sh", "-ec", `wardenctl() { printf '%s\t' "$@"; echo; }`+parts[1]).Output()
 	if err != nil {

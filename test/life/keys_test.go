@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// rotation is the replacement of a key that takes one command (docs/keys.md).
+// rotation is the replacement of a key that takes one command (docs/secure/keys.md).
 type rotation struct {
 	key     string
 	command string

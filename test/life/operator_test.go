@@ -112,7 +112,7 @@ func (s *story) rotateWith(wardenctl func(args ...string) (string, error), secre
 }
 
 // advice lists everything that the operator does about an unwell host. Each row has words that
-// `status` prints on that host, and the step that `status` or docs/failures.md names for them.
+// `status` prints on that host, and the step that `status` or docs/operate/failures.md names for them.
 // Every other problem must heal by itself.
 var advice = []struct {
 	words *regexp.Regexp

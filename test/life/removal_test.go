@@ -53,7 +53,7 @@ func (s *story) remove(r *rand.Rand, m *machine, how string) (end func()) {
 	return nil
 }
 
-// rejoin follows "Remove a node" in docs/operating.md. A stolen host first tries its old token.
+// rejoin follows "Remove a node" in docs/operate/nodes.md. A stolen host first tries its old token.
 func (s *story) rejoin(m *machine, how string) {
 	select {
 	case <-m.Ended():

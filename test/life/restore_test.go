@@ -22,7 +22,7 @@ func backUp(s *story, r *rand.Rand) (end func()) {
 	return rotateSecrets(s, r)
 }
 
-// restore destroys all managers with their disks, and follows docs/backups.md and the steps that
+// restore destroys all managers with their disks, and follows docs/operate/backups.md and the steps that
 // `warden restore` prints. The tasks of db and probe must live through it.
 func restore(s *story, r *rand.Rand) (end func()) {
 	s.must(s.save("audit.jsonl", "audit", "export"))

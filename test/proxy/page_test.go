@@ -14,7 +14,7 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestPage runs the commands of docs/proxy.md on a cluster, and calls the services from outside, on
+// TestPage runs the commands of docs/run/proxy.md on a cluster, and calls the services from outside, on
 // every node, also while they are updated.
 func TestPage(t *testing.T) {
 	testcluster.Root(t)
@@ -23,7 +23,7 @@ func TestPage(t *testing.T) {
 			t.Skipf("%s is not installed: see `make setup`", program)
 		}
 	}
-	page, err := os.ReadFile("../../docs/proxy.md")
+	page, err := os.ReadFile("../../docs/run/proxy.md")
 	if err != nil {
 		t.Fatal(err)
 	}

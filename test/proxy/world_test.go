@@ -1,4 +1,4 @@
-// Package proxy_test tries the files of docs/proxy.md: a proxy in a namespace of its own asks the
+// Package proxy_test tries the files of docs/run/proxy.md: a proxy in a namespace of its own asks the
 // names server, and follows what changes.
 package proxy_test
 
@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 // file returns a file that the page has: the block after the line "`NAME`".
 func file(t *testing.T, name string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/proxy.md")
+	page, err := os.ReadFile("../../docs/run/proxy.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func file(t *testing.T, name string) string {
 	_, rest, ok3 := strings.Cut(rest, "\n")
 	text, _, ok4 := strings.Cut(rest, "\n```\n")
 	if !ok || !ok2 || !ok3 || !ok4 {
-		t.Fatalf("docs/proxy.md has no file %s", name)
+		t.Fatalf("docs/run/proxy.md has no file %s", name)
 	}
 	return text + "\n"
 }

@@ -108,7 +108,7 @@ func (c *cluster) replicate() {
 }
 
 // TestRollingUpgrade replaces the daemons of a cluster of the first release one by one, managers
-// first, as docs/upgrading.md says.
+// first, as docs/operate/upgrading.md says.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

@@ -68,7 +68,7 @@ const NODE = { kind: 'shared', symbol: 'nodes', text: 'If on the same node' };
 const PORT = { kind: 'port', symbol: 'port', text: 'Open ports only' };
 const EGRESS = { kind: 'port', symbol: 'arrow', text: 'May call out' };
 
-// way follows the rules in docs/networks.md.
+// way follows the rules in docs/run/networks.md.
 function way(from, to) {
   if (from.networks?.some((key) => to.networks?.includes(key))) return NETWORK;
   if (from.net === 'none') return null;

@@ -35,7 +35,7 @@ type route struct {
 // SwarmESP encrypts its overlay and ingress networks, and SwarmPlain encrypts neither.
 //
 // One iteration gives each cluster one turn. `make peers-network` runs the benchmark under Debian's
-// stock kernel, and docs/network-comparison.md has the results.
+// stock kernel, and docs/reference/measurements.md has the results.
 func BenchmarkBesideSwarm(b *testing.B) {
 	bed.NeedEngine(b)
 	all, equip := newBed(b)

@@ -3,7 +3,7 @@
 //
 // Each measurement is with processes of its own: one for each manager, one for all nodes. The times
 // are taken by this program, by what operators have: the managers' local sockets.
-// docs/comparison.md says what each row measures, and what differs between the two. It is a module
+// docs/reference/measurements.md says what each row measures, and what differs between the two. It is a module
 // of its own, so that Warden does not depend on what it is measured against.
 package main
 

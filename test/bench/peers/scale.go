@@ -10,7 +10,7 @@ import (
 )
 
 // fleet describes a cluster of three managers and many nodes, which goes through the steps of
-// docs/scale.md.
+// docs/reference/measurements.md.
 type fleet struct {
 	nodes     int
 	namesakes bool // all nodes report the same host name
