@@ -59,6 +59,9 @@ func restart(spec *api.TaskSpec, t *api.Task) (next again, ok bool) {
 // delay doubles from base up to RestartDelayMax, and a larger base stays constant. A base below
 // RestartDelayMin applies only to the first restart. Each start adds seven entries to the log, and
 // a base of one nanosecond would need thirty doublings to slow that down.
+//
+// A task that keeps failing thus adds at most 300 entries an hour. A task that exits with 0 every
+// 5 s adds at most 5,500. The simulation in crash_test.go holds both bounds.
 func backOff(base time.Duration, row uint32) time.Duration {
 	if base <= 0 {
 		base = warden.RestartDelayMin
