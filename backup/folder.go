@@ -18,6 +18,9 @@ const (
 )
 
 // entry is a scheduled backup, as its name describes it. The schedule stores nothing else.
+//
+// The name is warden-CLUSTER-TIME-NODE-KEY-MARK.age, with the time in UTC, and with "-change"
+// before ".age" after a change.
 type entry struct {
 	time   time.Time
 	keyID  string // of the first recipient
