@@ -70,8 +70,8 @@ func TestEveryCodeIsDocumented(t *testing.T) {
 		if !known[code] {
 			t.Errorf("docs/reference/errors.md: the row %q is no code of errors.go", code)
 		}
-		if len(cells) != 4 {
-			t.Errorf("docs/reference/errors.md: row %q has %d cells after the code, want exit, meaning, cause, what to do", code, len(cells))
+		if len(cells) != 3 {
+			t.Errorf("docs/reference/errors.md: row %q has %d cells after the code, want exit, cause, what to do", code, len(cells))
 			continue
 		}
 		for _, cell := range cells {
@@ -95,7 +95,7 @@ func exit(code warden.Code) string {
 	case code == warden.CodeUsage:
 		return "2"
 	case code.Refusal():
-		return "3 *refused*"
+		return "3"
 	}
 	return "1"
 }

@@ -16,7 +16,6 @@ import (
 
 // A disk is short of space if less than a tenth of it is free. For a large disk, the limit is
 // shortBytesMax instead. For a small disk, it is shortBytesMin, but at most a quarter of the disk.
-// docs/operate/failures.md has a table.
 const (
 	shortBytesMin  = 64 << 20
 	shortBytesMax  = 4 << 30

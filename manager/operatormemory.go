@@ -16,7 +16,7 @@ import (
 	"warden/internal/fairshare"
 )
 
-// Limits on the memory that one operator's calls hold at a manager. docs/reference/limits.md lists them.
+// Limits on the memory that one operator's calls hold at a manager.
 const (
 	// readsPerOperator limits the requests that are arriving. gRPC does not tell the size of a
 	// request before it has read the whole request.
