@@ -276,7 +276,7 @@ generate: ## the Go code of api/*.proto
 	cd tools && $(GO) run ./genproto ../api
 
 # The output has one line per benchmark and run, for benchstat:
-# `make bench BENCH=Join COUNT=10 >old.txt`. docs/reference/measurements.md says what each benchmark measures.
+# `make bench BENCH=Join COUNT=10 >old.txt`.
 BENCH     ?= .
 COUNT     ?= 1
 BENCHTIME ?= 1s
@@ -298,7 +298,7 @@ peers: bin/peers
 	@cd test/bench/peers && ../../../bin/peers -svg ../../../bin/peers.svg -md ../../../bin/peers.md $(PEERS)
 .PHONY: peers
 
-# `make scale` takes a cluster of NODES nodes through the steps of docs/reference/measurements.md, and saves the
+# `make scale` takes a cluster of NODES nodes through the steps of test/bench/peers/scale.go, and saves the
 # table as bin/scale.md.
 NODES ?= 9000
 scale: bin/peers

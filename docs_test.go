@@ -251,13 +251,14 @@ func tableRows(text string) (all [][]string) {
 }
 
 // TestFiguresHaveOneSource wants each figure of README.md to be the only one that
-// docs/reference/measurements.md and docs/reference/measurements.md have for that measurement.
+// docs/reference/measurements.md has for that measurement.
 func TestFiguresHaveOneSource(t *testing.T) {
+	page := document(t, "docs/reference/measurements.md")
 	measured := map[string][]string{}
-	for _, row := range tableRows(document(t, "docs/reference/measurements.md")) {
+	for _, row := range tableRows(section(t, page, "Benchmarks")) {
 		measured[row[0]] = append(measured[row[0]], row[1])
 	}
-	for _, row := range tableRows(document(t, "docs/reference/measurements.md")) {
+	for _, row := range tableRows(section(t, page, "Warden beside SwarmKit and Docker")) {
 		// Warden's value and its unit
 		measured[row[0]] = append(measured[row[0]], row[2]+" "+row[1])
 	}

@@ -32,9 +32,9 @@ func figureBenchmarks(t *testing.T) []string {
 
 var (
 	// benchmarkList matches "BenchmarkIssue", "ca.BenchmarkIssue" and "`ca.BenchmarkIssue`, `Vet`".
-	benchmarkList = regexp.MustCompile("(?:([a-z/]+)\\.)?Benchmark([A-Z]\\w*(?:`, `[A-Z]\\w*)*)")
+	benchmarkList = regexp.MustCompile("(?:([a-z0-9/]+)\\.)?Benchmark([A-Z]\\w*(?:`, `[A-Z]\\w*)*)")
 	// benchmarkCommand matches "go test ./ca -run none -bench Issue".
-	benchmarkCommand = regexp.MustCompile("go test \\./([a-z/]+) [^`\n]*-bench '?([A-Z]\\w*)")
+	benchmarkCommand = regexp.MustCompile("go test \\./([a-z0-9/]+) [^`\n]*-bench '?([A-Z]\\w*)")
 )
 
 // TestFiguresCoverTheManual wants `make figures` to run each benchmark that a document names. A

@@ -16,6 +16,9 @@ import (
 // BenchmarkGuardedStart measures the time from sending a task with one secret until the node
 // reports that the program runs. A guarded and an ordinary agent take turns, each with the real
 // executor. The metrics are the medians.
+//
+// The test program is the supervisor, which makes each start slow. The goal is a difference of 2
+// ms.
 func BenchmarkGuardedStart(b *testing.B) {
 	program, err := os.Executable()
 	if err != nil {

@@ -18,6 +18,9 @@ import (
 // BenchmarkBackup writes backups to the disk that has the raft log, while one client commits
 // changes without a pause. It reports the slowest of these writes, the slowest write in the same
 // time without a backup, and the most memory that a backup holds.
+//
+// The memory is the live heap after each MiB of a further backup without changes. The goal for the
+// slowest write is 50 ms.
 func BenchmarkBackup(b *testing.B) {
 	for _, tasks := range []int{10_000, 100_000} {
 		b.Run(fmt.Sprintf("tasks=%d,secrets=%d", tasks, tasks/10), func(b *testing.B) {

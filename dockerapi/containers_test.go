@@ -280,11 +280,14 @@ func TestARestartingContainerKeepsItsName(t *testing.T) {
 	}
 }
 
+// BenchmarkListOf10000Containers times the request of `docker ps` against a real store in this
+// process.
 func BenchmarkListOf10000Containers(b *testing.B) {
 	w := newCrowdedWorld(b, 100, 100)
 	w.measure(b, "GET /containers/json", func() {})
 }
 
+// BenchmarkInfoOf1000Nodes times the request of `docker info` against a real store in this process.
 func BenchmarkInfoOf1000Nodes(b *testing.B) {
 	s := storetest.Service("web", "default")
 	records := []store.Record{s, operatorRecord("ada", "admin")}

@@ -15,6 +15,8 @@ import (
 
 // BenchmarkRestoreBackup does what `warden restore` does: it opens and checks a backup, and writes
 // a state directory to disk.
+//
+// The daemon's start is not included. The goal is 10 s.
 func BenchmarkRestoreBackup(b *testing.B) {
 	for _, tasks := range []int{10_000, 100_000} {
 		b.Run(fmt.Sprintf("tasks=%d,secrets=%d", tasks, tasks/10), func(b *testing.B) {

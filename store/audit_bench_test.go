@@ -56,6 +56,8 @@ func BenchmarkAuditedApply(b *testing.B) {
 // BenchmarkAuditedWrites updates services on two clusters of three managers, with real files and
 // TLS over loopback. Only one cluster has an audit log. The clusters take short turns, so that both
 // meet the same load on the machine. cpu-ratio is the ratio that holds if only the CPU limits them.
+//
+// The goal is 0.9 of the rate without records.
 func BenchmarkAuditedWrites(b *testing.B) {
 	const writesATurn = 4 // by each client
 	for _, clients := range []int{1, 16, 128} {

@@ -108,6 +108,8 @@ func TestSegmentsAreMerged(t *testing.T) {
 // BenchmarkChain measures how long a node takes to check a chain of 10,000 entries, when it
 // receives and stores the chain and when its daemon starts. Each entry has one Ed25519 signature,
 // and replaces the order of one of 100 services.
+//
+// The goal is 2 s.
 func BenchmarkChain(b *testing.B) {
 	z := guardtest.New(b, "pci")
 	for i := 1; i < 10_000; i++ {

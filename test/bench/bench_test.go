@@ -81,6 +81,9 @@ func running(t *api.Task) bool { return t.GetStatus().GetState() == api.TaskStat
 // is how fast it could be where nothing else runs. Limit: each task is committed twice (made with
 // its placement, and running), so two sealed log entries of 10,000 records, and sent and
 // acknowledged once.
+//
+// It watches repeated creations inside the manager's process, whereas test/bench/peers polls a
+// separate daemon for its first creation of this size.
 func BenchmarkCreate(b *testing.B) {
 	const tasks = 10_000
 	for _, nodes := range []int{100, 1000} {

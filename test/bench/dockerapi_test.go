@@ -49,6 +49,8 @@ func serveDockerAPI(c *cluster) func(b *testing.B, path string) int64 {
 // "tasks" reads all tasks. "waiting" makes the three requests that the docker command makes five
 // times a second while it waits for a service of 10 tasks. Its %core is the CPU time of the manager
 // and the client, less what the manager uses in the same time without requests.
+//
+// The goals are 100 ms for "tasks", and 2 % of a core for "waiting".
 func BenchmarkDockerAPI(b *testing.B) {
 	const nodes, tasks, services, pause = 100, 10_000, 100, 200 * time.Millisecond
 	f := newFleet(b)

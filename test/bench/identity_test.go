@@ -55,6 +55,8 @@ func withIdentity(r *api.CreateServiceRequest) *api.CreateServiceRequest {
 // s/rotation is from `identity rotate --overlap 0` until every task has a new SVID and a bundle
 // without the old CA. entries/rotation counts the entries of the raft log meanwhile. Limit: a key,
 // a signature and its check for each task; a rotation also waits twice for programs to reload.
+//
+// The nodes write no files. The goals are 5 s for the start, and 15 s for the rotation.
 func BenchmarkIdentities(b *testing.B) {
 	const nodes, tasks = 100, 10_000
 	for _, managers := range []int{1, 3} {
@@ -98,6 +100,8 @@ func BenchmarkIdentities(b *testing.B) {
 
 // BenchmarkIdentityDispatch is like BenchmarkDispatch on 100 nodes, for tasks with and without an
 // identity in turns. Limit: two more calls to the node, a key, a signature and its check.
+//
+// It reports medians. The goal is 5 ms more for a start, together with the executor's part.
 func BenchmarkIdentityDispatch(b *testing.B) {
 	f, c := newFleet(b), newCluster(b, 1)
 	f.join(c, 100, 64, true)

@@ -57,6 +57,8 @@ func (d *desk) run(b *testing.B, args ...string) string {
 
 // BenchmarkOperatorCommand times `wardenctl node ls` on three managers, from the start of the
 // process to its end. "local" uses the leader's socket, and "remote" an operator's context.
+//
+// The goal is a difference of at most 50 ms.
 func BenchmarkOperatorCommand(b *testing.B) {
 	c := newCluster(b, 3)
 	d := newDesk(c)
@@ -79,6 +81,9 @@ const recentRecords = 1000
 // BenchmarkAuditLog runs wardenctl on a sole manager whose log has WARDEN_BENCH_RECORDS records, by
 // default 200,000. The manager writes them as fast as it can, so "since" names the time before the
 // last recentRecords instead of "1h". "filter" reads the whole log to find one operator's records.
+//
+// The files are in the page cache. The goals are 1 s for "since", and 200,000 records a second for
+// "verify".
 func BenchmarkAuditLog(b *testing.B) {
 	records := must[int](b)(strconv.Atoi(cmp.Or(os.Getenv("WARDEN_BENCH_RECORDS"), "200000")))
 	c := newCluster(b, 1)

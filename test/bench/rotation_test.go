@@ -61,6 +61,8 @@ func (x *node) identity() (*tls.Certificate, *x509.Certificate) {
 
 // BenchmarkRootRotation is from the call until the old root has left, with 1,000 workers and three
 // managers. Limit: for each node a key, a CSR, a certificate and a handshake, and two commits.
+//
+// The nodes write no files.
 func BenchmarkRootRotation(b *testing.B) {
 	f := newFleet(b)
 	c := newCluster(b, 3)

@@ -127,6 +127,9 @@ func TestThousandNodes(t *testing.T) {
 // the overview of 1,000 nodes and 10,000 tasks, and the time from there to the frame with the
 // nodes. In "cold", wardenctl has only just printed its address. In "warm", it has served another
 // tab.
+//
+// Chromium is already running, and has no GPU. A real store answers, but no agents are connected.
+// The goal is 1 s.
 func BenchmarkFirstPicture(b *testing.B) {
 	socket, _, _ := fullSize(b)
 	c := atSocket(b, socket)

@@ -36,6 +36,15 @@ type route struct {
 //
 // One iteration gives each cluster one turn. `make peers-network` runs the benchmark under Debian's
 // stock kernel, and docs/reference/measurements.md has the results.
+//
+// Each host is a network namespace. Warden's tasks are programs of the host, and Swarm's are
+// containers with the same program. A task calls the other service's virtual IP, and a client
+// behind a router calls the published ports. A turn has four measurements of 100 ms: the connection
+// rate of eight callers, one TCP stream each way with its slow start, and the round trip of 64
+// bytes. The guest's clock counts one nanosecond for each instruction.
+//
+// Before a path is measured, the byte counters of WireGuard or ESP must grow by at least the
+// payload if the path is encrypted, and otherwise by at most 1% of it.
 func BenchmarkBesideSwarm(b *testing.B) {
 	bed.NeedEngine(b)
 	all, equip := newBed(b)

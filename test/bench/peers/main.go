@@ -1,10 +1,3 @@
-// Command peers has Warden and SwarmKit do the same work on the same machine, in turns, and prints
-// one table of both.
-//
-// Each measurement is with processes of its own: one for each manager, one for all nodes. The times
-// are taken by this program, by what operators have: the managers' local sockets.
-// docs/reference/measurements.md says what each row measures, and what differs between the two. It is a module
-// of its own, so that Warden does not depend on what it is measured against.
 package main
 
 import (

@@ -9,8 +9,26 @@ import (
 	"time"
 )
 
-// fleet describes a cluster of three managers and many nodes, which goes through the steps of
-// docs/reference/measurements.md.
+// fleet describes a cluster of three managers and many nodes, which goes through these steps:
+//   - The nodes join, 128 at a time and through all managers, until the leader shows all as ready.
+//   - The services are created, until a manager shows all tasks as running. The CPU times cover the
+//     same span. The memory is then the sum of the managers' proportional set sizes, and their idle
+//     CPU time is that of the next 10 s.
+//   - The leader gets SIGTERM, then all managers get SIGKILL and restart at once, and then the
+//     leader gets SIGKILL. Each step ends when all nodes are ready. Tasks that have started beyond
+//     those that the services need count as replaced.
+//   - A node is removed, until its tasks have started on other nodes.
+//   - The root is replaced, until the old root is distrusted and all nodes are ready. This step
+//     fails if a task is replaced.
+//
+// Each manager is a daemon in a process of its own. A fourth process holds all nodes, which make at
+// most 128 handshakes at once. It collects its garbage before a leader is stopped or killed,
+// because real nodes share no heap. These nodes do not keep the network state, so each new session
+// gets all of it. The full size needs a limit of 20,000 open files.
+//
+//	make scale NODES=9997 PEERS='-alone -only large'
+//	make scale NODES=13500 PEERS='-only networks,ports'      # 4,500 nodes
+//	make scale NODES=18000 PEERS='-only ports -timeout 8m'   # 6,000 nodes
 type fleet struct {
 	nodes     int
 	namesakes bool // all nodes report the same host name
