@@ -248,8 +248,8 @@ check: check-clients compat bin/tools/comments
 	cd test/bench/peers && $(GO) vet ./...
 	cd tools && $(GO) build -o ../bin/tools/ honnef.co/go/tools/cmd/staticcheck && cd .. && bin/tools/staticcheck $(PKGS)
 	cd kms && $(GO) vet ./... && ../bin/tools/staticcheck ./...
-	@rm -rf bin/_fresh && mkdir -p bin/_fresh && cp api/*.proto bin/_fresh/ && (cd tools && $(GO) run ./genproto ../bin/_fresh) \
-		&& for f in bin/_fresh/*.go; do cmp -s $$f api/$$(basename $$f) || { echo "check: api/$$(basename $$f) is not what its definition generates: run make generate"; exit 1; }; done
+	@rm -rf bin/_fresh && mkdir -p bin/_fresh/api && cp api/*.proto bin/_fresh/api && (cd tools && $(GO) run ./genproto ../bin/_fresh/api) \
+		&& for f in $$(cd bin/_fresh && find . -name '*.go'); do cmp -s bin/_fresh/$$f $$f || { echo "check: $$f is not what its definition generates: run make generate"; exit 1; }; done
 
 format: bin/tools/comments ## gofmt, and comments wrapped at 100 columns
 	gofmt -w $$(git ls-files '*.go')

@@ -17,7 +17,8 @@ import (
 var may = map[string]string{
 	".":                  "",
 	"taskspec":           ". internal/shellword",
-	"api":                ". taskspec internal/shellword",
+	"api":                ". taskspec internal/callrule internal/shellword",
+	"internal/callrule":  "",
 	"internal/sensitive": ".",
 	"internal/durable":   ".",
 	"internal/rootpath":  ".",
@@ -61,7 +62,7 @@ var may = map[string]string{
 	"internal/unixsocket": ".",
 	"ca/pemfile":          ".",
 	"tokens":              ". internal/sensitive",
-	"policy":              ". api",
+	"policy":              ". api internal/callrule",
 	"audit":               ". api",
 	"scheduler":           ". internal/shellword",
 	"servicespec":         ". api scheduler taskspec",
@@ -117,7 +118,7 @@ var may = map[string]string{
 	"internal/backoff":     ".",
 	"agent":                ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger internal/host",
 	"orchestrator":         ". api store scheduler taskspec internal/tally",
-	"control": ". internal/servicehost api audit taskspec autolock store store/auditlog policy scheduler secrets " +
+	"control": ". internal/callrule internal/servicehost api audit taskspec autolock store store/auditlog policy scheduler secrets " +
 		"servicespec tokens internal/pasted internal/sensitive internal/tally ca/subject clusterhealth identity " +
 		"backup backup/backupkey secrets/recipe guard internal/charterwarn internal/fairshare internal/namelist " +
 		"internal/shellword",

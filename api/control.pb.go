@@ -12,6 +12,7 @@ import (
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+	_ "warden/internal/callrule"
 )
 
 const (
@@ -7272,7 +7273,7 @@ var File_control_proto protoreflect.FileDescriptor
 
 const file_control_proto_rawDesc = "" +
 	"\n" +
-	"\rcontrol.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
+	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
 	"exec.proto\x1a\vguard.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"node.proto\"\xc7\x01\n" +
 	"\vListRequest\x12#\n" +
@@ -7927,91 +7928,99 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xf2(\n" +
-	"\aControl\x124\n" +
-	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\x12<\n" +
-	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply0\x01\x12H\n" +
-	"\rUpdateCluster\x12\x1f.warden.v1.UpdateClusterRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
-	"\x0fRotateUnlockKey\x12!.warden.v1.RotateUnlockKeyRequest\x1a\x16.warden.v1.ChangeReply\x12@\n" +
-	"\tRotateDEK\x12\x1b.warden.v1.RotateDEKRequest\x1a\x16.warden.v1.ChangeReply\x12H\n" +
-	"\rRotateIssuing\x12\x1f.warden.v1.RotateIssuingRequest\x1a\x16.warden.v1.ChangeReply\x12J\n" +
-	"\x0eRequestIssuing\x12 .warden.v1.RequestIssuingRequest\x1a\x16.warden.v1.ChangeReply\x12>\n" +
-	"\bRotateCA\x12\x1a.warden.v1.RotateCARequest\x1a\x16.warden.v1.ChangeReply\x12N\n" +
-	"\x10RotateTunnelKeys\x12\".warden.v1.RotateTunnelKeysRequest\x1a\x16.warden.v1.ChangeReply\x12C\n" +
-	"\tResetTime\x12\x1b.warden.v1.ResetTimeRequest\x1a\x19.warden.v1.ResetTimeReply\x12:\n" +
-	"\x06Resume\x12\x18.warden.v1.ResumeRequest\x1a\x16.warden.v1.ResumeReply\x12I\n" +
-	"\vCreateToken\x12\x1d.warden.v1.CreateTokenRequest\x1a\x1b.warden.v1.CreateTokenReply\x12B\n" +
-	"\vRevokeToken\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12B\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xe3C\n" +
+	"\aControl\x12^\n" +
+	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\"(\xc2\xf3\x18$\b\x01\x10\x03\x1a\x18list or inspect anything\"\x04list\x12f\n" +
+	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply\"(\xc2\xf3\x18$\b\x01\x10\x03\x1a\x18list or inspect anything\"\x04list0\x01\x12\x81\x01\n" +
+	"\rUpdateCluster\x12\x1f.warden.v1.UpdateClusterRequest\x1a\x16.warden.v1.ChangeReply\"7\xc2\xf3\x183\b\a\x10\x02\x1a\x1dchange the cluster's settings\"\x0eupdate cluster\x12\x80\x01\n" +
+	"\x0fRotateUnlockKey\x12!.warden.v1.RotateUnlockKeyRequest\x1a\x16.warden.v1.ChangeReply\"2\xc2\xf3\x18.\b\a\x10\x02\x1a\x15rotate the unlock key\"\x11rotate unlock key\x12w\n" +
+	"\tRotateDEK\x12\x1b.warden.v1.RotateDEKRequest\x1a\x16.warden.v1.ChangeReply\"5\xc2\xf3\x181\b\a\x10\x02\x1a\x1erotate the managers' disk keys\"\vrotate DEKs\x12|\n" +
+	"\rRotateIssuing\x12\x1f.warden.v1.RotateIssuingRequest\x1a\x16.warden.v1.ChangeReply\"2\xc2\xf3\x18.\b\a\x10\x02\x1a\x15rotate the issuing CA\"\x11rotate issuing CA\x12\x81\x01\n" +
+	"\x0eRequestIssuing\x12 .warden.v1.RequestIssuingRequest\x1a\x16.warden.v1.ChangeReply\"5\xc2\xf3\x181\b\a\x10\x02\x1a\x15request an issuing CA\"\x12request issuing CA0\x04\x12d\n" +
+	"\bRotateCA\x12\x1a.warden.v1.RotateCARequest\x1a\x16.warden.v1.ChangeReply\"$\xc2\xf3\x18 \b\a\x10\x02\x1a\rchange the CA\"\trotate CA0\x04\x12\x86\x01\n" +
+	"\x10RotateTunnelKeys\x12\".warden.v1.RotateTunnelKeysRequest\x1a\x16.warden.v1.ChangeReply\"6\xc2\xf3\x182\b\a\x10\x02\x1a\x16rotate the tunnel keys\"\x12rotate tunnel keys0\x03\x12u\n" +
+	"\tResetTime\x12\x1b.warden.v1.ResetTimeRequest\x1a\x19.warden.v1.ResetTimeReply\"0\xc2\xf3\x18,\x10\x01\x1a\x1ctake the cluster's time back\"\n" +
+	"reset time\x12o\n" +
+	"\x06Resume\x12\x18.warden.v1.ResumeRequest\x1a\x16.warden.v1.ResumeReply\"3\xc2\xf3\x18/\b\a\x10\x02\x1a\x19resume a restored cluster\"\x0eresume cluster\x12u\n" +
+	"\vCreateToken\x12\x1d.warden.v1.CreateTokenRequest\x1a\x1b.warden.v1.CreateTokenReply\"*\xc2\xf3\x18&\b\x04\x10\x03\x1a\x10mint join tokens\"\fcreate token(\x03\x12p\n" +
+	"\vRevokeToken\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\",\xc2\xf3\x18(\b\x04\x10\x03\x1a\x12revoke join tokens\"\frevoke token(\x03\x12i\n" +
 	"\n" +
-	"UpdateNode\x12\x1c.warden.v1.UpdateNodeRequest\x1a\x16.warden.v1.ChangeReply\x12B\n" +
-	"\vApproveNode\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12B\n" +
+	"UpdateNode\x12\x1c.warden.v1.UpdateNodeRequest\x1a\x16.warden.v1.ChangeReply\"%\xc2\xf3\x18!\b\x04\x10\x03\x1a\fchange nodes\"\vupdate node(\x01\x12m\n" +
+	"\vApproveNode\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\")\xc2\xf3\x18%\b\x04\x10\x03\x1a\rapprove nodes\"\fapprove node(\x010\x04\x12\x8b\x01\n" +
 	"\n" +
-	"ApproveKey\x12\x1c.warden.v1.ApproveKeyRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
+	"ApproveKey\x12\x1c.warden.v1.ApproveKeyRequest\x1a\x16.warden.v1.ChangeReply\"G\xc2\xf3\x18C\b\a\x10\x02\x1a+approve a key that the backup does not know\"\fapprove node(\x010\x04\x12m\n" +
 	"\n" +
-	"RemoveNode\x12\x1c.warden.v1.RemoveNodeRequest\x1a\x1a.warden.v1.RemoveNodeReply\x12B\n" +
+	"RemoveNode\x12\x1c.warden.v1.RemoveNodeRequest\x1a\x1a.warden.v1.RemoveNodeReply\"%\xc2\xf3\x18!\b\x04\x10\x03\x1a\fremove nodes\"\vremove node(\x01\x12i\n" +
 	"\n" +
-	"CreateZone\x12\x1c.warden.v1.CreateZoneRequest\x1a\x16.warden.v1.ChangeReply\x12B\n" +
+	"CreateZone\x12\x1c.warden.v1.CreateZoneRequest\x1a\x16.warden.v1.ChangeReply\"%\xc2\xf3\x18!\b\a\x10\x02\x1a\fcreate zones\"\vcreate zone(\x02\x12i\n" +
 	"\n" +
-	"UpdateZone\x12\x1c.warden.v1.UpdateZoneRequest\x1a\x16.warden.v1.ChangeReply\x12A\n" +
+	"UpdateZone\x12\x1c.warden.v1.UpdateZoneRequest\x1a\x16.warden.v1.ChangeReply\"%\xc2\xf3\x18!\b\a\x10\x02\x1a\fchange zones\"\vupdate zone(\x02\x12h\n" +
 	"\n" +
-	"RemoveZone\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12H\n" +
-	"\rCreateNetwork\x12\x1f.warden.v1.CreateNetworkRequest\x1a\x16.warden.v1.ChangeReply\x12D\n" +
-	"\rRemoveNetwork\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12U\n" +
-	"\x0fDiagnoseNetwork\x12!.warden.v1.DiagnoseNetworkRequest\x1a\x1f.warden.v1.DiagnoseNetworkReply\x12H\n" +
-	"\rCreateService\x12\x1f.warden.v1.CreateServiceRequest\x1a\x16.warden.v1.ChangeReply\x12H\n" +
-	"\rUpdateService\x12\x1f.warden.v1.UpdateServiceRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
-	"\fScaleService\x12\x1e.warden.v1.ScaleServiceRequest\x1a\x16.warden.v1.ChangeReply\x12D\n" +
-	"\rRemoveService\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
-	"\x0fRollBackService\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12G\n" +
-	"\x10RebalanceService\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
-	"\fResolveImage\x12\x1e.warden.v1.ResolveImageRequest\x1a\x1c.warden.v1.ResolveImageReply\x12X\n" +
-	"\x10ExplainPlacement\x12\".warden.v1.ExplainPlacementRequest\x1a .warden.v1.ExplainPlacementReply\x12C\n" +
-	"\tCheckPlan\x12\x1b.warden.v1.CheckPlanRequest\x1a\x19.warden.v1.CheckPlanReply\x12>\n" +
-	"\x06Images\x12\x1c.warden.v1.NodeImagesRequest\x1a\x16.warden.v1.ImagesReply\x12F\n" +
-	"\fCreateSecret\x12\x1e.warden.v1.CreateSecretRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
-	"\fRotateSecret\x12\x1e.warden.v1.RotateSecretRequest\x1a\x1c.warden.v1.RotateSecretReply\x12C\n" +
-	"\fRemoveSecret\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x128\n" +
-	"\x05LogIn\x12\x17.warden.v1.LogInRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
-	"\fCreateConfig\x12\x1e.warden.v1.CreateSecretRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
-	"\fRotateConfig\x12\x1e.warden.v1.RotateSecretRequest\x1a\x1c.warden.v1.RotateSecretReply\x12C\n" +
-	"\fRemoveConfig\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
-	"\fUpdateSecret\x12\x1e.warden.v1.UpdateSecretRequest\x1a\x1c.warden.v1.UpdateSecretReply\x12L\n" +
-	"\fUpdateConfig\x12\x1e.warden.v1.UpdateSecretRequest\x1a\x1c.warden.v1.UpdateSecretReply\x12F\n" +
-	"\fCreateVolume\x12\x1e.warden.v1.CreateVolumeRequest\x1a\x16.warden.v1.ChangeReply\x12I\n" +
-	"\x12AcceptEmptyVolumes\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12F\n" +
-	"\fRemoveVolume\x12\x1e.warden.v1.RemoveVolumeRequest\x1a\x16.warden.v1.ChangeReply\x12:\n" +
-	"\x06Status\x12\x18.warden.v1.StatusRequest\x1a\x16.warden.v1.StatusReply\x12S\n" +
-	"\x0eRevocationList\x12 .warden.v1.RevocationListRequest\x1a\x1d.warden.v1.RevocationListPart0\x01\x12<\n" +
-	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x127\n" +
-	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x129\n" +
-	"\x06Attach\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x12>\n" +
+	"RemoveZone\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\"%\xc2\xf3\x18!\b\a\x10\x02\x1a\fremove zones\"\vremove zone(\x02\x12w\n" +
+	"\rCreateNetwork\x12\x1f.warden.v1.CreateNetworkRequest\x1a\x16.warden.v1.ChangeReply\"-\xc2\xf3\x18)\b\x03\x10\x03\x1a\x0fcreate networks\"\x0ecreate network(\b0\x03\x12q\n" +
+	"\rRemoveNetwork\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\"+\xc2\xf3\x18'\b\x03\x10\x03\x1a\x0fremove networks\"\x0eremove network(\b\x12\x86\x01\n" +
+	"\x0fDiagnoseNetwork\x12!.warden.v1.DiagnoseNetworkRequest\x1a\x1f.warden.v1.DiagnoseNetworkReply\"/\xc2\xf3\x18+\b\x03\x10\x03\x1a\x11diagnose networks\"\x10diagnose network8\x01\x12w\n" +
+	"\rCreateService\x12\x1f.warden.v1.CreateServiceRequest\x1a\x16.warden.v1.ChangeReply\"-\xc2\xf3\x18)\b\x03\x10\x03\x1a\x0fcreate services\"\x0ecreate service(\x04@\x01\x12w\n" +
+	"\rUpdateService\x12\x1f.warden.v1.UpdateServiceRequest\x1a\x16.warden.v1.ChangeReply\"-\xc2\xf3\x18)\b\x03\x10\x03\x1a\x0fupdate services\"\x0eupdate service(\x04@\x01\x12q\n" +
+	"\fScaleService\x12\x1e.warden.v1.ScaleServiceRequest\x1a\x16.warden.v1.ChangeReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0escale services\"\rscale service(\x04\x12q\n" +
+	"\rRemoveService\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\"+\xc2\xf3\x18'\b\x03\x10\x03\x1a\x0fremove services\"\x0eremove service(\x04\x12{\n" +
+	"\x0fRollBackService\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\"3\xc2\xf3\x18/\b\x03\x10\x03\x1a\x12roll back services\"\x11roll back service(\x040\x04\x12|\n" +
+	"\x10RebalanceService\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\"3\xc2\xf3\x18/\b\x03\x10\x03\x1a\x12rebalance services\"\x11rebalance service(\x040\x04\x12v\n" +
+	"\fResolveImage\x12\x1e.warden.v1.ResolveImageRequest\x1a\x1c.warden.v1.ResolveImageReply\"(\xc2\xf3\x18$\b\x03\x10\x03\x1a\rdeploy images\"\rresolve image8\x01\x12\x92\x01\n" +
+	"\x10ExplainPlacement\x12\".warden.v1.ExplainPlacementRequest\x1a .warden.v1.ExplainPlacementReply\"8\xc2\xf3\x184\b\x01\x10\x03\x1a\x17see where tasks can run\"\x11explain placement(\x048\x01\x12j\n" +
+	"\tCheckPlan\x12\x1b.warden.v1.CheckPlanRequest\x1a\x19.warden.v1.CheckPlanReply\"%\xc2\xf3\x18!\b\x03\x10\x03\x1a\rdeploy stacks\"\n" +
+	"check plan8\x01\x12h\n" +
+	"\x06Images\x12\x1c.warden.v1.NodeImagesRequest\x1a\x16.warden.v1.ImagesReply\"(\xc2\xf3\x18$\b\x01\x10\x03\x1a\vlist images\"\rmanage images(\x018\x01\x12q\n" +
+	"\fCreateSecret\x12\x1e.warden.v1.CreateSecretRequest\x1a\x16.warden.v1.ChangeReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0ecreate secrets\"\rcreate secret(\x06\x12w\n" +
+	"\fRotateSecret\x12\x1e.warden.v1.RotateSecretRequest\x1a\x1c.warden.v1.RotateSecretReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0erotate secrets\"\rrotate secret(\x06\x12n\n" +
+	"\fRemoveSecret\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0eremove secrets\"\rremove secret(\x06\x12y\n" +
+	"\x05LogIn\x12\x17.warden.v1.LogInRequest\x1a\x16.warden.v1.ChangeReply\"?\xc2\xf3\x18;\b\x03\x10\x03\x1a\x1bstore logins for registries\"\x14store registry login(\x060\x04\x12s\n" +
+	"\fCreateConfig\x12\x1e.warden.v1.CreateSecretRequest\x1a\x16.warden.v1.ChangeReply\"+\xc2\xf3\x18'\b\x03\x10\x03\x1a\x0ecreate configs\"\rcreate config(\a0\x04\x12w\n" +
+	"\fRotateConfig\x12\x1e.warden.v1.RotateSecretRequest\x1a\x1c.warden.v1.RotateSecretReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0erotate configs\"\rrotate config(\a\x12n\n" +
+	"\fRemoveConfig\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0eremove configs\"\rremove config(\a\x12w\n" +
+	"\fUpdateSecret\x12\x1e.warden.v1.UpdateSecretRequest\x1a\x1c.warden.v1.UpdateSecretReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0eupdate secrets\"\rupdate secret(\x06\x12w\n" +
+	"\fUpdateConfig\x12\x1e.warden.v1.UpdateSecretRequest\x1a\x1c.warden.v1.UpdateSecretReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0eupdate configs\"\rupdate config(\a\x12s\n" +
+	"\fCreateVolume\x12\x1e.warden.v1.CreateVolumeRequest\x1a\x16.warden.v1.ChangeReply\"+\xc2\xf3\x18'\b\x03\x10\x03\x1a\x0ecreate volumes\"\rcreate volume(\t0\x04\x12\x83\x01\n" +
+	"\x12AcceptEmptyVolumes\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\"8\xc2\xf3\x184\b\x03\x10\x03\x1a\x14accept empty volumes\"\x14accept empty volumes(\x040\r\x12q\n" +
+	"\fRemoveVolume\x12\x1e.warden.v1.RemoveVolumeRequest\x1a\x16.warden.v1.ChangeReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0eremove volumes\"\rremove volume(\t\x12m\n" +
+	"\x06Status\x12\x18.warden.v1.StatusRequest\x1a\x16.warden.v1.StatusReply\"1\xc2\xf3\x18-\b\x01\x10\x03\x1a\x18see the cluster's status\"\vread status8\x01\x12\x8c\x01\n" +
+	"\x0eRevocationList\x12 .warden.v1.RevocationListRequest\x1a\x1d.warden.v1.RevocationListPart\"7\xc2\xf3\x183\b\x01\x10\x02\x1a\x17get the revocation list\"\x14read revocation list0\x01\x12^\n" +
+	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk\" \xc2\xf3\x18\x1c\b\x02\x10\x03\x1a\tread logs\"\tread logs(\x040\x01\x12d\n" +
+	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput\"+\xc2\xf3\x18'\b\x03\x10\x03\x1a\x15run commands in tasks\"\x04exec(\x050\x06@\x01(\x010\x01\x12`\n" +
+	"\x06Attach\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput\"%\xc2\xf3\x18!\b\x02\x10\x03\x1a\x0fattach to tasks\"\x06attach(\x050\t(\x010\x01\x12r\n" +
 	"\n" +
-	"SignalTask\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\x12A\n" +
+	"SignalTask\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\"2\xc2\xf3\x18.\b\x03\x10\x03\x1a\x15send signals to tasks\"\vsignal task(\x050\t8\x01\x12j\n" +
 	"\n" +
-	"RemoveTask\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x126\n" +
-	"\x06Events\x12\x18.warden.v1.EventsRequest\x1a\x10.warden.v1.Event0\x01\x12R\n" +
-	"\x0eInviteOperator\x12 .warden.v1.InviteOperatorRequest\x1a\x1e.warden.v1.InviteOperatorReply\x12J\n" +
-	"\x0eUpdateOperator\x12 .warden.v1.UpdateOperatorRequest\x1a\x16.warden.v1.ChangeReply\x12E\n" +
-	"\x0eRemoveOperator\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12:\n" +
-	"\x06WhoAmI\x12\x18.warden.v1.WhoAmIRequest\x1a\x16.warden.v1.WhoAmIReply\x12@\n" +
-	"\bRenewKey\x12\x1a.warden.v1.RenewKeyRequest\x1a\x18.warden.v1.RenewKeyReply\x12J\n" +
-	"\x0eCreateOperator\x12 .warden.v1.CreateOperatorRequest\x1a\x16.warden.v1.ChangeReply\x12C\n" +
-	"\tExportKey\x12\x1b.warden.v1.ExportKeyRequest\x1a\x19.warden.v1.ExportKeyReply\x12K\n" +
-	"\vSearchAudit\x12\x1d.warden.v1.SearchAuditRequest\x1a\x1b.warden.v1.SearchAuditReply0\x01\x12E\n" +
-	"\vExportAudit\x12\x1d.warden.v1.ExportAuditRequest\x1a\x15.warden.v1.AuditLines0\x01\x12F\n" +
+	"RemoveTask\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\"'\xc2\xf3\x18#\b\x03\x10\x03\x1a\fremove tasks\"\vremove task(\x050\t\x12\\\n" +
+	"\x06Events\x12\x18.warden.v1.EventsRequest\x1a\x10.warden.v1.Event\"$\xc2\xf3\x18 \b\x01\x10\x03\x1a\fwatch events\"\fwatch events0\x01\x12\x83\x01\n" +
+	"\x0eInviteOperator\x12 .warden.v1.InviteOperatorRequest\x1a\x1e.warden.v1.InviteOperatorReply\"/\xc2\xf3\x18+\b\a\x10\x02\x1a\x10invite operators\"\x0finvite operator(\n" +
+	"0\a\x12y\n" +
+	"\x0eUpdateOperator\x12 .warden.v1.UpdateOperatorRequest\x1a\x16.warden.v1.ChangeReply\"-\xc2\xf3\x18)\b\a\x10\x02\x1a\x10change operators\"\x0fupdate operator(\n" +
+	"\x12t\n" +
+	"\x0eRemoveOperator\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\"-\xc2\xf3\x18)\b\a\x10\x02\x1a\x10remove operators\"\x0fremove operator(\n" +
+	"\x12b\n" +
+	"\x06WhoAmI\x12\x18.warden.v1.WhoAmIRequest\x1a\x16.warden.v1.WhoAmIReply\"&\xc2\xf3\x18\"\x10\x04\x1a\x0fshow the caller\"\vshow caller8\x01\x12`\n" +
+	"\bRenewKey\x12\x1a.warden.v1.RenewKeyRequest\x1a\x18.warden.v1.RenewKeyReply\"\x1e\xc2\xf3\x18\x1a\x10\x04\x1a\vrenew a key\"\trenew key\x12{\n" +
+	"\x0eCreateOperator\x12 .warden.v1.CreateOperatorRequest\x1a\x16.warden.v1.ChangeReply\"/\xc2\xf3\x18+\b\a\x10\x02\x1a\x10create operators\"\x0fcreate operator(\n" +
+	"0\b\x12g\n" +
+	"\tExportKey\x12\x1b.warden.v1.ExportKeyRequest\x1a\x19.warden.v1.ExportKeyReply\"\"\xc2\xf3\x18\x1e\x10\x04\x1a\fexport a key\"\n" +
+	"export key0\b\x12y\n" +
+	"\vSearchAudit\x12\x1d.warden.v1.SearchAuditRequest\x1a\x1b.warden.v1.SearchAuditReply\",\xc2\xf3\x18(\b\x05\x10\x02\x1a\x12read the audit log\"\x0eread audit log0\x01\x12w\n" +
+	"\vExportAudit\x12\x1d.warden.v1.ExportAuditRequest\x1a\x15.warden.v1.AuditLines\"0\xc2\xf3\x18,\b\x05\x10\x02\x1a\x14export the audit log\"\x10export audit log0\x01\x12z\n" +
 	"\n" +
-	"CheckAudit\x12\x1c.warden.v1.CheckAuditRequest\x1a\x1a.warden.v1.CheckAuditReply\x12O\n" +
-	"\rReportRefusal\x12\x1f.warden.v1.ReportRefusalRequest\x1a\x1d.warden.v1.ReportRefusalReply\x12R\n" +
-	"\x12AddBackupRecipient\x12$.warden.v1.AddBackupRecipientRequest\x1a\x16.warden.v1.ChangeReply\x12L\n" +
-	"\x15RemoveBackupRecipient\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\x12C\n" +
-	"\fCreateBackup\x12\x16.warden.v1.BackupInput\x1a\x17.warden.v1.BackupOutput(\x010\x01\x12R\n" +
-	"\x0eIdentityStatus\x12 .warden.v1.IdentityStatusRequest\x1a\x1e.warden.v1.IdentityStatusReply\x12J\n" +
-	"\x0eRotateIdentity\x12 .warden.v1.RotateIdentityRequest\x1a\x16.warden.v1.ChangeReply\x12O\n" +
-	"\rIssueIdentity\x12\x1f.warden.v1.IssueIdentityRequest\x1a\x1d.warden.v1.IssueIdentityReply\x12H\n" +
-	"\vPushCharter\x12\x1d.warden.v1.PushCharterRequest\x1a\x1a.warden.v1.CharterProgress\x12I\n" +
-	"\vReadCharter\x12\x1d.warden.v1.ReadCharterRequest\x1a\x1b.warden.v1.ReadCharterReply\x12H\n" +
+	"CheckAudit\x12\x1c.warden.v1.CheckAuditRequest\x1a\x1a.warden.v1.CheckAuditReply\"2\xc2\xf3\x18.\b\x05\x10\x02\x1a\x14verify the audit log\"\x10verify audit log8\x01\x12{\n" +
+	"\rReportRefusal\x12\x1f.warden.v1.ReportRefusalRequest\x1a\x1d.warden.v1.ReportRefusalReply\"*\xc2\xf3\x18&\x10\x04\x1a\x10report a refusal\"\x0ereport refusal8\x01\x12\x8b\x01\n" +
+	"\x12AddBackupRecipient\x12$.warden.v1.AddBackupRecipientRequest\x1a\x16.warden.v1.ChangeReply\"7\xc2\xf3\x183\b\a\x10\x02\x1a\x15add backup recipients\"\x14add backup recipient0\n" +
+	"\x12\x89\x01\n" +
+	"\x15RemoveBackupRecipient\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\";\xc2\xf3\x187\b\a\x10\x02\x1a\x18remove backup recipients\"\x17remove backup recipient\x12l\n" +
+	"\fCreateBackup\x12\x16.warden.v1.BackupInput\x1a\x17.warden.v1.BackupOutput\"'\xc2\xf3\x18#\b\x06\x10\x02\x1a\x0ecreate backups\"\rcreate backup(\x010\x01\x12\x87\x01\n" +
+	"\x0eIdentityStatus\x12 .warden.v1.IdentityStatusRequest\x1a\x1e.warden.v1.IdentityStatusReply\"3\xc2\xf3\x18/\b\x01\x10\x03\x1a\x13see the workload CA\"\x14read identity status\x12\x82\x01\n" +
+	"\x0eRotateIdentity\x12 .warden.v1.RotateIdentityRequest\x1a\x16.warden.v1.ChangeReply\"6\xc2\xf3\x182\b\a\x10\x02\x1a\x16rotate the workload CA\"\x12rotate workload CA0\v\x12\x91\x01\n" +
+	"\rIssueIdentity\x12\x1f.warden.v1.IssueIdentityRequest\x1a\x1d.warden.v1.IssueIdentityReply\"@\xc2\xf3\x18<\b\a\x10\x02\x1a$issue certificates for outside hosts\"\x0eissue identity0\v\x12s\n" +
+	"\vPushCharter\x12\x1d.warden.v1.PushCharterRequest\x1a\x1a.warden.v1.CharterProgress\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\rpush charters\"\fpush charter(\x020\f\x12r\n" +
+	"\vReadCharter\x12\x1d.warden.v1.ReadCharterRequest\x1a\x1b.warden.v1.ReadCharterReply\"'\xc2\xf3\x18#\b\x03\x10\x03\x1a\rread charters\"\fread charter(\x02\x12o\n" +
 	"\n" +
-	"VerifyZone\x12\x1c.warden.v1.VerifyZoneRequest\x1a\x1a.warden.v1.VerifyZoneReply0\x01B\fZ\n" +
+	"VerifyZone\x12\x1c.warden.v1.VerifyZoneRequest\x1a\x1a.warden.v1.VerifyZoneReply\"%\xc2\xf3\x18!\b\x01\x10\x03\x1a\fverify zones\"\vverify zone(\x020\x01B\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (

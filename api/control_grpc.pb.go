@@ -111,7 +111,7 @@ type ControlClient interface {
 	//
 	// The manager that receives the call answers from its own replica, once the replica has every
 	// change that was acknowledged before the call. If the client reads fast enough, the whole list
-	// is a consistent snapshot; see control/browse.go.
+	// is a consistent snapshot; see control/internal/reads/browse.go.
 	Browse(ctx context.Context, in *BrowseRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BrowseReply], error)
 	UpdateCluster(ctx context.Context, in *UpdateClusterRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// RotateUnlockKey replaces the unlock key while autolock is on. Every manager generates a new
@@ -135,7 +135,9 @@ type ControlClient interface {
 	RotateTunnelKeys(ctx context.Context, in *RotateTunnelKeysRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// ResetTime sets the cluster's time back to the managers' clocks. It repairs a cluster whose time
 	// is in the future because these clocks once ran ahead. ResetTime revokes all join tokens and
-	// approvals, and every node gets a new leaf certificate.
+	// approvals, and every node gets a new leaf certificate. The call must never be open to
+	// operators, because the validity of their keys depends on the time. It requires apply version
+	// 5, which it raises by itself.
 	ResetTime(ctx context.Context, in *ResetTimeRequest, opts ...grpc.CallOption) (*ResetTimeReply, error)
 	// Resume ends the hold that follows a restore, and reports what that does to the tasks.
 	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeReply, error)
@@ -215,12 +217,10 @@ type ControlClient interface {
 	// Logs streams the logs of tasks, on whichever nodes they run.
 	Logs(ctx context.Context, in *ControlLogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error)
 	// Exec runs a command in a task, on whichever node the task runs. ExecInput describes the steps.
-	// Requires apply version 6.
 	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
 	// Attach connects the caller to the input and output of a task's program. It follows the steps of
 	// Exec, with a start that has no command. The task may still be waiting for its node or its
-	// image. If the call ends early, the program keeps running. This call and the next two require
-	// apply version 9.
+	// image. If the call ends early, the program keeps running.
 	Attach(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
 	// SignalTask sends a signal to the program of a task. If the program ends, the task's service
 	// treats that like any other end.
@@ -230,7 +230,6 @@ type ControlClient interface {
 	// Events streams committed changes as this manager applies them.
 	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error)
 	// InviteOperator creates an invitation, with which an operator logs in once at the join door.
-	// This call and all that follow require apply version 7.
 	InviteOperator(ctx context.Context, in *InviteOperatorRequest, opts ...grpc.CallOption) (*InviteOperatorReply, error)
 	// UpdateOperator and RemoveOperator return once every manager has closed the connections that
 	// the change affects, or has lost its lease.
@@ -239,7 +238,6 @@ type ControlClient interface {
 	// WhoAmI describes the caller. The manager that receives the call answers from its own replica.
 	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIReply, error)
 	RenewKey(ctx context.Context, in *RenewKeyRequest, opts ...grpc.CallOption) (*RenewKeyReply, error)
-	// CreateOperator and ExportKey require apply version 8.
 	CreateOperator(ctx context.Context, in *CreateOperatorRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	ExportKey(ctx context.Context, in *ExportKeyRequest, opts ...grpc.CallOption) (*ExportKeyReply, error)
 	// SearchAudit streams the audit records that meet conditions, oldest first.
@@ -251,7 +249,8 @@ type ControlClient interface {
 	// ReportRefusal records in the audit log that Docker's API has refused a request of the caller
 	// before the request became a call. The reply is always empty.
 	ReportRefusal(ctx context.Context, in *ReportRefusalRequest, opts ...grpc.CallOption) (*ReportRefusalReply, error)
-	// AddBackupRecipient adds a key to which every later backup is encrypted.
+	// AddBackupRecipient adds a key to which every later backup is encrypted. A recipient can read
+	// every secret and key.
 	AddBackupRecipient(ctx context.Context, in *AddBackupRecipientRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	RemoveBackupRecipient(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// CreateBackup streams an encrypted backup from the manager that receives the call.
@@ -263,8 +262,7 @@ type ControlClient interface {
 	// IssueIdentity signs a certificate for a host outside the cluster.
 	IssueIdentity(ctx context.Context, in *IssueIdentityRequest, opts ...grpc.CallOption) (*IssueIdentityReply, error)
 	// PushCharter stores entries that continue the chain of a zone, and the specs of listed orders. A
-	// first entry makes the zone guarded, and creates the zone if needed. This call and the next two
-	// require apply version 12.
+	// first entry makes the zone guarded, and creates the zone if needed.
 	PushCharter(ctx context.Context, in *PushCharterRequest, opts ...grpc.CallOption) (*CharterProgress, error)
 	// ReadCharter returns entries of a guarded zone's chain, and the bytes that the charter lists.
 	ReadCharter(ctx context.Context, in *ReadCharterRequest, opts ...grpc.CallOption) (*ReadCharterReply, error)
@@ -1099,7 +1097,7 @@ type ControlServer interface {
 	//
 	// The manager that receives the call answers from its own replica, once the replica has every
 	// change that was acknowledged before the call. If the client reads fast enough, the whole list
-	// is a consistent snapshot; see control/browse.go.
+	// is a consistent snapshot; see control/internal/reads/browse.go.
 	Browse(*BrowseRequest, grpc.ServerStreamingServer[BrowseReply]) error
 	UpdateCluster(context.Context, *UpdateClusterRequest) (*ChangeReply, error)
 	// RotateUnlockKey replaces the unlock key while autolock is on. Every manager generates a new
@@ -1123,7 +1121,9 @@ type ControlServer interface {
 	RotateTunnelKeys(context.Context, *RotateTunnelKeysRequest) (*ChangeReply, error)
 	// ResetTime sets the cluster's time back to the managers' clocks. It repairs a cluster whose time
 	// is in the future because these clocks once ran ahead. ResetTime revokes all join tokens and
-	// approvals, and every node gets a new leaf certificate.
+	// approvals, and every node gets a new leaf certificate. The call must never be open to
+	// operators, because the validity of their keys depends on the time. It requires apply version
+	// 5, which it raises by itself.
 	ResetTime(context.Context, *ResetTimeRequest) (*ResetTimeReply, error)
 	// Resume ends the hold that follows a restore, and reports what that does to the tasks.
 	Resume(context.Context, *ResumeRequest) (*ResumeReply, error)
@@ -1203,12 +1203,10 @@ type ControlServer interface {
 	// Logs streams the logs of tasks, on whichever nodes they run.
 	Logs(*ControlLogsRequest, grpc.ServerStreamingServer[LogChunk]) error
 	// Exec runs a command in a task, on whichever node the task runs. ExecInput describes the steps.
-	// Requires apply version 6.
 	Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
 	// Attach connects the caller to the input and output of a task's program. It follows the steps of
 	// Exec, with a start that has no command. The task may still be waiting for its node or its
-	// image. If the call ends early, the program keeps running. This call and the next two require
-	// apply version 9.
+	// image. If the call ends early, the program keeps running.
 	Attach(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
 	// SignalTask sends a signal to the program of a task. If the program ends, the task's service
 	// treats that like any other end.
@@ -1218,7 +1216,6 @@ type ControlServer interface {
 	// Events streams committed changes as this manager applies them.
 	Events(*EventsRequest, grpc.ServerStreamingServer[Event]) error
 	// InviteOperator creates an invitation, with which an operator logs in once at the join door.
-	// This call and all that follow require apply version 7.
 	InviteOperator(context.Context, *InviteOperatorRequest) (*InviteOperatorReply, error)
 	// UpdateOperator and RemoveOperator return once every manager has closed the connections that
 	// the change affects, or has lost its lease.
@@ -1227,7 +1224,6 @@ type ControlServer interface {
 	// WhoAmI describes the caller. The manager that receives the call answers from its own replica.
 	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIReply, error)
 	RenewKey(context.Context, *RenewKeyRequest) (*RenewKeyReply, error)
-	// CreateOperator and ExportKey require apply version 8.
 	CreateOperator(context.Context, *CreateOperatorRequest) (*ChangeReply, error)
 	ExportKey(context.Context, *ExportKeyRequest) (*ExportKeyReply, error)
 	// SearchAudit streams the audit records that meet conditions, oldest first.
@@ -1239,7 +1235,8 @@ type ControlServer interface {
 	// ReportRefusal records in the audit log that Docker's API has refused a request of the caller
 	// before the request became a call. The reply is always empty.
 	ReportRefusal(context.Context, *ReportRefusalRequest) (*ReportRefusalReply, error)
-	// AddBackupRecipient adds a key to which every later backup is encrypted.
+	// AddBackupRecipient adds a key to which every later backup is encrypted. A recipient can read
+	// every secret and key.
 	AddBackupRecipient(context.Context, *AddBackupRecipientRequest) (*ChangeReply, error)
 	RemoveBackupRecipient(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	// CreateBackup streams an encrypted backup from the manager that receives the call.
@@ -1251,8 +1248,7 @@ type ControlServer interface {
 	// IssueIdentity signs a certificate for a host outside the cluster.
 	IssueIdentity(context.Context, *IssueIdentityRequest) (*IssueIdentityReply, error)
 	// PushCharter stores entries that continue the chain of a zone, and the specs of listed orders. A
-	// first entry makes the zone guarded, and creates the zone if needed. This call and the next two
-	// require apply version 12.
+	// first entry makes the zone guarded, and creates the zone if needed.
 	PushCharter(context.Context, *PushCharterRequest) (*CharterProgress, error)
 	// ReadCharter returns entries of a guarded zone's chain, and the bytes that the charter lists.
 	ReadCharter(context.Context, *ReadCharterRequest) (*ReadCharterReply, error)

@@ -12,6 +12,7 @@ import (
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+	_ "warden/internal/callrule"
 )
 
 const (
@@ -1389,7 +1390,7 @@ var File_local_proto protoreflect.FileDescriptor
 
 const file_local_proto_rawDesc = "" +
 	"\n" +
-	"\vlocal.proto\x12\twarden.v1\x1a\robjects.proto\x1a\rcontrol.proto\x1a\n" +
+	"\vlocal.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\rcontrol.proto\x1a\n" +
 	"join.proto\x1a\n" +
 	"node.proto\"5\n" +
 	"\rGuardSettings\x12\x10\n" +
@@ -1503,16 +1504,16 @@ const file_local_proto_rawDesc = "" +
 	"\vdescription\x18\x1f \x01(\v2\x1a.warden.v1.NodeDescriptionR\vdescription\x122\n" +
 	"\bmanagers\x18  \x03(\v2\x16.warden.v1.ManagerInfoR\bmanagers\x12\x1c\n" +
 	"\tdiscovery\x18! \x01(\tR\tdiscovery\x12*\n" +
-	"\x05guard\x18\" \x01(\v2\x14.warden.v1.HostGuardR\x05guard2\x86\x04\n" +
-	"\x05Local\x124\n" +
-	"\x04Init\x12\x16.warden.v1.InitRequest\x1a\x14.warden.v1.InitReply\x12>\n" +
-	"\x04Join\x12\x1b.warden.v1.LocalJoinRequest\x1a\x19.warden.v1.LocalJoinReply\x127\n" +
-	"\x05Leave\x12\x17.warden.v1.LeaveRequest\x1a\x15.warden.v1.LeaveReply\x12:\n" +
-	"\x06Unlock\x12\x18.warden.v1.UnlockRequest\x1a\x16.warden.v1.UnlockReply\x124\n" +
-	"\x04Info\x12\x16.warden.v1.InfoRequest\x1a\x14.warden.v1.InfoReply\x12C\n" +
-	"\tReconnect\x12\x1b.warden.v1.ReconnectRequest\x1a\x19.warden.v1.ReconnectReply\x12:\n" +
-	"\bSetGuard\x12\x18.warden.v1.GuardSettings\x1a\x14.warden.v1.HostGuard\x12[\n" +
-	"\x11RemoveLocalVolume\x12#.warden.v1.RemoveLocalVolumeRequest\x1a!.warden.v1.RemoveLocalVolumeReplyB\fZ\n" +
+	"\x05guard\x18\" \x01(\v2\x14.warden.v1.HostGuardR\x05guard2\xb2\x06\n" +
+	"\x05Local\x12`\n" +
+	"\x04Init\x12\x16.warden.v1.InitRequest\x1a\x14.warden.v1.InitReply\"*\xc2\xf3\x18&\x10\x01\x1a\x10create a cluster\"\x0ecreate cluster@\x01\x12e\n" +
+	"\x04Join\x12\x1b.warden.v1.LocalJoinRequest\x1a\x19.warden.v1.LocalJoinReply\"%\xc2\xf3\x18!\x10\x01\x1a\x10make a node join\"\tjoin node@\x01\x12c\n" +
+	"\x05Leave\x12\x17.warden.v1.LeaveRequest\x1a\x15.warden.v1.LeaveReply\"*\xc2\xf3\x18&\x10\x01\x1a\x11make a node leave\"\rleave cluster@\x01\x12c\n" +
+	"\x06Unlock\x12\x18.warden.v1.UnlockRequest\x1a\x16.warden.v1.UnlockReply\"'\xc2\xf3\x18#\x10\x01\x1a\runlock a node\"\x0eunlock manager@\x01\x12N\n" +
+	"\x04Info\x12\x16.warden.v1.InfoRequest\x1a\x14.warden.v1.InfoReply\"\x18\xc2\xf3\x18\x14\x10\x01\x1a\x10inspect a daemon\x12]\n" +
+	"\tReconnect\x12\x1b.warden.v1.ReconnectRequest\x1a\x19.warden.v1.ReconnectReply\"\x18\xc2\xf3\x18\x14\x10\x01\x1a\x10reconnect a node\x12^\n" +
+	"\bSetGuard\x12\x18.warden.v1.GuardSettings\x1a\x14.warden.v1.HostGuard\"\"\xc2\xf3\x18\x1e\x10\x01\x1a\x1achange the guard of a host\x12\x86\x01\n" +
+	"\x11RemoveLocalVolume\x12#.warden.v1.RemoveLocalVolumeRequest\x1a!.warden.v1.RemoveLocalVolumeReply\")\xc2\xf3\x18%\x10\x01\x1a!delete a volume of a guarded hostB\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (

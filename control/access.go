@@ -30,7 +30,19 @@ func (s *call) planAllowed(v *store.View, plan func(*store.View) (change, error)
 	if err := s.authorise(v, c.ops...); err != nil || c.already != nil {
 		return c, err
 	}
+	if err := s.tooEarly(v, c.action, "older managers do not know this call"); err != nil {
+		return c, err
+	}
 	return c, s.checkGuards(v, c.ops)
+}
+
+// tooEarly refuses the call while the apply version is below the first version in the call's rule.
+// Every change passes this check. A handler checks earlier in order to give its own reason.
+func (s *call) tooEarly(v *store.View, op, why string) error {
+	if v.ApplyVersion() < s.rule.Since {
+		return upgradeFirst(op, "%s", why)
+	}
+	return nil
 }
 
 // authorise refuses operations that the apply would deny.

@@ -33,8 +33,8 @@ func (s *call) approve(ctx context.Context, ref string, key []byte) (*api.Change
 	op := "approving node " + ref
 	return s.alter(ctx, func(v *store.View) (change, error) {
 		c := change{kind: api.Kind_KIND_NODE, action: "approve node", name: ref}
-		if v.ApplyVersion() < warden.ApprovalsVersion {
-			return c, upgradeFirst(op, "older managers cannot approve nodes")
+		if err := s.tooEarly(v, op, "older managers cannot approve nodes"); err != nil {
+			return c, err
 		}
 		if t := v.Tombstone(ref); t != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeEvicted, op, "it was removed at %s and cannot come back", warden.FormatTime(time.Unix(0, t.RemovedNs))),

@@ -44,7 +44,7 @@ func (s *call) attach(from execStream, asked *api.ExecStart) error {
 // checkAttach finds the task, and returns why the caller cannot attach to it according to v. A task
 // that waits for a node passes.
 func (e *execution) checkAttach(v *store.View) error {
-	if v.ApplyVersion() < warden.RunVersion || e.call.cfg.OpenExec == nil {
+	if v.ApplyVersion() < e.call.rule.Since || e.call.cfg.OpenExec == nil {
 		return upgradeFirst("", "attaching becomes available when all managers are upgraded")
 	}
 	if err := e.locate(v); err != nil {

@@ -36,7 +36,7 @@ func (s *call) rotateIssuing(ctx context.Context, _ *api.RotateIssuingRequest) (
 // requestIssuing makes the key and the CSR of an issuing CA that is signed outside the cluster.
 func (s *call) requestIssuing(ctx context.Context, _ *api.RequestIssuingRequest) (*api.ChangeReply, error) {
 	return s.changeCluster(ctx, "request issuing CA", func(c *api.Cluster) (bool, error) {
-		if c.ApplyVersion < warden.RootsVersion {
+		if c.ApplyVersion < s.rule.Since {
 			return false, upgradeFirst("creating the CSR of an issuing CA", "older managers cannot install its certificate")
 		}
 		return s.cfg.Cluster.RequestIssuing(c)
@@ -62,7 +62,7 @@ func (s *call) rotateCA(ctx context.Context, r *api.RotateCARequest) (*api.Chang
 	return s.changeCluster(ctx, action, func(c *api.Cluster) (bool, error) {
 		v, sameRoot := s.view(), bytes.Equal(r.RootCert, c.RootCert)
 		switch old := rootBound(v); {
-		case c.ApplyVersion < warden.RootsVersion:
+		case c.ApplyVersion < s.rule.Since:
 			return false, upgradeFirst(op, "older managers cannot change the root")
 		case s.request.effect(v) != nil, r.Amends(c) && r.RootChain == nil && len(r.RootCrl) == 0:
 			return false, nil

@@ -23,7 +23,7 @@ func (s *call) addBackupRecipient(ctx context.Context, r *api.AddBackupRecipient
 	}
 	added := &api.BackupRecipient{Id: api.BackupKeyID(parsed.Key), Key: parsed.Key, Name: r.Name}
 	return s.changeCluster(ctx, "add backup recipient", func(c *api.Cluster) (bool, error) {
-		if c.ApplyVersion < warden.BackupVersion {
+		if c.ApplyVersion < s.rule.Since {
 			return false, upgradeFirst(op, "older managers cannot write backups")
 		}
 		if r.Replace {

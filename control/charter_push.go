@@ -43,8 +43,8 @@ func (s *call) pushCharter(ctx context.Context, r *api.PushCharterRequest) (*api
 		if err != nil {
 			return nil, err
 		}
-		if v.ApplyVersion() < warden.GuardVersion {
-			return nil, upgradeFirst(op, "older managers do not know guarded zones")
+		if err := s.tooEarly(v, op, "older managers do not know guarded zones"); err != nil {
+			return nil, err
 		}
 		stored, err := s.charters.of(v, r.Zone)
 		if err != nil {

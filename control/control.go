@@ -27,6 +27,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/callrule"
 	"warden/internal/sensitive"
 	"warden/store"
 )
@@ -139,6 +140,7 @@ const forwardFor = 10 * time.Second
 type call struct {
 	*Server
 	actor   *api.Actor
+	rule    *callrule.Rule
 	request request // empty where the call changes nothing and is answered here
 	// grants are the operator's grants when the call was authorised. They are nil at the local
 	// socket, but also for an operator who has none: ask limited first.
@@ -149,14 +151,11 @@ type call struct {
 }
 
 // here reports whether the manager that receives the call answers it, even if it is not the leader.
-func here(method string, req any) bool {
+func (s *call) here(req any) bool {
 	if l, ok := req.(*api.ListRequest); ok {
 		return l.Local
 	}
-	return method == api.Control_Status_FullMethodName || method == api.Control_DiagnoseNetwork_FullMethodName || method == api.Control_ResolveImage_FullMethodName ||
-		method == api.Control_Images_FullMethodName || method == api.Control_ExplainPlacement_FullMethodName ||
-		method == api.Control_WhoAmI_FullMethodName || method == api.Control_CheckAudit_FullMethodName || method == api.Control_CheckPlan_FullMethodName ||
-		method == api.Control_SignalTask_FullMethodName || method == api.Control_ReportRefusal_FullMethodName
+	return s.rule.Here
 }
 
 // wipe clears the value of a secret in a request.
@@ -182,7 +181,7 @@ func (c caller) answer(ctx context.Context, method string, req, reply proto.Mess
 		reply, err := run(s, ctx, req)
 		return reply, s.recordDenial(method, req, err)
 	}
-	if s.request = c.forwarded; s.request != "" || here(method, req) {
+	if s.request = c.forwarded; s.request != "" || s.here(req) {
 		return do(s, ctx, req)
 	}
 	if s.request, err = requestOf(ctx, c.actor); err != nil {

@@ -12,7 +12,7 @@ func (s *Server) decide(a *api.Actor, method string, req any) (*call, error) {
 	if a == nil {
 		return nil, warden.Errorf(warden.CodeDenied, "calling "+method, "the caller is not authenticated")
 	}
-	c := &call{Server: s, actor: a}
+	c := &call{Server: s, actor: a, rule: rules[method]}
 	if a.Kind == policy.KindOperator {
 		if err := c.permit(method, req); err != nil {
 			return nil, c.recordDenial(method, req, denied(err))

@@ -98,7 +98,7 @@ func (e *execution) locate(v *store.View) error {
 
 // checkExec finds the task, and returns why the command cannot run in it according to v.
 func (e *execution) checkExec(v *store.View) error {
-	if v.ApplyVersion() < warden.ExecVersion || e.call.cfg.OpenExec == nil {
+	if v.ApplyVersion() < e.call.rule.Since || e.call.cfg.OpenExec == nil {
 		return needsExec("")
 	}
 	if err := e.locate(v); err != nil {

@@ -221,7 +221,7 @@ func (p *rehearsal) audit(step *api.PlanStep, err error) {
 	case *api.PlanStep_CreateConfig, *api.PlanStep_RotateConfig:
 		kind = api.Kind_KIND_CONFIG
 	}
-	action := attempts["CheckPlan"].action
+	action := s.rule.Action
 	_, ruled := errors.AsType[ruling](err)
 	switch code := warden.CodeOf(err); {
 	case code == warden.CodeDenied, code == warden.CodeExists, ruled:

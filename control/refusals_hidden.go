@@ -36,7 +36,7 @@ func (s *call) recordHidden(a attempted, req any, err error) {
 		if lookup.GetPurpose().GetIncidental() {
 			return
 		}
-		if a.action = attempts[path.Base(lookup.GetPurpose().GetMethod())].action; a.action == "" {
+		if a.action = attemptAt(lookup.GetPurpose().GetMethod()).action; a.action == "" {
 			v := s.view()
 			a.action, references = "inspect", slices.DeleteFunc(references, func(r reference) bool { return r.handedOut(v) })
 		}

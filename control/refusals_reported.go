@@ -9,17 +9,6 @@ import (
 	"warden/api"
 )
 
-// reportable has the methods for which Docker's API refuses requests by itself.
-var reportable = map[string]attempted{
-	api.Control_CreateService_FullMethodName: attempts["CreateService"],
-	api.Control_UpdateService_FullMethodName: attempts["UpdateService"],
-	api.Control_Exec_FullMethodName:          attempts["Exec"],
-	api.Local_Init_FullMethodName:            {action: "create cluster"},
-	api.Local_Join_FullMethodName:            {action: "join node"},
-	api.Local_Leave_FullMethodName:           {action: "leave cluster"},
-	api.Local_Unlock_FullMethodName:          {action: "unlock manager"},
-}
-
 // settingPattern matches a flag of the docker command, or the path of a field in Docker's API.
 var settingPattern = regexp.MustCompile(`^(--[a-z-]{1,30}|[A-Z][A-Za-z0-9.]{0,79})$`)
 
@@ -29,10 +18,11 @@ const settingsMax = 16 // names of settings in one record
 // always a refusal of the caller, and it counts against the caller's budget of notes. The reply
 // does not depend on the state. Errors: CodeInvalid.
 func (s *call) reportRefusal(_ context.Context, r *api.ReportRefusalRequest) (*api.ReportRefusalReply, error) {
-	a, known := reportable[r.Method]
-	if code := warden.Code(r.Code); !known || code != warden.CodeDenied && code != warden.CodeInvalid {
+	rule := rules[r.Method]
+	if code := warden.Code(r.Code); !rule.GetReportable() || code != warden.CodeDenied && code != warden.CodeInvalid {
 		return nil, warden.Errorf(warden.CodeInvalid, "reporting a refusal", "Docker's API does not refuse this method with this code")
 	}
+	a := attemptOf(rule)
 	note := &api.AuditNote{Action: a.action, Code: r.Code}
 	if a.kind != api.Kind_KIND_UNSPECIFIED {
 		var req any = r

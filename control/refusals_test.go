@@ -1,24 +1,26 @@
 package control
 
 import (
-	"path"
 	"strings"
 	"testing"
 
-	"warden/policy"
+	"warden"
+	"warden/api"
+	"warden/internal/callrule"
 )
 
-func TestEveryCallHasAnActionForItsRefusal(t *testing.T) {
-	calls := 0
-	for _, action := range policy.Actions() {
-		if !strings.HasPrefix(action, "/warden.v1.Control/") {
-			continue
+func TestRulesFitTheAuditLogAndTheVersions(t *testing.T) {
+	for method, rule := range rules {
+		if strings.HasPrefix(method, "/warden.v1.Control/") && attemptAt(method).action == "" {
+			t.Errorf("%s has no action for the record of its refusal", method)
 		}
-		if calls++; attempts[path.Base(action)].action == "" {
-			t.Errorf("%s has no row in attempts", action)
+		if rule.Since > warden.ApplyVersion {
+			t.Errorf("%s needs apply version %d, which does not exist", method, rule.Since)
 		}
 	}
-	if len(attempts) != calls {
-		t.Errorf("attempts has %d rows for %d calls", len(attempts), calls)
+	for number, name := range callrule.Rule_Object_name {
+		if kind := attemptOf(&callrule.Rule{Object: callrule.Rule_Object(number)}).kind; number != 0 && kind == api.Kind_KIND_UNSPECIFIED {
+			t.Errorf("the object %s is no kind of record", name)
+		}
 	}
 }

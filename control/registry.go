@@ -123,8 +123,8 @@ func (s *call) tryLogin(ctx context.Context, registry string, r *api.LogInReques
 // record.
 func (s *call) planLogin(v *store.View, id, registry string, r *api.LogInRequest, value []byte) (c change, warnings []string, err error) {
 	c = change{kind: api.Kind_KIND_SECRET, id: id, action: "store registry login", name: taskspec.LoginName(registry)}
-	if v.ApplyVersion() < warden.ContainersVersion {
-		return c, nil, upgradeFirst("", "older managers do not know logins")
+	if err := s.tooEarly(v, "", "older managers do not know logins"); err != nil {
+		return c, nil, err
 	}
 	zones, warning, err := s.loginZones(v, registry, r)
 	if err != nil {

@@ -182,8 +182,8 @@ func (s *call) rollBackService(ctx context.Context, r *api.ReferenceRequest) (re
 	id := ""
 	reply, err = s.commit(ctx, func(v *store.View) (change, error) {
 		c := change{kind: api.Kind_KIND_SERVICE, action: "roll back service", name: r.Reference}
-		if v.ApplyVersion() < warden.ContainersVersion {
-			return c, upgradeFirst(op, "older managers cannot roll services back")
+		if err := s.tooEarly(v, op, "older managers cannot roll services back"); err != nil {
+			return c, err
 		}
 		var err error
 		if id, err = v.Resolve(api.Kind_KIND_SERVICE, r.Reference); err != nil {
@@ -218,8 +218,8 @@ func (s *call) rebalanceService(ctx context.Context, r *api.ReferenceRequest) (*
 	op := "rebalancing service " + r.Reference
 	return s.commit(ctx, func(v *store.View) (change, error) {
 		c := change{kind: api.Kind_KIND_SERVICE, action: "rebalance service", name: r.Reference}
-		if v.ApplyVersion() < warden.ContainersVersion {
-			return c, upgradeFirst(op, "older managers cannot rebalance services")
+		if err := s.tooEarly(v, op, "older managers cannot rebalance services"); err != nil {
+			return c, err
 		}
 		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
 		if err != nil {

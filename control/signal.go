@@ -36,7 +36,7 @@ func (s *call) signalTask(ctx context.Context, r *api.SignalRequest) (*api.Signa
 // checkSignal finds the task, and returns why the caller cannot send it a signal according to v. A
 // zone that forbids exec allows signals, because an update of the service sends them too.
 func (t *target) checkSignal(v *store.View) error {
-	if v.ApplyVersion() < warden.RunVersion || t.call.cfg.Signal == nil {
+	if v.ApplyVersion() < t.call.rule.Since || t.call.cfg.Signal == nil {
 		return upgradeFirst("", "signals become available when all managers are upgraded")
 	}
 	if err := t.find(v); err != nil {

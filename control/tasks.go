@@ -15,8 +15,8 @@ import (
 func (s *call) removeTask(ctx context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "removing task " + warden.Clip(r.GetReference())
 	return s.removeFound(ctx, api.Kind_KIND_TASK, r.GetReference(), func(v *store.View) (string, error) {
-		if v.ApplyVersion() < warden.RunVersion {
-			return "", upgradeFirst(op, "older managers cannot remove tasks")
+		if err := s.tooEarly(v, op, "older managers cannot remove tasks"); err != nil {
+			return "", err
 		}
 		id, err := v.Resolve(api.Kind_KIND_TASK, r.GetReference())
 		if err != nil {

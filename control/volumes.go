@@ -34,8 +34,8 @@ func (s *call) createVolume(ctx context.Context, r *api.CreateVolumeRequest) (*a
 	var warnings []string
 	reply, err := s.alter(ctx, func(v *store.View) (change, error) {
 		c := change{kind: api.Kind_KIND_VOLUME, id: r.Name, action: op, audited: "create volume", name: r.Name, create: true}
-		if v.ApplyVersion() < warden.ContainersVersion {
-			return c, upgradeFirst(op, "older managers do not know volumes")
+		if err := s.tooEarly(v, op, "older managers do not know volumes"); err != nil {
+			return c, err
 		}
 		// The default is a manager, which runs no tasks of limited operators.
 		if r.Node == "" && s.limited() {

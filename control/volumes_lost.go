@@ -19,7 +19,7 @@ func (s *call) acceptEmptyVolumes(ctx context.Context, r *api.ReferenceRequest) 
 	var warnings []string
 	reply, err := s.commit(ctx, func(v *store.View) (change, error) {
 		c := change{kind: api.Kind_KIND_SERVICE, action: "accept empty volumes", name: r.Reference}
-		if v.ApplyVersion() < warden.LostVolumesVersion {
+		if v.ApplyVersion() < s.rule.Since {
 			return c, needsLostVolumes(op)
 		}
 		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)

@@ -15,10 +15,12 @@ package policy
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 
 	"warden"
+	"warden/api"
 )
 
 // Kinds of subjects.
@@ -58,14 +60,7 @@ func allow(format string, args ...any) Decision { return Decision{true, fmt.Spri
 func deny(format string, args ...any) Decision  { return Decision{false, fmt.Sprintf(format, args...)} }
 
 // Actions returns all known actions, sorted.
-func Actions() []string {
-	var all []string
-	for a := range table {
-		all = append(all, a)
-	}
-	slices.Sort(all)
-	return all
-}
+func Actions() []string { return slices.Sorted(maps.Keys(table)) }
 
 // Decide decides whether s may perform action, such as "/warden.v1.Control/CreateSecret", on
 // resource. resource is a reference to an object, or empty. It only appears in the reason. Decide
@@ -79,9 +74,9 @@ func Decide(s Subject, action, resource string) Decision {
 		return deny("the caller is not identified")
 	case s.Kind == KindUID:
 		return allow("%s may %s%s: it has access to the local socket", s, action, of(resource))
-	case s == SystemViews && action == control+"List":
+	case s == SystemViews && action == api.Control_List_FullMethodName:
 		return allow("%s may %s%s: the views of zones say which nodes are up", s, action, of(resource))
-	case s.Kind == KindSystem && s != SystemViews && action == control+"RemoveNode":
+	case s.Kind == KindSystem && s != SystemViews && action == api.Control_RemoveNode_FullMethodName:
 		return allow("%s may %s%s: a root rotation expels the nodes that miss its deadline", s, action, of(resource))
 	case s.Kind == KindNode:
 		return deny("a node may not %s%s: nodes may not use the control API", action, of(resource))

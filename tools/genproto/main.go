@@ -1,13 +1,14 @@
 // Command genproto compiles the protobuf definitions of one folder and runs the two Go plugins over
 // them, so that generating needs no protoc on the machine.
 //
-// Usage, from the folder tools: go run ./genproto ../api. Generated files land beside their
-// definitions.
+// Usage, from the folder tools: go run ./genproto ../api. Generated files land in the folder of
+// their go_package.
 package main
 
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -51,7 +52,7 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
-	req := &pluginpb.CodeGeneratorRequest{FileToGenerate: names, Parameter: proto.String("paths=source_relative")}
+	req := &pluginpb.CodeGeneratorRequest{FileToGenerate: names, Parameter: proto.String("module=warden")}
 	seen := map[string]bool{}
 	var add func(fd protoreflect.FileDescriptor)
 	add = func(fd protoreflect.FileDescriptor) {
@@ -107,7 +108,8 @@ func generate(plugin string, req *pluginpb.CodeGeneratorRequest, dir string) err
 		return fmt.Errorf("%s", resp.GetError())
 	}
 	for _, f := range resp.File {
-		if err := os.WriteFile(filepath.Join(dir, f.GetName()), []byte(f.GetContent()), 0o644); err != nil {
+		path := filepath.Join(dir, "..", f.GetName())
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(f.GetContent()), 0o644)); err != nil {
 			return err
 		}
 	}
