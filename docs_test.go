@@ -357,7 +357,8 @@ func commandLines(text string) (calls [][]string) {
 		case strings.HasPrefix(line, "```"):
 			inBlock = !inBlock
 		case inBlock:
-			add(strings.TrimPrefix(line, "# "))
+			command, _, _ := strings.Cut(strings.TrimPrefix(line, "# "), " # ") // without a comment
+			add(command)
 		default:
 			for _, m := range quoted.FindAllStringSubmatch(line, -1) {
 				add(m[1])
