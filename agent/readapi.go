@@ -108,35 +108,7 @@ func (v viewServer) Push(stream grpc.BidiStreamingServer[api.ViewSet, api.ViewAc
 		return err
 	}
 	defer receiver.Close()
-	sets, failed := make(chan *api.ViewSet), make(chan error, 1)
-	go func() { // ends with the stream, which ends when Push returns
-		for {
-			set, err := stream.Recv()
-			if err != nil {
-				failed <- err
-				return
-			}
-			select {
-			case sets <- set:
-			case <-stream.Context().Done():
-				failed <- stream.Context().Err()
-				return
-			}
-		}
-	}()
-	for {
-		select {
-		case set := <-sets:
-			if err := receiver.Take(set); err != nil {
-				return err
-			}
-			if err := stream.Send(&api.ViewAck{}); err != nil {
-				return err
-			}
-		case err := <-failed:
-			return err
-		case <-s.over:
-			return nil
-		}
-	}
+	return receive(s, stream, func(*api.ViewSet) {}, func(set *api.ViewSet) (*api.ViewAck, error) {
+		return &api.ViewAck{}, receiver.Take(set)
+	})
 }

@@ -218,8 +218,21 @@ func (s *session) Assign(stream grpc.BidiStreamingServer[api.AssignmentSet, api.
 	case <-s.over:
 		return nil
 	}
-	sets, failed := make(chan *api.AssignmentSet), make(chan error, 1)
-	go func() { // ends with the stream, which ends when Assign returns
+	return receive(s, stream, wipeSet, func(set *api.AssignmentSet) (*api.AssignmentAck, error) {
+		err := s.a.take(s, set)
+		if err != nil {
+			s.a.cfg.Logger.Error("refused assignment set", "manager_id", s.manager, "error", err)
+		}
+		return &api.AssignmentAck{Sequence: set.GetSequence()}, err
+	})
+}
+
+// receive passes each set of a stream to take, and sends the acknowledgement, until take or the
+// stream fails or the session is over. Every set that was received goes to wipe afterwards, also
+// one that came too late for take.
+func receive[Set, Ack any](s *session, stream grpc.BidiStreamingServer[Set, Ack], wipe func(*Set), take func(*Set) (*Ack, error)) error {
+	sets, failed := make(chan *Set), make(chan error, 1)
+	go func() { // ends with the stream, which ends when its handler returns
 		for {
 			set, err := stream.Recv()
 			if err != nil {
@@ -229,7 +242,7 @@ func (s *session) Assign(stream grpc.BidiStreamingServer[api.AssignmentSet, api.
 			select {
 			case sets <- set:
 			case <-stream.Context().Done():
-				wipeSet(set)
+				wipe(set)
 				failed <- stream.Context().Err()
 				return
 			}
@@ -238,13 +251,12 @@ func (s *session) Assign(stream grpc.BidiStreamingServer[api.AssignmentSet, api.
 	for {
 		select {
 		case set := <-sets:
-			err := s.a.take(s, set)
-			wipeSet(set)
+			ack, err := take(set)
+			wipe(set)
 			if err != nil {
-				s.a.cfg.Logger.Error("refused assignment set", "manager_id", s.manager, "error", err)
 				return err
 			}
-			if err := stream.Send(&api.AssignmentAck{Sequence: set.GetSequence()}); err != nil {
+			if err := stream.Send(ack); err != nil {
 				return err
 			}
 		case err := <-failed:
