@@ -13,18 +13,26 @@ import (
 	"warden/dockerspec"
 )
 
+// engineRequest is a request that takes the cluster for one engine: it is about containers or
+// images, which Swarm's API does not have.
+type engineRequest struct{ *request }
+
+func onEngine(handle func(engineRequest) error) func(*request) error {
+	return func(r *request) error { return handle(engineRequest{r}) }
+}
+
 var containerRoutes = []route{
-	{pattern: "GET /containers/json", handle: listContainers},
-	{pattern: "GET /containers/{id}/json", handle: inspectContainer},
-	{pattern: "GET /containers/{id}/logs", handle: containerLogs},
-	{pattern: "GET /images/json", handle: listImages},
-	{pattern: "GET /images/{id}/json", handle: inspectImage},
+	{pattern: "GET /containers/json", handle: onEngine(listContainers)},
+	{pattern: "GET /containers/{id}/json", handle: onEngine(inspectContainer)},
+	{pattern: "GET /containers/{id}/logs", handle: onEngine(containerLogs)},
+	{pattern: "GET /images/json", handle: onEngine(listImages)},
+	{pattern: "GET /images/{id}/json", handle: onEngine(inspectImage)},
 	{pattern: "POST /session", handle: refuseSession},
 	{pattern: "GET /volumes", handle: listVolumes},
 	{pattern: "GET /volumes/{id}", handle: inspectVolume},
 }
 
-func listContainers(r *request) error {
+func listContainers(r engineRequest) error {
 	limit, err := strconv.Atoi(cmp.Or(r.query("limit"), "0"))
 	if err != nil {
 		return dockerError(http.StatusBadRequest, "invalid limit '%s'", warden.Clip(r.query("limit")))
@@ -77,7 +85,7 @@ func newestFirst(a, b dockerspec.Container) int {
 }
 
 // allContainers returns the containers that the caller can see, in any order.
-func (r *request) allContainers() (all []dockerspec.Container, err error) {
+func (r engineRequest) allContainers() (all []dockerspec.Container, err error) {
 	lines, err := r.all(api.Kind_KIND_SERVICE)
 	if err != nil {
 		return nil, err
@@ -125,7 +133,7 @@ func (r *request) allContainers() (all []dockerspec.Container, err error) {
 	return all, nil
 }
 
-func inspectContainer(r *request) error {
+func inspectContainer(r engineRequest) error {
 	c, err := r.container()
 	if err != nil {
 		return err
@@ -158,7 +166,7 @@ func inspectContainer(r *request) error {
 }
 
 // tasksOf returns the tasks that a container has had, with the newest one first.
-func (r *request) tasksOf(c *container) (tasks []*api.Task, err error) {
+func (r engineRequest) tasksOf(c *container) (tasks []*api.Task, err error) {
 	if c.run() == nil {
 		return []*api.Task{c.task}, nil
 	}

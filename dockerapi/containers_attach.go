@@ -17,17 +17,17 @@ import (
 const detachAfter = time.Second
 
 var streamRoutes = []route{
-	{pattern: "POST /containers/{id}/attach", handle: (*request).attach},
-	{pattern: "POST /containers/{id}/resize", handle: (*request).resizeContainer},
-	{pattern: "POST /containers/{id}/exec", handle: (*request).createExec},
-	{pattern: "POST /exec/{id}/start", handle: (*request).startExec},
-	{pattern: "POST /exec/{id}/resize", handle: (*request).resizeExec},
-	{pattern: "GET /exec/{id}/json", handle: (*request).inspectExec},
+	{pattern: "POST /containers/{id}/attach", handle: onEngine(engineRequest.attach)},
+	{pattern: "POST /containers/{id}/resize", handle: onEngine(engineRequest.resizeContainer)},
+	{pattern: "POST /containers/{id}/exec", handle: onEngine(engineRequest.createExec)},
+	{pattern: "POST /exec/{id}/start", handle: onEngine(engineRequest.startExec)},
+	{pattern: "POST /exec/{id}/resize", handle: onEngine(engineRequest.resizeExec)},
+	{pattern: "GET /exec/{id}/json", handle: onEngine(engineRequest.inspectExec)},
 }
 
 // attach connects the client to a container's program. If the container does not run, the client
 // waits for the next start: `docker run` attaches first, so that it misses no output.
-func (r *request) attach() error {
+func (r engineRequest) attach() error {
 	c, err := r.container()
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (r *request) attach() error {
 
 // serveAttachment sends the log if the client asks for it, and then relays between the client and
 // the program until one of them ends. The client learns the exit code from a request of its own.
-func (r *request) serveAttachment(to *console, c *container, a *attachment) (err error) {
+func (r engineRequest) serveAttachment(to *console, c *container, a *attachment) (err error) {
 	early := a.early
 	if r.flag("logs") && c.task != nil {
 		err = r.replayLog(to, c.task)
@@ -82,7 +82,7 @@ func (r *request) serveAttachment(to *console, c *container, a *attachment) (err
 }
 
 // replayLog sends the output that a task has written so far.
-func (r *request) replayLog(to *console, task *api.Task) error {
+func (r engineRequest) replayLog(to *console, task *api.Task) error {
 	for chunk, err := range replies(r.ctx, r.Control.Logs, &api.ControlLogsRequest{References: []string{task.Id}, Tail: -1}) {
 		if err == nil {
 			err = to.send(r.appendChunk(nil, to.format, chunk))
@@ -95,7 +95,7 @@ func (r *request) replayLog(to *console, task *api.Task) error {
 }
 
 // replayMissed sends the log of a task that has ended before its waiting client could attach.
-func (r *request) replayMissed(to *console, old *container, task *api.Task) error {
+func (r engineRequest) replayMissed(to *console, old *container, task *api.Task) error {
 	for h, err := range r.watchHistory(r.ctx, old) {
 		i := slices.IndexFunc(h.tasks, func(t *api.Task) bool { return t.Id == task.GetId() })
 		switch {
@@ -111,7 +111,7 @@ func (r *request) replayMissed(to *console, old *container, task *api.Task) erro
 }
 
 // nextTask returns the container once it has a newer task, or nil if the container is removed.
-func (r *request) nextTask(old *container) (*container, error) {
+func (r engineRequest) nextTask(old *container) (*container, error) {
 	for c, err := range r.watchContainer(old) {
 		if err != nil || c == nil {
 			return nil, err
@@ -125,7 +125,7 @@ func (r *request) nextTask(old *container) (*container, error) {
 
 // attachTo relays between the client and a task's program, and reports whether the node has
 // accepted the client. CodeConflict means that the task has ended before the client got any output.
-func (r *request) attachTo(to *console, task *api.Task, size *terminal) (accepted bool, err error) {
+func (r engineRequest) attachTo(to *console, task *api.Task, size *terminal) (accepted bool, err error) {
 	settings := task.GetSpec().GetContainer()
 	start := &api.ExecStart{Reference: task.Id, Stdin: r.flag("stdin") && settings.GetStdin() != api.Stdin_STDIN_UNSPECIFIED}
 	if settings.GetTty() {
@@ -151,7 +151,7 @@ func (r *request) attachTo(to *console, task *api.Task, size *terminal) (accepte
 }
 
 // resizeContainer sets the size of a container's terminal through the caller's attachments.
-func (r *request) resizeContainer() error {
+func (r engineRequest) resizeContainer() error {
 	size, err := r.terminalSize()
 	if err != nil {
 		return err

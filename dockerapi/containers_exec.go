@@ -20,7 +20,7 @@ var errExecDetached = dockerError(http.StatusBadRequest, "a detached exec is not
 
 // createExec checks a command and keeps it for startExec. Nothing reaches the cluster yet, so
 // permissions and the zone's policy are checked at the start.
-func (r *request) createExec() error {
+func (r engineRequest) createExec() error {
 	var asked struct {
 		engine.ExecCreateRequest
 		Detach    bool   // sent by the docker command before version 28
@@ -67,7 +67,7 @@ func consoleSize(size *[2]uint) *api.TerminalSize {
 
 // startExec runs a command. The docker command hides the text of an HTTP error here, so a refusal
 // goes to the user's standard error, as Docker's own failures do.
-func (r *request) startExec() error {
+func (r engineRequest) startExec() error {
 	var asked struct {
 		engine.ExecStartRequest
 		// Older versions of the docker command repeat the request of createExec.
@@ -104,7 +104,7 @@ func (r *request) startExec() error {
 	return err
 }
 
-func (r *request) runExec(to *console, e *exec, size *api.TerminalSize) (*api.ExecExit, error) {
+func (r engineRequest) runExec(to *console, e *exec, size *api.TerminalSize) (*api.ExecExit, error) {
 	start := api.Shallow(e.start)
 	if e.terminal {
 		start.Terminal = cmp.Or(size, e.size.get(), &api.TerminalSize{Rows: 24, Columns: 80})
@@ -120,7 +120,7 @@ func (r *request) runExec(to *console, e *exec, size *api.TerminalSize) (*api.Ex
 	return to.relay(call, e.size, inputEnded)
 }
 
-func (r *request) resizeExec() error {
+func (r engineRequest) resizeExec() error {
 	size, err := r.terminalSize()
 	if err != nil {
 		return err
@@ -135,7 +135,7 @@ func (r *request) resizeExec() error {
 	return r.reply(http.StatusOK, nil)
 }
 
-func (r *request) inspectExec() error {
+func (r engineRequest) inspectExec() error {
 	e, progress, err := r.server.execs.find(r.ID, r.id())
 	if err != nil {
 		return err

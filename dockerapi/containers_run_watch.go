@@ -19,7 +19,7 @@ type history struct {
 // Changes in quick succession may be merged, and a state may be repeated. A nil container means
 // that the container was removed; the end of its last task is yielded before that. A nil container
 // or an error is the last value.
-func (r *request) watchContainer(c *container) iter.Seq2[*container, error] {
+func (r engineRequest) watchContainer(c *container) iter.Seq2[*container, error] {
 	return func(yield func(*container, error) bool) {
 		for h, err := range r.watchHistory(r.ctx, c) {
 			if !yield(h.container, err) || err != nil {
@@ -32,7 +32,7 @@ func (r *request) watchContainer(c *container) iter.Seq2[*container, error] {
 
 // watchHistory is like watchContainer. The sequence ends without an error when the container was
 // removed and no task of it runs. All reads are local, so a watch survives a change of leader.
-func (r *request) watchHistory(ctx context.Context, c *container) iter.Seq2[history, error] {
+func (r engineRequest) watchHistory(ctx context.Context, c *container) iter.Seq2[history, error] {
 	return func(yield func(history, error) bool) {
 		h := history{container: c}
 		for _, err := range r.Source.Events(ctx, &api.EventsRequest{OnlyId: c.id(), Detailed: true}) {
@@ -57,7 +57,7 @@ func (r *request) watchHistory(ctx context.Context, c *container) iter.Seq2[hist
 
 // readHistory reads a container again from this replica. It repeats the reads until the service is
 // the same before and after its tasks were read, so that the two belong together.
-func (r *request) readHistory(ctx context.Context, last history) (history, error) {
+func (r engineRequest) readHistory(ctx context.Context, last history) (history, error) {
 	for {
 		h, err := r.readRecords(ctx, last.container)
 		if err != nil || h.removed == last.removed && h.service.GetMeta().GetVersion() == last.service.GetMeta().GetVersion() {
@@ -68,7 +68,7 @@ func (r *request) readHistory(ctx context.Context, last history) (history, error
 }
 
 // readRecords reads the tasks of a container, and then its service.
-func (r *request) readRecords(ctx context.Context, last *container) (history, error) {
+func (r engineRequest) readRecords(ctx context.Context, last *container) (history, error) {
 	h := history{container: &container{service: last.service}}
 	tasks := &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Reference: last.id(), Local: true, Purpose: incidental}
 	if last.run() != nil {

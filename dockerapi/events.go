@@ -2,11 +2,8 @@ package dockerapi
 
 import (
 	"encoding/json"
-	"math"
 	"net/http"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/events"
@@ -67,10 +64,10 @@ func streamEvents(r *request) error {
 func eventsRequest(f filters, since, until string) (*api.EventsRequest, error) {
 	request := &api.EventsRequest{Detailed: true}
 	var err error
-	if request.SinceNs, err = unixTime("since", since); err != nil {
+	if request.SinceNs, err = parseTime("since", since, time.Now()); err != nil {
 		return nil, err
 	}
-	if request.UntilNs, err = unixTime("until", until); err != nil {
+	if request.UntilNs, err = parseTime("until", until, time.Now()); err != nil {
 		return nil, err
 	}
 	if request.UntilNs != 0 && request.SinceNs > request.UntilNs {
@@ -87,27 +84,6 @@ func eventsRequest(f filters, since, until string) (*api.EventsRequest, error) {
 		request.Kinds = []api.Kind{api.Kind_KIND_NETWORK}
 	}
 	return request, nil
-}
-
-// unixTime reads a time in Docker's form SECONDS[.FRACTION] as nanoseconds since 1970. It returns
-// 0 only for an empty text, and the nearest possible time for one that is out of range.
-func unixTime(name, text string) (int64, error) {
-	if text == "" {
-		return 0, nil
-	}
-	whole, fraction, _ := strings.Cut(text, ".")
-	seconds, err := strconv.ParseInt(whole, 10, 64)
-	if err != nil || strings.Trim(fraction, "0123456789") != "" {
-		return 0, dockerError(http.StatusBadRequest, "invalid value for '%s': %q is not a number of seconds since 1970", name, warden.Clip(text))
-	}
-	nanoseconds, _ := strconv.ParseInt((fraction + "000000000")[:9], 10, 64)
-	switch {
-	case seconds < 0:
-		return 1, nil
-	case seconds >= math.MaxInt64/int64(time.Second):
-		return math.MaxInt64, nil
-	}
-	return max(1, seconds*int64(time.Second)+nanoseconds), nil
 }
 
 // eventMessage shows an event as Swarm does.

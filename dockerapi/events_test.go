@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"math"
 	"net"
 	"net/url"
 	"strconv"
@@ -149,13 +148,5 @@ func TestBadEventRequests(t *testing.T) {
 	w.fails(`GET /events?filters={"colour":["red"]}`, nil, 400, "invalid filter 'colour'")
 	if status, body := w.call("GET /events?since=1", nil); status == 200 || !strings.Contains(string(body), "no audit log") {
 		t.Errorf("past events without an audit log = %d %s, want the reason", status, body)
-	}
-}
-
-func TestUnixTime(t *testing.T) {
-	for text, want := range map[string]int64{"": 0, "0": 1, "-5": 1, "12": 12e9, "12.5": 12.5e9, "1.0000000019": 1e9 + 1, "9223372036.9": math.MaxInt64} {
-		if got, err := unixTime("since", text); got != want || err != nil {
-			t.Errorf("unixTime(%q) = %d, %v; want %d", text, got, err, want)
-		}
 	}
 }

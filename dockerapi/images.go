@@ -37,7 +37,7 @@ type clusterImage struct {
 
 // clusterImages asks the ready nodes that the caller can see for their images. It fails only if
 // none answers. If some do not answer in time, missing is a sentence that names them.
-func (r *request) clusterImages() (all []*clusterImage, missing string, err error) {
+func (r engineRequest) clusterImages() (all []*clusterImage, missing string, err error) {
 	lines, err := r.all(api.Kind_KIND_NODE)
 	if err != nil {
 		return nil, "", err
@@ -115,7 +115,7 @@ var blankEscapes = strings.NewReplacer("\n", `\n`, " ", `\x20`)
 
 // pinnedTags returns the tags that services have pinned, by REPOSITORY@DIGEST. Nodes pull such an
 // image by its digest, and do not know the tag.
-func (r *request) pinnedTags() (map[string][]string, error) {
+func (r engineRequest) pinnedTags() (map[string][]string, error) {
 	lines, err := r.all(api.Kind_KIND_SERVICE)
 	tags := map[string][]string{}
 	for _, line := range lines {
@@ -157,7 +157,7 @@ func repositoryOf(name string) string {
 	return name
 }
 
-func listImages(r *request) error {
+func listImages(r engineRequest) error {
 	wanted, err := r.filters("reference", "dangling", "node")
 	if err != nil {
 		return err
@@ -202,7 +202,7 @@ func listImages(r *request) error {
 	return list.end()
 }
 
-func inspectImage(r *request) error {
+func inspectImage(r engineRequest) error {
 	ref := r.id()
 	if noun := r.swarmObject(ref); noun != "" {
 		return dockerError(http.StatusNotFound, "No such image: %s; a %s has this name, so name the image with its tag", warden.Clip(ref), noun)

@@ -1,6 +1,7 @@
 package dockerapi
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -56,33 +57,17 @@ func (r *request) pruneFilter() (selects func(created time.Time, labels map[stri
 	if err != nil {
 		return nil, err
 	}
-	var until time.Time
+	var until int64
 	if values := wanted["until"]; len(values) > 1 {
 		return nil, dockerError(http.StatusBadRequest, "more than one until filter specified")
 	} else if len(values) == 1 {
-		if until, err = pruneTime(values[0], time.Now()); err != nil {
-			return nil, err
+		// An empty value must not select everything.
+		if until, err = parseTime("until", values[0], time.Now()); until == 0 {
+			return nil, cmp.Or(err, dockerError(http.StatusBadRequest, "invalid filter: until has no value"))
 		}
 	}
 	return func(created time.Time, labels map[string]string) bool {
-		return (until.IsZero() || !created.After(until)) && wanted.engineLabels("label", labels) &&
+		return (until == 0 || !created.After(time.Unix(0, until))) && wanted.engineLabels("label", labels) &&
 			(len(wanted["label!"]) == 0 || !wanted.engineLabels("label!", labels))
 	}, nil
-}
-
-// pruneTime reads the filter "until", which clients pass on as the user has typed it. A time
-// without a zone is the server's local time, as in Docker.
-func pruneTime(text string, now time.Time) (time.Time, error) {
-	if age, err := time.ParseDuration(text); err == nil && text != "0" {
-		return now.Add(-age), nil
-	}
-	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02Z07:00", time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			return t, nil
-		}
-	}
-	if ns, err := unixTime("until", text); err == nil && ns != 0 {
-		return time.Unix(0, ns), nil
-	}
-	return time.Time{}, dockerError(http.StatusBadRequest, "invalid filter: until=%s is neither a time nor a duration", warden.Clip(text))
 }

@@ -5,7 +5,6 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/moby/moby/api/types/network"
 
@@ -87,19 +86,5 @@ func TestOlderManagersStoreNoNetworkOptions(t *testing.T) {
 	id := ask[network.CreateResponse](w.client, "POST /networks/create", `{"Name":"n","Options":{"encrypted":""}}`).ID
 	if options := w.store.View().Network(id).Options; options != nil {
 		t.Errorf("the network has the options %v, want none", options)
-	}
-}
-
-func TestPruneTime(t *testing.T) {
-	now := time.Date(2026, 3, 2, 12, 0, 0, 0, time.UTC)
-	for _, text := range []string{"36h", "2026-03-01", "2026-03-01T00:00", "2026-03-01T01:00:00+01:00", "1772323200", "1772323200.0"} {
-		if got, err := pruneTime(text, now); err != nil || !got.Equal(now.Add(-36*time.Hour)) {
-			t.Errorf("pruneTime(%q) = %v, %v, want the start of 1 March", text, got, err)
-		}
-	}
-	for _, text := range []string{"", "yesterday", "1n", "1h5"} {
-		if got, err := pruneTime(text, now); err == nil {
-			t.Errorf("pruneTime(%q) = %v, want an error", text, got)
-		}
 	}
 }

@@ -129,12 +129,12 @@ func (r *request) logsRequest(serviceID string, spec *api.TaskSpec) (format logF
 	return format, asked, err
 }
 
-// logTime reads a bound of a log with unixTime. As on an engine, "0" means that there is no bound.
+// logTime reads a bound of a log with parseTime. As on an engine, "0" means that there is no bound.
 func (r *request) logTime(name string) (ns int64, err error) {
 	if r.query(name) == "0" {
 		return 0, nil
 	}
-	return unixTime(name, r.query(name))
+	return parseTime(name, r.query(name), time.Now())
 }
 
 // noLogYet reports whether reading a log has failed only because no task has started. Swarm answers
