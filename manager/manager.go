@@ -340,13 +340,7 @@ func serveUntil(ctx context.Context, s *grpc.Server, l net.Listener) error {
 
 // Stop hands leadership over, shuts the manager down, and waits until it has ended or ctx ends.
 func (m *Manager) Stop(ctx context.Context) error {
-	if m.store.IsLeader() {
-		tctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-		if err := m.store.TransferLeadership(tctx); err != nil {
-			m.logger.Debug("could not hand leadership over before stopping", "error", err)
-		}
-		cancel()
-	}
+	m.store.Resign(ctx) // while the connections to the other managers are still open
 	m.cancel(warden.Errorf(warden.CodeUnavailable, "", "the manager stops"))
 	select {
 	case <-m.done:

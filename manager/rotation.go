@@ -1,7 +1,6 @@
 package manager
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -96,7 +95,7 @@ func (m *Manager) expel(ctx context.Context, r *api.RootRotation, late []*api.No
 		}
 		// A manager cannot remove itself, so the next leader has to remove this one.
 		if n.Id == m.cfg.NodeID && m.members.CanRemoveManager(n.Id) == nil {
-			return cmp.Or(m.members.StepDown(ctx), warden.Errorf(warden.CodeNotLeader, "removing this manager", "this manager handed leadership over"))
+			return store.HandedOver("removing this manager", m.members.StepDown(ctx))
 		}
 		reply, err := system.RemoveNode(ctx, &api.RemoveNodeRequest{Reference: n.Id, Force: true})
 		switch err = api.FromError(err); {

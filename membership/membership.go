@@ -14,7 +14,6 @@
 package membership
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -151,7 +150,7 @@ func (m *Members) removeFormer(ctx context.Context) (remaining []store.Member, v
 			remaining = append(remaining, member)
 		case member.ID == m.cfg.NodeID:
 			m.cfg.Logger.Info("handing leadership over: this node was demoted or removed")
-			return nil, nil, cmp.Or(m.StepDown(ctx), warden.Errorf(warden.CodeNotLeader, "updating the members of raft", "this manager handed leadership over"))
+			return nil, nil, store.HandedOver("updating the members of raft", m.StepDown(ctx))
 		default:
 			if err := m.remove(ctx, member.ID); err != nil {
 				return nil, nil, err

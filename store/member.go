@@ -92,6 +92,29 @@ func (s *Store) TransferLeadershipTo(ctx context.Context, id string) error {
 	})
 }
 
+// Resign hands leadership over before a stop, if this manager leads other voters. It gives up after
+// 2 s or when ctx ends, and logs that.
+func (s *Store) Resign(ctx context.Context) {
+	if members, err := s.Configuration(); err != nil || !s.IsLeader() || voters(members) < 2 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	defer cancel()
+	if err := s.TransferLeadership(ctx); err != nil {
+		s.logger.Warn("failed to hand leadership over before stopping", "error", err)
+	}
+}
+
+// HandedOver returns the error of an operation that only another leader can finish, such as the
+// removal of this manager. transfer is the result of handing leadership over. If that has worked,
+// the error is CodeNotLeader, so that the caller repeats op on the next leader.
+func HandedOver(op string, transfer error) error {
+	if transfer != nil {
+		return warden.Wrap(op, transfer)
+	}
+	return warden.Errorf(warden.CodeNotLeader, op, "this manager handed leadership over, and the next leader continues")
+}
+
 func (s *Store) transfer(ctx context.Context, f func() raft.Future) error {
 	err := s.do(ctx, "handing leadership over", f)
 	// raft has no error values for a failed transfer, so such failures arrive as CodeInternal.

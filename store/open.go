@@ -225,13 +225,7 @@ func (s *Stores) close() error {
 func (s *Store) Close(ctx context.Context) error {
 	var err error
 	s.closing.Do(func() {
-		if members, cerr := s.Configuration(); cerr == nil && s.IsLeader() && voters(members) > 1 {
-			hctx, cancel := context.WithTimeout(ctx, handOverTimeout)
-			if terr := s.TransferLeadership(hctx); terr != nil {
-				s.logger.Warn("failed to hand leadership over before stopping", "error", terr)
-			}
-			cancel()
-		}
+		s.Resign(ctx)
 		s.lastSnapshotBeforeStop(ctx)
 		close(s.done)
 		// Closing s.done cancels a running Reseal and prevents a new one.
