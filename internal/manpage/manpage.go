@@ -6,6 +6,7 @@
 package manpage
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -21,6 +22,7 @@ import (
 // the program's version.
 func Command(program, version string) *cobra.Command {
 	var dir string
+	var markdown bool
 	cmd := &cobra.Command{
 		Use:   "man [COMMAND... | --dir DIR]",
 		Short: "Print the manual page of a command",
@@ -39,11 +41,17 @@ each as PROGRAM-COMMAND.1.`,
 			if err != nil || len(rest) > 0 {
 				return warden.Hint(warden.Errorf(warden.CodeUsage, "", "unknown command: %s", warden.Clip(strings.Join(args, " "))), fmt.Sprintf("see `%s help`", program))
 			}
-			_, err = cmd.OutOrStdout().Write([]byte(Page(found, version)))
+			text := Page(found, version)
+			if markdown {
+				text = Markdown(found)
+			}
+			_, err = cmd.OutOrStdout().Write([]byte(text))
 			return err
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "write all pages to `DIR`")
+	cmd.Flags().BoolVar(&markdown, "markdown", false, "print the help of the command and of all commands below it as Markdown")
+	cmd.MarkFlagsMutuallyExclusive("dir", "markdown")
 	return cmd
 }
 
@@ -82,11 +90,7 @@ func Page(cmd *cobra.Command, version string) string {
 		p.line(`\fB%s\fR %s`, text(cmd.CommandPath()), text(arguments))
 	}
 	p.section("DESCRIPTION")
-	if cmd.Long != "" {
-		p.prose(cmd.Long)
-	} else {
-		p.prose(cmd.Short + ".")
-	}
+	p.prose(description(cmd))
 	p.commands(cmd)
 	p.options("OPTIONS", cmd.NonInheritedFlags())
 	p.options("GLOBAL OPTIONS", cmd.InheritedFlags())
@@ -100,6 +104,8 @@ func Page(cmd *cobra.Command, version string) string {
 	}
 	return p.String()
 }
+
+func description(cmd *cobra.Command) string { return cmp.Or(cmd.Long, cmd.Short+".") }
 
 // page is a manual page that is being built.
 type page struct{ strings.Builder }

@@ -93,3 +93,15 @@ func TestPagesAreValidRoff(t *testing.T) {
 		t.Errorf("groff = %v %s\n%s", err, errs.String(), out)
 	}
 }
+
+func TestMarkdown(t *testing.T) {
+	got := manpage.Markdown(program())
+	for text, want := range map[string]int{
+		"- [run](#prog-run): Run a file\n": 1, "\n### prog run\n": 1, "Usage: prog run [flags] FILE\n": 1, "  prog run a\\b\n": 1,
+		"-l, --log FILE": 1, "--timeout": 1, "secret-option": 0, "gone": 0, "--help": 0,
+	} {
+		if n := strings.Count(got, text); n != want {
+			t.Errorf("Markdown has %q %d times, want %d:\n%s", text, n, want, got)
+		}
+	}
+}
