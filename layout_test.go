@@ -34,6 +34,7 @@ var may = map[string]string{
 	"internal/tally":     ". api",
 	"internal/manpage":   ".",
 	"internal/shellword": "",
+	"internal/releases":  "",
 	"internal/namelist":  "",
 	"internal/thread":    "",
 	"internal/netdump":   "",
@@ -72,7 +73,7 @@ var may = map[string]string{
 	"store/auditlog":      ". api audit store/sealedlog internal/durable internal/keyset",
 	"store/rafttransport": ".",
 	"store":               ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/tally",
-	"store/state":         ". api audit policy taskspec secrets/recipe internal/shellword",
+	"store/state":         ". api audit policy taskspec secrets/recipe internal/releases internal/shellword",
 	"store/storetest":     ". api identity secrets store internal/keyset internal/sensitive",
 	"door":                ". ca",
 	"join":                ". advertise api ca tokens",
@@ -154,7 +155,7 @@ var may = map[string]string{
 		"network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker " +
 		"executor/process internal/durable internal/host internal/collector internal/manpage internal/prompt " +
 		"internal/sensitive dockertls discovery tokens internal/keyio backup backup/backupkey ca/pemfile " +
-		"internal/pasted guard",
+		"internal/pasted internal/releases guard",
 	"cmd/wardenctl": ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +

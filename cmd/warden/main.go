@@ -20,6 +20,7 @@ import (
 	"warden/executor/process"
 	"warden/identity/workloadapi"
 	"warden/internal/manpage"
+	"warden/internal/releases"
 	"warden/network/plane"
 )
 
@@ -57,7 +58,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.AddCommand(runCommand(), devCommand(), backupCommand(), recoverCommand(), restoreCommand(), disconnectCommand(),
 		stopTasksCommand(), forgetEngineCommand(), releasePortCommand(), manpage.Command("warden", version), &cobra.Command{
 			Use: "version", Short: "Print the version", Args: cobra.NoArgs,
-			Run: func(cmd *cobra.Command, _ []string) { fmt.Fprintln(cmd.OutOrStdout(), "warden", version) },
+			Run: func(cmd *cobra.Command, _ []string) { fmt.Fprintln(cmd.OutOrStdout(), "warden", version, "release", releases.Number) },
 		})
 	err := root.ExecuteContext(ctx)
 	if err == nil {

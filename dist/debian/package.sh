@@ -9,7 +9,10 @@ umask 022
 export TZ=UTC LC_ALL=C SOURCE_DATE_EPOCH
 commit() { git log -1 "--date=format-local:%Y%m%d.%H%M%S" "--format=$1" 2>/dev/null; }
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(commit %ct || echo 0)}
-VERSION=${PACKAGE_VERSION:-$(commit 0.%cd+%h || echo 0)} # a later commit is a newer version
+RELEASE=$(sed -n 's/^const Number = "\(.*\)"$/\1/p' internal/releases/releases.go)
+# A later commit is a newer version. The epoch 1 puts it after the packages of 0.3 and before, whose
+# versions are 0.DATE+COMMIT.
+VERSION=${PACKAGE_VERSION:-1:$RELEASE$(commit '~%cd+%h' || true)}
 ARCH=$(dpkg --print-architecture)
 
 D=$(mktemp -d); trap 'rm -rf "$D"' EXIT
@@ -38,5 +41,5 @@ Description: PKI and secrets orchestrator for a cluster of hosts
 END
 find "$D" -exec touch -hd "@$SOURCE_DATE_EPOCH" {} +
 # gzip: the bytes of xz depend on the number of processors.
-dpkg-deb --root-owner-group -Zgzip -z"${PACKAGE_COMPRESSION:-9}" --build "$D" "$OUT/warden_${VERSION}_$ARCH.deb" >/dev/null
-echo "$OUT/warden_${VERSION}_$ARCH.deb"
+dpkg-deb --root-owner-group -Zgzip -z"${PACKAGE_COMPRESSION:-9}" --build "$D" "$OUT/warden_${VERSION#*:}_$ARCH.deb" >/dev/null
+echo "$OUT/warden_${VERSION#*:}_$ARCH.deb"

@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/releases"
 )
 
 // View is the state at one raft index. It is immutable and consistent, takes no locks, and is safe
@@ -51,8 +52,9 @@ func (v *View) KnowsRules(version uint32) error {
 	if version = max(1, version); version >= v.ApplyVersion() {
 		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "its version of Warden is too old to be a manager here: it supports version %d of the rules of the replicated state, and the cluster uses version %d",
-		version, v.ApplyVersion()), "install the version of Warden that the other managers run")
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "",
+		"its version of Warden is too old to be a manager here: it runs release %s, and the cluster follows the rules of %s",
+		releases.Of(version), releases.Of(v.ApplyVersion())), "install the version of Warden that the other managers run")
 }
 
 // Node returns the node with the ID.

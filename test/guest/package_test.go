@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"warden/internal/releases"
 	"warden/test/guest"
 )
 
@@ -33,14 +34,20 @@ func pack(t *testing.T, bin, out string, env ...string) string {
 	return strings.TrimSpace(string(path))
 }
 
-// TestPackageBytes: whoever packs the same programs of the same commit gets the same bytes.
-func TestPackageBytes(t *testing.T) {
+// stubPrograms returns a folder with two small scripts under the names of the programs.
+func stubPrograms(t *testing.T) string {
 	bin := t.TempDir()
 	for _, name := range []string{"warden", "wardenctl"} {
 		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\necho $0 \"$@\" | sed 's|.*/||'\n"), 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
+	return bin
+}
+
+// TestPackageBytes: whoever packs the same programs of the same commit gets the same bytes.
+func TestPackageBytes(t *testing.T) {
+	bin := stubPrograms(t)
 	var packages [2][]byte
 	for k, env := range [][]string{{"UMASK=022", "TZ=UTC"}, {"UMASK=077", "TZ=Asia/Tokyo", "LC_ALL=C.UTF-8"}} {
 		var err error
@@ -51,6 +58,17 @@ func TestPackageBytes(t *testing.T) {
 	if !bytes.Equal(packages[0], packages[1]) {
 		t.Errorf("two packages of the same programs differ, of %d and %d bytes", len(packages[0]), len(packages[1]))
 	}
+}
+
+// TestPackageVersion wants the release's number in the package's version, and wants apt to take the
+// package for an upgrade of those that had only a date.
+func TestPackageVersion(t *testing.T) {
+	deb := pack(t, stubPrograms(t), t.TempDir())
+	version := strings.TrimSpace(command(t, "dpkg-deb", "--field", deb, "Version"))
+	if !strings.HasPrefix(version, "1:"+releases.Number) || strings.Contains(filepath.Base(deb), ":") {
+		t.Errorf("%s has the version %s, want 1:%s, and no epoch in the file's name", deb, version, releases.Number)
+	}
+	command(t, "dpkg", "--compare-versions", version, "gt", "0.29991231.235959+28744471")
 }
 
 // dpkg calls dpkg with a database of its own, which knows the package alone: this machine's takes
