@@ -219,19 +219,34 @@ func TestNamedFilesExist(t *testing.T) {
 	}
 }
 
-// maxPage is the size in bytes above which a page is likely to hold more than one topic.
-const maxPage = 20_000
+// The sizes of the manual, in words as wc counts them. A team reads it in a few days.
+const (
+	manualWords = 70_000
+	pageWords   = 4_000
+	generated   = "docs/reference/commands.md"
+)
 
-// TestPagesAreShortAndListed wants each page to be short, and in the README's table of pages.
-func TestPagesAreShortAndListed(t *testing.T) {
-	table := section(t, document(t, "README.md"), "Pages")
+// TestManualIsShortAndListed wants each page in the index, and holds the sizes of what people write.
+func TestManualIsShortAndListed(t *testing.T) {
+	index, total := document(t, "docs/README.md"), 0
 	for _, path := range documents(t) {
-		if size := len(document(t, path)); size > maxPage {
-			t.Errorf("%s has %d bytes, want at most %d: give a topic its own page", path, size, maxPage)
+		name, inManual := strings.CutPrefix(path, "docs/")
+		if inManual && name != "README.md" && !strings.Contains(index, "]("+name+")") {
+			t.Errorf("docs/README.md has no link to %s", name)
 		}
-		if path != "README.md" && !strings.Contains(table, "]("+path+")") {
-			t.Errorf("the table of pages in README.md has no link to %s", path)
+		if path == generated {
+			continue
 		}
+		words := len(strings.Fields(document(t, path)))
+		if words > pageWords {
+			t.Errorf("%s has %d words, want at most %d: move rare cases beside the code that handles them", path, words, pageWords)
+		}
+		if inManual {
+			total += words
+		}
+	}
+	if total > manualWords {
+		t.Errorf("the manual has %d words, want at most %d", total, manualWords)
 	}
 }
 
