@@ -274,6 +274,7 @@ tools/compat/released/%.txt: | bin/tools/compat
 
 generate: ## the Go code of api/*.proto
 	cd tools && $(GO) run ./genproto ../api
+	$(GO) run ./control/internal/gencalls
 
 # The output has one line per benchmark and run, for benchstat:
 # `make bench BENCH=Join COUNT=10 >old.txt`.

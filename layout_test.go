@@ -119,10 +119,32 @@ var may = map[string]string{
 	"internal/backoff":     ".",
 	"agent":                ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger internal/host",
 	"orchestrator":         ". api store scheduler taskspec internal/tally",
-	"control": ". internal/callrule internal/servicehost api audit taskspec autolock store store/auditlog policy scheduler secrets " +
-		"servicespec tokens internal/pasted internal/sensitive internal/tally ca/subject clusterhealth identity " +
-		"backup backup/backupkey secrets/recipe guard internal/charterwarn internal/fairshare internal/namelist " +
-		"internal/shellword",
+
+	"control": ". api store" +
+		belowControl("core secrets networks volumes tasks audits nodes services access reads zones cluster authority status"),
+	"control/internal/report":  ". api internal/namelist",
+	"control/internal/needs":   ". api store",
+	"control/internal/lookup":  ". api secrets store taskspec" + belowControl("needs"),
+	"control/internal/guarded": ". api guard store" + belowControl("lookup"),
+	"control/internal/core": ". api audit guard internal/callrule internal/fairshare internal/pasted internal/sensitive " +
+		"policy store" + belowControl("report needs lookup guarded"),
+	"control/internal/secrets":  handlers + " internal/sensitive secrets secrets/recipe",
+	"control/internal/networks": handlers + " internal/shellword",
+	"control/internal/volumes":  handlers + " internal/shellword",
+	"control/internal/tasks":    handlers,
+	"control/internal/audits":   handlers + " audit store/auditlog",
+	"control/internal/nodes":    handlers + " clusterhealth identity tokens" + belowControl("secrets networks volumes"),
+	"control/internal/services": handlers + " internal/servicehost scheduler servicespec" + belowControl("secrets networks volumes"),
+	"control/internal/access":   handlers + " ca/subject tokens" + belowControl("nodes"),
+	"control/internal/reads":    handlers + " audit store/auditlog" + belowControl("secrets networks volumes audits nodes"),
+	"control/internal/zones":    handlers + " guard internal/charterwarn" + belowControl("nodes"),
+	"control/internal/cluster": handlers + " autolock backup backup/backupkey guard identity" +
+		belowControl("networks volumes nodes zones"),
+	"control/internal/authority": handlers + " clusterhealth identity" + belowControl("nodes cluster"),
+	"control/internal/status": handlers + " clusterhealth guard internal/tally scheduler" +
+		belowControl("secrets networks volumes nodes zones cluster authority"),
+	"control/internal/gencalls": "api internal/callrule",
+
 	"internal/allowance": ".",
 	"liveness":           ". api ca clusterhealth store store/rafttransport internal/allowance",
 	"clusterkeys":        ". api audit ca ca/hsm identity secrets store internal/sensitive",
@@ -166,6 +188,14 @@ var may = map[string]string{
 	"executor/process/helper":   "executor/process executor/internal/gate",
 	"executor/internal/etcfile": "executor taskspec",
 	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner internal/hosttasks",
+}
+
+// handlers is what every package of control's handlers may import.
+var handlers = ". api store policy taskspec" + belowControl("report needs lookup guarded core")
+
+// belowControl returns the paths of packages below control/internal.
+func belowControl(names string) string {
+	return strings.ReplaceAll(" "+names, " ", " control/internal/")
 }
 
 // TestImports holds the layers: what a package may know of.

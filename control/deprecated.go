@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 
 	"warden/api"
+	"warden/control/internal/core"
 )
 
 type actorKey struct{}
@@ -29,8 +30,8 @@ func actorOf(ctx context.Context) *api.Actor {
 //
 // Deprecated: use Server.As, which needs no interceptor.
 func (s *Server) Intercept(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	defer wipe(req)
-	if _, err := s.decide(actorOf(ctx), info.FullMethod, req); err != nil {
+	defer core.Wipe(req)
+	if err := s.core.As(actorOf(ctx)).Check(info.FullMethod, req); err != nil {
 		return nil, api.Error(err)
 	}
 	return handler(ctx, req)

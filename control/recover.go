@@ -1,13 +1,13 @@
 package control
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
 
 	"warden"
 	"warden/api"
+	"warden/control/internal/volumes"
 	"warden/store"
 )
 
@@ -99,18 +99,5 @@ func (p *RecoveryPlan) noteLosses(v *store.View, wait bool) {
 			p.StartsEmpty = true
 		}
 	}
-	p.Losses = lossLines(v, lost, wait, p.Gone...)
-}
-
-// Missing returns the nodes that have not connected since the cluster was recovered, sorted by host
-// name. Until they connect and get a leaf from a newer issuing CA, a former manager could still
-// take them over. ready reports whether a node has a session now. Pure.
-func Missing(v *store.View, ready func(id string) bool) []*api.Node {
-	since := v.Cluster().GetRecoveredGeneration()
-	if since == 0 {
-		return nil
-	}
-	missing := slices.DeleteFunc(slices.Clone(v.Nodes()), func(n *api.Node) bool { return n.LeafGeneration > since || ready(n.Id) })
-	slices.SortStableFunc(missing, func(a, b *api.Node) int { return cmp.Compare(a.Hostname, b.Hostname) })
-	return missing
+	p.Losses = volumes.LossLines(v, lost, wait, p.Gone...)
 }

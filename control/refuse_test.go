@@ -7,7 +7,6 @@ import (
 	"go/parser"
 	"go/token"
 	"math"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -373,12 +372,8 @@ func TestOnlyDecidedCalls(t *testing.T) {
 	if !slices.Equal(exported, []string{"As", "Note", "NoteRefusal", "Run", "SendNotes"}) {
 		t.Errorf("a Server has the methods %v, want As and Run, which decide on each call, and those that only write audit notes", exported)
 	}
-	files, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
 	var makers []string
-	for _, name := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
+	for _, name := range sources(t) {
 		f, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
 		if err != nil {
 			t.Fatal(err)
@@ -394,7 +389,10 @@ func TestOnlyDecidedCalls(t *testing.T) {
 						made = n.Args[0]
 					}
 				}
-				if id, ok := made.(*ast.Ident); ok && id.Name == "call" {
+				if qualified, ok := made.(*ast.SelectorExpr); ok {
+					made = qualified.Sel
+				}
+				if id, ok := made.(*ast.Ident); ok && id.Name == "Call" {
 					makers = append(makers, d.(*ast.FuncDecl).Name.Name)
 				}
 				return true

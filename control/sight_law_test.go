@@ -345,8 +345,8 @@ func (s sightScenario) play(t *testing.T, cluster int) (answers []sightAnswer) {
 // varying matches the raft indexes and the times in a message.
 var varying = regexp.MustCompile(`index \d+|\d{4}-\d\d-\d\d[T ][\d:]+`)
 
-// masked returns the messages as text, without the values that docs/reference/roles.md lists as shared
-// by all zones, and without times and random tokens.
+// masked returns the messages as text, without the values that docs/reference/roles.md lists as
+// shared by all zones, and without times and random tokens.
 func masked(messages []proto.Message) (lines []string) {
 	for _, m := range messages {
 		m = proto.Clone(m)

@@ -22,55 +22,61 @@ import (
 
 // wholeViews lists the functions that may look past the caller's zones, and why that is safe.
 var wholeViews = map[string]string{
-	"view":            "narrows the view",
-	"commit":          "narrows the view",
+	"Seen":            "narrows the view",
+	"Commit":          "narrows the view",
 	"permit":          "reads the caller's own record",
 	"beginBackup":     "checks that the cluster has a backup key",
 	"sendBackup":      "the caller gets the state only encrypted",
-	"sparesManagers":  "names the manager's address that lies in a subnet, as the store does for every node",
+	"SparesManagers":  "names the manager's address that lies in a subnet, as the store does for every node",
 	"sendNotes":       "reads the apply version",
-	"named":           "describes a refusal for the audit log, not for the caller",
-	"hidden":          "describes hidden objects for the audit log, never for the caller",
-	"seer":            "reads the caller's own grants",
-	"whoAmI":          "names the manager",
-	"status":          "names the managers",
+	"Named":           "describes a refusal for the audit log, not for the caller",
+	"Hidden":          "describes hidden objects for the audit log, never for the caller",
+	"newSeer":         "reads the caller's own grants",
+	"WhoAmI":          "names the manager",
+	"Status":          "names the managers",
 	"hiddenManagers":  "names the managers",
 	"visibleStates":   "says whether a manager is reachable",
 	"askRegistry":     "uses the login that the zone's nodes get, and returns only a digest",
 	"loginZones":      "says that the registry's one login is taken",
 	"newLoginName":    "says that the name is taken",
-	"of":              "reads the charter of a zone in which the caller may deploy",
-	"readCharter":     "reads the charter of a zone in which the caller may deploy",
-	"pushCharter":     "reads the charter of a zone in which the caller may deploy",
-	"firstGuarded":    "looks at zones that a visible record or an allowed change names",
-	"checkGuards":     "compares an allowed change with the records that it replaces",
-	"createVolume":    "says that the name is taken",
+	"Charter":         "reads the charter of a zone in which the caller may deploy",
+	"ReadCharter":     "reads the charter of a zone in which the caller may deploy",
+	"PushCharter":     "reads the charter of a zone in which the caller may deploy",
+	"FirstGuarded":    "looks at zones that a visible record or an allowed change names",
+	"CheckGuards":     "compares an allowed change with the records that it replaces",
+	"CreateVolume":    "says that the name is taken",
 	"owned":           "says that a visible volume is taken, even if its service has moved",
-	"removeVolume":    "finishes a removal that the caller was allowed to begin",
+	"RemoveVolume":    "finishes a removal that the caller was allowed to begin",
 	"keepVolume":      "finishes a removal that the caller was allowed to begin",
 	"forgetVolume":    "finishes a removal that the caller was allowed to begin",
-	"removeTask":      "keeps a visible task that its service needs, even if the service has moved",
+	"RemoveTask":      "keeps a visible task that its service needs, even if the service has moved",
 	"afterIdentities": "reads the tombstone that the caller has made, and the public overlap of the rotation",
 	"newValue":        "says that a removed manager still knows the keyset",
 	"versionToPrune":  "keeps the versions that hidden services need, and names none of those",
 	"namesHidden":     "looks for hidden names in order to remove them",
-	"charterNotes":    "reads the sealed values of a visible guarded zone, and names only its own secrets",
+	"CharterNotes":    "reads the sealed values of a visible guarded zone, and names only its own secrets",
 	"since":           "reads the charter of a visible guarded zone",
-	"sendNote":        "reads the apply version",
-	"handedOut":       "decides on a record for the audit log, and changes no answer",
-	"unansweredPorts": "says that a visible service's port answers nowhere, and names no node",
+	"SendNote":        "reads the apply version",
+	"HandedOut":       "decides on a record for the audit log, and changes no answer",
+	"UnansweredPorts": "says that a visible service's port answers nowhere, and names no node",
 	"shownEvent":      "says that a record which the caller saw has left",
 }
 
-// A view that does not come from call.view shows every zone to every caller.
+// sources returns the files of this package and of the packages below it, without tests.
+func sources(t *testing.T) []string {
+	own, _ := filepath.Glob("*.go")
+	below, _ := filepath.Glob("internal/*/*.go")
+	if len(own) == 0 || len(below) == 0 {
+		t.Fatal("the sources are missing")
+	}
+	return slices.DeleteFunc(append(own, below...), func(name string) bool { return strings.HasSuffix(name, "_test.go") })
+}
+
+// A view that does not come from Call.Seen shows every zone to every caller.
 func TestEveryViewIsNarrowed(t *testing.T) {
 	t.Parallel()
-	files, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
 	fset, used := token.NewFileSet(), map[string]bool{}
-	for _, name := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
+	for _, name := range sources(t) {
 		file, err := parser.ParseFile(fset, name, nil, 0)
 		if err != nil {
 			t.Fatal(err)
@@ -89,7 +95,7 @@ func TestEveryViewIsNarrowed(t *testing.T) {
 					continue
 				}
 				if used[in] = true; wholeViews[in] == "" {
-					t.Errorf("%s: %s calls %s; use call.view, or add the function to wholeViews", fset.Position(e.Pos()), in, e.Sel.Name)
+					t.Errorf("%s: %s calls %s; use Call.Seen, or add the function to wholeViews", fset.Position(e.Pos()), in, e.Sel.Name)
 				}
 			}
 		}

@@ -9,7 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control"
+	"warden/control/internal/networks"
 	"warden/store/storetest"
 )
 
@@ -44,7 +44,9 @@ func TestASlowHostNameHidesNoOtherManager(t *testing.T) {
 	a, b := storetest.Manager(warden.NewID()), storetest.Manager(warden.NewID())
 	a.Hostname, a.Address, b.Hostname, b.Address = "a", "a.example:2377", "b", "b.example:2377"
 	var asked atomic.Bool
-	control.ResolveWith(t, func(ctx context.Context, _, _ string) ([]netip.Addr, error) {
+	old := networks.LookUpIP
+	t.Cleanup(func() { networks.LookUpIP = old })
+	networks.LookUpIP = func(ctx context.Context, _, _ string) ([]netip.Addr, error) {
 		if !asked.Swap(true) {
 			<-ctx.Done()
 		}
@@ -52,7 +54,7 @@ func TestASlowHostNameHidesNoOtherManager(t *testing.T) {
 			return nil, ctx.Err()
 		}
 		return []netip.Addr{netip.MustParseAddr("192.168.60.12")}, nil
-	})
+	}
 	_, err := newWorld(t, a, b).As(root).CreateNetwork(t.Context(), &api.CreateNetworkRequest{Name: "n", Subnet: "192.168.60.0/24"})
 	wantError(t, "CreateNetwork", api.FromError(err), warden.CodeInvalid, "the address of a manager")
 }

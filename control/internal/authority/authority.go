@@ -1,0 +1,125 @@
+// Package authority handles the calls about the cluster's CA and the workload CA, and ResetTime,
+// which replaces certificates. Config.Cluster holds the keys and signs.
+package authority
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/clusterhealth"
+	"warden/control/internal/cluster"
+	"warden/control/internal/core"
+	"warden/control/internal/needs"
+	"warden/control/internal/report"
+	"warden/store"
+)
+
+// RotateIssuing creates a new issuing CA. Every node then renews its leaf automatically. Until
+// then, the node's record vouches for its key.
+func RotateIssuing(ctx context.Context, s *core.Call, _ *api.RotateIssuingRequest) (*api.ChangeReply, error) {
+	return cluster.Change(ctx, s, "rotate issuing CA", func(c *api.Cluster) (bool, error) {
+		return true, s.Cluster.NextIssuing(ctx, c)
+	})
+}
+
+// RequestIssuing makes the key and the CSR of an issuing CA that is signed outside the cluster.
+func RequestIssuing(ctx context.Context, s *core.Call, _ *api.RequestIssuingRequest) (*api.ChangeReply, error) {
+	return cluster.Change(ctx, s, "request issuing CA", func(c *api.Cluster) (bool, error) {
+		if c.ApplyVersion < s.Rule.Since {
+			return false, needs.Upgrade("creating the CSR of an issuing CA", "older managers cannot install its certificate")
+		}
+		return s.Cluster.RequestIssuing(c)
+	})
+}
+
+// RotateCA replaces the issuing CA. It also replaces the root, unless the request names the current
+// root. A new rotation supersedes one that is in progress.
+func RotateCA(ctx context.Context, s *core.Call, r *api.RotateCARequest) (*api.ChangeReply, error) {
+	const op = "rotating the CA"
+	switch deadline := time.Duration(r.DeadlineNs); {
+	case deadline < 0 || deadline > warden.RotationMax:
+		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a deadline of %s is out of range", deadline),
+			"give at most "+warden.FormatSpan(warden.RotationMax)+", or --on-deadline wait")
+	case r.OnDeadline.Word() == "" || api.RootPlace_name[int32(r.Place)] == "":
+		return nil, warden.Errorf(warden.CodeInvalid, op, "the place of the root key or the action at the deadline is unknown")
+	case max(len(r.Data), len(r.RootCert), len(r.IssuingCert), len(r.CrossCert)) > warden.CertBytesMax:
+		return nil, warden.Errorf(warden.CodeTooLarge, op, "a certificate, key or URI has more than %d bytes", warden.CertBytesMax)
+	}
+	action := "rotate CA"
+	if r.Amends(s.Seen().Cluster()) {
+		action = "amend root CA"
+	}
+	return cluster.Change(ctx, s, action, func(c *api.Cluster) (bool, error) {
+		v, sameRoot := s.Seen(), bytes.Equal(r.RootCert, c.RootCert)
+		switch old := rootBound(v); {
+		case c.ApplyVersion < s.Rule.Since:
+			return false, needs.Upgrade(op, "older managers cannot change the root")
+		case s.Request.Effect(v) != nil, r.Amends(c) && r.RootChain == nil && len(r.RootCrl) == 0:
+			return false, nil
+		case r.Amends(c):
+			err := s.Cluster.NextCA(ctx, c, r, s.Actor)
+			return !proto.Equal(c, v.Cluster()), err
+		case len(old) > 0 && !sameRoot:
+			return false, warden.Hint(warden.Errorf(warden.CodeUnsupported, op,
+				"these nodes run a version of Warden that cannot change its root: %s", report.Some(old)), "upgrade or remove them first")
+		}
+		return true, warden.Wrap(op, s.Cluster.NextCA(ctx, c, r, s.Actor))
+	})
+}
+
+// rootBound returns the host names of the nodes that would refuse another root. Pure.
+func rootBound(v *store.View) (names []string) {
+	for _, n := range v.Nodes() {
+		if d := n.GetDescription(); d != nil && d.GetApplyVersion() < warden.RootsVersion {
+			names = append(names, n.Hostname)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Report says where the root key is, and what has to be done about the CA.
+func Report(r report.Status, v *store.View, now time.Time) {
+	c := v.Cluster()
+	if len(c.GetSealedRootKey()) > 0 || c.GetRootPlace() != api.RootPlace_ROOT_PLACE_STATE {
+		r.Notes = append(r.Notes, "the root CA key is "+c.RootKeyPlace())
+	}
+	if c.GetIssuingExposed() {
+		r.Unwell = append(r.Unwell, "a removed manager knows the key of the issuing CA: "+c.HowToRotateIssuing())
+	} else if c.GetRootPlace() != api.RootPlace_ROOT_PLACE_STATE && v.ManagerEvicted() > c.GetRotatedIndex() {
+		r.Unwell = append(r.Unwell, "the cluster has yet to replace the keys that a removed manager knows")
+	}
+	// This is only a note, because many clusters have no program that reads the CRL.
+	if trouble := c.RootCRLTrouble(now); trouble != "" {
+		r.Notes = append(r.Notes, trouble)
+	}
+	if rotation, nodes := c.GetRootRotation(), v.Nodes(); rotation.UnderWay() {
+		r.Notes = append(r.Notes,
+			fmt.Sprintf("the root CA is being replaced, and %d of %d nodes have yet to follow: see `wardenctl swarm ca --status`",
+				len(slices.DeleteFunc(nodes, rotation.Reached)), len(nodes)))
+	}
+	for _, n := range v.Managers() {
+		if rotation := c.GetRootRotation(); !rotation.UnderWay() && n.LeafGeneration < rotation.GetGeneration() && n.RenewsAlone() {
+			r.Notes = append(r.Notes,
+				fmt.Sprintf("manager %s has missed the root rotation, and gets all keys when it comes back: "+
+					"if you do not trust its disk, run `wardenctl node rm --force %s`", n.Hostname, n.Id))
+		}
+	}
+	for _, ca := range []struct {
+		name, how string
+		end       int64
+	}{{"the root CA", "see `wardenctl swarm ca --help` for how to replace it", clusterhealth.NotAfter(c.GetRootCert())},
+		{"the issuing CA", c.HowToRotateIssuing(), clusterhealth.NotAfter(c.GetIssuingCert())}} {
+		if end := time.Unix(0, ca.end); ca.end != 0 && end.Sub(now) < clusterhealth.CAWarning {
+			r.Expiring(ca.name, "its certificate is valid until "+warden.FormatTime(end)+", and no node's certificate lasts longer: "+ca.how)
+			return // an issuing CA expires with its root
+		}
+	}
+}

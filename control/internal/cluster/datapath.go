@@ -1,0 +1,65 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/needs"
+	"warden/control/internal/report"
+)
+
+// moveDataPath sets a new data path port in the cluster's record and starts a new tunnel epoch.
+// Nodes switch to the port with their next keys. The store validates the port. Errors:
+// CodeUnsupported if a node would ignore the setting.
+func moveDataPath(op string, c *api.Cluster, nodes []*api.Node, port uint32) error {
+	if c.ApplyVersion < warden.DataPathVersion {
+		return needs.Upgrade(op, "older managers would ignore the data path port")
+	}
+	var old []string
+	for _, n := range nodes {
+		if d := n.GetDescription(); d.GetNetwork() != nil && d.GetApplyVersion() < warden.DataPathVersion {
+			old = append(old, n.Hostname)
+		}
+	}
+	if len(old) > 0 {
+		slices.Sort(old)
+		return warden.Hint(warden.Errorf(warden.CodeUnsupported, op,
+			"these nodes run a version that would ignore the data path port: %s", report.Some(old)),
+			"upgrade or remove the nodes first")
+	}
+	c.DataPathPort = port
+	c.TunnelEpoch++
+	return nil
+}
+
+// TunnelNotes names the nodes that should run tasks but cannot give them a network, and the nodes
+// that listen on a port outside the cluster's data path. Pure.
+func TunnelNotes(c *api.Cluster, nodes []*api.Node) (notes []string) {
+	path := api.DataPathOf(c.GetDataPathPort())
+	unable := map[string][]string{} // host names by reason
+	var elsewhere []string
+	for _, n := range nodes {
+		r := n.GetDescription().GetNetwork()
+		if why := r.GetTrouble(); why != "" && len(r.GetKeys()) == 0 && n.Availability == api.Availability_AVAILABILITY_ACTIVE {
+			unable[why] = append(unable[why], n.Hostname)
+		}
+		if slices.ContainsFunc(r.GetKeys(), func(k *api.TunnelKey) bool { return !path.Has(k.GetPort()) }) {
+			elsewhere = append(elsewhere, n.Hostname)
+		}
+	}
+	for why, names := range unable {
+		slices.Sort(names)
+		notes = append(notes, fmt.Sprintf("tasks with networks or published ports cannot run on %s: %s", report.Some(names), why))
+	}
+	slices.Sort(notes)
+	notes = report.AtMost(notes)
+	if len(elsewhere) > 0 {
+		slices.Sort(elsewhere)
+		notes = append(notes,
+			fmt.Sprintf("not all nodes have moved to UDP ports %s; keep the old ports open for %s. "+
+				"If this lasts for minutes, run `wardenctl network check`", path, report.Some(elsewhere)))
+	}
+	return notes
+}

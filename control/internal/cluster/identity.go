@@ -1,0 +1,51 @@
+package cluster
+
+import (
+	"fmt"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/needs"
+	"warden/control/internal/report"
+	"warden/identity"
+)
+
+// setIdentities applies the request's trust domain and SVID lifetime to c. A CA belongs to one
+// trust domain, so a new domain discards the workload CA. The store refuses a new domain while
+// identities are in use.
+func setIdentities(op string, c *api.Cluster, r *api.UpdateClusterRequest) (changed bool, warnings []string, err error) {
+	ttl := time.Duration(r.IdentityTtlNs)
+	if ttl == 0 && r.TrustDomain == "" {
+		return false, nil, nil
+	}
+	if err := needs.Identities(op, c); err != nil {
+		return false, nil, err
+	}
+	if ttl != 0 && ttl != identity.TTL(c, nil) {
+		if ttl < warden.IdentityTTLMin || ttl > warden.IdentityTTLMax {
+			return false, nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "an SVID lifetime of %s is out of range", ttl),
+				fmt.Sprintf("give one from %s to %s", warden.IdentityTTLMin, warden.FormatSpan(warden.IdentityTTLMax)))
+		}
+		c.IdentityTtlNs, changed = r.IdentityTtlNs, true
+	}
+	if r.TrustDomain == "" || r.TrustDomain == identity.TrustDomain(c) {
+		return changed, nil, nil
+	}
+	if err := identity.CheckTrustDomain(c, r.TrustDomain); err != nil {
+		return false, nil, warden.Wrap(op, err)
+	}
+	if c.WorkloadCa != nil {
+		warnings = []string{"the workload CA of " + identity.TrustDomain(c) +
+			" is discarded: `wardenctl identity rotate` creates a new one, and outsiders need its bundle"}
+		var hosts []string
+		for _, e := range c.WorkloadCa.Externals {
+			hosts = append(hosts, e.Name)
+		}
+		if len(hosts) > 0 {
+			warnings = append(warnings, "these outside hosts need a new certificate: "+report.Some(hosts))
+		}
+	}
+	c.TrustDomain, c.WorkloadCa = r.TrustDomain, nil
+	return true, warnings, nil
+}

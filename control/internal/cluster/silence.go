@@ -1,0 +1,84 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/needs"
+	"warden/control/internal/report"
+	"warden/store"
+)
+
+// This file has the operators' part in the handling of silent nodes: the heartbeat and the brake.
+// Package liveness works the brake.
+
+// checkHeartbeat refuses a new period of the heartbeat that the cluster cannot have.
+func checkHeartbeat(op string, c *api.Cluster, period time.Duration) error {
+	if c.ApplyVersion < warden.SilenceVersion {
+		return needs.Upgrade(op, "older managers would ignore the period of the heartbeat")
+	}
+	return warden.Wrap(op, api.CheckHeartbeat(int64(period)))
+}
+
+func heartbeatWarnings(period time.Duration) []string {
+	if period >= warden.HeartbeatPeriod {
+		return nil
+	}
+	return []string{fmt.Sprintf("a node is down after %s, but can need %s to move to another manager: "+
+		"if its connection to one manager fails, healthy tasks can be replaced",
+		warden.HeartbeatsMissedMax*period, warden.NodeDownAfter)}
+}
+
+// braked returns the host names of the nodes whose tasks the brake holds, by zone.
+func braked(v *store.View, states []*api.NodeState) map[string][]string {
+	zones := map[string][]string{}
+	for _, s := range states {
+		if n := v.Node(s.GetNodeId()); s.GetAbsence().Held() && slices.ContainsFunc(v.TasksByNode(n.GetId()), (*api.Task).Absent) {
+			zones[n.GetZone()] = append(zones[n.GetZone()], n.GetHostname())
+		}
+	}
+	return zones
+}
+
+// Brakes returns a line of the status for each zone in which the brake holds tasks.
+func Brakes(v *store.View, states []*api.NodeState) (lines []string) {
+	zones := braked(v, states)
+	for _, zone := range slices.Sorted(maps.Keys(zones)) {
+		slices.Sort(zones[zone])
+		lines = append(lines,
+			fmt.Sprintf("the brake is on in zone %s: most workers fell silent together, so the tasks of %s are not replaced yet. "+
+				"Check the network first. If the hosts are really down, run `wardenctl swarm release-brake`", zone, report.Some(zones[zone])))
+	}
+	return lines
+}
+
+// releaseBrake lets the tasks of all nodes that are silent now be replaced. The time is stored, so
+// that the release outlives the leader. Nodes that fall silent later can engage the brake again.
+func releaseBrake(ctx context.Context, s *core.Call, r *api.UpdateClusterRequest) (*api.ChangeReply, error) {
+	const op = "releasing the brake"
+	if !proto.Equal(r, &api.UpdateClusterRequest{ReleaseBrake: true}) {
+		return nil, warden.Errorf(warden.CodeInvalid, op, "the same call cannot change settings")
+	}
+	var warnings []string
+	reply, err := Change(ctx, s, "release brake", func(c *api.Cluster) (bool, error) {
+		v := s.Seen()
+		if len(braked(v, s.Cluster.NodeStates(core.NodeIDs(v.Nodes())))) == 0 {
+			warnings = []string{"the brake holds no task, so nothing was changed"}
+			return false, nil
+		}
+		c.BrakeReleasedNs, warnings = time.Now().UnixNano(), nil
+		return true, nil
+	})
+	if err == nil {
+		reply.Warnings = append(reply.Warnings, warnings...)
+	}
+	return reply, err
+}

@@ -1,0 +1,115 @@
+package core
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/lookup"
+	"warden/store"
+)
+
+// CatchUp waits until this replica has applied every change that any leader acknowledged before the
+// call.
+func (s *Call) CatchUp(ctx context.Context) error {
+	// Another manager asks the leader with List, whose reply has the index.
+	index := func(ctx context.Context, s *Call, _ *api.ListRequest) (*api.ListReply, error) {
+		v, err := s.Fresh(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return &api.ListReply{Index: v.Index()}, nil
+	}
+	reply, err := Answer(ctx, s.As(s.Actor), api.Control_List_FullMethodName, &api.ListRequest{Kind: api.Kind_KIND_CLUSTER}, index)
+	if err != nil {
+		return api.FromError(err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, ForwardFor)
+	defer cancel()
+	return s.Store.WaitApplied(ctx, reply.Index)
+}
+
+func StatesByID(states []*api.NodeState) map[string]*api.NodeState {
+	byID := make(map[string]*api.NodeState, len(states))
+	for _, st := range states {
+		byID[st.GetNodeId()] = st
+	}
+	return byID
+}
+
+// StatesAt asks the leader for the states of the nodes, in batches that fit into one reply.
+func StatesAt(ctx context.Context, ids []string,
+	leader func(context.Context, *api.ListRequest) (*api.ListReply, error)) (map[string]*api.NodeState, error) {
+	var all []*api.NodeState
+	for some := range slices.Chunk(ids, lookup.ReferencesMax) {
+		reply, err := leader(ctx, &api.ListRequest{Kind: api.Kind_KIND_NODE, References: some, States: true})
+		// A leader of an earlier release also looks up the nodes' records, and fails if a node has
+		// just been removed.
+		if warden.CodeOf(err) == warden.CodeNotFound {
+			reply, err = leader(ctx, &api.ListRequest{Kind: api.Kind_KIND_NODE})
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, reply.Nodes...)
+	}
+	return StatesByID(all), nil
+}
+
+// NodeStates asks the leader for the states of the nodes. If no leader answers, it returns this
+// manager's own view together with the error.
+func (s *Call) NodeStates(ctx context.Context, v *store.View) ([]*api.NodeState, error) {
+	return s.StatesOf(ctx, v.Nodes())
+}
+
+func NodeIDs(nodes []*api.Node) []string {
+	ids := make([]string, len(nodes))
+	for i, n := range nodes {
+		ids[i] = n.Id
+	}
+	return ids
+}
+
+// StatesOf is like NodeStates, for some of the nodes.
+func (s *Call) StatesOf(ctx context.Context, nodes []*api.Node) ([]*api.NodeState, error) {
+	ids := NodeIDs(nodes)
+	local := s.Cluster.NodeStates(ids)
+	if s.Store.IsLeader() {
+		_, err := s.Fresh(ctx)
+		return local, err
+	}
+	// After a start, the replica is empty until a leader is elected, so there are no IDs to ask
+	// for.
+	if len(ids) == 0 && s.Store.Leader() == "" {
+		return local, warden.Errorf(warden.CodeNoLeader, "asking the leader", "the managers have no leader")
+	}
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	// Try only once, because a status request should return quickly.
+	known, err := StatesAt(ctx, ids, func(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) {
+		raw, err := proto.Marshal(r)
+		if err != nil {
+			return nil, err
+		}
+		f, err := s.Forward(ctx,
+			&api.ForwardRequest{Method: api.Control_List_FullMethodName, Request: raw, Caller: s.Actor, RequestId: warden.NewID()})
+		if err != nil {
+			return nil, err
+		}
+		reply := new(api.ListReply)
+		return reply, proto.Unmarshal(f.Reply, reply)
+	})
+	if err != nil {
+		return local, err
+	}
+	for i, id := range ids {
+		if n := known[id]; n != nil {
+			local[i] = n
+		}
+	}
+	return local, nil
+}

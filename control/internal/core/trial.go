@@ -1,0 +1,36 @@
+package core
+
+import (
+	"warden"
+	"warden/api"
+	"warden/store"
+)
+
+// rehearse takes the place of Commit in a call that has a trial. It changes only the trial.
+func (s *Call) rehearse(plan func(v *store.View) (Change, error)) (*api.ChangeReply, error) {
+	c, err := s.planAllowed(s.Seen(), plan)
+	if err != nil {
+		return nil, err
+	}
+	if c.Already != nil {
+		return &api.ChangeReply{Id: c.ID, Version: c.Already.Version, Index: c.Already.Index}, nil
+	}
+	next, res, err := s.Trial.Apply(&api.Command{Actor: s.Actor, RequestId: string(s.Request), Action: "check plan", Operations: c.Ops})
+	if err != nil {
+		return nil, Ruling{c.Reword(err)}
+	}
+	s.Trial = next
+	return &api.ChangeReply{Id: c.ID, Version: c.version(res), Index: res.Index}, nil
+}
+
+// Ruling marks a refusal by the store's rules in a trial.
+type Ruling struct{ error }
+
+func (r Ruling) Unwrap() error { return r.error }
+
+// OnTrial returns a new call by the same caller that reads and changes only the trial.
+func (s *Call) OnTrial(trial *store.Trial) *Call {
+	next := *s
+	next.Trial, next.Request = trial, Request(warden.NewID())
+	return &next
+}

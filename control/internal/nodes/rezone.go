@@ -1,0 +1,32 @@
+package nodes
+
+import (
+	"cmp"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/lookup"
+	"warden/control/internal/volumes"
+	"warden/store"
+)
+
+// rezone starts moving the node to the zone, or cancels a move if the node is still in that zone.
+// Below warden.MovesVersion, it changes the zone in the node's record at once.
+func rezone(v *store.View, n *api.Node, zone string) (warnings []string, err error) {
+	switch {
+	case zone == "" || zone == cmp.Or(n.NextZone, n.Zone):
+		return nil, nil
+	case v.Zone(zone) == nil:
+		return nil, lookup.NoZone("moving node "+n.Id, zone)
+	case v.ApplyVersion() < warden.MovesVersion:
+		n.Zone = zone
+		return []string{"its tasks move to other nodes, and its certificate is renewed with the new zone"}, nil
+	}
+	n.NextZone = zone // the store clears NextZone if the node is already in that zone
+	if zone == n.Zone {
+		return []string{"it stays in zone " + zone}, nil
+	}
+	steps := "its tasks move to other nodes, what they had is wiped, and then it gets its certificate for zone " + zone +
+		": `wardenctl node ls` shows how far it is"
+	return append([]string{steps}, volumes.VolumeLosses(v, n)...), nil
+}

@@ -1,0 +1,484 @@
+// Package secrets handles the calls about secrets, configs and registry logins, and checks
+// templates. It seals each secret value before the value enters a command.
+package secrets
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/lookup"
+	"warden/control/internal/needs"
+	"warden/control/internal/report"
+	"warden/policy"
+	"warden/secrets"
+	"warden/store"
+)
+
+// Secrets and configs differ only in how their values are handled. The parameter kind selects one
+// of the two.
+
+func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
+	return CreateFile(ctx, s, api.Kind_KIND_SECRET, r)
+}
+
+func CreateConfig(ctx context.Context, s *core.Call, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
+	return CreateFile(ctx, s, api.Kind_KIND_CONFIG, r)
+}
+
+// CreateFile stores a given or generated value as version 1. The value of a secret is sealed under
+// a data key of its own, and is in no reply, log or error.
+func CreateFile(ctx context.Context, s *core.Call, kind api.Kind, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
+	noun := store.Noun(kind)
+	if err := warden.CheckNameAnyCase(noun, r.Name); err != nil {
+		return nil, err
+	}
+	op := "creating " + noun + " " + r.Name
+	if err := checkSource(op, kind, r.Data, r.Generate); err != nil {
+		return nil, err
+	}
+	if len(r.Zones) > warden.ZonesMax {
+		return nil, warden.Errorf(warden.CodeTooLarge, op, "%d zones; the limit is %d", len(r.Zones), warden.ZonesMax)
+	}
+	if err := lookup.CheckLabels(op, r.Labels); err != nil {
+		return nil, err
+	}
+	id := s.Request.NewID(s.ClusterID, kind)
+	zones, err := s.ZonesFor(slices.Compact(slices.Sorted(slices.Values(r.Zones))))
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
+		record := &api.Secret{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones,
+			CurrentVersion: 1, Config: kind == api.Kind_KIND_CONFIG, TemplateDriver: r.TemplateDriver}
+		if err := s.GuardValue(v, record, r.GuardedVersion, r.Data, "create"); err != nil {
+			return core.Change{}, warden.Wrap(op, err)
+		}
+		if err := checkTemplate(v, op, record, r.Data); err != nil {
+			return core.Change{}, err
+		}
+		if err := needs.Configs(v, op, record.Config); err != nil {
+			return core.Change{}, err
+		}
+		c, err := core.Create(v, op, r.Name, record)
+		if err != nil || c.Already != nil {
+			return c, err
+		}
+		if err := lookup.CheckCase(v, op, kind, r.Name); err != nil {
+			return c, err
+		}
+		// Logins get their own message, because lists of secrets do not show them.
+		if now := v.FileByName(kind, r.Name); now.GetLogin() != nil {
+			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "the login for registry %s has this name", now.Login.Registry),
+				"choose another name")
+		} else if now != nil {
+			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a %s with this name exists", noun),
+				"choose another name, or remove that "+noun)
+		}
+		for _, z := range zones {
+			if v.Zone(z) == nil {
+				return c, lookup.NoZone(op, z)
+			}
+		}
+		value, err := newValue(v, op, record, r.Data, r.Generate)
+		if err != nil {
+			return c, err
+		}
+		defer clear(value)
+		version, err := seal(v, record, record.CurrentVersion, value)
+		if err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		c.Ops = append(c.Ops, store.Put(version, 0))
+		return c, nil
+	})
+}
+
+func checkValue(op string, kind api.Kind, data []byte) error {
+	bytesMax := warden.SecretBytesMax
+	if kind == api.Kind_KIND_CONFIG {
+		bytesMax = warden.ConfigBytesMax
+	}
+	switch {
+	case len(data) == 0:
+		return warden.Errorf(warden.CodeInvalid, op, "the value is empty")
+	case len(data) > bytesMax:
+		return warden.Errorf(warden.CodeTooLarge, op, "the value has %d bytes; the limit is %d", len(data), bytesMax)
+	}
+	return nil
+}
+
+// seal returns a new version of a secret or config. It encrypts a secret's value under the
+// cluster's keyset, and leaves a config's value in plain text. The caller may then wipe data.
+func seal(v *store.View, of *api.Secret, version uint64, data []byte) (*api.SecretVersion, error) {
+	secretID := of.Id
+	if of.Config {
+		return &api.SecretVersion{Id: store.SecretVersionID(secretID, version), SecretId: secretID,
+			Version: version, Data: bytes.Clone(data), SizeBytes: uint64(len(data)), Config: true}, nil
+	}
+	cluster := v.Cluster()
+	ks, err := secrets.ParseKeyset(cluster.Keyset)
+	if err != nil {
+		return nil, err
+	}
+	ciphertext, wrapped, err := secrets.SealVersion(ks, cluster.Id, secretID, version, data)
+	if err != nil {
+		return nil, err
+	}
+	return &api.SecretVersion{
+		Id: store.SecretVersionID(secretID, version), SecretId: secretID, Version: version, Ciphertext: ciphertext, WrappedKey: wrapped,
+		SizeBytes: uint64(len(data)), KeysetGeneration: cluster.KeysetGeneration,
+	}, nil
+}
+
+func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
+	return RotateFile(ctx, s, api.Kind_KIND_SECRET, r)
+}
+
+func RotateConfig(ctx context.Context, s *core.Call, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
+	return RotateFile(ctx, s, api.Kind_KIND_CONFIG, r)
+}
+
+// RotateFile stores a value as the next version and makes it the current one, in one command. The
+// orchestrator replaces the tasks of the services that follow it, or has their nodes replace the
+// file; services that pin a version keep that. The value of a secret is in no reply, log or error.
+func RotateFile(ctx context.Context, s *core.Call, kind api.Kind, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
+	op := "rotating " + store.Noun(kind) + " " + r.Reference
+	if err := checkSource(op, kind, r.Data, r.Generate); err != nil {
+		return nil, err
+	}
+	full := "" // the secret's ID, if it has reached the limit of versions
+	var pruned *api.SecretVersion
+	done, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
+		c := core.Change{Kind: kind, Action: "rotate " + store.Noun(kind), Name: r.Reference}
+		id, err := v.Resolve(kind, r.Reference)
+		if err != nil {
+			return c, err
+		}
+		now := v.File(id)
+		next := api.Clone(now)
+		next.CurrentVersion++
+		c.ID, c.Name = id, now.Name
+		if err := s.Authorise(v, store.Put(next, now.Meta.Version)); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		if err := NoLogin(op, now); err != nil {
+			return c, err
+		}
+		if err := s.GuardValue(v, next, r.GuardedVersion, r.Data, "rotate"); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		if err := addVersion(s, &c, v, op, next, r.Data, r.Generate); err != nil {
+			if len(v.SecretVersions(id)) >= warden.SecretVersionsMax {
+				full = id
+			}
+			return c, err
+		}
+		pruned = c.Pruned
+		return c, nil
+	})
+	// An earlier run of this call may have created the last version, and its reply was lost.
+	if err != nil && full != "" {
+		if res := s.Request.Effect(s.Seen()); res != nil {
+			done, err = &api.ChangeReply{Id: full, Index: res.Index}, nil
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	v := s.Seen()
+	version := rotatedAt(v, done.Id, done.Index)
+	if version == 0 {
+		return nil, core.DoneBefore(done.Index, nil)
+	}
+	reply := rotation(v, done.Id, version, done.Index)
+	reply.PrunedVersion = removedVersion(v, pruned)
+	return reply, nil
+}
+
+// addVersion checks data as the value of next's current version, which does not exist yet. It gives
+// c the operations that store next and the version, and that make room for the version. If asked is
+// set, it generates the value instead. It sets or clears next.Recipe.
+func addVersion(s *core.Call, c *core.Change, v *store.View, op string, next *api.Secret, data []byte, asked *api.SecretRecipe) error {
+	data, err := newValue(v, op, next, data, asked)
+	if err != nil {
+		return err
+	}
+	defer clear(data)
+	now := v.File(next.Id)
+	if c.Pruned, err = versionToPrune(s, v, op, now); err != nil {
+		return err
+	}
+	if err := mayRotate(v, op, now, uint64(len(data))); err != nil {
+		return err
+	}
+	if err := checkNextVersion(v, op, now, data); err != nil {
+		return err
+	}
+	version, err := seal(v, next, next.CurrentVersion, data)
+	if err != nil {
+		return warden.Wrap(op, err)
+	}
+	c.Ops = []*api.Operation{store.Put(next, now.Meta.Version)}
+	if c.Pruned != nil {
+		c.Ops = append(c.Ops, store.Delete(c.Pruned))
+	}
+	c.Ops = append(c.Ops, store.Put(version, 0))
+	return nil
+}
+
+// rotation describes a new version of a secret or config, with the services that get it.
+func rotation(v *store.View, id string, version, index uint64) *api.RotateSecretReply {
+	reply := &api.RotateSecretReply{Id: id, Index: index, Version: version}
+	for sv := range v.ServicesBySecret(id) {
+		switch {
+		case sv.Wanted() == 0 || !follows(sv, id):
+		case slices.ContainsFunc(sv.Spec.Task.Files(), func(r *api.SecretReference) bool {
+			return r.SecretId == id && r.Version == 0 && !r.InPlace()
+		}):
+			if !sv.RunsOnce() { // Such a container gets the version at its next start.
+				reply.Services = append(reply.Services, sv.Spec.Name)
+			}
+		default:
+			reply.Refreshed = append(reply.Refreshed, sv.Spec.Name)
+		}
+	}
+	slices.Sort(reply.Services)
+	slices.Sort(reply.Refreshed)
+	return reply
+}
+
+// rotatedAt returns the version that was made at the index; 0 where none was.
+func rotatedAt(v *store.View, secretID string, index uint64) uint64 {
+	resealed := false
+	for _, sv := range v.SecretVersions(secretID) {
+		if sv.Meta.Index == index {
+			return sv.Version
+		}
+		resealed = resealed || sv.Meta.Version > 1 && sv.Meta.Index > index
+	}
+	// Resealing has changed the index of the version that was created. Only a repeated call gets
+	// here, so the current version is taken to be that version.
+	if resealed {
+		return v.File(secretID).GetCurrentVersion()
+	}
+	return 0
+}
+
+// mayRotate refuses a rotation if a service that follows the secret or config could not receive the
+// new value, because of its zone or the size limit.
+func mayRotate(v *store.View, op string, secret *api.Secret, size uint64) error {
+	noun, bytesMax := lookup.NounOf(secret), uint64(warden.TaskSecretsMax)
+	if secret.Config {
+		bytesMax = warden.TaskConfigsMax
+	}
+	for _, sv := range v.Services() {
+		if !follows(sv, secret.Id) {
+			continue
+		}
+		name, zone := sv.Spec.Name, sv.Spec.Task.Zone
+		if d := policy.SecretMayEnter(secret.Zones, zone, v.Declared); !d.Allow {
+			return warden.Hint(warden.Errorf(warden.CodeWrongZone, op, "service %s follows this %s in zone %q: %s", name, noun, zone, d.Reason),
+				fmt.Sprintf("move the service to a zone that the %[1]s may enter, or remove the %[1]s from the service, with `wardenctl service update`",
+					noun))
+		}
+		total := uint64(0)
+		refs := sv.Spec.Task.Secrets
+		if secret.Config {
+			refs = sv.Spec.Task.Configs
+		}
+		for _, ref := range refs {
+			switch n := ref.Version; {
+			case n == 0 && ref.SecretId == secret.Id:
+				total += size
+			case n == 0:
+				total += v.FileVersion(ref.SecretId, v.File(ref.SecretId).GetCurrentVersion()).GetSizeBytes()
+			default:
+				total += v.FileVersion(ref.SecretId, n).GetSizeBytes()
+			}
+		}
+		if total > bytesMax {
+			return warden.Hint(warden.Errorf(warden.CodeTooLarge, op,
+				"service %s follows this %[2]s, and its %[2]ss would have %[3]d bytes together; the limit is %[4]d", name, noun, total, bytesMax),
+				fmt.Sprintf("give a shorter value, or pin the service first: `wardenctl service update --%[1]s-rm %[2]s --%[1]s-add %[2]s@%[3]d %[4]s`",
+					noun, secret.Name, secret.CurrentVersion, name))
+		}
+	}
+	return nil
+}
+
+// follows reports whether a service takes whatever version of the secret or config is current.
+func follows(sv *api.Service, secretID string) bool {
+	return slices.ContainsFunc(sv.Spec.Task.Files(), func(r *api.SecretReference) bool { return r.SecretId == secretID && r.Version == 0 })
+}
+
+func RemoveSecret(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return removeFile(ctx, s, api.Kind_KIND_SECRET, api.Kind_KIND_SECRET_VERSION, r)
+}
+
+func RemoveConfig(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return removeFile(ctx, s, api.Kind_KIND_CONFIG, api.Kind_KIND_CONFIG_VERSION, r)
+}
+
+// removeFile removes a secret or config and all its versions, or with "NAME@VERSION" that version.
+// Refused while a service or task uses it; the error names the users. Stopping tasks hold only
+// single versions.
+func removeFile(ctx context.Context, s *core.Call, kind, versions api.Kind, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	op := "removing " + store.Noun(kind) + " " + r.Reference
+	name, n, err := CutVersion(op, r.Reference)
+	if err != nil {
+		return nil, err
+	}
+	if n == 0 {
+		return s.Remove(ctx, kind, r.Reference)
+	}
+	reply, err := s.RemoveFound(ctx, versions, r.Reference, func(v *store.View) (string, error) {
+		version, err := FindVersion(v, op, kind, name, n)
+		if err != nil {
+			return "", err
+		}
+		if err := s.Owns(v, version); err != nil {
+			return "", warden.Wrap(op, err)
+		}
+		return version.Id, mayRemove(v, op, v.File(version.SecretId), n)
+	})
+	return reply, err
+}
+
+// CutVersion parses NAME or NAME@VERSION. It returns version 0 for NAME alone.
+func CutVersion(op, ref string) (name string, version uint64, err error) {
+	name, number, one := strings.Cut(ref, "@")
+	if !one {
+		return name, 0, nil
+	}
+	version, err = strconv.ParseUint(number, 10, 64)
+	if err != nil || version == 0 || strconv.FormatUint(version, 10) != number {
+		return "", 0, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "%q is not a version", warden.Clip(number)),
+			"write NAME@VERSION, such as db@3")
+	}
+	return name, version, nil
+}
+
+// FindVersion returns a version of a secret or config. Version 0 means the current version.
+func FindVersion(v *store.View, op string, kind api.Kind, ref string, version uint64) (*api.SecretVersion, error) {
+	id, err := v.Resolve(kind, ref)
+	if err != nil {
+		return nil, err
+	}
+	of := v.File(id)
+	version = cmp.Or(version, of.CurrentVersion)
+	if found := v.FileVersion(id, version); found != nil {
+		return found, nil
+	}
+	return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "%s %q has no version %d", store.Noun(kind), of.Name, version),
+		fmt.Sprintf("see `wardenctl %s inspect %s`", store.Noun(kind), of.Name))
+}
+
+// mayRemove refuses to remove a version that is in use. The hint names the users and says how to
+// free the version.
+func mayRemove(v *store.View, op string, secret *api.Secret, version uint64) error {
+	noun := lookup.NounOf(secret)
+	if secret.CurrentVersion == version {
+		return warden.Hint(warden.Errorf(warden.CodeInUse, op, "it is the current version"),
+			fmt.Sprintf("rotate the %[1]s first: `wardenctl %[1]s rotate %[2]s FILE`; or remove the whole %[1]s: `wardenctl %[1]s rm %[2]s`",
+				noun, secret.Name))
+	}
+	for _, u := range SecretUses(v, []*api.Secret{secret}) {
+		if u.Version != version || len(u.Services) == 0 && u.Tasks == 0 {
+			continue
+		}
+		var who, frees []string
+		if len(u.Services) > 0 {
+			who = append(who, "pinned by "+report.Some(u.Services))
+			frees = append(frees,
+				fmt.Sprintf("`wardenctl service update --%[1]s-rm %[2]s --%[1]s-add %[2]s SERVICE` lets a service follow the %[1]s",
+					noun, secret.Name))
+		}
+		if u.Tasks > 0 {
+			held := "1 task that has not ended"
+			if u.Tasks > 1 {
+				held = fmt.Sprintf("%d tasks that have not ended", u.Tasks)
+			}
+			who = append(who, "held by "+held)
+			if len(u.Services) == 0 {
+				frees = append(frees, "wait until these tasks are replaced: `wardenctl service ls` shows the progress")
+			}
+		}
+		return warden.Hint(warden.Errorf(warden.CodeInUse, op, "it is in use: %s", strings.Join(who, ", ")), strings.Join(frees, "; "))
+	}
+	return nil
+}
+
+// SecretUses returns each version of the secrets or configs and who uses it: in the order given,
+// oldest first.
+func SecretUses(v *store.View, of []*api.Secret) []*api.SecretUse {
+	var all []*api.SecretUse
+	for _, s := range of {
+		uses := map[uint64]*api.SecretUse{}
+		for _, sv := range v.SecretVersions(s.Id) {
+			u := &api.SecretUse{SecretId: s.Id, Version: sv.Version, CreatedNs: sv.Meta.CreatedNs,
+				SizeBytes: sv.SizeBytes, Current: sv.Version == s.CurrentVersion}
+			uses[sv.Version], all = u, append(all, u)
+		}
+		for sv := range v.ServicesBySecret(s.Id) {
+			for _, n := range VersionsOf(s, sv.Spec.GetTask()) {
+				if u := uses[n]; u != nil {
+					u.Services = append(u.Services, sv.Spec.Name)
+				}
+			}
+		}
+		for t := range v.TasksBySecret(s.Id) {
+			if t.Status.GetState().Ended() {
+				continue
+			}
+			for _, n := range VersionsOf(s, t.Spec) {
+				if u := uses[n]; u != nil {
+					u.Tasks++
+				}
+			}
+		}
+		for _, u := range uses {
+			slices.Sort(u.Services)
+		}
+	}
+	return all
+}
+
+// VersionsOf returns the distinct versions of the secret or config that a spec uses.
+func VersionsOf(s *api.Secret, spec *api.TaskSpec) []uint64 {
+	var out []uint64
+	for _, r := range spec.Files() {
+		if n := cmp.Or(r.Version, s.CurrentVersion); r.SecretId == s.Id && !slices.Contains(out, n) {
+			out = append(out, n)
+		}
+	}
+	return out
+}
+
+// SecretUsers summarises a secret's users for a list. Because there may be many tasks, it scans
+// them only if no service uses the secret.
+func SecretUsers(v *store.View, s *api.Secret) *api.SecretUsers {
+	u := &api.SecretUsers{Versions: uint32(len(v.SecretVersions(s.Id)))}
+	for sv := range v.ServicesBySecret(s.Id) {
+		u.Services++
+		at, _ := slices.BinarySearch(u.Names, sv.Spec.GetName())
+		u.Names = slices.Insert(u.Names, at, sv.Spec.GetName())
+		u.Names = u.Names[:min(len(u.Names), api.SecretNamesMax)]
+	}
+	if u.Services > 0 {
+		return u
+	}
+	for t := range v.TasksBySecret(s.Id) {
+		if !t.Status.GetState().Ended() {
+			u.Tasks += uint32(len(VersionsOf(s, t.Spec)))
+		}
+	}
+	return u
+}

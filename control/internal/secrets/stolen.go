@@ -1,0 +1,151 @@
+package secrets
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/report"
+	"warden/store"
+)
+
+// This file finds the services that use a secret version which a compromised node had. A rollback
+// can bring such a version back after its rotation.
+
+// thefts tells which secret versions the compromised nodes had.
+type thefts struct {
+	v       *store.View
+	manager *api.Tombstone            // the last compromised manager, or nil
+	exposed map[string]*api.Tombstone // by the ID of a version
+}
+
+// theftsOf costs one pass over the tombstones, and over the exposures of the compromised ones.
+func theftsOf(v *store.View) thefts {
+	all := thefts{v: v, exposed: map[string]*api.Tombstone{}}
+	for _, t := range v.Tombstones() {
+		if !t.Compromised {
+			continue
+		}
+		if t.WasManager && t.RemovedNs > all.manager.GetRemovedNs() {
+			all.manager = t
+		}
+		for _, e := range v.ExposuresByNode(t.Id) {
+			// After a restore, a later value can get the number of a lost version.
+			if version := v.SecretVersion(e.SecretId, e.Version); version != nil && StoredBefore(version, t) {
+				all.exposed[version.Id] = t
+			}
+		}
+	}
+	return all
+}
+
+// StoredBefore reports whether the version was stored before the node was removed.
+func StoredBefore(version *api.SecretVersion, t *api.Tombstone) bool {
+	return version.GetMeta().GetCreatedNs() <= t.RemovedNs
+}
+
+func (t thefts) none() bool { return t.manager == nil && len(t.exposed) == 0 }
+
+// thief returns a compromised node that had the version of the secret, or nil. s may be nil.
+func (t thefts) thief(s *api.Secret, number uint64) *api.Tombstone {
+	switch version := t.v.SecretVersion(s.GetId(), number); {
+	case version == nil:
+		return nil
+	case t.exposed[version.Id] != nil:
+		return t.exposed[version.Id]
+	case t.manager != nil && !s.Guarded && StoredBefore(version, t.manager):
+		return t.manager
+	}
+	return nil
+}
+
+// pinned returns a line for each stolen version that the service pins although the secret has a
+// newer one. sv may be nil.
+func (t thefts) pinned(sv *api.Service) (lines []string) {
+	for _, r := range sv.GetSpec().GetTask().GetSecrets() {
+		s := t.v.Secret(r.SecretId)
+		if thief := t.thief(s, r.Version); thief != nil && r.Version != s.CurrentVersion {
+			lines = append(lines,
+				fmt.Sprintf("service %[1]s pins %[2]s@%[3]d, which the compromised node %[4]s had. Let it follow the new value with "+
+					"`wardenctl service update --secret-rm %[2]s@%[3]d --secret-add %[2]s %[1]s`, and repeat the options of the file if it has any",
+					sv.Spec.Name, s.Name, r.Version, thief.Hostname))
+		}
+	}
+	return lines
+}
+
+// ReportStolen reports the stolen versions that are in use. Only a pin makes the cluster unwell,
+// because it has undone a rotation or escaped one.
+func ReportStolen(r report.Status, v *store.View) {
+	t := theftsOf(v)
+	if t.none() {
+		return
+	}
+	var pins []string
+	current, logins, behind := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	for _, sv := range v.Services() {
+		own := t.pinned(sv)
+		pins = append(pins, own...)
+		for _, ref := range sv.GetSpec().GetTask().GetSecrets() {
+			s := v.Secret(ref.SecretId)
+			if number := s.GetCurrentVersion(); (ref.Version == 0 || ref.Version == number) && t.thief(s, number) != nil {
+				current[s.Name] = true
+			}
+		}
+		if len(own) == 0 && t.lags(sv) {
+			behind[sv.Spec.Name] = true
+		}
+	}
+	for _, s := range v.Secrets() {
+		if s.Login != nil && t.thief(s, s.CurrentVersion) != nil {
+			logins[s.Login.Registry] = true
+		}
+	}
+	slices.Sort(pins)
+	if rest := len(pins) - report.ProblemsMax; rest > 0 {
+		pins = append(pins[:report.ProblemsMax],
+			fmt.Sprintf("and %d more pins of stolen values, which appear once you remove the pins above", rest))
+	}
+	r.Unwell = append(r.Unwell, pins...)
+	note := func(names map[string]bool, format string) {
+		if len(names) > 0 {
+			r.Notes = append(r.Notes, fmt.Sprintf(format, report.Some(slices.Sorted(maps.Keys(names)))))
+		}
+	}
+	note(current, "services use secrets whose current value a compromised node had: %s. Replace each value with `wardenctl secret rotate`")
+	note(logins, "a compromised node had the password for these registries: %s. Change each there, and run `wardenctl registry login`")
+	note(behind, "tasks of these services still have an old value of a secret that a compromised node had: %s. "+
+		"`wardenctl service ps` shows whether they are being replaced")
+}
+
+// lags reports whether a task of the service has a stolen version that is not the current one.
+func (t thefts) lags(sv *api.Service) bool {
+	var checked *api.TaskSpec // Consecutive tasks usually share one spec.
+	for _, task := range t.v.PresentByService(sv.Id) {
+		if task.Spec == checked || !task.Holds() || t.v.Node(task.NodeId) == nil {
+			continue
+		}
+		checked = task.Spec
+		for _, r := range checked.GetSecrets() {
+			if s := t.v.Secret(r.SecretId); r.Version != s.GetCurrentVersion() && t.thief(s, r.Version) != nil {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// WarnOfTheft adds the pins of stolen versions to the reply of a call that has changed a service.
+func WarnOfTheft(s *core.Call, reply **api.ChangeReply) {
+	r := *reply
+	if r == nil {
+		return
+	}
+	v := s.Seen()
+	sv := v.Service(r.Id)
+	if slices.ContainsFunc(sv.GetSpec().GetTask().GetSecrets(), func(ref *api.SecretReference) bool { return ref.Version != 0 }) {
+		r.Warnings = append(r.Warnings, theftsOf(v).pinned(sv)...)
+	}
+}

@@ -1,0 +1,131 @@
+package secrets
+
+import (
+	"context"
+	"crypto/subtle"
+	"maps"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/guarded"
+	"warden/control/internal/lookup"
+	"warden/store"
+)
+
+func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
+	return updateFile(ctx, s, api.Kind_KIND_SECRET, r)
+}
+
+func UpdateConfig(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
+	return updateFile(ctx, s, api.Kind_KIND_CONFIG, r)
+}
+
+// updateFile sets the labels of a secret or config, and rotates it if the value differs from the
+// current version. Both changes are one command.
+func updateFile(ctx context.Context, s *core.Call, kind api.Kind, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
+	noun := store.Noun(kind)
+	op := "updating " + noun + " " + warden.Clip(r.Reference)
+	if err := lookup.CheckLabels(op, r.Labels); err != nil {
+		return nil, err
+	}
+	id, err := beforeUpdate(ctx, s, op, kind, r)
+	if err != nil {
+		return nil, err
+	}
+	reply := &api.UpdateSecretReply{Id: id}
+	var version uint64 // the new version, or 0
+	var pruned *api.SecretVersion
+	repeated := false
+	done, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
+		now := v.File(id)
+		c := core.Change{Kind: kind, ID: id, Action: "update " + noun, Name: now.GetName(), Already: now.GetMeta()}
+		if now == nil {
+			return c, warden.Errorf(warden.CodeNotFound, op, "the %s was removed meanwhile", noun)
+		}
+		if repeated = !r.DryRun && s.Request.Effect(v) != nil; repeated {
+			return c, nil
+		}
+		if r.Version != 0 && r.Version != now.Meta.Version {
+			return c, warden.Hint(warden.Errorf(warden.CodeConflict, op, "the %s has changed since it was read", noun), "run the command again")
+		}
+		next := api.Clone(now)
+		next.Labels = r.Labels
+		c.Ops = []*api.Operation{store.Put(next, now.Meta.Version)}
+		reply.LabelsChanged, version = !maps.Equal(now.Labels, r.Labels), 0
+		if differs, err := valueDiffers(v, now, r.Data); err != nil {
+			return c, warden.Wrap(op, err)
+		} else if differs {
+			next.CurrentVersion++
+			if err := addVersion(s, &c, v, op, next, r.Data, nil); err != nil {
+				return c, err
+			}
+			pruned, version, c.Action = c.Pruned, next.CurrentVersion, "rotate "+noun
+		}
+		if !r.DryRun && (reply.LabelsChanged || version != 0) {
+			c.Already = nil
+		} else {
+			c.Ops = nil
+		}
+		return c, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	v := s.Seen()
+	if reply.Index = done.Index; repeated {
+		version = rotatedAt(v, id, done.Index)
+		reply.LabelsChanged = version == 0
+	}
+	if version != 0 {
+		reply.Rotation = rotation(v, id, version, done.Index)
+		if reply.Rotation.PrunedVersion = removedVersion(v, pruned); r.DryRun {
+			reply.Rotation.PrunedVersion = pruned.GetVersion()
+		}
+	}
+	return reply, nil
+}
+
+// beforeUpdate authorises an update, and returns the ID of the secret or config. If the update has
+// a value, its outcome reveals whether that value is the current one, even if the update is
+// refused. The caller must therefore be allowed to rotate. For a secret, the audit log records the
+// comparison before it is made.
+func beforeUpdate(ctx context.Context, s *core.Call, op string, kind api.Kind, r *api.UpdateSecretRequest) (string, error) {
+	v, err := s.Fresh(ctx)
+	if err != nil {
+		return "", err
+	}
+	id, err := v.Resolve(kind, r.Reference)
+	if err != nil {
+		return "", err
+	}
+	now := v.File(id)
+	next := api.Clone(now)
+	if len(r.Data) > 0 {
+		if err := checkValue(op, kind, r.Data); err != nil {
+			return "", err
+		}
+		next.CurrentVersion++
+	}
+	if err := s.Authorise(v, store.Put(next, now.Meta.Version)); err != nil {
+		return "", warden.Wrap(op, err)
+	}
+	if now.Guarded && len(r.Data) > 0 {
+		return "", warden.Wrap(op, guarded.Unsigned(now.Zones[0], lookup.NounOf(now)+" rotate"))
+	}
+	if err := NoLogin(op, now); err != nil || len(r.Data) == 0 || now.Config {
+		return id, err
+	}
+	return id, s.NoteRead(ctx, "compare secret", &api.AuditObject{Kind: kind, Id: id, Name: now.Name, Zones: now.Zones})
+}
+
+// valueDiffers reports whether data is neither empty nor the current value of the secret or config.
+func valueDiffers(v *store.View, of *api.Secret, data []byte) (bool, error) {
+	current := v.FileVersion(of.Id, of.CurrentVersion)
+	if len(data) == 0 || current.GetSizeBytes() != uint64(len(data)) {
+		return len(data) > 0, nil
+	}
+	stored, err := lookup.StoredValue(v, current)
+	defer clear(stored)
+	return err == nil && subtle.ConstantTimeCompare(stored, data) == 0, err
+}

@@ -1,0 +1,50 @@
+package services
+
+import (
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/needs"
+	"warden/scheduler"
+	"warden/store"
+)
+
+// checkPlacement refuses placement settings that are out of bounds or contradict each other. The
+// spec must be normalized. An affinity may name a service that does not exist yet.
+// Errors: CodeInvalid, CodeTooLarge, CodeUnsupported.
+func checkPlacement(v *store.View, op string, spec *api.ServiceSpec) error {
+	p := spec.Placement
+	if (p != nil || len(spec.Task.Resources.GetGeneric()) > 0) && v.ApplyVersion() < warden.ContainersVersion {
+		return needs.Upgrade(op, "older managers would ignore where its tasks are to run")
+	}
+	if p == nil {
+		return nil
+	}
+	if err := p.Check(); err != nil {
+		return warden.Wrap(op, err)
+	}
+	for i, key := range p.Spreads {
+		if err := scheduler.CheckSpread(key); err != nil {
+			return warden.Wrap(op, err)
+		}
+		if scheduler.IsAttribute(key) && v.ApplyVersion() < warden.HabitsVersion {
+			return needs.Upgrade(op, "older managers spread tasks only over labels, not over %s", key)
+		}
+		if slices.Contains(p.Spreads[:i], key) {
+			return warden.Errorf(warden.CodeInvalid, op, "it spreads its tasks over %s twice", key)
+		}
+	}
+	for _, text := range slices.Concat(p.Affinities, p.AntiAffinities) {
+		if _, err := warden.ParseAffinity(text); err != nil {
+			return warden.Wrap(op, err)
+		}
+	}
+	for _, a := range p.Affinities {
+		if slices.Contains(p.AntiAffinities, a) {
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "its tasks cannot be with and without tasks of %s", a),
+				"remove the affinity or the anti-affinity")
+		}
+	}
+	return nil
+}

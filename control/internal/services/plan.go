@@ -1,0 +1,211 @@
+package services
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/lookup"
+	"warden/control/internal/networks"
+	"warden/control/internal/secrets"
+	"warden/store"
+)
+
+// Bounds of CheckPlan.
+const (
+	planStepsMax = 4096
+	// bytes of all secrets and configs whose values a plan leaves out
+	planValuesMax = 64 << 20
+	planFor       = 30 * time.Second // how long one call may take, once it has its turn
+	// planTextsMax bounds the bytes of all findings, so that the reply fits into a message. Beyond
+	// it, a refused step has no findings.
+	planTextsMax = warden.MessageMax / 2
+)
+
+// CheckPlan makes the calls of a plan on a private copy of the state. The calls run the same code
+// as real ones, so they tell the caller what real ones would tell, and no more.
+func CheckPlan(ctx context.Context, s *core.Call, r *api.CheckPlanRequest) (*api.CheckPlanReply, error) {
+	const op = "checking the plan"
+	values := uint64(0)
+	for _, step := range r.Steps {
+		defer core.Wipe(step.GetCreateSecret())
+		defer core.Wipe(step.GetRotateSecret())
+		values += uint64(step.GetSizeBytes())
+	}
+	switch {
+	case len(r.Steps) > planStepsMax:
+		return nil, warden.Errorf(warden.CodeTooLarge, op, "%d steps; the limit is %d", len(r.Steps), planStepsMax)
+	case values > planValuesMax:
+		return nil, warden.Errorf(warden.CodeTooLarge, op, "its secrets and configs have %d bytes; the limit is %d", values, planValuesMax)
+	}
+	done, err := s.Turn(ctx, op, &s.Shares.Plans)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	ctx, cancel := context.WithTimeout(ctx, planFor)
+	defer cancel()
+	if err := s.CatchUp(ctx); err != nil {
+		return nil, warden.Wrap(op, err)
+	}
+	p := &rehearsal{real: s, state: s.Seen().Trial(), work: searchWorkMax, texts: planTextsMax}
+	reply := &api.CheckPlanReply{}
+	for _, step := range r.Steps {
+		if err := ctx.Err(); err != nil {
+			return nil, warden.Recode(warden.CodeTimeout, op, err)
+		}
+		reply.Verdicts = append(reply.Verdicts, p.judge(ctx, step))
+	}
+	return reply, nil
+}
+
+// rehearsal is the state of one call of CheckPlan.
+type rehearsal struct {
+	real  *core.Call
+	state *store.Trial // after the steps so far
+	work  int          // what is left of searchWorkMax
+	texts int          // what is left of planTextsMax
+}
+
+// outcome is what a step would do.
+type outcome struct {
+	state    *store.Trial // after the step
+	id       string
+	warnings []string
+	err      error
+}
+
+// judge returns the verdict on a step, and adds the step's effect to the state.
+func (p *rehearsal) judge(ctx context.Context, step *api.PlanStep) *api.StepVerdict {
+	verdict := &api.StepVerdict{}
+	o := p.try(ctx, step)
+	if o.err != nil {
+		verdict.Effect = api.StepEffect_STEP_EFFECT_REFUSED
+		o = p.search(ctx, step, o, func(err error, at part) {
+			p.audit(step, err)
+			p.add(verdict, &api.StepFinding{Code: string(warden.CodeOf(err)), Text: err.Error(),
+				Hint: warden.HintOf(err), Field: at.field, Index: uint32(at.index)})
+		})
+	} else {
+		verdict.Effect = p.effect(o)
+	}
+	if o.err == nil {
+		p.state = o.state
+		for _, text := range o.warnings {
+			p.add(verdict, &api.StepFinding{Text: text})
+		}
+	}
+	return verdict
+}
+
+func (p *rehearsal) add(to *api.StepVerdict, f *api.StepFinding) {
+	const framing = 32
+	if p.texts -= len(f.Code) + len(f.Text) + len(f.Hint) + len(f.Field) + framing; p.texts >= 0 {
+		to.Findings = append(to.Findings, f)
+	}
+}
+
+// effect compares the state after an accepted step with the state before it.
+func (p *rehearsal) effect(o outcome) api.StepEffect {
+	if o.state == p.state {
+		return api.StepEffect_STEP_EFFECT_NONE
+	}
+	before, after := p.real.OnTrial(p.state).Seen(), p.real.OnTrial(o.state).Seen()
+	resolved := func(v *store.View) *api.TaskSpec {
+		return api.Resolve(v.Service(o.id).Spec.Task, func(id string) uint64 { return v.File(id).GetCurrentVersion() })
+	}
+	if before.Service(o.id) != nil && after.Service(o.id) != nil && api.Changed(resolved(after), resolved(before)) {
+		return api.StepEffect_STEP_EFFECT_REPLACES_TASKS
+	}
+	return api.StepEffect_STEP_EFFECT_CHANGES
+}
+
+// try makes the call of a step, and leaves the rehearsal's state as it is.
+func (p *rehearsal) try(ctx context.Context, step *api.PlanStep) outcome {
+	s := p.real.OnTrial(p.state)
+	// value returns the value to use for a secret or config.
+	value := func(given []byte, generate *api.SecretRecipe) []byte {
+		if len(given) > 0 || generate != nil {
+			return given
+		}
+		return bytes.Repeat([]byte{'x'}, int(step.GetSizeBytes()))
+	}
+	var reply *api.ChangeReply
+	var err error
+	create := func(kind api.Kind, r *api.CreateSecretRequest) {
+		r = api.Shallow(r)
+		r.Data = value(r.Data, r.Generate)
+		reply, err = secrets.CreateFile(ctx, s, kind, r)
+	}
+	rotate := func(kind api.Kind, r *api.RotateSecretRequest) {
+		_, err = secrets.RotateFile(ctx, s, kind,
+			&api.RotateSecretRequest{Reference: r.Reference, Data: value(r.Data, r.Generate), Generate: r.Generate})
+	}
+	switch {
+	case step.GetCreateNetwork() != nil:
+		reply, err = networks.CreateNetwork(ctx, s, step.GetCreateNetwork())
+	case step.GetCreateSecret() != nil:
+		create(api.Kind_KIND_SECRET, step.GetCreateSecret())
+	case step.GetCreateConfig() != nil:
+		create(api.Kind_KIND_CONFIG, step.GetCreateConfig())
+	case step.GetRotateSecret() != nil:
+		rotate(api.Kind_KIND_SECRET, step.GetRotateSecret())
+	case step.GetRotateConfig() != nil:
+		rotate(api.Kind_KIND_CONFIG, step.GetRotateConfig())
+	case step.GetCreateService() != nil:
+		reply, err = CreateService(ctx, s, step.GetCreateService())
+	case step.GetUpdateService() != nil:
+		reply, err = UpdateService(ctx, s, step.GetUpdateService())
+	case step.GetRemoveService() != nil:
+		reply, err = removeInTrial(ctx, s, step.GetRemoveService().Reference)
+	default:
+		err = warden.Errorf(warden.CodeUnsupported, "checking the plan", "this manager does not know the step")
+	}
+	return outcome{state: s.Trial, id: reply.GetId(), warnings: reply.GetWarnings(), err: err}
+}
+
+// removeInTrial removes a service. It refuses a missing service itself, because RemoveService would
+// ask the log whether an earlier call has removed that service.
+func removeInTrial(ctx context.Context, s *core.Call, reference string) (*api.ChangeReply, error) {
+	if _, err := s.Seen().Resolve(api.Kind_KIND_SERVICE, reference); err != nil {
+		return nil, err
+	}
+	return RemoveService(ctx, s, &api.ReferenceRequest{Reference: reference})
+}
+
+// audit records a refusal that reveals something about rights or hidden zones, as the real call
+// would. An operator therefore cannot use a plan to probe them without leaving a record.
+func (p *rehearsal) audit(step *api.PlanStep, err error) {
+	s := p.real
+	if !s.Limited() {
+		return
+	}
+	m := step.ProtoReflect()
+	field := m.WhichOneof(m.Descriptor().Oneofs().Get(0))
+	if field == nil {
+		return
+	}
+	req, kind := m.Get(field).Message().Interface(), api.Kind_KIND_SERVICE
+	switch step.Of.(type) {
+	case *api.PlanStep_CreateNetwork:
+		kind = api.Kind_KIND_NETWORK
+	case *api.PlanStep_CreateSecret, *api.PlanStep_RotateSecret:
+		kind = api.Kind_KIND_SECRET
+	case *api.PlanStep_CreateConfig, *api.PlanStep_RotateConfig:
+		kind = api.Kind_KIND_CONFIG
+	}
+	action := s.Rule.Action
+	_, ruled := errors.AsType[core.Ruling](err)
+	switch code := warden.CodeOf(err); {
+	case code == warden.CodeDenied, code == warden.CodeExists, ruled:
+		s.Refused(action, err, s.Named(kind, req))
+	case code == warden.CodeNotFound:
+		if objects := s.Hidden(lookup.ReferencesOf(kind, req)); len(objects) > 0 {
+			s.Refused(action, err, objects...)
+		}
+	}
+}

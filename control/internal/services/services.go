@@ -1,0 +1,452 @@
+// Package services handles the calls about services and their images, and CheckPlan, which tries
+// the calls of a stack on a copy of the state.
+package services
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/lookup"
+	"warden/control/internal/needs"
+	"warden/control/internal/networks"
+	"warden/control/internal/secrets"
+	"warden/control/internal/volumes"
+	"warden/policy"
+	"warden/scheduler"
+	"warden/servicespec"
+	"warden/store"
+	"warden/taskspec"
+)
+
+// specMax bounds the size of a task spec in bytes. One command must hold both an old task and its
+// replacement.
+const specMax = warden.CommandBytes/2 - 16<<10
+
+// CreateService checks a spec and stores it. The orchestrator then creates the tasks. If the spec
+// names a secret without a version, each task gets the version that is current when the task is
+// created.
+func CreateService(ctx context.Context, s *core.Call, r *api.CreateServiceRequest) (reply *api.ChangeReply, err error) {
+	defer warnOfSocket(s, s.Seen(), &reply)
+	defer secrets.WarnOfTheft(s, &reply)
+	if r.Spec == nil || r.Spec.Task == nil {
+		return nil, warden.Errorf(warden.CodeInvalid, "creating a service", "the spec is missing")
+	}
+	if err := warden.CheckNameAnyCase("service", r.Spec.Name); err != nil {
+		return nil, err
+	}
+	op := "creating service " + r.Spec.Name
+	id := s.Request.NewID(s.ClusterID, api.Kind_KIND_SERVICE)
+	reply, err = s.Alter(ctx, func(v *store.View) (core.Change, error) {
+		spec := api.Clone(r.Spec)
+		if err := s.PlaceSpec(spec); err != nil {
+			return core.Change{}, warden.Wrap(op, err)
+		}
+		service := &api.Service{Id: id, Spec: spec}
+		c, err := core.Create(v, op, spec.Name, service)
+		if err != nil || c.Already != nil {
+			return c, err
+		}
+		if v.ServiceByName(spec.Name) != nil {
+			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a service with this name exists"),
+				"choose another name, or remove that service")
+		}
+		if err := checkService(v, op, spec, nil); err != nil {
+			return c, err
+		}
+		service.VolumesHeld = r.Recreated && volumes.HoldsRecreated(v, service)
+		return c, nil
+	})
+	if err == nil {
+		reply.Warnings = append(reply.Warnings, volumes.NewVolumeWarnings(s.Seen(), id)...)
+	}
+	return reply, err
+}
+
+// UpdateService replaces the spec of a service, provided that the service still has the version
+// that the caller read. The orchestrator then replaces the affected tasks, and resumes a paused
+// update. Unless an update is paused, an unchanged spec creates no new version. A refused update
+// changes nothing. Errors: CodeConflict if the version has changed, and those of CreateService.
+func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceRequest) (reply *api.ChangeReply, err error) {
+	defer warnOfSocket(s, s.Seen(), &reply)
+	defer secrets.WarnOfTheft(s, &reply)
+	op := "updating service " + r.Reference
+	if r.Spec == nil || r.Spec.Task == nil {
+		return nil, warden.Errorf(warden.CodeInvalid, op, "the spec is missing")
+	}
+	stale := false
+	var warnings []string
+	reply, err = s.Alter(ctx, func(v *store.View) (core.Change, error) {
+		c := core.Change{Kind: api.Kind_KIND_SERVICE, Action: "update service", Name: r.Reference}
+		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
+		if err != nil {
+			return c, err
+		}
+		now := v.Service(id)
+		c.ID, c.Name = id, now.Spec.Name
+		if err := s.Owns(v, now); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		next := api.Clone(now)
+		// Clearing the status resumes a paused update.
+		next.Spec, next.UpdateStatus, next.Previous = api.Clone(r.Spec), nil, nil
+		if next.Spec.Name != now.Spec.Name {
+			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the name of a service never changes: it is %q", now.Spec.Name),
+				"create another service, and remove this one")
+		}
+		if now.Meta.Version != r.Version {
+			stale = true
+			return c, warden.Hint(warden.Errorf(warden.CodeConflict, op,
+				"somebody else changed it: it has version %d, and this update is based on version %d", now.Meta.Version, r.Version),
+				"read it again, and repeat the update")
+		}
+		keepRun(now.Spec, next.Spec)
+		if err := cmp.Or(s.PlaceSpec(next.Spec), s.CheckNothingHidden(now.Spec.Task, next.Spec.Task)); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		if err := checkService(v, op, next.Spec, now.Spec.Task); err != nil {
+			return c, err
+		}
+		if proto.Equal(now.Spec, next.Spec) && !now.UpdateStatus.GetState().Paused() {
+			c.Already = now.Meta
+		}
+		c.Ops, warnings = []*api.Operation{store.Put(next, r.Version)}, runWarnings(now, next)
+		return c, nil
+	})
+	if reply != nil {
+		reply.Warnings = append(reply.Warnings, warnings...)
+	}
+	if stale { // an earlier call with this request ID may have changed the version
+		if res := s.Request.Effect(s.Seen()); res != nil {
+			id, err := s.Seen().Resolve(api.Kind_KIND_SERVICE, r.Reference)
+			return &api.ChangeReply{Id: id, Version: r.Version + 1, Index: res.Index}, err
+		}
+	}
+	return reply, err
+}
+
+// ScaleService sets the number of replicas. An unchanged number creates no new version.
+func ScaleService(ctx context.Context, s *core.Call, r *api.ScaleServiceRequest) (*api.ChangeReply, error) {
+	if err := taskspec.CheckService(taskspec.Service{Replicas: r.Replicas}, 0); err != nil {
+		return nil, warden.Wrap("scaling service "+r.Reference, err)
+	}
+	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
+		c := core.Change{Kind: api.Kind_KIND_SERVICE, Action: "scale service", Name: r.Reference}
+		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
+		if err != nil {
+			return c, err
+		}
+		now := v.Service(id)
+		if err := s.Owns(v, now); err != nil {
+			return c, warden.Wrap("scaling service "+r.Reference, err)
+		}
+		if now.Spec.Mode.Global() {
+			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, "scaling service "+r.Reference, "it has one task on each node that fits"),
+				"choose the nodes with `wardenctl service update --constraint-add`")
+		}
+		// The store refuses all other numbers. This one would report success and start nothing.
+		if r.Replicas == 1 && now.Spec.Run.GetStopped() {
+			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, "scaling service "+r.Reference,
+				"it is a container of `docker run` that is stopped"), "use `docker start "+now.Spec.Name+"`")
+		}
+		sv := api.Clone(now) // a paused update stays paused
+		sv.Spec.Replicas, sv.Previous = r.Replicas, nil
+		if r.Replicas > now.Spec.Replicas { // A higher slot can make a name too long.
+			if _, _, err := secrets.SampleTask(sv.Spec, max(1, v.ApplyVersion())); err != nil {
+				return c, warden.Wrap("scaling service "+r.Reference, err)
+			}
+		}
+		if now.Spec.Replicas == r.Replicas {
+			c.Already = now.Meta
+		}
+		c.ID, c.Name, c.Ops = id, sv.Spec.Name, []*api.Operation{store.Put(sv, now.Meta.Version)}
+		return c, nil
+	})
+	return reply, err
+}
+
+// RollBackService restores the spec that worked before the service's last update.
+func RollBackService(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (reply *api.ChangeReply, err error) {
+	defer warnOfSocket(s, s.Seen(), &reply)
+	defer secrets.WarnOfTheft(s, &reply)
+	op := "rolling back service " + r.Reference
+	id := ""
+	reply, err = s.Commit(ctx, func(v *store.View) (core.Change, error) {
+		c := core.Change{Kind: api.Kind_KIND_SERVICE, Action: "roll back service", Name: r.Reference}
+		if err := s.TooEarly(v, op, "older managers cannot roll services back"); err != nil {
+			return c, err
+		}
+		var err error
+		if id, err = v.Resolve(api.Kind_KIND_SERVICE, r.Reference); err != nil {
+			return c, err
+		}
+		now := v.Service(id)
+		c.ID, c.Name = id, now.Spec.Name
+		c.Ops = []*api.Operation{{Of: &api.Operation_RollBack{RollBack: &api.RollBack{ServiceId: id, Expect: now.Meta.Version}}}}
+		if err := s.Authorise(v, c.Ops...); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		if now.Spec.Run != nil {
+			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is a container of `docker run`, which keeps no earlier settings"),
+				"change the settings with `wardenctl service update "+now.Spec.Name+"`")
+		}
+		has := func(id string, version uint64) bool { return v.FileVersion(id, version) != nil }
+		if _, err := now.BeforeUpdate(has, func(id string) uint64 { return v.File(id).GetCurrentVersion() }); err != nil {
+			return c, warden.Hint(warden.Wrap(op, err), "change what is wrong with `wardenctl service update "+now.Spec.Name+"`")
+		}
+		return c, nil
+	})
+	// perhaps an earlier call with this request ID has done it
+	if warden.CodeOf(err) == warden.CodeNotFound && id != "" {
+		if res := s.Request.Effect(s.Seen()); res != nil {
+			return &api.ChangeReply{Id: id, Version: res.Versions[0], Index: res.Index}, nil
+		}
+	}
+	return reply, err
+}
+
+// RebalanceService moves tasks of a service to nodes that should have them.
+func RebalanceService(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	op := "rebalancing service " + r.Reference
+	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
+		c := core.Change{Kind: api.Kind_KIND_SERVICE, Action: "rebalance service", Name: r.Reference}
+		if err := s.TooEarly(v, op, "older managers cannot rebalance services"); err != nil {
+			return c, err
+		}
+		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
+		if err != nil {
+			return c, err
+		}
+		now := v.Service(id)
+		c.ID, c.Name = id, now.Spec.Name
+		if err := s.Owns(v, now); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		if err := now.MayRebalance(); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		c.Ops = []*api.Operation{{Of: &api.Operation_Rebalance{Rebalance: &api.Rebalance{ServiceId: id, Expect: now.Meta.Version}}}}
+		return c, nil
+	})
+}
+
+// RemoveService removes a service. Its tasks are shut down and removed by the orchestrator.
+func RemoveService(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	return s.Remove(ctx, api.Kind_KIND_SERVICE, r.Reference)
+}
+
+// checkService normalizes spec in place, resolves the objects that it names, and refuses values
+// that are out of bounds. now is the task spec that the service has before the change, or nil for a
+// new service.
+func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.TaskSpec) error {
+	servicespec.Normalize(spec, v.ApplyVersion())
+	t := spec.Task
+	if err := taskspec.CheckService(spec.Orders(), warden.ApplyVersion); err != nil {
+		return warden.Wrap(op, err)
+	}
+	if err := checkPolicies(v, op, spec); err != nil {
+		return err
+	}
+	if err := checkRun(v, op, spec); err != nil {
+		return err
+	}
+	if v.ApplyVersion() < warden.DockerFieldsVersion {
+		spec.DockerFields = nil // The service runs the same without them.
+	}
+	if err := taskspec.CheckDockerFields(spec.DockerFields); err != nil {
+		return warden.Wrap(op, err)
+	}
+	if t.Container.GetNoNewPrivileges() && v.ApplyVersion() < warden.NoNewPrivilegesVersion {
+		return needs.Upgrade(op, "older managers would ignore no-new-privileges")
+	}
+	for _, labels := range []map[string]string{spec.Labels, t.Labels} {
+		if err := lookup.CheckLabels(op, labels); err != nil {
+			return err
+		}
+	}
+	for _, c := range t.Constraints {
+		if _, err := scheduler.ParseConstraint(c); err != nil {
+			return warden.Wrap(op, err)
+		}
+	}
+	if err := checkPlacement(v, op, spec); err != nil {
+		return err
+	}
+	if err := checkServiceNames(v, op, spec); err != nil {
+		return err
+	}
+	if v.Zone(t.Zone) == nil {
+		return lookup.NoZone(op, t.Zone)
+	}
+	if err := needs.Configs(v, op, len(t.Configs) > 0); err != nil {
+		return err
+	}
+	for _, kind := range []api.Kind{api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
+		if err := resolveFiles(v, op, t, kind, now == nil); err != nil {
+			return err
+		}
+	}
+	servicespec.Normalize(spec, v.ApplyVersion()) // Only now is it known which files are templates.
+	if t.Network != nil || len(spec.Ports) > 0 || spec.EndpointMode != api.EndpointMode_ENDPOINT_MODE_UNSPECIFIED {
+		if err := needs.Networks(op, v.ApplyVersion()); err != nil {
+			return err
+		}
+	}
+	if t.Container != nil || t.Health != nil || t.Resources.GetLimitPids() != 0 || len(t.Mounts) > 0 {
+		if err := needs.Containers(op, v.ApplyVersion()); err != nil {
+			return err
+		}
+	}
+	if n := len(spec.Ports); n > warden.FewPortsMax && v.ApplyVersion() < warden.HabitsVersion {
+		return needs.Upgrade(op, "older managers allow %d published ports, not %d", warden.FewPortsMax, n)
+	}
+	if err := networks.ResolveNetworks(v, op, t); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(spec.Ports, func(p *api.PortConfig) bool {
+		return p.Protocol == api.Protocol_PROTOCOL_UDP && p.Published == warden.PassPort
+	}) {
+		return warden.Hint(warden.Errorf(warden.CodeInUse, op,
+			"port %d/udp is taken: the nodes use it for the traffic between them", warden.PassPort), "choose another port")
+	}
+	if d := time.Duration(t.RestartDelayNs); d > warden.RestartDelayMax &&
+		d <= warden.RestartPauseMax && v.ApplyVersion() < warden.RestartDelayVersion {
+		return needs.Upgrade(op, "the restart delay can be at most %s until all managers are upgraded, not %s", warden.RestartDelayMax, d)
+	}
+	rules := max(1, v.ApplyVersion())
+	if setting := t.NewSetting(); setting != "" && rules < warden.ProgramsVersion {
+		return needs.Upgrade(op, "older managers do not support %s", setting)
+	}
+	if err := checkEdition(op, t.Edition, rules); err != nil {
+		return err
+	}
+	if err := taskspec.Check(t.Values(rules)); err != nil {
+		return warden.Recode(warden.CodeInvalid, op, err)
+	}
+	if err := checkTaskIdentity(v, op, spec); err != nil {
+		return err
+	}
+	if err := checkReservedNames(op, spec, now); err != nil {
+		return err
+	}
+	if rules < warden.GatewayVersion && t.Values(rules).Container.NamesNode() {
+		return needs.Upgrade(op, "older managers would give tasks with %s to nodes that do not know it", taskspec.HostGateway)
+	}
+	var has *taskspec.Spec
+	if now != nil {
+		has = new(now.Values(rules))
+	}
+	sample, err := secrets.CheckPlaceholders(v, spec, rules)
+	if err != nil {
+		return warden.Wrap(op, err)
+	}
+	if err := taskspec.CheckAsked(sample, has); err != nil {
+		return warden.Wrap(op, err)
+	}
+	if n := proto.Size(t); n > specMax {
+		return warden.Hint(warden.Errorf(warden.CodeTooLarge, op, "the task spec has %d bytes; the limit is %d", n, specMax),
+			"put large values into the image, or into secrets or configs, not into environment variables")
+	}
+	return nil
+}
+
+// checkEdition refuses an edition of the defaults that the cluster does not know. A later release
+// would otherwise change the behaviour of the service.
+func checkEdition(op string, edition, applyVersion uint32) error {
+	switch {
+	case edition != 0 && edition != warden.EditionsVersion:
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "this manager does not know edition %d of the defaults", edition),
+			"leave out the edition")
+	case edition > applyVersion:
+		return needs.Upgrade(op, "older managers do not know edition %d of the defaults", edition)
+	}
+	return nil
+}
+
+// checkPolicies refuses update and rollback settings that are contradictory, or that older managers
+// would ignore.
+func checkPolicies(v *store.View, op string, spec *api.ServiceSpec) error {
+	plain := func(p *api.UpdatePolicy) bool {
+		return p.GetFailureAction() == 0 && p.GetMonitorNs() == 0 && p.GetMaxFailureRatio() == 0 && p.GetOrder() == 0
+	}
+	if v.ApplyVersion() < warden.ContainersVersion &&
+		(spec.Rollback != nil || spec.Task.RestartWindowNs != 0 || !plain(spec.Update) || spec.Mode.Word() != taskspec.ModeReplicated) {
+		return needs.Upgrade(op, "older managers would ignore its mode, or how it is to be updated, rolled back and restarted")
+	}
+	if spec.Task.KeepsVolumes() && (spec.Update.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST ||
+		spec.Rollback.GetOrder() == api.UpdateOrder_UPDATE_ORDER_START_FIRST) {
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "its tasks have volumes, so the old task must stop before the new one starts"),
+			"use the order stop-first")
+	}
+	return nil
+}
+
+// checkOnChange refuses an on-change setting that would have no effect.
+func checkOnChange(v *store.View, op, noun string, ref *api.SecretReference) error {
+	switch {
+	case ref.OnChange == api.OnChange_ON_CHANGE_UNSPECIFIED && ref.Signal == "":
+	case v.ApplyVersion() < warden.ContainersVersion:
+		return needs.Upgrade(op, "older managers would ignore on-change of %s %q", noun, ref.SecretName)
+	case ref.Version != 0:
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op,
+			"%s %q is pinned to version %d, which never changes, so on-change has no meaning", noun, ref.SecretName, ref.Version),
+			"leave out on-change, or the version")
+	}
+	return nil
+}
+
+// resolveFiles resolves each secret or config and its pinned or current version. It refuses any
+// that is not allowed in the service's zone (I6).
+func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, creates bool) error {
+	noun, refs, bytesMax := store.Noun(kind), t.Secrets, uint64(warden.TaskSecretsMax)
+	if kind == api.Kind_KIND_CONFIG {
+		refs, bytesMax = t.Configs, warden.TaskConfigsMax
+	}
+	if len(refs) > warden.SecretRefsMax {
+		return warden.Errorf(warden.CodeInvalid, op, "%d %ss; the limit is %d", len(refs), noun, warden.SecretRefsMax)
+	}
+	total := uint64(0)
+	for _, ref := range refs {
+		id, err := v.Resolve(kind, cmp.Or(ref.SecretName, ref.SecretId))
+		if err != nil {
+			return warden.Wrap(op, err)
+		}
+		file := v.File(id)
+		if err := secrets.NoLogin(op+": secret "+file.Name, file); err != nil {
+			return err
+		}
+		if d := policy.SecretMayEnter(file.Zones, t.Zone, v.Declared); !d.Allow {
+			verb := "update"
+			if creates {
+				verb = "create"
+			}
+			return warden.Hint(warden.Errorf(warden.CodeWrongZone, op, "%s %q: %s", noun, file.Name, d.Reason),
+				fmt.Sprintf("%s the service with a --zone that the %s may enter (%s), or use another %[2]s",
+					verb, noun, strings.Join(file.Zones, ", ")))
+		}
+		ref.SecretId, ref.SecretName, ref.Templated = id, file.Name, file.TemplateDriver != ""
+		if err := checkOnChange(v, op, noun, ref); err != nil {
+			return err
+		}
+		n := cmp.Or(ref.Version, file.CurrentVersion)
+		version := v.FileVersion(id, n)
+		if version == nil {
+			return warden.Hint(warden.Errorf(warden.CodeNotFound, op, "%s %q has no version %d", noun, file.Name, n),
+				fmt.Sprintf("see `wardenctl %s inspect %s`; without a version the service follows the current one", noun, file.Name))
+		}
+		total += version.SizeBytes
+		ref.Target = cmp.Or(ref.Target, servicespec.DefaultTarget(kind, file.Name))
+	}
+	if total > bytesMax {
+		return warden.Errorf(warden.CodeInvalid, op, "its %ss have %d bytes together; the limit is %d", noun, total, bytesMax)
+	}
+	return nil
+}

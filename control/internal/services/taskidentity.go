@@ -1,0 +1,19 @@
+package services
+
+import (
+	"warden"
+	"warden/api"
+	"warden/control/internal/needs"
+	"warden/store"
+)
+
+// checkTaskIdentity refuses an identity that is invalid, or that older managers would ignore.
+func checkTaskIdentity(v *store.View, op string, spec *api.ServiceSpec) error {
+	if spec.Task.Identity != nil && v.ApplyVersion() < warden.IdentityVersion {
+		return needs.Upgrade(op, "older managers would run its tasks without an identity")
+	}
+	if err := spec.Task.CheckIdentity(spec.Name); err != nil {
+		return warden.Wrap(op, err)
+	}
+	return nil
+}

@@ -1,0 +1,54 @@
+package status
+
+import (
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/clusterhealth"
+	"warden/control/internal/report"
+	"warden/scheduler"
+	"warden/store"
+	"warden/taskspec"
+)
+
+// reportEngines names the nodes that cannot use their Docker Engine. That is usually only a note,
+// because the node's tasks run elsewhere or count as missing. It makes the cluster unwell if a
+// global service belongs on the node: such a service wants no task there, so no task counts as
+// missing.
+func reportEngines(r report.Status, v *store.View) {
+	var notes, unwell []string
+	for _, n := range v.Nodes() {
+		for _, a := range n.GetDescription().GetAbilities() {
+			if a.GetExecutor() != "docker" || a.GetTrouble() == "" || n.Availability != api.Availability_AVAILABILITY_ACTIVE {
+				continue
+			}
+			if names := globalOnEngine(v, n); len(names) > 0 {
+				unwell = append(unwell, clusterhealth.AboutNode(n)+": cannot start the global service "+report.Some(names)+": "+a.Trouble)
+			} else {
+				notes = append(notes, clusterhealth.AboutNode(n)+": starts no task with an image from a registry: "+a.Trouble)
+			}
+		}
+	}
+	r.Notes, r.Unwell = append(r.Notes, report.AtMost(notes)...), append(r.Unwell, report.AtMost(unwell)...)
+}
+
+// globalOnEngine returns the names of the global services that belong on the node's Docker Engine.
+func globalOnEngine(v *store.View, n *api.Node) (names []string) {
+	d := n.GetDescription()
+	node := scheduler.Node{ID: n.Id, Hostname: n.Hostname, Role: n.EffectiveRole().Word(),
+		Zone: n.Zone, IP: n.Ip, OS: d.GetOs(), Arch: d.GetArch(),
+		Labels: n.Labels, EngineLabels: d.GetEngineLabels()}
+	excludes := func(text string) bool {
+		c, err := scheduler.ParseConstraint(text)
+		return err != nil || !c.Matches(node)
+	}
+	for _, s := range v.Services() {
+		mode, t := s.GetSpec().GetMode(), s.GetSpec().GetTask()
+		if mode.Global() && !mode.Job() && t.GetZone() == n.Zone && warden.KindOf(t.GetImage()) == warden.KindImage &&
+			!taskspec.IsFile(t.GetImage()) && !slices.ContainsFunc(t.GetConstraints(), excludes) {
+			names = append(names, s.Spec.Name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,88 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/lookup"
+	"warden/control/internal/report"
+	"warden/control/internal/secrets"
+	"warden/guard"
+	"warden/store"
+)
+
+// near reports whether so much of a limit is used that status warns about it.
+func near(used, limit int) bool { return used >= limit*9/10 }
+
+// nearLimits names the lists that are about to reach their limits, and that only an operator can
+// shorten. Pure.
+func nearLimits(v *store.View, now time.Time) (notes []string) {
+	c := v.Cluster()
+	hosts := slices.DeleteFunc(slices.Clone(c.GetWorkloadCa().GetExternals()), func(e *api.ExternalIdentity) bool {
+		return e.NotAfterNs < now.UnixNano()
+	})
+	removeWith := func(noun string) string { return "remove the unused ones with `wardenctl " + noun + " rm`" }
+	for _, list := range []struct {
+		what        string
+		used, limit int
+		advice      string
+	}{
+		{"nodes", len(v.Nodes()), warden.NodesMax, removeWith("node")},
+		{"services", len(v.Services()), warden.ServicesMax, removeWith("service")},
+		{"secrets", len(v.Secrets()), warden.SecretsMax, removeWith("secret")},
+		{"configs", len(v.Configs()), warden.SecretsMax, removeWith("config")},
+		{"networks", len(v.Networks()), warden.NetworksMax, removeWith("network")},
+		{"volumes", len(v.Volumes()), warden.VolumesMax, removeWith("volume")},
+		{"zones", len(v.Zones()), warden.ZonesMax, removeWith("zone")},
+		{"operators", len(v.Operators()), warden.OperatorsMax, removeWith("operator")},
+		{"outside hosts", len(hosts), warden.ExternalsMax, "a host stops counting when its certificate expires"},
+		{"distrusted issuing CAs", c.Distrusted(), api.DistrustedOrdinaryMax, api.HowToEmptyDistrusted},
+	} {
+		if near(list.used, list.limit) {
+			notes = append(notes, fmt.Sprintf("the cluster has %d %s, and the limit is %d; %s", list.used, list.what, list.limit, list.advice))
+		}
+	}
+	return append(append(notes, longChains(v, guard.ChainBytesMax)...), report.AtMost(crowdedFiles(v))...)
+}
+
+// longChains names the guarded zones whose chains have nearly bytesMax.
+func longChains(v *store.View, bytesMax int) (notes []string) {
+	for _, z := range v.Zones() {
+		size := 0
+		for i := range z.GetGuard().GetLength() {
+			size += proto.Size(v.CharterEntry(z.Name, i+1))
+		}
+		if near(size, bytesMax) {
+			notes = append(notes, fmt.Sprintf("the chain of zone %s has %d MiB, and takes no entry beyond %d MiB; "+
+				"an owner starts a new chain with `wardenctl zone guard --replace`", z.Name, size>>20, bytesMax>>20))
+		}
+	}
+	return notes
+}
+
+// crowdedFiles names the secrets and configs that may soon have no version to spare for a rotation.
+func crowdedFiles(v *store.View) (notes []string) {
+	var rollbacks map[string]bool
+	for _, f := range slices.Concat(v.Secrets(), v.Configs()) {
+		if f.CurrentVersion < warden.SecretVersionsMax/2 { // Most files need no closer look.
+			continue
+		}
+		kept, advice := len(v.SecretVersions(f.Id)), "remove old ones with `wardenctl "+lookup.NounOf(f)+" rm`, or upgrade all managers"
+		if near(kept, warden.SecretVersionsMax) && v.ApplyVersion() >= warden.PruneVersionsVersion {
+			if rollbacks == nil {
+				rollbacks = secrets.RollbackVersions(v)
+			}
+			kept, advice = kept-len(secrets.UnusedVersions(v, f, rollbacks)), secrets.FreeVersions(f)
+		}
+		if near(kept, warden.SecretVersionsMax) {
+			notes = append(notes, fmt.Sprintf("%s %s has %d versions that no rotation removes, and the limit is %d; %s",
+				lookup.NounOf(f), f.Name, kept, warden.SecretVersionsMax, advice))
+		}
+	}
+	return notes
+}

@@ -1,0 +1,94 @@
+package tasks
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync/atomic"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/needs"
+	"warden/policy"
+	"warden/store"
+)
+
+const attachesMax = 1024 // clients that are attached through one manager at once, or wait for that
+
+// attaches counts the calls of Attach in progress.
+type attaches struct{ atomic.Int64 }
+
+// Attach connects the caller to the program of a task. It waits for as long as the task is on its
+// way to a node. Once the node has accepted the call, the task's record does not matter, so the
+// removal of the task cuts off no output.
+func Attach(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
+	e := newExecution(s, asked, "attaching to a task", "attaching to")
+	e.start.Attach = true
+	attached := core.Kept[attaches](s).Add(1)
+	defer core.Kept[attaches](s).Add(-1)
+	return e.relay(from, "the program keeps running unless its input was cut off; see `docker ps -a` and `docker logs`",
+		func(ctx context.Context) error {
+			if attached > attachesMax {
+				return warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d clients are attached through this manager already; that is the limit",
+					attachesMax), "detach one of these clients, or use another manager")
+			}
+			if err := e.admit(ctx, e.checkAttach, "attach",
+				&api.AuditField{Name: "stdin", Values: []string{strconv.FormatBool(e.start.GetStdin())}}); err != nil {
+				return err
+			}
+			if err := e.awaitNode(ctx); err != nil {
+				return err
+			}
+			for {
+				err := e.offer(ctx, e.checkAttach, "see `wardenctl node ls`")
+				// If the node stays away, the leader gives the task up, and that ends the loop.
+				if warden.CodeOf(err) != warden.CodeUnavailable || ctx.Err() != nil || !e.onItsWay() {
+					return err
+				}
+			}
+		})
+}
+
+// checkAttach finds the task, and returns why the caller cannot attach to it according to v. A task
+// that waits for a node passes.
+func (e *execution) checkAttach(v *store.View) error {
+	if v.ApplyVersion() < e.call.Rule.Since || e.call.OpenExec == nil {
+		return needs.Upgrade("", "attaching becomes available when all managers are upgraded")
+	}
+	if err := e.locate(v); err != nil {
+		return err
+	}
+	if err := e.call.Require(policy.Read, e.task.GetSpec().GetZone()); err != nil {
+		return err
+	}
+	if e.start.Acts() {
+		if err := e.mayAct(v); err != nil {
+			return err
+		}
+	}
+	e.start.Steers = v.AuthoriseExec(e.call.Actor, e.task) == nil
+	if err := e.checkAlive(warden.RunVersion, "attach"); !errors.Is(err, errNoNode) || !e.onItsWay() || e.task.GetNodeId() != "" {
+		return err
+	}
+	return nil
+}
+
+// onItsWay reports whether the task is meant to run and does not run yet.
+func (e *execution) onItsWay() bool {
+	return e.task.GetDesiredState() <= api.TaskState_TASK_RUNNING && e.task.GetStatus().GetState() < api.TaskState_TASK_RUNNING
+}
+
+// awaitNode waits until the task is placed.
+func (e *execution) awaitNode(ctx context.Context) error {
+	changes := e.call.Store.Watch(api.Kind_KIND_TASK)
+	defer changes.Close()
+	for {
+		if err := e.checkAttach(e.call.Seen()); err != nil || e.node != nil {
+			return err
+		}
+		if _, err := changes.Next(ctx); err != nil {
+			return err
+		}
+	}
+}

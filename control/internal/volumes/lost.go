@@ -1,0 +1,399 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/needs"
+	"warden/control/internal/report"
+	"warden/store"
+)
+
+// AcceptEmptyVolumes acknowledges a service's lost volumes, and lets its waiting tasks start.
+func AcceptEmptyVolumes(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	op := "accepting empty volumes for service " + warden.Clip(r.Reference)
+	var warnings []string
+	reply, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
+		c := core.Change{Kind: api.Kind_KIND_SERVICE, Action: "accept empty volumes", Name: r.Reference}
+		if v.ApplyVersion() < s.Rule.Since {
+			return c, needs.LostVolumes(op)
+		}
+		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
+		if err != nil {
+			return c, err
+		}
+		now := v.Service(id)
+		c.ID, c.Name = id, now.Spec.Name
+		if err := s.Owns(v, now); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		warnings = nil
+		for _, l := range now.LostVolumes {
+			warnings = append(warnings, lossText(now, l))
+		}
+		if len(now.LostVolumes) == 0 && !now.VolumesHeld {
+			c.Already, warnings = now.Meta, []string{"service " + c.Name + " has lost no volume, and waits for none"}
+		}
+		c.Ops = []*api.Operation{decideVolumes(id, false)}
+		return c, nil
+	})
+	if err == nil {
+		reply.Warnings = append(reply.Warnings, warnings...)
+	}
+	return reply, err
+}
+
+func decideVolumes(serviceID string, hold bool) *api.Operation {
+	return &api.Operation{Of: &api.Operation_DecideVolumes{DecideVolumes: &api.DecideVolumes{ServiceId: serviceID, Hold: hold}}}
+}
+
+// lossText says what a slot has lost, and what the slot has got instead.
+func lossText(s *api.Service, l *api.LostVolume) string {
+	task := fmt.Sprintf("task %s.%d", s.Spec.Name, l.Slot)
+	if s.Spec.Mode.Global() {
+		task = "a task of service " + s.Spec.Name
+	}
+	switch {
+	case l.ReplacedOn == "":
+		return task + " has lost its data: " + l.Text()
+	case l.Empty:
+		return task + " got an empty volume on node " + l.ReplacedOn + ": " + l.Text()
+	}
+	return task + " got another volume of the same name on node " + l.ReplacedOn + ": " + l.Text()
+}
+
+// Report reports lost volumes, held services and claims. A claim is only a note, because any node
+// can make one.
+func Report(r report.Status, v *store.View) {
+	var unwell, notes []string
+	for _, s := range v.Services() {
+		if len(s.LostVolumes) == 0 && !s.VolumesHeld {
+			continue
+		}
+		accept := api.AcceptEmptyCommand(s.Spec.Name)
+		replaced := slices.DeleteFunc(slices.Clone(s.LostVolumes), func(l *api.LostVolume) bool { return l.ReplacedOn == "" })
+		pending := slices.DeleteFunc(slices.Clone(s.LostVolumes), func(l *api.LostVolume) bool { return l.ReplacedOn != "" })
+		if len(replaced) > 0 {
+			unwell = append(unwell, lossesText(s, replaced)+". Restore the data if you need it, and then run "+accept)
+		}
+		switch offers := confirmOffers(v, s, pending); {
+		case len(pending) == 0:
+		case v.Zone(s.Spec.Task.Zone).GetWaitForLostVolumes():
+			unwell = append(unwell, lossesText(s, pending)+". The task waits until the data is back, or until you let it start empty with "+
+				accept+offers)
+		default:
+			notes = append(notes, lossesText(s, pending)+". Unless the data comes back, the slot's next task starts empty or "+
+				"with another copy. Acknowledge that with "+accept+offers)
+		}
+		if s.VolumesHeld {
+			unwell = append(unwell, "service "+s.Spec.Name+" creates no volumes, because nodes may have its data. "+
+				"Let these nodes join, and confirm the volumes that they claim. "+
+				"To start the other tasks empty, run "+accept)
+		}
+	}
+	for _, n := range v.Nodes() {
+		if names := claimsOf(v, n); len(names) > 0 {
+			notes = append(notes, fmt.Sprintf("node %s claims to have volumes that the cluster has no record of: %s. "+
+				"If you expect this data on that node, run %s",
+				n.Hostname, report.Some(names), confirmCommand(v, n, names[0])))
+		}
+	}
+	r.Unwell, r.Notes = append(r.Unwell, firstLines(unwell)...), append(r.Notes, firstLines(notes)...)
+}
+
+func lossesText(s *api.Service, losses []*api.LostVolume) string {
+	if len(losses) == 1 {
+		return lossText(s, losses[0])
+	}
+	return fmt.Sprintf("%s (and %d more: `wardenctl service inspect %s` lists them)", lossText(s, losses[0]), len(losses)-1, s.Spec.Name)
+}
+
+// firstLines keeps the lines about volumes within one screen.
+func firstLines(lines []string) []string {
+	if len(lines) <= report.ProblemsMax {
+		return lines
+	}
+	return append(lines[:report.ProblemsMax],
+		fmt.Sprintf("and %d more lines about volumes, which appear when you have dealt with those above", len(lines)-report.ProblemsMax))
+}
+
+// confirmCommand returns a `volume confirm` command for the node, which ends with args.
+func confirmCommand(v *store.View, n *api.Node, args string) string {
+	return "`wardenctl volume confirm --node " + nodeRef(v, n) + " " + args + "`"
+}
+
+// nodeRef returns the node's host name. It returns the node's ID if the host name is ambiguous, as
+// it is after a host has joined again.
+func nodeRef(v *store.View, n *api.Node) string {
+	if id, _ := v.Resolve(api.Kind_KIND_NODE, n.Hostname); id == n.Id && warden.CheckNameAnyCase("node", n.Hostname) == nil {
+		return n.Hostname
+	}
+	return n.Id
+}
+
+// claimsOf returns the sorted names of the volumes that the node claims and that have no record.
+func claimsOf(v *store.View, n *api.Node) (names []string) {
+	for name := range n.ClaimedVolumes() {
+		if v.Volume(n.Id, name) == nil {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// SendClaims ends a list of volumes with the claims that fit the request's filters.
+func SendClaims(v *store.View, r *api.BrowseRequest, send func(*api.BrowseReply) error) error {
+	for _, n := range v.Nodes() {
+		reply := &api.BrowseReply{Index: v.Index()}
+		for _, name := range claimsOf(v, n) {
+			volume := &api.Volume{Id: store.VolumeID(n.Id, name), Name: name, NodeId: n.Id, Zone: n.Zone}
+			if line := (&api.Line{Object: store.Wrap(volume), Hostname: n.Hostname, Claimed: true}); line.Fits(r.Kind, r.Filters) {
+				reply.Lines = append(reply.Lines, line)
+			}
+		}
+		if len(reply.Lines) > 0 {
+			if err := send(reply); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// claimants returns the nodes that claim volumes, by zone.
+func claimants(v *store.View) map[string][]*api.Node {
+	all := map[string][]*api.Node{}
+	for _, n := range v.Nodes() {
+		if len(claimsOf(v, n)) > 0 {
+			all[n.Zone] = append(all[n.Zone], n)
+		}
+	}
+	return all
+}
+
+// wantsClaim reports whether one of the nodes claims a volume that a task of the service would
+// mount there.
+func wantsClaim(v *store.View, s *api.Service, nodes []*api.Node) bool {
+	if !s.Spec.Task.KeepsVolumes() {
+		return false
+	}
+	return slices.ContainsFunc(nodes, func(n *api.Node) bool {
+		names := claimsOf(v, n)
+		t := (&api.Task{ServiceId: s.Id, ServiceName: s.Spec.Name, Spec: s.Spec.Task}).On(n)
+		// Slots need not be consecutive, but those of a new or larger service are.
+		for t.Slot = 1; t.Slot <= max(1, s.Spec.Replicas); t.Slot++ {
+			for name := range t.Volumes() {
+				if _, found := slices.BinarySearch(names, name); found {
+					return true
+				}
+			}
+		}
+		return false
+	})
+}
+
+// HoldsRecreated reports whether a service that is created again must not create volumes, because
+// nodes that have its data may still join, or already claim that data.
+func HoldsRecreated(v *store.View, s *api.Service) bool {
+	zone := s.Spec.Task.Zone
+	return v.ApplyVersion() >= warden.LostVolumesVersion && s.Spec.Task.KeepsVolumes() &&
+		(!slices.ContainsFunc(v.Nodes(), func(n *api.Node) bool { return n.Zone == zone }) || wantsClaim(v, s, claimants(v)[zone]))
+}
+
+// NewVolumeWarnings warns if a new service is held, or will not get a volume that a node claims.
+func NewVolumeWarnings(v *store.View, serviceID string) []string {
+	switch s := v.Service(serviceID); {
+	case s.GetVolumesHeld():
+		return []string{"service " + s.Spec.Name + " waits, because nodes may have its data: let the nodes join, and confirm their volumes " +
+			"as `wardenctl status` says. To start with empty volumes, run " + api.AcceptEmptyCommand(s.Spec.Name)}
+	case s.GetSpec().GetTask().KeepsVolumes() && wantsClaim(v, s, claimants(v)[s.Spec.Task.Zone]):
+		return []string{"a node claims to have a volume of service " + s.Spec.Name +
+			", but no task gets that volume until you confirm the claim: see `wardenctl volume ls`"}
+	}
+	return nil
+}
+
+// claimedServices returns the services of a restored cluster that would create a volume, although a
+// node of their zone claims a volume of that name.
+func claimedServices(v *store.View) (services []*api.Service) {
+	if v.ApplyVersion() < warden.LostVolumesVersion {
+		return nil
+	}
+	nodes := claimants(v)
+	for _, s := range v.Services() {
+		if !s.VolumesHeld && wantsClaim(v, s, nodes[s.Spec.Task.Zone]) && lacksVolumes(v, s) {
+			services = append(services, s)
+		}
+	}
+	return services
+}
+
+// lacksVolumes reports whether the service has fewer slots with all their volumes than replicas.
+func lacksVolumes(v *store.View, s *api.Service) bool {
+	placed := map[uint64]bool{}
+	for _, t := range v.TasksByService(s.Id) {
+		next := (&api.Task{ServiceId: s.Id, ServiceName: s.Spec.Name, Slot: t.Slot, Spec: s.Spec.Task}).On(v.Node(t.NodeId))
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(maps.Collect(next.Volumes()))), func(name string) bool {
+			return v.Volume(t.NodeId, name) == nil
+		}) {
+			placed[t.Slot] = true
+		}
+	}
+	return !s.Spec.Mode.Global() && uint64(len(placed)) < s.Spec.Replicas
+}
+
+// HoldClaimed holds the services that claimedServices returns.
+func HoldClaimed(ctx context.Context, s *core.Call) error {
+	for _, sv := range claimedServices(s.Seen()) {
+		_, err := s.Store.Propose(ctx, store.NamedCommand("hold volumes", s.Actor, decideVolumes(sv.Id, true)))
+		if err != nil && warden.CodeOf(err) != warden.CodeNotFound {
+			return err
+		}
+	}
+	return nil
+}
+
+// ClaimWarnings names the services that HoldClaimed would hold.
+func ClaimWarnings(v *store.View) []string {
+	var names []string
+	for _, s := range claimedServices(v) {
+		names = append(names, s.Spec.Name)
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"nodes claim to have volumes that are newer than the backup, so these services create no volumes until you decide: " +
+		report.Some(names) + "; see `wardenctl status`"}
+}
+
+// VolumeLosses returns one line for each service that loses volumes when the node leaves its zone.
+func VolumeLosses(v *store.View, n *api.Node) []string {
+	return LossLines(v, v.VolumesAtStake(n), false, n)
+}
+
+// RepeatedLosses is like VolumeLosses, for a node that has already been removed. It leaves out
+// global services, because the store does not record their losses.
+func RepeatedLosses(v *store.View, nodeID string) []string {
+	byService := map[string][]*api.LostVolume{}
+	for _, s := range v.Services() {
+		for _, l := range s.LostVolumes {
+			if l.NodeId == nodeID {
+				byService[s.Spec.Name] = append(byService[s.Spec.Name], l)
+			}
+		}
+	}
+	return LossLines(v, byService, false)
+}
+
+// copiesShown bounds the copies that one line about a service's losses names.
+const copiesShown = 3
+
+// afterLoss returns the end of the sentence that says what a service does without its volumes.
+func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait bool, gone []*api.Node) string {
+	accept := api.AcceptEmptyCommand(s.GetSpec().GetName())
+	switch {
+	case s.GetSpec().GetMode().Global():
+		return ""
+	case v.ApplyVersion() < warden.LostVolumesVersion && !wait:
+		return ", and starts with an empty one: restore the data"
+	case wait || v.Zone(s.GetSpec().GetTask().GetZone()).GetWaitForLostVolumes():
+		return ", and waits: to let it start with an empty one, run " + accept + confirmOffers(v, s, losses, gone...)
+	}
+	var copies []string
+	for _, l := range losses {
+		if o := spareCopy(v, s, l, gone); o != nil {
+			gets := "gets"
+			// Another slot may take a free copy first, or the task may not fit on the copy's node.
+			if !belongsTo(o, s.Spec.Name, l.Slot) {
+				gets = "may get"
+			}
+			copies = append(copies, fmt.Sprintf("slot %s %s volume %s on node %s",
+				slotName(s.Spec.Name, l.Slot), gets, o.Name, nodeRef(v, v.Node(o.NodeId))))
+		}
+	}
+	if len(copies) == 0 {
+		return ", and starts with an empty one: restore the data, and then run " + accept
+	}
+	text := strings.Join(copies[:min(len(copies), copiesShown)], ", ") + report.More(len(copies)-copiesShown)
+	if len(copies) < len(losses) {
+		text += ", and the other volumes start empty"
+	}
+	return ", and starts with other data: " + text + ". Check the data, and then run " + accept
+}
+
+// spareCopy returns the volume that the slot would get in place of the lost one, or nil. That is
+// the slot's own newest copy, or else a confirmed copy that belongs to no slot. Copies on the nodes
+// in gone do not count.
+func spareCopy(v *store.View, s *api.Service, l *api.LostVolume, gone []*api.Node) *api.Volume {
+	if l.Empty || l.Cause == api.LossCause_LOSS_CAUSE_MISSING {
+		return nil
+	}
+	var own, free *api.Volume
+	zone := s.GetSpec().GetTask().GetZone()
+	for _, o := range v.VolumesByName(l.Name) {
+		switch {
+		case o.Removing || o.Zone != zone || v.Node(o.NodeId).GetZone() != zone:
+		case slices.ContainsFunc(gone, func(n *api.Node) bool { return n.Id == o.NodeId }):
+		case belongsTo(o, s.Spec.Name, l.Slot):
+			if own == nil || o.Meta.GetCreatedNs() > own.Meta.GetCreatedNs() {
+				own = o
+			}
+		case o.Confirmed && !owned(v, o) && (free == nil || strings.EqualFold(v.Node(o.NodeId).GetHostname(), l.Hostname)):
+			free = o
+		}
+	}
+	return cmp.Or(own, free)
+}
+
+// confirmOffers returns a sentence for each loss that a confirmed copy can end, up to copiesShown.
+// Each sentence gives the command. The result is empty or begins with ". ", so that the caller can
+// append it to a sentence.
+func confirmOffers(v *store.View, s *api.Service, losses []*api.LostVolume, gone ...*api.Node) string {
+	var offers []string
+	for _, l := range losses {
+		if o := spareCopy(v, s, l, gone); o.GetConfirmed() && o.NodeId != l.NodeId && l.ReplacedOn == "" {
+			if offers = append(offers, confirmOffer(v, s, l, o)); len(offers) == copiesShown {
+				break
+			}
+		}
+	}
+	if len(offers) == 0 {
+		return ""
+	}
+	return ". " + strings.Join(offers, ". ")
+}
+
+func confirmOffer(v *store.View, s *api.Service, l *api.LostVolume, o *api.Volume) string {
+	n, slot := v.Node(o.NodeId), slotName(s.Spec.Name, l.Slot)
+	return fmt.Sprintf("If the copy on node %s has the current data of %s, run %s",
+		nodeRef(v, n), slot, confirmCommand(v, n, "--for "+slot+" "+o.Name))
+}
+
+// LossLines returns one line for each service. gone lists the nodes that are about to leave. If
+// wait is true, the zones of the services are about to wait for lost volumes.
+func LossLines(v *store.View, byService map[string][]*api.LostVolume, wait bool, gone ...*api.Node) (lines []string) {
+	for _, name := range slices.Sorted(maps.Keys(byService)) {
+		losses := slices.SortedFunc(slices.Values(byService[name]), func(a, b *api.LostVolume) int {
+			return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Slot, b.Slot))
+		})
+		var volumes []string
+		for _, l := range losses {
+			volumes = append(volumes, l.Name)
+		}
+		lines = append(lines, fmt.Sprintf("service %s loses volume %s%s",
+			name, report.Some(slices.Compact(volumes)), afterLoss(v, v.ServiceByName(name), losses, wait, gone)))
+	}
+	const shown = 1000 // fits into one message
+	if len(lines) > shown {
+		return append(lines[:shown], fmt.Sprintf("%d more services lose volumes", len(lines)-shown))
+	}
+	return lines
+}

@@ -1,0 +1,113 @@
+package zones
+
+import (
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/report"
+	"warden/store"
+	"warden/taskspec"
+)
+
+// socketChange judges how a change of a zone from now to next affects the services that mount the
+// engine's socket. It returns CodeInUse if a service would go from the read-only API straight to
+// the engine's socket, because its next task would silently be root on its node.
+func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []string, err error) {
+	was, is := now.GetTaskPolicy(), next.GetTaskPolicy()
+	var raised, toEngine, toAPI, cut, keep []string
+	for _, sv := range v.Services() {
+		for _, t := range specsInUse(v, sv) {
+			switch name := sv.GetSpec().GetName(); {
+			case t.GetZone() != next.GetName():
+			case is.GivesEngine(t) && !was.GivesEngine(t) && was.GivesReadAPI(t):
+				raised = append(raised, name)
+			case is.GivesEngine(t) && !was.GivesEngine(t):
+				toEngine = append(toEngine, name)
+			case is.GivesReadAPI(t) && !was.GivesReadAPI(t):
+				toAPI = append(toAPI, name)
+			case was.GivesReadAPI(t) && !is.GivesReadAPI(t):
+				cut = append(cut, name)
+			case is.GivesEngine(t) && is.GetReadApi() && !was.GetReadApi():
+				keep = append(keep, name)
+			}
+		}
+	}
+	if len(raised) > 0 {
+		slices.Sort(raised)
+		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op,
+			"these services have the read-only API, and would get the Docker Engine's own socket, which gives root on the node: %s",
+			report.Some(slices.Compact(raised))),
+			"allow the engine's socket in another zone. If these services are meant to have root, "+
+				"first run `wardenctl zone update --docker-api off "+next.GetName()+"`")
+	}
+	warn := func(text string, names []string) {
+		if len(names) > 0 {
+			slices.Sort(names)
+			warnings = append(warnings, text+": "+report.Some(slices.Compact(names)))
+		}
+	}
+	warn("new tasks of these services get the Docker Engine's own socket, which gives root on the node", toEngine)
+	warn("new tasks of these services get the read-only API. Running tasks keep the socket that they were started with, "+
+		"until `wardenctl service update --force` replaces them", toAPI)
+	warn("the read-only API stops answering the running tasks of these services", cut)
+	warn("the zone allows the Docker Engine's own socket as a bind mount. "+
+		"Until --bind-mount-rm removes that path, these services keep the Docker Engine's own socket", keep)
+	if is.GetReadApi() && !was.GetReadApi() {
+		var old []string
+		for _, n := range v.Nodes() {
+			if d := n.GetDescription(); n.GetZone() == next.GetName() && d != nil && d.GetApplyVersion() < warden.ReadAPIVersion {
+				old = append(old, n.GetHostname())
+			}
+		}
+		warn("these nodes get no tasks with the read-only API until they are upgraded", old)
+	}
+	return warnings, nil
+}
+
+// specsInUse returns the specs of a service's tasks that have not ended, and those with which the
+// service may start tasks without an operator's order. Until an update has completed, the previous
+// spec is one of them.
+func specsInUse(v *store.View, s *api.Service) []*api.TaskSpec {
+	specs := []*api.TaskSpec{s.GetSpec().GetTask()}
+	if state := s.GetUpdateStatus().GetState(); s.GetPrevious() != nil && (state.Ongoing() || state.Paused()) {
+		specs = append(specs, s.GetPrevious().GetSpec().GetTask())
+	}
+	for _, t := range v.TasksByService(s.GetId()) {
+		if !t.GetStatus().GetState().Ended() {
+			specs = append(specs, t.GetSpec())
+		}
+	}
+	return specs
+}
+
+// identityDNSWarnings says what the removal of DNS names from a zone does to running tasks, and
+// which removals have no effect.
+func identityDNSWarnings(v *store.View, now, next *api.Zone, removed []string) (warnings []string) {
+	if len(removed) == 0 {
+		return nil
+	}
+	was, is := now.GetTaskPolicy().Values(), next.GetTaskPolicy().Values()
+	for _, name := range taskspec.ChangeDNSNames(nil, nil, removed) {
+		if is.AllowsIdentityDNS(name) && !slices.Contains(is.IdentityDNS, name) {
+			warnings = append(warnings, "an entry with a * still allows the DNS name "+name)
+		} else if !slices.Contains(was.IdentityDNS, name) {
+			warnings = append(warnings, "the zone does not list the DNS name "+warden.Clip(name))
+		}
+	}
+	lost := func(name string) bool { return was.AllowsIdentityDNS(name) && !is.AllowsIdentityDNS(name) }
+	loses := func(t *api.TaskSpec) bool {
+		return t.GetZone() == next.GetName() && slices.ContainsFunc(t.GetIdentity().GetDnsNames(), lost)
+	}
+	var names []string
+	for _, sv := range v.Services() {
+		if slices.ContainsFunc(specsInUse(v, sv), loses) {
+			names = append(names, sv.GetSpec().GetName())
+		}
+	}
+	if len(names) == 0 {
+		return warnings
+	}
+	slices.Sort(names)
+	return append(warnings, "the certificates of these services lose a DNS name at their next renewal: "+report.Some(names))
+}

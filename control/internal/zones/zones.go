@@ -1,0 +1,185 @@
+// Package zones handles the calls about zones and the charters of guarded zones. Package guarded
+// checks other changes against a charter.
+package zones
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/needs"
+	"warden/control/internal/nodes"
+	"warden/control/internal/report"
+	"warden/store"
+)
+
+// CreateZone declares a zone.
+func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*api.ChangeReply, error) {
+	if err := warden.CheckName("zone", r.Name); err != nil {
+		return nil, err
+	}
+	op := "creating zone " + r.Name
+	id := s.Request.NewID(s.ClusterID, api.Kind_KIND_ZONE)
+	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
+		policy, err := r.GetTaskPolicy().Normalized()
+		if err != nil {
+			return core.Change{Kind: api.Kind_KIND_ZONE, Action: op, Audited: "create zone", Name: r.Name}, warden.Wrap(op, err)
+		}
+		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden,
+			HostPorts: api.ChangeHostPorts(nil, nil, r.HostPorts), TaskPolicy: policy,
+			OfflineLimitNs: r.OfflineLimitNs, WaitForLostVolumes: r.WaitForLostVolumes}
+		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
+			return core.Change{Kind: api.Kind_KIND_ZONE, Action: op, Audited: "create zone", Name: r.Name}, warden.Wrap(op, err)
+		}
+		c, err := core.Create(v, op, r.Name, z)
+		switch {
+		case err != nil || c.Already != nil:
+			return c, err
+		case v.Zone(r.Name) != nil:
+			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a zone with this name exists"), "use it, or choose another name")
+		case len(v.Zones()) >= warden.ZonesMax:
+			return c, warden.Errorf(warden.CodeTooLarge, op, "a cluster has at most %d zones", warden.ZonesMax)
+		case z.OfflineLimitNs != 0 && v.ApplyVersion() < warden.OfflineVersion:
+			return c, needs.Offline(op)
+		case z.WaitForLostVolumes && v.ApplyVersion() < warden.LostVolumesVersion:
+			return c, needs.LostVolumes(op)
+		case z.TaskPolicy.GetExecForbidden() && v.ApplyVersion() < warden.ExecVersion:
+			return c, needs.Exec(op)
+		case z.TaskPolicy.GetSetuidAllowed() && v.ApplyVersion() < warden.PrivilegesVersion:
+			return c, needs.Setuid(op)
+		case z.TaskPolicy.GetReadApi() && v.ApplyVersion() < warden.ReadAPIVersion:
+			return c, needs.ReadAPI(op)
+		case len(z.TaskPolicy.GetIdentityDns()) > 0 && v.ApplyVersion() < warden.IdentityVersion:
+			return c, needs.IdentityDNS(op)
+		case z.TaskPolicy != nil:
+			return c, needs.Containers(op, v.ApplyVersion())
+		case z.HostNetworkForbidden || len(z.HostPorts) > 0:
+			return c, needs.Networks(op, v.ApplyVersion())
+		}
+		return c, nil
+	})
+}
+
+// UpdateZone changes a zone's task policy, its rules for the host network, its offline limit, and
+// its rule for lost volumes. An update that changes nothing creates no new version.
+func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*api.ChangeReply, error) {
+	op := "updating zone " + r.Reference
+	var warnings []string
+	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
+		c := core.Change{Kind: api.Kind_KIND_ZONE, ID: r.Reference, Action: "update zone", Name: r.Reference}
+		id, err := v.Resolve(api.Kind_KIND_ZONE, r.Reference)
+		if err == nil {
+			err = needs.Networks(op, v.ApplyVersion())
+		}
+		if err != nil {
+			return c, err
+		}
+		now := v.Object(api.Kind_KIND_ZONE, id).GetZone()
+		z := api.Clone(now)
+		if r.HostNetworkForbidden != nil {
+			z.HostNetworkForbidden = *r.HostNetworkForbidden
+		}
+		z.HostPorts = api.ChangeHostPorts(z.HostPorts, r.HostPortsRemove, r.HostPortsAdd)
+		if z.TaskPolicy, err = now.TaskPolicy.Changed(r); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		if !proto.Equal(now.TaskPolicy, z.TaskPolicy) {
+			if err := needs.Containers(op, v.ApplyVersion()); err != nil {
+				return c, err
+			}
+		}
+		if r.GetExecForbidden() && v.ApplyVersion() < warden.ExecVersion {
+			return c, needs.Exec(op)
+		}
+		if z.TaskPolicy.GetSetuidAllowed() && v.ApplyVersion() < warden.PrivilegesVersion {
+			return c, needs.Setuid(op)
+		}
+		if r.GetReadApi() && v.ApplyVersion() < warden.ReadAPIVersion {
+			return c, needs.ReadAPI(op)
+		}
+		if len(r.IdentityDnsAdd) > 0 && v.ApplyVersion() < warden.IdentityVersion {
+			return c, needs.IdentityDNS(op)
+		}
+		if r.WaitForLostVolumes != nil {
+			z.WaitForLostVolumes = *r.WaitForLostVolumes
+		}
+		if z.WaitForLostVolumes && v.ApplyVersion() < warden.LostVolumesVersion {
+			return c, needs.LostVolumes(op)
+		}
+		if r.OfflineLimitNs != nil {
+			z.OfflineLimitNs = *r.OfflineLimitNs
+		}
+		if now.OfflineLimitNs != z.OfflineLimitNs && v.ApplyVersion() < warden.OfflineVersion {
+			return c, needs.Offline(op)
+		}
+		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
+			return c, warden.Wrap(op, err)
+		}
+		if proto.Equal(now, z) {
+			c.Already = now.Meta
+		}
+		sockets, err := socketChange(v, op, now, z)
+		if err != nil {
+			return c, err
+		}
+		warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets, identityDNSWarnings(v, now, z, r.IdentityDnsRemove))
+		if z.OfflineLimitNs != now.OfflineLimitNs {
+			warnings = append(warnings, unlimited(v, z)...)
+		}
+		c.ID, c.Name, c.Ops = id, z.Name, []*api.Operation{store.Put(z, now.Meta.Version)}
+		return c, nil
+	})
+	if err == nil {
+		reply.Warnings = warnings
+	}
+	return reply, err
+}
+
+// shutOut warns of the services whose tasks a change of their zone from now to next forbids.
+func shutOut(v *store.View, now, next *api.Zone) []string {
+	forbids := func(z *api.Zone, t *api.TaskSpec) bool {
+		return z.HostNetworkForbidden && t.SharesHostNetwork() || z.TaskPolicy.At(v.ApplyVersion()).Check(t, nil) != nil
+	}
+	var names []string
+	for _, sv := range v.Services() {
+		if t := sv.GetSpec().GetTask(); t.GetZone() == next.Name && forbids(next, t) && !forbids(now, t) {
+			names = append(names, sv.GetSpec().GetName())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return []string{"running tasks stay as they are, but these services cannot start new ones: " + report.Some(names)}
+}
+
+// unlimited warns about the nodes that are too old to enforce their zone's offline limit.
+func unlimited(v *store.View, z *api.Zone) []string {
+	var names []string
+	for _, n := range v.Nodes() {
+		if d := n.GetDescription(); z.OfflineLimitNs != 0 && n.GetZone() == z.Name && d != nil && d.GetApplyVersion() < warden.OfflineVersion {
+			names = append(names, n.GetHostname())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return []string{"these nodes ignore the offline limit until they are upgraded: " + report.Some(names)}
+}
+
+// RemoveZone removes a zone that no object refers to.
+func RemoveZone(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	reply, err := s.Remove(ctx, api.Kind_KIND_ZONE, r.Reference)
+	if err != nil {
+		return nil, err
+	}
+	if revoked := nodes.RevokedAt(s.Seen(), reply.Index); len(revoked) > 0 {
+		reply.Warnings = append(reply.Warnings, "the join tokens of the zone are revoked: "+report.Some(nodes.TokenIDs(revoked)))
+	}
+	return reply, nil
+}
