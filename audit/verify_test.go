@@ -352,6 +352,8 @@ func TestSplicedExportsHaveOneHistory(t *testing.T) {
 }
 
 // BenchmarkVerify verifies records of 450 bytes, with a checkpoint after every 500.
+//
+// Limit: the SHA-256 sum of each line.
 func BenchmarkVerify(b *testing.B) {
 	const records = 100_000
 	text := file(history{}.grow(records, strings.Repeat("x", 363)).export(signer1, 1, 500))

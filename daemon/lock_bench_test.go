@@ -11,6 +11,8 @@ import (
 
 // BenchmarkRotateDEK is the time from the order to a manager of 10,000 log entries that has nothing
 // under an older DEK, as its leader sees it: key file, log and snapshots resealed, scan, key file.
+//
+// Limit: 20 MiB are read and written, with six fsyncs.
 func BenchmarkRotateDEK(b *testing.B) {
 	p := newPlace(b)
 	p.start()
@@ -36,6 +38,8 @@ func BenchmarkRotateDEK(b *testing.B) {
 
 // BenchmarkUnlock is from the unlock key until a sole manager with 500 tasks has committed a
 // change.
+//
+// The tasks wait for nodes. A killed manager that runs them itself takes longer, because it applies its log again while it adopts them.
 func BenchmarkUnlock(b *testing.B) {
 	const tasks = 500
 	p, key, _ := newAutolocked(b)

@@ -396,25 +396,7 @@ func (c *cluster) moveAll(zone string) {
 // benchFill is how many nodes a cluster of a benchmark has at most: the bound is warden.NodesMax.
 const benchFill = 4000
 
-// A join through the door of a real manager on loopback: handshake, request, commit to the sealed
-// log on disk, grant.
-//
-// One join must pay, in primitives (S: P-256 signature, V: P-256 verification, E: X25519 key pair
-// or secret, and ML-KEM-768):
-//
-//   - manager: 2 E + encapsulation + S (handshake) + V (CSR) + S + V (leaf, and crypto/x509's check
-//     of the signature) + its share of an fsync
-//   - joiner: a P-256 key + S + V (CSR, the same check) + 2 E + ML-KEM key pair and decapsulation +
-//     V (handshake) + V (manager's leaf) + V (own leaf)
-//
-// A joiner in a process of its own pays one V more, for the issuing CA, which this one fleet
-// verifies once.
-//
-// On an AMD EPYC core S is 32 µs, V 71, E 45, ML-KEM-768 60 each: the manager's part is 360 µs and
-// its share of an fsync, the joiner's 550. What the manager uses beyond that, per join at 128
-// clients: GC 100, DER and parsing of CSR and leaf 90, system calls 80, TLS records and key
-// schedule 80, the apply 50, raft and bbolt 60, protobuf, MACs and look-ups 80. BenchmarkJudge is
-// what it costs to judge a node at a door after 100,000 nodes were removed.
+// BenchmarkJudge measures the judging of a node at a door after 100,000 nodes were removed. Limit: one lookup, or two with the check of the node's record.
 func BenchmarkJudge(b *testing.B) {
 	key := func(i, kind int) []byte {
 		sum := sha256.Sum256(fmt.Append(nil, i, kind))
@@ -447,6 +429,24 @@ func BenchmarkJudge(b *testing.B) {
 	})
 }
 
+// BenchmarkJoin measures a join through the door of a real manager on loopback: handshake, request, commit to the sealed
+// log on disk, grant.
+//
+// One join must pay, in primitives (S: P-256 signature, V: P-256 verification, E: X25519 key pair
+// or secret, and ML-KEM-768):
+//
+//   - manager: 2 E + encapsulation + S (handshake) + V (CSR) + S + V (leaf, and crypto/x509's check
+//     of the signature) + its share of an fsync
+//   - joiner: a P-256 key + S + V (CSR, the same check) + 2 E + ML-KEM key pair and decapsulation +
+//     V (handshake) + V (manager's leaf) + V (own leaf)
+//
+// A joiner in a process of its own pays one V more, for the issuing CA, which this one fleet
+// verifies once.
+//
+// On an AMD EPYC core S is 32 µs, V 71, E 45, ML-KEM-768 60 each: the manager's part is 360 µs and
+// its share of an fsync, the joiner's 550. What the manager uses beyond that, per join at 128
+// clients: GC 100, DER and parsing of CSR and leaf 90, system calls 80, TLS records and key
+// schedule 80, the apply 50, raft and bbolt 60, protobuf, MACs and look-ups 80.
 func BenchmarkJoin(b *testing.B) {
 	for _, n := range []int{1, 16, 128} {
 		b.Run(fmt.Sprintf("%dclients", n), func(b *testing.B) {

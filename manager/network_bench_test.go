@@ -200,6 +200,8 @@ func (t *calmTask) Logs(context.Context, executor.LogOptions, func(executor.Line
 //
 // The simulated nodes share the cores with the manager, and take some 40 % of the processor time of
 // a change (nodes-cpu-ms/change).
+//
+// Limit: 0.05 ms of the manager's CPU for each node. In Following, changes go out every 200 ms.
 func BenchmarkNetwork(b *testing.B) {
 	const nodes = 1000
 	c, fleet := newCluster(b, func(c *api.Cluster) { c.ApplyVersion = warden.ApplyVersion }), newClients(b)

@@ -161,6 +161,8 @@ func TestDayOfUpdatesLeavesNothing(t *testing.T) {
 
 // BenchmarkDay reports the memory that the store and the orchestrator use for 1,000 tasks on 100
 // nodes, before and after a day with an update every 15 minutes.
+//
+// Its clock skips the time between updates. The memory should not grow.
 func BenchmarkDay(b *testing.B) {
 	d := newDay(b, 100, 1000)
 	d.pass(4)

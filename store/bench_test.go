@@ -43,6 +43,8 @@ func benchClients(b *testing.B, clients int, unit string, call func() error) {
 // BenchmarkWrites commits commands of 1 KiB on three managers in this process, with real files and
 // TLS over loopback. The case "store" uses the whole store. The case "sealed" is raft on the sealed
 // log, and "bare" is raft on bbolt without encryption; both use a no-op state machine.
+//
+// Limit: for one client, the leader's sync and then a follower's; for many, the CPU of three replicas.
 func BenchmarkWrites(b *testing.B) {
 	clients := []int{1, 16, 128, 1024}
 	for _, n := range clients {
@@ -68,6 +70,8 @@ func BenchmarkWrites(b *testing.B) {
 
 // BenchmarkReads measures the proof of leadership that a read needs, on the same three managers as
 // BenchmarkWrites. The cluster is either idle or serves 16 writing clients.
+//
+// Limit: one round trip over loopback. Under load, raft sends its heartbeats between disk writes.
 func BenchmarkReads(b *testing.B) {
 	for _, beside := range []string{"idle", "writes"} {
 		for _, n := range []int{1, 16, 128} {

@@ -47,6 +47,8 @@ func (p *peers) restarted(m *peer) {
 
 // BenchmarkFailover kills the leader of three managers, like kill -9, and measures the time until a
 // new leader has committed a write.
+//
+// Limit: the election timeout of 0.5 s.
 func BenchmarkFailover(b *testing.B) {
 	p := newPeers(b, 3)
 	p.bootstrap(nil)
@@ -67,6 +69,8 @@ func BenchmarkFailover(b *testing.B) {
 
 // BenchmarkHandover gracefully stops the leader of three managers and measures the time until a new
 // leader has committed a write.
+//
+// Limit: one message and two fsyncs.
 func BenchmarkHandover(b *testing.B) {
 	p := newPeers(b, 3)
 	p.bootstrap(nil)
@@ -93,6 +97,8 @@ func BenchmarkHandover(b *testing.B) {
 // 10,000 entries of 1 KiB. A manager that was stopped gracefully has a snapshot of nearly
 // everything. A killed manager must replay the entries after its last snapshot. The metric open-ms
 // is the time for loading the snapshot and the log.
+//
+// Limit: reading the snapshot, and 0.04 ms for each command that is replayed.
 func BenchmarkRestart(b *testing.B) {
 	for _, c := range []struct {
 		name   string
@@ -183,6 +189,8 @@ func (p *peers) seed(b *testing.B, replay int) {
 // BenchmarkLoad keeps three managers under full load with a mix of small and large commands. It
 // fails if the leader changes, because load alone must not cause an election. Run it with
 // -benchtime 10m.
+//
+// It has 132 clients, and takes a snapshot every 5 s.
 func BenchmarkLoad(b *testing.B) {
 	p := newPeers(b, 3)
 	leader := p.bootstrap(nil)

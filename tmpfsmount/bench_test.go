@@ -17,6 +17,8 @@ import (
 // BenchmarkReplace puts a secret of 32 bytes into the mount namespace of a process that runs: a
 // mount is built, filled, moved there, and the old one taken away. It reports the median as
 // median-ms.
+//
+// Limit: some ten system calls.
 func BenchmarkReplace(b *testing.B) {
 	if os.Geteuid() != 0 || tmpfsmount.Probe() != tmpfsmount.Detached {
 		b.Skip("needs root and a kernel that can build detached mounts")

@@ -270,6 +270,8 @@ func IdentityMoved(t *testing.T, e executor.Executor, h Host) {
 
 // MeasureIdentity starts the program alternately without and with an identity. It reports the
 // median times of Start, and as added-ms the median difference within a pair.
+//
+// A start on a Docker Engine takes 400 ms, so the difference is rough there.
 func MeasureIdentity(b *testing.B, e executor.Executor, p taskspec.Program) {
 	took := map[string][]time.Duration{}
 	start := func(metric string, id *executor.Identity) time.Duration {

@@ -12,6 +12,8 @@ import (
 
 // BenchmarkStart measures a call of Start, which returns once the program is running with its
 // secret. The engine accounts for nearly all of the time.
+//
+// The task has strict confinement, and is on the engine's bridge.
 func BenchmarkStart(b *testing.B) {
 	l := engineLab(b)
 	e := l.realGate(b)
@@ -31,6 +33,8 @@ func BenchmarkStart(b *testing.B) {
 
 // BenchmarkSecretIntoContainer measures injecting one 32-byte secret into the mount namespace of a
 // running container.
+//
+// Limit: some ten system calls.
 func BenchmarkSecretIntoContainer(b *testing.B) {
 	l := engineLab(b)
 	e := l.executor(b, tasksDir(b))

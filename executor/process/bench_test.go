@@ -48,6 +48,8 @@ const pause = 200 * time.Millisecond
 //     has little effect on it.
 //
 // The mean that Go prints also includes removing the tasks.
+//
+// Limit: two programs are executed, which is slow under nested virtualisation.
 func BenchmarkStart(b *testing.B) {
 	b.Run("row", func(b *testing.B) { benchmarkStart(b, 0) })
 	b.Run("single", func(b *testing.B) { benchmarkStart(b, pause) })

@@ -123,6 +123,8 @@ func heap() uint64 {
 // BenchmarkElsewhere measures the cost to a manager and to a node of 100,000 tasks on 1,000 nodes.
 // In one case the node is in 10 networks of 1,000 tasks each, and in the other all tasks share one
 // network. It also measures what the node receives for a change in another network.
+//
+// It measures right after a garbage collection.
 func BenchmarkElsewhere(b *testing.B) {
 	for _, c := range []struct {
 		name           string
@@ -185,6 +187,8 @@ func BenchmarkElsewhere(b *testing.B) {
 // BenchmarkRollingUpdate replaces 10,000 tasks, in batches of 100, in one network that spans all
 // 1,000 nodes. In each batch the old tasks stop being ready and new tasks are assigned. Then the
 // new tasks become ready and the old tasks end.
+//
+// Limit: each node hears of 40,000 changes.
 func BenchmarkRollingUpdate(b *testing.B) {
 	l := newLarge(1000, largeNodes)
 	l.keys = nil

@@ -15,6 +15,8 @@ import (
 
 // BenchmarkPeers measures the peak resident memory of wireguard-go's process in a cluster of the
 // largest size. The other nodes do not exist, so the process has no sessions and no traffic.
+//
+// The process's cgroup allows 512 MiB.
 func BenchmarkPeers(b *testing.B) {
 	peers := &api.NetworkScope{Id: network.PeersScope("default"), Whole: true}
 	for i := 2; i <= warden.NodesMax; i++ {

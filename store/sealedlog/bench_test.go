@@ -43,6 +43,8 @@ func kib(i uint64) *raft.Log {
 
 // BenchmarkReseal reseals a log of 16,384 entries of 1 KiB while one writer appends. The metric
 // exclusive-ms is how long readers and writers were blocked, and append-ms is the slowest append.
+//
+// Limit of exclusive-ms: the wiping of the journal, and one rename with fsync.
 func BenchmarkReseal(b *testing.B) {
 	dir, h := b.TempDir(), storetest.NewKeyring(b)
 	ear := &heard{took: map[string]time.Duration{}}
@@ -97,6 +99,8 @@ func BenchmarkReseal(b *testing.B) {
 }
 
 // BenchmarkStoreLogs appends entries of 1 KiB in batches as raft does.
+//
+// Limit: one sync for each write, or two if the journal has no room for it.
 func BenchmarkStoreLogs(b *testing.B) {
 	for _, batch := range []uint64{1, 16, 128, 512} {
 		b.Run(fmt.Sprintf("batch%d", batch), func(b *testing.B) {

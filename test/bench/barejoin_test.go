@@ -20,6 +20,8 @@ import (
 // BenchmarkBareJoin measures the steps that any join needs, with Go's standard library alone: a
 // key, a TLS connection, a CSR, a certificate, one sync, and the checks of all signatures. There is
 // no token, no raft, no state and no audit log. One client joins at a time.
+//
+// These steps take more than half the time of Warden's join with one client.
 func BenchmarkBareJoin(b *testing.B) {
 	newKey := func() *ecdsa.PrivateKey {
 		return must[*ecdsa.PrivateKey](b)(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))

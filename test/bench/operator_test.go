@@ -83,7 +83,7 @@ const recentRecords = 1000
 // last recentRecords instead of "1h". "filter" reads the whole log to find one operator's records.
 //
 // The files are in the page cache. The goals are 1 s for "since", and 200,000 records a second for
-// "verify".
+// "verify", which hashes each record three times.
 func BenchmarkAuditLog(b *testing.B) {
 	records := must[int](b)(strconv.Atoi(cmp.Or(os.Getenv("WARDEN_BENCH_RECORDS"), "200000")))
 	c := newCluster(b, 1)

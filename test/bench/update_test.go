@@ -14,6 +14,8 @@ import (
 // completed. That includes warden.UpdateMonitor twice, in which the first and the last new tasks
 // are watched; s/tasks is the time until the last new task runs. Limit: each slot is committed at
 // least three times (replaced, stopped, running), and 100 of 10,000 are under way at most.
+//
+// The update takes longer than 30 s if other work leaves it less than about one core.
 func BenchmarkUpdate(b *testing.B) {
 	const nodes, tasks, parallelism = 1000, 10_000, 100
 	f := newFleet(b)

@@ -35,7 +35,7 @@ type route struct {
 // SwarmESP encrypts its overlay and ingress networks, and SwarmPlain encrypts neither.
 //
 // One iteration gives each cluster one turn. `make peers-network` runs the benchmark under Debian's
-// stock kernel, and docs/reference/measurements.md has the results.
+// stock kernel, and docs/reference/comparison.md has the results.
 //
 // Each host is a network namespace. Warden's tasks are programs of the host, and Swarm's are
 // containers with the same program. A task calls the other service's virtual IP, and a client
@@ -45,6 +45,8 @@ type route struct {
 //
 // Before a path is measured, the byte counters of WireGuard or ESP must grow by at least the
 // payload if the path is encrypted, and otherwise by at most 1% of it.
+//
+// Confirm a difference with a native profile before you tune anything. `make bench BENCH=BesideSwarm BENCHTIME=5x` uses the host's own kernel, which needs WireGuard, IPVS, ESP and the forwarding of IPv4.
 func BenchmarkBesideSwarm(b *testing.B) {
 	bed.NeedEngine(b)
 	all, equip := newBed(b)

@@ -6,7 +6,7 @@
 //	make peers PEERS='-runs 9 -only failover,write3'
 //	make peers PEERS='-against COMMIT'              # beside another version of Warden
 //
-// To publish a run, copy bin/peers.md into docs/reference/measurements.md, and bin/peers.svg beside
+// To publish a run, copy bin/peers.md into docs/reference/comparison.md, and bin/peers.svg beside
 // that page. Do not publish a run with -quick, or one whose heading says LOADED. After kill -9,
 // folders named peers* may stay in -dir and /dev/shm.
 //
@@ -63,7 +63,7 @@
 //   - A locked Warden gets its key after its start, and that time counts. SwarmKit gets it before.
 //   - Warden seals each secret by itself and again in the log. Its leader checks the committed
 //     command like any replica, and stores the result. These steps take about a fifth of the
-//     manager's CPU time in a profile of write1.
+//     manager's CPU time in a profile of write1, where both products sync once.
 //   - Warden's containers get a second seccomp filter, and wait until the daemon lets them start.
 //   - The time of the docker command line is not counted.
 package main

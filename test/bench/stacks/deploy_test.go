@@ -63,6 +63,8 @@ type contender struct {
 //
 // They take turns, after one round that does not count. "x-NAME" is the median of the ratios of
 // Swarm's time to that of NAME.
+//
+// The goals are to be as fast as Swarm with an engine, and three times as fast without one.
 func BenchmarkDeploy(b *testing.B) {
 	bed.NeedEngine(b)
 	if _, err := exec.LookPath("docker"); err != nil {
