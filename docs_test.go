@@ -71,9 +71,9 @@ var (
 	quoted   = regexp.MustCompile("`([^`]+)`")
 )
 
-// TestInvariantsNameTheirTests wants a line for each of I1 to I12 in docs/contributing/internals.md, a test on
-// it that is named after the invariant, and each test and benchmark that any document names in the
-// tree.
+// TestInvariantsNameTheirTests wants a line for each of I1 to I12 in
+// docs/contributing/internals.md, a test on it that is named after the invariant, and each test and
+// benchmark that any document names in the tree.
 func TestInvariantsNameTheirTests(t *testing.T) {
 	exists := map[string]bool{}
 	sources(t, func(path, text string) {
@@ -226,7 +226,8 @@ const (
 	generated   = "docs/reference/commands.md"
 )
 
-// TestManualIsShortAndListed wants each page in the index, and holds the sizes of what people write.
+// TestManualIsShortAndListed wants each page in the index, and holds the sizes of what people
+// write.
 func TestManualIsShortAndListed(t *testing.T) {
 	index, total := document(t, "docs/README.md"), 0
 	for _, path := range documents(t) {
@@ -266,14 +267,13 @@ func tableRows(text string) (all [][]string) {
 }
 
 // TestFiguresHaveOneSource wants each figure of README.md to be the only one that
-// docs/reference/measurements.md has for that measurement.
+// docs/reference/measurements.md and docs/reference/comparison.md have for that measurement.
 func TestFiguresHaveOneSource(t *testing.T) {
-	page := document(t, "docs/reference/measurements.md")
 	measured := map[string][]string{}
-	for _, row := range tableRows(section(t, page, "Benchmarks")) {
+	for _, row := range tableRows(section(t, document(t, "docs/reference/measurements.md"), "Benchmarks")) {
 		measured[row[0]] = append(measured[row[0]], row[1])
 	}
-	for _, row := range tableRows(section(t, page, "Warden beside SwarmKit and Docker")) {
+	for _, row := range tableRows(section(t, document(t, "docs/reference/comparison.md"), "Warden beside SwarmKit and Docker")) {
 		// Warden's value and its unit
 		measured[row[0]] = append(measured[row[0]], row[2]+" "+row[1])
 	}
@@ -289,8 +289,8 @@ func TestFiguresHaveOneSource(t *testing.T) {
 	}
 }
 
-// TestDependenciesAreExplained wants a row in docs/contributing/dependencies.md for each module of go.mod that
-// our own code imports, and no row for another.
+// TestDependenciesAreExplained wants a row in docs/contributing/dependencies.md for each module of
+// go.mod that our own code imports, and no row for another.
 func TestDependenciesAreExplained(t *testing.T) {
 	imported := map[string]bool{}
 	sources(t, func(path, text string) {

@@ -17,8 +17,8 @@ import (
 // reports that the program runs. A guarded and an ordinary agent take turns, each with the real
 // executor. The metrics are the medians.
 //
-// The test program is the supervisor, so each start takes 71 to 77 ms. The goal is a difference of 2
-// ms.
+// The test program is the supervisor, so each start takes 71 to 77 ms. The goal is a difference of
+// 2 ms.
 func BenchmarkGuardedStart(b *testing.B) {
 	program, err := os.Executable()
 	if err != nil {

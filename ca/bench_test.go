@@ -37,7 +37,7 @@ func BenchmarkVet(b *testing.B) {
 	}
 }
 
-// Must pay: one P-256 signature.
+// Must pay: one P-256 signature, and its verification by crypto/x509.
 func BenchmarkIssue(b *testing.B) {
 	c := newCluster(b, now)
 	r := leafRequest(b)

@@ -20,7 +20,8 @@ import (
 // opening of that key, and what a node's certificate costs from its CSR to the first check of its
 // chain.
 //
-// Limit: scrypt for the file, and two runs of warden-kms for the HSM. The root key takes no part in a node's certificate, but a constrained issuing CA is verified with each chain.
+// Limit: scrypt for the file, and two runs of warden-kms for the HSM. The root key takes no part in
+// a node's certificate, but a constrained issuing CA is verified with each chain.
 func BenchmarkPlaces(b *testing.B) {
 	id, now := warden.NewID(), time.Now()
 	uri, env, _ := softhsm.Token(b)

@@ -39,7 +39,8 @@ func BenchmarkRotateDEK(b *testing.B) {
 // BenchmarkUnlock is from the unlock key until a sole manager with 500 tasks has committed a
 // change.
 //
-// The tasks wait for nodes. A killed manager that runs them itself takes longer, because it applies its log again while it adopts them.
+// The tasks wait for nodes. A killed manager that runs them itself takes longer, because it applies
+// its log again while it adopts them.
 func BenchmarkUnlock(b *testing.B) {
 	const tasks = 500
 	p, key, _ := newAutolocked(b)

@@ -396,7 +396,8 @@ func (c *cluster) moveAll(zone string) {
 // benchFill is how many nodes a cluster of a benchmark has at most: the bound is warden.NodesMax.
 const benchFill = 4000
 
-// BenchmarkJudge measures the judging of a node at a door after 100,000 nodes were removed. Limit: one lookup, or two with the check of the node's record.
+// BenchmarkJudge measures the judging of a node at a door after 100,000 nodes were removed. Limit:
+// one lookup, or two with the check of the node's record.
 func BenchmarkJudge(b *testing.B) {
 	key := func(i, kind int) []byte {
 		sum := sha256.Sum256(fmt.Append(nil, i, kind))
@@ -429,8 +430,8 @@ func BenchmarkJudge(b *testing.B) {
 	})
 }
 
-// BenchmarkJoin measures a join through the door of a real manager on loopback: handshake, request, commit to the sealed
-// log on disk, grant.
+// BenchmarkJoin measures a join through the door of a real manager on loopback: handshake, request,
+// commit to the sealed log on disk, grant.
 //
 // One join must pay, in primitives (S: P-256 signature, V: P-256 verification, E: X25519 key pair
 // or secret, and ML-KEM-768):

@@ -23,7 +23,9 @@ const (
 	// stream for each call of its operator, and a few more on which further calls are refused.
 	streamsPerConnection = callsPerOperator + 16
 	headerBytesMax       = 16 << 10 // of one call
-	// flow-control window of one stream, which a call can fill before it is read
+	// operatorWindow is the flow-control window of one stream, which a call can fill before it is
+	// read. A command in a task or an attached client can also have one message of up to 4 MiB on
+	// its way.
 	operatorWindow = 256 << 10
 	// finishWithin limits a call that outlasts the cut of its connection. It covers an election and
 	// the wait for a silent manager.

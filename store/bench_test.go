@@ -44,7 +44,8 @@ func benchClients(b *testing.B, clients int, unit string, call func() error) {
 // TLS over loopback. The case "store" uses the whole store. The case "sealed" is raft on the sealed
 // log, and "bare" is raft on bbolt without encryption; both use a no-op state machine.
 //
-// Limit: for one client, the leader's sync and then a follower's; for many, the CPU of three replicas.
+// Limit: for one client, the leader's sync and then a follower's; for many, the CPU of three
+// replicas.
 func BenchmarkWrites(b *testing.B) {
 	clients := []int{1, 16, 128, 1024}
 	for _, n := range clients {

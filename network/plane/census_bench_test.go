@@ -89,7 +89,8 @@ func startListeners(t testing.TB, count int) {
 // change of the host does, so the keeper checks the host as often as it can. ms/stall is the
 // longest wait for the keeper's lock.
 //
-// The task opens 100 listeners a second. Limit: the keeper waits 50 ms for a search of the tasks, and the search rests ten times as long as it has worked.
+// The task opens 100 listeners a second. Limit: the keeper waits 50 ms for a search of the tasks,
+// and the search rests ten times as long as it has worked.
 func BenchmarkHostTasks(b *testing.B) {
 	wire.NeedRoot(b)
 	const nest = `if [ $1 -gt 1 ]; then sh -c "$0" "$0" $(($1 - 1)); else echo; exec cat; fi; exit`

@@ -16,8 +16,9 @@ import (
 // BenchmarkJoin has nodes join one manager, with 1, 16 and 128 clients: TCP, TLS handshake, proof,
 // CSR, leaf, commit, reply. joins/s is with both ends on this machine's cores; ms/join-manager-cpu
 // is what of it the manager's process used. Limit: per join the manager makes two signatures (its
-// own in the handshake and the leaf), verifies two and does its half of a key exchange, 0.3 ms in all. It also waits for the share of
-// an fsync that it has to itself; with one client the latency of fsync and handshake is the limit.
+// own in the handshake and the leaf), verifies two and does its half of a key exchange, 0.3 ms in
+// all. It also waits for the share of an fsync that it has to itself; with one client the latency
+// of fsync and handshake is the limit.
 func BenchmarkJoin(b *testing.B) {
 	const batch = 500
 	for _, clients := range []int{1, 16, 128} {
@@ -284,7 +285,8 @@ func BenchmarkEvict(b *testing.B) {
 // then, less what it used without sessions. Limit: a TLS connection and an HTTP/2 client each, and
 // a heartbeat every 3 s: the system calls of one message each way.
 //
-// The stacks for TLS and HTTP/2 alone take 22 KiB a session. The manager gets 333 heartbeats a second, each with 3 system calls.
+// The stacks for TLS and HTTP/2 alone take 22 KiB a session. The manager gets 333 heartbeats a
+// second, each with 3 system calls.
 func BenchmarkIdleSession(b *testing.B) {
 	const nodes, span = 1000, 10 * time.Second
 	for b.Loop() {

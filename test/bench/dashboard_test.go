@@ -68,7 +68,8 @@ func openDashboard(b *testing.B, control api.ControlClient) (until func(text str
 // after a quiet second. "idle" is the CPU time of manager and dashboard, less what the manager uses
 // in the same time alone.
 //
-// Manager and dashboard talk gRPC in one process, without a browser. Limit: the dashboard rests ten times as long as it reads and at least 0.25 s, and asks for one status every 5 s.
+// Manager and dashboard talk gRPC in one process, without a browser. Limit: the dashboard rests ten
+// times as long as it reads and at least 0.25 s, and asks for one status every 5 s.
 func BenchmarkDashboard(b *testing.B) {
 	const nodes, tasks, services, live = 1000, 10_000, 100, `"state":"live"`
 	f := newFleet(b)

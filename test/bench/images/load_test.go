@@ -23,7 +23,8 @@ import (
 	"warden/test/bed"
 )
 
-// BenchmarkLoad reports the seconds that each takes, from a file in memory. Neither waits until all is on disk.
+// BenchmarkLoad reports the seconds that each takes, from a file in memory. Neither waits until all
+// is on disk.
 func BenchmarkLoad(b *testing.B) {
 	bed.NeedEngine(b)
 	all := bed.New(b)

@@ -213,7 +213,8 @@ func virtualIP(manager *bed.Host, service string) string {
 //   - FromOutside: a client outside that calls a node whose task is on another one beside a client
 //     that calls the node with the task. The task sees the client's address in both.
 //
-// Limit: wireguard-go shares the cores with both nodes and their load. The packets of FromOutside pass it singly, because they carry the client's address inside.
+// Limit: wireguard-go shares the cores with both nodes and their load. The packets of FromOutside
+// pass it singly, because they carry the client's address inside.
 func BenchmarkPaths(b *testing.B) {
 	all, equip := newBed(b)
 	client := all.Client("client")

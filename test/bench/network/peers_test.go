@@ -46,7 +46,9 @@ type route struct {
 // Before a path is measured, the byte counters of WireGuard or ESP must grow by at least the
 // payload if the path is encrypted, and otherwise by at most 1% of it.
 //
-// Confirm a difference with a native profile before you tune anything. `make bench BENCH=BesideSwarm BENCHTIME=5x` uses the host's own kernel, which needs WireGuard, IPVS, ESP and the forwarding of IPv4.
+// Confirm a difference with a native profile before you tune anything. `make bench
+// BENCH=BesideSwarm BENCHTIME=5x` uses the host's own kernel, which needs WireGuard, IPVS, ESP and
+// the forwarding of IPv4.
 func BenchmarkBesideSwarm(b *testing.B) {
 	bed.NeedEngine(b)
 	all, equip := newBed(b)
