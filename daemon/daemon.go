@@ -1,11 +1,3 @@
-// Package daemon manages the life cycle of one node. A node starts uninitialised, and gets its
-// identity from an init or a join. It is then locked or running, can be promoted and demoted, and
-// finally leaves or is evicted. The package owns the state directory and the local socket. It runs
-// the agent and, on a manager node, the manager.
-//
-// The daemon trusts every user who can open the local socket (mode 0660: root and the group
-// warden). It trusts the files of its state directory only as far as they can be authenticated.
-// From the network it trusts only what the doors and their handshakes have proved.
 package daemon
 
 import (
