@@ -71,9 +71,9 @@ var (
 	quoted   = regexp.MustCompile("`([^`]+)`")
 )
 
-// TestInvariantsNameTheirTests wants a line for each of I1 to I12 in
-// docs/contributing/internals.md, a test on it that is named after the invariant, and each test and
-// benchmark that any document names in the tree.
+// TestInvariantsNameTheirTests checks the table of invariants in docs/contributing/internals.md.
+// The rows count from I1, each names a test that is named after it, and each such test of the tree
+// has a row. Each test and benchmark that any document names must exist.
 func TestInvariantsNameTheirTests(t *testing.T) {
 	exists := map[string]bool{}
 	sources(t, func(path, text string) {
@@ -83,17 +83,27 @@ func TestInvariantsNameTheirTests(t *testing.T) {
 			}
 		}
 	})
-	lines := map[string]string{}
-	for line := range strings.Lines(document(t, "docs/contributing/internals.md")) {
-		if cells := strings.Split(line, "|"); len(cells) > 3 {
-			lines[strings.TrimSpace(cells[1])] = cells[3]
+	own := regexp.MustCompile(`^Test(I\d+)[A-Z]`)
+	invariantOf := func(test string) string {
+		if m := own.FindStringSubmatch(test); m != nil {
+			return m[1]
+		}
+		return ""
+	}
+	listed := map[string]bool{}
+	for i, row := range tableRows(section(t, document(t, "docs/contributing/internals.md"), "Invariants")) {
+		name := fmt.Sprintf("I%d", i+1)
+		listed[name] = true
+		if row[0] != name || len(row) < 3 {
+			t.Fatalf("row %d of the invariants = %q, want %s with its rule and its tests", i+1, row, name)
+		}
+		if !slices.ContainsFunc(testName.FindAllStringSubmatch(row[2], -1), func(m []string) bool { return invariantOf(m[1]) == name }) {
+			t.Errorf("invariant %s = %q, want a test that is named after it", name, row[2])
 		}
 	}
-	for i := 1; i <= 12; i++ {
-		name := fmt.Sprintf("I%d", i)
-		own := regexp.MustCompile(`^Test` + name + `[A-Z]`)
-		if !slices.ContainsFunc(testName.FindAllStringSubmatch(lines[name], -1), func(m []string) bool { return own.MatchString(m[1]) }) {
-			t.Errorf("invariant %s = %q, want a test that is named after it", name, lines[name])
+	for test := range exists {
+		if name := invariantOf(test); name != "" && !listed[name] {
+			t.Errorf("%s is named after %s, which has no row among the invariants", test, name)
 		}
 	}
 	for _, path := range documents(t) {

@@ -41,7 +41,7 @@ func (m *manager) identifyFor(d time.Duration, answer func(*api.IdentifyRequest)
 	m.serve(ctx, &node{identify: answer})
 }
 
-func TestANodeGetsSVIDsOnlyForItsOwnTasks(t *testing.T) {
+func TestI15ANodeGetsSVIDsOnlyForItsOwnTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, key := withIdentities(t)
 		var got []*api.TaskSVID

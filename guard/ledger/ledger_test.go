@@ -27,7 +27,7 @@ func take(t *testing.T, l *Ledger, part *api.CharterPart, code warden.Code, leng
 	}
 }
 
-func TestOnlyAWholeCharterComesIntoForce(t *testing.T) {
+func TestI16OnlyAWholeCharterComesIntoForce(t *testing.T) {
 	z := guardtest.New(t, "pci")
 	first := z.Part(0)
 	order := z.Order(z.Spec("web", "true"))

@@ -96,8 +96,8 @@ func TestUserCannotFillTheMemoryOfPrograms(t *testing.T) {
 	}
 }
 
-// TestWhoGetsAPort publishes a port that a program has opened, and then ends the program.
-func TestWhoGetsAPort(t *testing.T) {
+// TestI17WhoGetsAPort publishes a port that a program has opened, and then ends the program.
+func TestI17WhoGetsAPort(t *testing.T) {
 	wire.NeedRoot(t)
 	const (
 		service = api.PortHolder_PORT_HOLDER_UNSPECIFIED

@@ -486,7 +486,7 @@ func drawn[T any](t *rapid.T, all []T) T {
 
 // Whatever commands a limited operator commits, in whatever state, no record of another zone
 // changes. The commands are drawn ones and the known ways, some with a mutated field.
-func TestNoCommandChangesAnotherZone(t *testing.T) {
+func TestI13NoCommandChangesAnotherZone(t *testing.T) {
 	base := newEstate(t)
 	ways := base.ways()
 	names := slices.Sorted(maps.Keys(ways))

@@ -143,10 +143,10 @@ func TestAuditStory(t *testing.T) {
 	}
 }
 
-// TestEveryChangeIsAudited: under drawn commands, each object that changed is in a record, the
+// TestI14EveryChangeIsAudited: under drawn commands, each object that changed is in a record, the
 // records form the state's tree, and a repeated command adds nothing. TestLaws shows that replicas
 // agree on the tree, also after a snapshot.
-func TestEveryChangeIsAudited(t *testing.T) {
+func TestI14EveryChangeIsAudited(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		g, s := &generator{T: t, now: 1_700_000_000_000_000_000}, state.New()
 		var tree audit.Tree
