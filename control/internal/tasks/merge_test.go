@@ -140,6 +140,7 @@ func TestMergeEndlessLine(t *testing.T) {
 }
 
 // BenchmarkMerge is the cost of a line, by how many logs are read at once.
+// Limit: a switch between goroutines.
 func BenchmarkMerge(b *testing.B) {
 	for _, logs := range []int{1, 16, logStreamsMax} {
 		b.Run(fmt.Sprintf("logs=%d", logs), func(b *testing.B) {
