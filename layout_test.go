@@ -17,8 +17,9 @@ import (
 var may = map[string]string{
 	".":                  "",
 	"taskspec":           ". internal/shellword",
-	"api":                ". taskspec internal/callrule internal/shellword",
+	"api":                ". internal/fieldrule taskspec internal/callrule internal/shellword",
 	"internal/callrule":  "",
+	"internal/fieldrule": ".",
 	"internal/sensitive": ".",
 	"internal/durable":   ".",
 	"internal/rootpath":  ".",
@@ -50,7 +51,7 @@ var may = map[string]string{
 	"dockerapi": ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive internal/pasted" +
 		" internal/safejson shares",
 	"stack/compose":       ". api dockerspec taskspec secrets/recipe",
-	"stack":               ". api convergence dockerspec policy servicespec taskspec stack/compose guard guard/deploy internal/namelist",
+	"stack":               ". internal/fieldrule api convergence dockerspec policy servicespec taskspec stack/compose guard guard/deploy internal/namelist",
 	"autolock":            ". internal/sensitive internal/durable internal/keyset",
 	"secrets/recipe":      ". api",
 	"secrets":             ". internal/sensitive internal/keyset",
@@ -73,7 +74,7 @@ var may = map[string]string{
 	"store/auditlog":      ". api audit store/sealedlog internal/durable internal/keyset",
 	"store/rafttransport": ".",
 	"store":               ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/tally",
-	"store/state":         ". api audit policy taskspec secrets/recipe internal/releases internal/shellword",
+	"store/state":         ". internal/fieldrule api audit policy taskspec secrets/recipe internal/releases internal/shellword",
 	"store/storetest":     ". api identity secrets store internal/keyset internal/sensitive",
 	"door":                ". ca",
 	"join":                ". advertise api ca tokens",
@@ -89,7 +90,7 @@ var may = map[string]string{
 	"network":              ". api",
 	"network/vetted":       ". api guard network taskspec",
 	"network/feed":         ". api network store taskspec",
-	"zoneview":             ". api",
+	"zoneview":             ". internal/fieldrule api",
 	"zoneview/feed":        ". api store zoneview",
 	"readapi":              ". api dockerapi executor zoneview internal/durable",
 	"network/rules":        ". api network internal/netdump internal/thread",
@@ -118,7 +119,7 @@ var may = map[string]string{
 	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
 	"internal/backoff":     ".",
 	"agent":                ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger internal/host",
-	"orchestrator":         ". api store scheduler taskspec internal/tally",
+	"orchestrator":         ". internal/fieldrule api store scheduler taskspec internal/tally",
 
 	"control": ". api store" +
 		belowControl("core secrets networks volumes tasks audits nodes services access reads zones cluster authority status"),

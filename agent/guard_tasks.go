@@ -13,7 +13,8 @@ import (
 )
 
 // On a guarded node, no record of a manager reaches a task. The node builds its own record from a
-// signed order, and takes from the manager only what guard_rules_test.go lists.
+// signed order, and takes from the manager only the fields that api/*.proto marks as checked or
+// obeyed.
 
 // putGuarded is like put, on a guarded node. It rejects a task that the charter does not cover.
 // self describes this node. The caller holds mu.

@@ -1561,7 +1561,8 @@ func (*EvictReply) Descriptor() ([]byte, []int) {
 	return file_node_proto_rawDescGZIP(), []int{23}
 }
 
-// NetworkSet carries part of a node's network state. Package network merges the sets.
+// NetworkSet carries part of a node's network state. Package network merges the sets. On a guarded
+// node, package network/vetted filters them.
 type NetworkSet struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// After this set, the node has all changes up to this raft index. 0 means that more sets follow.

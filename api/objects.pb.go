@@ -10,6 +10,7 @@
 // The comments use three terms. The "store" is the replicated state machine, which applies each
 // command on every manager. The "command time" is the timestamp that the leader gave a command. The
 // "apply version" is the version of the store's rules that the cluster follows (see version.go).
+// field_rules.proto explains the words beside the fields.
 
 package api
 
@@ -1505,16 +1506,17 @@ type Cluster struct {
 	// The X25519 public key of the unlock key. Empty if autolock is off.
 	UnlockRecipient []byte `protobuf:"bytes,11,opt,name=unlock_recipient,json=unlockRecipient,proto3" json:"unlock_recipient,omitempty"`
 	UnlockKeyId     string `protobuf:"bytes,12,opt,name=unlock_key_id,json=unlockKeyId,proto3" json:"unlock_key_id,omitempty"`
-	// True if managers may unlock themselves with their unlock programs. Requires autolock and apply
-	// version 10.
+	// True if managers may unlock themselves with their unlock programs. Requires autolock.
+	// Requires apply version 10.
 	AutoUnlock bool `protobuf:"varint,110,opt,name=auto_unlock,json=autoUnlock,proto3" json:"auto_unlock,omitempty"`
 	// Set if the unlock key was split into shares.
 	UnlockShares *KeyShares `protobuf:"bytes,100,opt,name=unlock_shares,json=unlockShares,proto3" json:"unlock_shares,omitempty"`
-	// True if the unlock key must be split into shares. This field and the next require apply version
-	// 13.
+	// True if the unlock key must be split into shares.
+	// Requires apply version 13.
 	SharesRequired bool `protobuf:"varint,101,opt,name=shares_required,json=sharesRequired,proto3" json:"shares_required,omitempty"`
 	// The time when a whole key or no key took the place of shares, or 0. The store sets the time.
 	// New shares reset it, and so does an admin who accepts the change.
+	// Requires apply version 13.
 	SharesDroppedNs int64 `protobuf:"varint,102,opt,name=shares_dropped_ns,json=sharesDroppedNs,proto3" json:"shares_dropped_ns,omitempty"`
 	// The Tink AEAD keyset. Only managers can read the keyset, because all state on disk is sealed.
 	Keyset           []byte `protobuf:"bytes,13,opt,name=keyset,proto3" json:"keyset,omitempty"`
@@ -1542,80 +1544,107 @@ type Cluster struct {
 	AddressMaskLength uint32 `protobuf:"varint,32,opt,name=address_mask_length,json=addressMaskLength,proto3" json:"address_mask_length,omitempty"`
 	// When this number increases, all nodes generate new keys for the tunnels between them.
 	TunnelEpoch uint64 `protobuf:"varint,33,opt,name=tunnel_epoch,json=tunnelEpoch,proto3" json:"tunnel_epoch,omitempty"`
-	// The first of the two UDP ports that the tunnels use, or 0 for the default. Requires apply
-	// version 5.
+	// The first of the two UDP ports that the tunnels use, or 0 for the default.
+	// Requires apply version 5.
 	DataPathPort uint32 `protobuf:"varint,70,opt,name=data_path_port,json=dataPathPort,proto3" json:"data_path_port,omitempty"`
-	// The strategy for services that do not specify their own. Requires apply version 4.
+	// The strategy for services that do not specify their own.
+	// Requires apply version 4.
 	PlacementStrategy PlacementStrategy `protobuf:"varint,34,opt,name=placement_strategy,json=placementStrategy,proto3,enum=warden.v1.PlacementStrategy" json:"placement_strategy,omitempty"`
 	// The earlier issuing CAs that have not expired. CAs that were replaced before apply version 4
 	// are not listed.
 	OldIssuers []*IssuedCertificate `protobuf:"bytes,35,rep,name=old_issuers,json=oldIssuers,proto3" json:"old_issuers,omitempty"`
-	// Where the root key is kept. This field and all that follow require apply version 4 or higher.
+	// Where the root key is kept.
+	// Requires apply version 4.
 	RootPlace RootPlace `protobuf:"varint,36,opt,name=root_place,json=rootPlace,proto3,enum=warden.v1.RootPlace" json:"root_place,omitempty"`
 	// The URI of the root key in an HSM, without the PIN.
+	// Requires apply version 4.
 	RootKms string `protobuf:"bytes,37,opt,name=root_kms,json=rootKms,proto3" json:"root_kms,omitempty"`
 	// The full URI of the root key, sealed with the keyset and bound to (cluster, "root-ca-kms").
+	// Requires apply version 4.
 	SealedRootKms []byte `protobuf:"bytes,38,opt,name=sealed_root_kms,json=sealedRootKms,proto3" json:"sealed_root_kms,omitempty"`
 	// The private key of the next issuing CA, whose certificate has not been signed yet. The key is
 	// sealed and bound to (cluster, "next-issuing-ca-key").
+	// Requires apply version 4.
 	SealedNextKey []byte `protobuf:"bytes,39,opt,name=sealed_next_key,json=sealedNextKey,proto3" json:"sealed_next_key,omitempty"`
 	// The CSR for the key in sealed_next_key, in DER.
+	// Requires apply version 4.
 	IssuingCsr []byte `protobuf:"bytes,40,opt,name=issuing_csr,json=issuingCsr,proto3" json:"issuing_csr,omitempty"`
 	// True if a removed manager knows the key of the issuing CA.
+	// Requires apply version 4.
 	IssuingExposed bool `protobuf:"varint,41,opt,name=issuing_exposed,json=issuingExposed,proto3" json:"issuing_exposed,omitempty"`
 	// The issuing CA's certificate, cross-signed by the previous root, in DER. Empty if the previous
 	// root's key was not available.
+	// Requires apply version 4.
 	CrossCert []byte `protobuf:"bytes,42,opt,name=cross_cert,json=crossCert,proto3" json:"cross_cert,omitempty"`
 	// The SHA-256 sums of the public keys (SPKI) of the newest entries of distrusted_issuers, in the
 	// same order. The certificate's hash is not enough, because anybody can alter an ECDSA signature
 	// and so get another valid certificate for the same key.
+	// Requires apply version 4.
 	DistrustedKeys []byte `protobuf:"bytes,43,opt,name=distrusted_keys,json=distrustedKeys,proto3" json:"distrusted_keys,omitempty"`
 	// The previous roots, oldest first.
+	// Requires apply version 4.
 	OldRoots []*OldRoot `protobuf:"bytes,44,rep,name=old_roots,json=oldRoots,proto3" json:"old_roots,omitempty"`
 	// The SHA-256 sums of the public keys (SPKI) of replaced roots. Such a key must not become the
 	// root again, because the cluster has forgotten which of its issuing CAs were distrusted.
+	// Requires apply version 4.
 	OldRootKeys []byte `protobuf:"bytes,45,opt,name=old_root_keys,json=oldRootKeys,proto3" json:"old_root_keys,omitempty"`
 	// The latest root rotation. Absent if the root was never rotated.
+	// Requires apply version 4.
 	RootRotation *RootRotation `protobuf:"bytes,46,opt,name=root_rotation,json=rootRotation,proto3" json:"root_rotation,omitempty"`
-	// The CAs above the root. Absent if no operator has supplied them. This field and the next two
-	// require apply version 5, and only programs outside the cluster need them.
+	// The CAs above the root. Absent if no operator has supplied them. Only programs outside the
+	// cluster need this field and the next two.
+	// Requires apply version 5.
 	RootChain *RootChain `protobuf:"bytes,60,opt,name=root_chain,json=rootChain,proto3" json:"root_chain,omitempty"`
 	// The revocation list that wardenctl signed with an offline root key, in DER.
+	// Requires apply version 5.
 	RootCrl []byte `protobuf:"bytes,61,opt,name=root_crl,json=rootCrl,proto3" json:"root_crl,omitempty"`
 	// The last revocation list of the root that signed cross_cert, in DER.
+	// Requires apply version 5.
 	CrossCrl []byte `protobuf:"bytes,62,opt,name=cross_crl,json=crossCrl,proto3" json:"cross_crl,omitempty"`
-	// How long audit records are kept, or 0 for the default. This field and the next three require
-	// apply version 7.
+	// How long audit records are kept, or 0 for the default.
+	// Requires apply version 7.
 	AuditRetentionNs int64 `protobuf:"varint,80,opt,name=audit_retention_ns,json=auditRetentionNs,proto3" json:"audit_retention_ns,omitempty"`
 	// The seed of the Ed25519 key that signs checkpoints of the audit log, sealed with the keyset and
 	// bound to (cluster, "audit-key").
+	// Requires apply version 7.
 	SealedAuditKey []byte `protobuf:"bytes,81,opt,name=sealed_audit_key,json=sealedAuditKey,proto3" json:"sealed_audit_key,omitempty"`
 	// The public keys that verify checkpoints, oldest first. The last key is the current one.
+	// Requires apply version 7.
 	AuditKeys []*AuditKey `protobuf:"bytes,82,rep,name=audit_keys,json=auditKeys,proto3" json:"audit_keys,omitempty"`
 	// Increases with each recovery of the cluster, because a recovery can lose signed records.
+	// Requires apply version 7.
 	AuditEpoch uint64 `protobuf:"varint,83,opt,name=audit_epoch,json=auditEpoch,proto3" json:"audit_epoch,omitempty"`
 	// The certificate of the API CA, in DER. That CA signs the certificates with which managers serve
-	// Docker's API. This field and the next require apply version 8.
+	// Docker's API.
+	// Requires apply version 8.
 	ApiCaCert []byte `protobuf:"bytes,90,opt,name=api_ca_cert,json=apiCaCert,proto3" json:"api_ca_cert,omitempty"`
 	// The API CA's private key in PKCS #8, sealed with the keyset and bound to (cluster,
 	// "api-ca-key").
+	// Requires apply version 8.
 	SealedApiCaKey []byte `protobuf:"bytes,91,opt,name=sealed_api_ca_key,json=sealedApiCaKey,proto3" json:"sealed_api_ca_key,omitempty"`
-	// The keys to which backups are encrypted. Requires apply version 10.
+	// The keys to which backups are encrypted.
+	// Requires apply version 10.
 	BackupRecipients []*BackupRecipient `protobuf:"bytes,120,rep,name=backup_recipients,json=backupRecipients,proto3" json:"backup_recipients,omitempty"`
-	// Absent if the cluster was never restored from a backup. Requires apply version 10.
+	// Absent if the cluster was never restored from a backup. An operator who sees only some zones
+	// gets only held and exported.
+	// Requires apply version 10.
 	Restore *Restore `protobuf:"bytes,130,opt,name=restore,proto3" json:"restore,omitempty"`
-	// The trust domain of the tasks' identities, or empty for the default. This field and the next
-	// two require apply version 11.
+	// The trust domain of the tasks' identities, or empty for the default.
+	// Requires apply version 11.
 	TrustDomain string `protobuf:"bytes,140,opt,name=trust_domain,json=trustDomain,proto3" json:"trust_domain,omitempty"`
 	// The lifetime of the tasks' SVIDs, or 0 for the default.
+	// Requires apply version 11.
 	IdentityTtlNs int64 `protobuf:"varint,141,opt,name=identity_ttl_ns,json=identityTtlNs,proto3" json:"identity_ttl_ns,omitempty"`
 	// Absent until an identity is first asked for.
+	// Requires apply version 11.
 	WorkloadCa *WorkloadCA `protobuf:"bytes,142,opt,name=workload_ca,json=workloadCa,proto3" json:"workload_ca,omitempty"`
 	// The period of the heartbeat, or 0 for the default. A node is down after four periods without an
-	// answer. This field and the next require apply version 13.
+	// answer.
+	// Requires apply version 13.
 	HeartbeatNs int64 `protobuf:"varint,150,opt,name=heartbeat_ns,json=heartbeatNs,proto3" json:"heartbeat_ns,omitempty"`
 	// The time when an admin last released the brake. The brake does not hold the tasks of nodes that
 	// were silent then.
+	// Requires apply version 13.
 	BrakeReleasedNs int64 `protobuf:"varint,151,opt,name=brake_released_ns,json=brakeReleasedNs,proto3" json:"brake_released_ns,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -2179,7 +2208,8 @@ type Operator struct {
 	// One key for each login, oldest first.
 	Keys []*OperatorKey `protobuf:"bytes,5,rep,name=keys,proto3" json:"keys,omitempty"`
 	// The subjects of certificates from the user's own CA whose holders act as this operator on
-	// Docker's port, in canonical form and sorted. Requires apply version 8.
+	// Docker's port, in canonical form and sorted.
+	// Requires apply version 8.
 	Subjects      []string `protobuf:"bytes,6,rep,name=subjects,proto3" json:"subjects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2331,7 +2361,8 @@ type OperatorKey struct {
 	// True if the key cannot be renewed.
 	Static bool `protobuf:"varint,7,opt,name=static,proto3" json:"static,omitempty"`
 	// For a key that was exported for Docker's clients, the ID of the key that made it. An exported
-	// key is static, and ends with that key at the latest. Requires apply version 8.
+	// key is static, and ends with that key at the latest.
+	// Requires apply version 8.
 	ParentId      string `protobuf:"bytes,8,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2561,10 +2592,11 @@ type RootRotation struct {
 	// deadline, this actor is recorded as the author of the removals.
 	ActorKind string `protobuf:"bytes,7,opt,name=actor_kind,json=actorKind,proto3" json:"actor_kind,omitempty"`
 	ActorName string `protobuf:"bytes,8,opt,name=actor_name,json=actorName,proto3" json:"actor_name,omitempty"`
-	// The CAs above the old roots, in DER. They are kept until the rotation ends. Requires apply
-	// version 5.
+	// The CAs above the old roots, in DER. They are kept until the rotation ends.
+	// Requires apply version 5.
 	LeavingChain [][]byte `protobuf:"bytes,9,rep,name=leaving_chain,json=leavingChain,proto3" json:"leaving_chain,omitempty"`
-	// How long leaders have waited for nodes after the deadline. Requires apply version 13.
+	// How long leaders have waited for nodes after the deadline.
+	// Requires apply version 13.
 	OvertimeNs    int64 `protobuf:"varint,10,opt,name=overtime_ns,json=overtimeNs,proto3" json:"overtime_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2684,7 +2716,8 @@ type NodeDescription struct {
 	// How secrets are mounted into a task on this kernel: "detached" or "bind".
 	SecretMounts string `protobuf:"bytes,9,opt,name=secret_mounts,json=secretMounts,proto3" json:"secret_mounts,omitempty"`
 	// The TCP ports on which the node listens while it is a manager: that of the cluster, and that of
-	// Docker's API. Requires apply version 13.
+	// Docker's API.
+	// Requires apply version 13.
 	ManagerPorts []uint32 `protobuf:"varint,41,rep,packed,name=manager_ports,json=managerPorts,proto3" json:"manager_ports,omitempty"`
 	// The address at which the node would serve as a manager, as host:port or :port.
 	Advertise string `protobuf:"bytes,10,opt,name=advertise,proto3" json:"advertise,omitempty"`
@@ -2702,7 +2735,8 @@ type NodeDescription struct {
 	ArchVariant string `protobuf:"bytes,15,opt,name=arch_variant,json=archVariant,proto3" json:"arch_variant,omitempty"`
 	// Set if the node is guarded. The report has no length and no pin here.
 	Guard *GuardReport `protobuf:"bytes,16,opt,name=guard,proto3" json:"guard,omitempty"`
-	// The node's file systems that are short of space. Requires apply version 13.
+	// The node's file systems that are short of space.
+	// Requires apply version 13.
 	ShortDisks []*ShortDisk `protobuf:"bytes,17,rep,name=short_disks,json=shortDisks,proto3" json:"short_disks,omitempty"`
 	// A node names the volumes on its disk. Its manager passes on only those of the node's zone that
 	// have no record. They are claims, which place no task.
@@ -2959,7 +2993,8 @@ type NetworkReport struct {
 	Tunnel string `protobuf:"bytes,3,opt,name=tunnel,proto3" json:"tunnel,omitempty"`
 	// The IPv4 addresses of the host, as reported by the node.
 	Ips []string `protobuf:"bytes,4,rep,name=ips,proto3" json:"ips,omitempty"`
-	// The published ports that the node keeps from their services. Requires apply version 13.
+	// The published ports that the node keeps from their services.
+	// Requires apply version 13.
 	Withheld      []*WithheldPort `protobuf:"bytes,5,rep,name=withheld,proto3" json:"withheld,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3395,26 +3430,31 @@ type Node struct {
 	LeafDekGeneration uint64 `protobuf:"varint,23,opt,name=leaf_dek_generation,json=leafDekGeneration,proto3" json:"leaf_dek_generation,omitempty"`
 	// If absent, the node cannot run tasks that have their own network.
 	Network *NodeNetwork `protobuf:"bytes,24,opt,name=network,proto3" json:"network,omitempty"`
-	// Additional IPv4 addresses of the host that operators added. Requires apply version 4.
+	// Additional IPv4 addresses of the host that operators added.
+	// Requires apply version 4.
 	AddedIps []string `protobuf:"bytes,25,rep,name=added_ips,json=addedIps,proto3" json:"added_ips,omitempty"`
-	// The node's unexpired certificates, oldest first. Requires apply version 4.
+	// The node's unexpired certificates, oldest first.
+	// Requires apply version 4.
 	Issued []*IssuedCertificate `protobuf:"bytes,26,rep,name=issued,proto3" json:"issued,omitempty"`
 	// The time when an operator approved the renewal of a leaf certificate that expired long ago. The
-	// store sets this field, and resets it to 0 when the node's key next changes. Requires apply
-	// version 4.
+	// store sets this field, and resets it to 0 when the node's key next changes.
+	// Requires apply version 4.
 	ApprovedNs int64 `protobuf:"varint,27,opt,name=approved_ns,json=approvedNs,proto3" json:"approved_ns,omitempty"`
 	// The zone to which the node is moving, or empty if the node is not moving. The node gets no
-	// tasks while this field is set. Requires apply version 4.
+	// tasks while this field is set.
 	//
 	// While next_zone differs from zone, the node ends its tasks and wipes what they left behind.
 	// Then zone is set to next_zone. The field is cleared when the node has a certificate for the new
 	// zone.
+	// Requires apply version 4.
 	NextZone string `protobuf:"bytes,30,opt,name=next_zone,json=nextZone,proto3" json:"next_zone,omitempty"`
 	// True from a restore of the cluster until the node is approved. The node may have been removed
-	// after the backup, so it gets nothing meanwhile. Requires apply version 10.
+	// after the backup, so it gets nothing meanwhile.
+	// Requires apply version 10.
 	Restored bool `protobuf:"varint,130,opt,name=restored,proto3" json:"restored,omitempty"`
 	// True if a task with an identity was ever placed on the node. The store sets this field and
-	// never clears it. Requires apply version 11.
+	// never clears it.
+	// Requires apply version 11.
 	HadIdentity   bool `protobuf:"varint,140,opt,name=had_identity,json=hadIdentity,proto3" json:"had_identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3747,7 +3787,8 @@ type Tombstone struct {
 	KeyHashes   [][]byte `protobuf:"bytes,6,rep,name=key_hashes,json=keyHashes,proto3" json:"key_hashes,omitempty"`
 	Compromised bool     `protobuf:"varint,7,opt,name=compromised,proto3" json:"compromised,omitempty"`
 	// The ID of the operator who removed the node as compromised, if that operator was not an admin.
-	// Set by the store from apply version 13 on.
+	// Set by the store.
+	// Requires apply version 13.
 	Maintainer string `protobuf:"bytes,73,opt,name=maintainer,proto3" json:"maintainer,omitempty"`
 	RemovedNs  int64  `protobuf:"varint,8,opt,name=removed_ns,json=removedNs,proto3" json:"removed_ns,omitempty"`
 	// A copy of Node.was_manager.
@@ -3895,15 +3936,18 @@ type Zone struct {
 	// The ports of the zone's nodes that tasks with their own network may connect to.
 	HostPorts []*HostPort `protobuf:"bytes,5,rep,name=host_ports,json=hostPorts,proto3" json:"host_ports,omitempty"`
 	// If absent, the zone allows ordinary confinement with its standard capabilities, and any image.
-	// Always absent before apply version 4.
+	// Requires apply version 4.
 	TaskPolicy *TaskPolicy `protobuf:"bytes,6,opt,name=task_policy,json=taskPolicy,proto3" json:"task_policy,omitempty"`
 	// A node that has had no session with a manager for longer than this ends its tasks and wipes
-	// their secrets. 0 means no limit. Always 0 before apply version 4.
+	// their secrets. 0 means no limit.
+	// Requires apply version 4.
 	OfflineLimitNs int64 `protobuf:"varint,7,opt,name=offline_limit_ns,json=offlineLimitNs,proto3" json:"offline_limit_ns,omitempty"`
-	// Set if the zone is guarded. Requires apply version 12.
+	// Set if the zone is guarded.
+	// Requires apply version 12.
 	Guard *ZoneGuard `protobuf:"bytes,8,opt,name=guard,proto3" json:"guard,omitempty"`
 	// If true, a task whose slot has lost a volume waits for an operator instead of starting with
-	// another volume. Requires apply version 13.
+	// another volume.
+	// Requires apply version 13.
 	WaitForLostVolumes bool `protobuf:"varint,20,opt,name=wait_for_lost_volumes,json=waitForLostVolumes,proto3" json:"wait_for_lost_volumes,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -4009,8 +4053,8 @@ type ZoneGuard struct {
 	Pin    []byte                 `protobuf:"bytes,2,opt,name=pin,proto3" json:"pin,omitempty"`
 	// Says how old the key in the chain's first entry is, because that key may come from an earlier
 	// chain. It is the ID of the last node that was removed from the zone before the zone got that
-	// key. If the ID is empty, every removed node may have the key. Always empty before apply version
-	// 13.
+	// key. If the ID is empty, every removed node may have the key.
+	// Requires apply version 13.
 	RemovedBeforeKey string `protobuf:"bytes,3,opt,name=removed_before_key,json=removedBeforeKey,proto3" json:"removed_before_key,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -4238,6 +4282,7 @@ type TaskPolicy struct {
 	// "ALL".
 	CapabilityAdd []string `protobuf:"bytes,2,rep,name=capability_add,json=capabilityAdd,proto3" json:"capability_add,omitempty"`
 	// The standard capabilities that are forbidden. "ALL" forbids all of them.
+	// Inspect shows the capabilities that are left.
 	CapabilityDrop []string `protobuf:"bytes,3,rep,name=capability_drop,json=capabilityDrop,proto3" json:"capability_drop,omitempty"`
 	// The patterns of the allowed images, in the form that taskspec.ImagePattern returns. If empty,
 	// any image is allowed.
@@ -4245,16 +4290,19 @@ type TaskPolicy struct {
 	// The absolute paths on the nodes that tasks may bind-mount, including everything below these
 	// paths. If empty, bind mounts are forbidden.
 	BindMounts []string `protobuf:"bytes,5,rep,name=bind_mounts,json=bindMounts,proto3" json:"bind_mounts,omitempty"`
-	// If true, set-uid programs such as sudo work in tasks with ordinary confinement. This field and
-	// the next require apply version 6.
+	// If true, set-uid programs such as sudo work in tasks with ordinary confinement.
+	// Requires apply version 6.
 	SetuidAllowed bool `protobuf:"varint,6,opt,name=setuid_allowed,json=setuidAllowed,proto3" json:"setuid_allowed,omitempty"`
 	// If true, operators cannot run commands in the zone's tasks.
+	// Requires apply version 6.
 	ExecForbidden bool `protobuf:"varint,7,opt,name=exec_forbidden,json=execForbidden,proto3" json:"exec_forbidden,omitempty"`
 	// If true, a task that mounts the Docker Engine's socket gets a read-only API of its zone in that
-	// place, unless bind_mounts allows the socket itself. Requires apply version 8.
+	// place, unless bind_mounts allows the socket itself.
+	// Requires apply version 8.
 	ReadApi bool `protobuf:"varint,8,opt,name=read_api,json=readApi,proto3" json:"read_api,omitempty"`
 	// The DNS names that services may add to their identities, sorted. "*.example.org" stands for all
-	// names below example.org. Requires apply version 11.
+	// names below example.org.
+	// Requires apply version 11.
 	IdentityDns   []string `protobuf:"bytes,9,rep,name=identity_dns,json=identityDns,proto3" json:"identity_dns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4422,11 +4470,11 @@ type Network struct {
 	// The prefix from which the network's virtual IPs are allocated. If empty, they come from the
 	// cluster's address pools.
 	Subnet string `protobuf:"bytes,7,opt,name=subnet,proto3" json:"subnet,omitempty"`
-	// True if an operator who is not an admin chose the subnet. The store sets this field. Requires
-	// apply version 13.
+	// True if an operator who is not an admin chose the subnet. The store sets this field.
+	// Requires apply version 13.
 	DeployerSubnet bool `protobuf:"varint,41,opt,name=deployer_subnet,json=deployerSubnet,proto3" json:"deployer_subnet,omitempty"`
-	// Recorded for Docker's clients, and without effect: only tasks join networks. Requires apply
-	// version 6.
+	// Recorded for Docker's clients, and without effect: only tasks join networks.
+	// Requires apply version 6.
 	Attachable bool `protobuf:"varint,8,opt,name=attachable,proto3" json:"attachable,omitempty"`
 	// Options of Docker's overlay driver. They have no effect, and Docker's clients get them back.
 	// Requires apply version 8.
@@ -4647,14 +4695,18 @@ type Token struct {
 	// The SHA-256 sum of the root certificate that the token pins.
 	RootHash []byte `protobuf:"bytes,12,opt,name=root_hash,json=rootHash,proto3" json:"root_hash,omitempty"`
 	// If not empty, the token is an invitation for this operator. An invitation has no role and
-	// admits no node. This field and the next require apply version 7.
+	// admits no node.
+	// Requires apply version 7.
 	OperatorId string `protobuf:"bytes,13,opt,name=operator_id,json=operatorId,proto3" json:"operator_id,omitempty"`
 	// For an invitation, the lifetime of a key that is never replaced, or 0 for a key that renews.
+	// Requires apply version 7.
 	StaticNs int64 `protobuf:"varint,14,opt,name=static_ns,json=staticNs,proto3" json:"static_ns,omitempty"`
 	// The operator who minted the token, and the key that the operator used. The store sets both, and
 	// revokes the token when the operator loses the key or the right to mint it. They are empty for a
-	// token from the local socket, and require apply version 7.
-	MinterId      string `protobuf:"bytes,15,opt,name=minter_id,json=minterId,proto3" json:"minter_id,omitempty"`
+	// token from the local socket.
+	// Requires apply version 7.
+	MinterId string `protobuf:"bytes,15,opt,name=minter_id,json=minterId,proto3" json:"minter_id,omitempty"`
+	// Requires apply version 7.
 	MinterKeyId   string `protobuf:"bytes,16,opt,name=minter_key_id,json=minterKeyId,proto3" json:"minter_key_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4820,8 +4872,8 @@ type SecretReference struct {
 	OnChange OnChange `protobuf:"varint,8,opt,name=on_change,json=onChange,proto3,enum=warden.v1.OnChange" json:"on_change,omitempty"`
 	// The signal to send, such as "SIGHUP". Used only with ON_CHANGE_SIGNAL.
 	Signal string `protobuf:"bytes,9,opt,name=signal,proto3" json:"signal,omitempty"`
-	// True if the secret or config has a template driver. Managers fill it in. Requires apply version
-	// 6.
+	// True if the secret or config has a template driver. Managers fill it in.
+	// Requires apply version 6.
 	Templated     bool `protobuf:"varint,10,opt,name=templated,proto3" json:"templated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4935,7 +4987,8 @@ type Resources struct {
 	LimitMemoryBytes   int64                  `protobuf:"varint,4,opt,name=limit_memory_bytes,json=limitMemoryBytes,proto3" json:"limit_memory_bytes,omitempty"`
 	// The maximum number of processes and threads, or 0 for the default of the task's confinement.
 	LimitPids int64 `protobuf:"varint,5,opt,name=limit_pids,json=limitPids,proto3" json:"limit_pids,omitempty"`
-	// The generic resources to reserve, such as {"gpu": 2}. Requires apply version 4.
+	// The generic resources to reserve, such as {"gpu": 2}.
+	// Requires apply version 4.
 	Generic       map[string]int64 `protobuf:"bytes,6,rep,name=generic,proto3" json:"generic,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5013,6 +5066,9 @@ func (x *Resources) GetGeneric() map[string]int64 {
 	return nil
 }
 
+// TaskSpec says what a task runs. A running task stays when the restart and stop settings change,
+// because these are read from the service. It also stays while its node meets new constraints.
+// Nodes do not place, count or restart tasks, so a guarded node ignores the settings for that.
 type TaskSpec struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Image   string                 `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
@@ -5035,34 +5091,40 @@ type TaskSpec struct {
 	// Absent in specs from before apply version 3. In that case, the image "host" uses the node's
 	// network, and other images use the Docker Engine's default bridge.
 	Network *TaskNetwork `protobuf:"bytes,14,opt,name=network,proto3" json:"network,omitempty"`
-	// If absent, the task has strict confinement and takes all other settings from its image. Always
-	// absent before apply version 4.
+	// If absent, the task has strict confinement and takes all other settings from its image.
+	// Requires apply version 4.
 	Container *Container `protobuf:"bytes,15,opt,name=container,proto3" json:"container,omitempty"`
 	// Requires apply version 4.
 	Configs []*SecretReference `protobuf:"bytes,16,rep,name=configs,proto3" json:"configs,omitempty"`
 	// Requires apply version 4.
 	Mounts []*Mount `protobuf:"bytes,17,rep,name=mounts,proto3" json:"mounts,omitempty"`
-	// If absent, the image's health check applies. Always absent before apply version 4.
+	// If absent, the image's health check applies.
+	// Requires apply version 4.
 	Health *HealthCheck `protobuf:"bytes,18,opt,name=health,proto3" json:"health,omitempty"`
 	// restart_attempts_max counts the restarts within a window of this length. If 0,
 	// restart_attempts_max counts consecutive restarts.
 	RestartWindowNs int64 `protobuf:"varint,19,opt,name=restart_window_ns,json=restartWindowNs,proto3" json:"restart_window_ns,omitempty"`
-	// Absent if the image's platforms are unknown. Always absent before apply version 4.
+	// Absent if the image's platforms are unknown.
+	// Requires apply version 4.
 	Platforms *ImagePlatforms `protobuf:"bytes,30,opt,name=platforms,proto3" json:"platforms,omitempty"`
 	// Selects the defaults of the service. A new service gets the newest edition that the cluster
 	// knows, and keeps that edition, so that a changed default never changes an existing service. An
 	// edition is named by the apply version that introduced it. 0 stands for the defaults from before
 	// apply version 6. A node that does not know the edition runs the task with those defaults.
+	// Requires apply version 6.
 	Edition uint32 `protobuf:"varint,31,opt,name=edition,proto3" json:"edition,omitempty"`
 	// If true, the node replaces placeholders such as {{.Node.Hostname}} in the host name, the
-	// environment, and the mounts. Requires apply version 6.
+	// environment, and the mounts.
+	// Requires apply version 6.
 	Templates bool `protobuf:"varint,32,opt,name=templates,proto3" json:"templates,omitempty"`
-	// If absent, the node's own limits apply. Requires apply version 6.
+	// If absent, the node's own limits apply.
+	// Requires apply version 6.
 	Logs *LogLimits `protobuf:"bytes,33,opt,name=logs,proto3" json:"logs,omitempty"`
-	// A copy of the service's labels that placeholders can refer to. Managers fill it in. Requires
-	// apply version 6.
+	// A copy of the service's labels that placeholders can refer to. Managers fill it in.
+	// Requires apply version 6.
 	ServiceLabels map[string]string `protobuf:"bytes,34,rep,name=service_labels,json=serviceLabels,proto3" json:"service_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// If absent, the task gets no SVID. Requires apply version 11.
+	// If absent, the task gets no SVID.
+	// Requires apply version 11.
 	Identity      *TaskIdentity `protobuf:"bytes,35,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5660,12 +5722,13 @@ type Container struct {
 	Hosts []*HostEntry `protobuf:"bytes,17,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	// Requires apply version 6.
 	Init Init `protobuf:"varint,18,opt,name=init,proto3,enum=warden.v1.Init" json:"init,omitempty"`
-	// Keeps set-uid programs from gaining privileges even if the task's zone allows them. Requires
-	// apply version 8.
+	// Keeps set-uid programs from gaining privileges even if the task's zone allows them.
+	// Requires apply version 8.
 	NoNewPrivileges bool `protobuf:"varint,19,opt,name=no_new_privileges,json=noNewPrivileges,proto3" json:"no_new_privileges,omitempty"`
 	// Requires apply version 9.
 	Stdin Stdin `protobuf:"varint,20,opt,name=stdin,proto3,enum=warden.v1.Stdin" json:"stdin,omitempty"`
-	// If true, the node fills in TaskStatus.exposed. Requires apply version 9.
+	// If true, the node fills in TaskStatus.exposed.
+	// Requires apply version 9.
 	ReportExposed bool `protobuf:"varint,21,opt,name=report_exposed,json=reportExposed,proto3" json:"report_exposed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6168,15 +6231,18 @@ type UpdatePolicy struct {
 	Parallelism uint32 `protobuf:"varint,1,opt,name=parallelism,proto3" json:"parallelism,omitempty"`
 	// The time to wait after a new task runs before the next old task is stopped.
 	DelayNs int64 `protobuf:"varint,2,opt,name=delay_ns,json=delayNs,proto3" json:"delay_ns,omitempty"`
-	// This field and all that follow require apply version 4.
+	// Requires apply version 4.
 	FailureAction FailureAction `protobuf:"varint,3,opt,name=failure_action,json=failureAction,proto3,enum=warden.v1.FailureAction" json:"failure_action,omitempty"`
 	// A new task that ends within this time counts as failed. 0 means warden.UpdateMonitor.
+	// Requires apply version 4.
 	MonitorNs int64 `protobuf:"varint,4,opt,name=monitor_ns,json=monitorNs,proto3" json:"monitor_ns,omitempty"`
 	// The fraction of the slots, from 0 to 1, that may fail before failure_action is taken.
-	MaxFailureRatio float64     `protobuf:"fixed64,5,opt,name=max_failure_ratio,json=maxFailureRatio,proto3" json:"max_failure_ratio,omitempty"`
-	Order           UpdateOrder `protobuf:"varint,6,opt,name=order,proto3,enum=warden.v1.UpdateOrder" json:"order,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Requires apply version 4.
+	MaxFailureRatio float64 `protobuf:"fixed64,5,opt,name=max_failure_ratio,json=maxFailureRatio,proto3" json:"max_failure_ratio,omitempty"`
+	// Requires apply version 4.
+	Order         UpdateOrder `protobuf:"varint,6,opt,name=order,proto3,enum=warden.v1.UpdateOrder" json:"order,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdatePolicy) Reset() {
@@ -6266,12 +6332,15 @@ type ServiceSpec struct {
 	Mode ServiceMode `protobuf:"varint,9,opt,name=mode,proto3,enum=warden.v1.ServiceMode" json:"mode,omitempty"`
 	// For a replicated job, the maximum number of tasks that run at the same time, or 0 for no limit.
 	MaxConcurrent uint64 `protobuf:"varint,10,opt,name=max_concurrent,json=maxConcurrent,proto3" json:"max_concurrent,omitempty"`
-	// If absent, only the cluster's strategy applies. Always absent before apply version 4.
+	// If absent, only the cluster's strategy applies.
+	// Requires apply version 4.
 	Placement *Placement `protobuf:"bytes,11,opt,name=placement,proto3" json:"placement,omitempty"`
 	// The fields of a Docker spec that have no effect in Warden, by their path in that spec. Only
-	// package dockerspec interprets them. Requires apply version 8.
+	// package dockerspec interprets them.
+	// Requires apply version 8.
 	DockerFields map[string]string `protobuf:"bytes,12,rep,name=docker_fields,json=dockerFields,proto3" json:"docker_fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Set if `docker run` or `docker create` made the service. Requires apply version 9.
+	// Set if `docker run` or `docker create` made the service.
+	// Requires apply version 9.
 	Run           *Run `protobuf:"bytes,13,opt,name=run,proto3" json:"run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6558,7 +6627,7 @@ type Service struct {
 	// Increases whenever spec.task changes.
 	SpecVersion uint64 `protobuf:"varint,4,opt,name=spec_version,json=specVersion,proto3" json:"spec_version,omitempty"`
 	// Set by the store. A command that writes the service without this field resumes a paused update.
-	// Always absent before apply version 2.
+	// Requires apply version 2.
 	UpdateStatus *UpdateStatus `protobuf:"bytes,5,opt,name=update_status,json=updateStatus,proto3" json:"update_status,omitempty"`
 	// The last spec that worked before the update, or absent if none is known. Set by the store.
 	Previous *PreviousSpec `protobuf:"bytes,6,opt,name=previous,proto3" json:"previous,omitempty"`
@@ -6568,16 +6637,19 @@ type Service struct {
 	// The ports of the spec, each with its published port filled in. Set by the store.
 	Ports []*PortConfig `protobuf:"bytes,8,rep,name=ports,proto3" json:"ports,omitempty"`
 	// For a global service, the number of eligible nodes. Set by the store.
+	// Inspect shows it as the number of replicas.
 	Nodes uint64 `protobuf:"varint,9,opt,name=nodes,proto3" json:"nodes,omitempty"`
-	// Who created the service: the ID of an operator, or "local" for anybody else. Set by the store
-	// from apply version 13 on, and empty for an older service.
+	// Who created the service: the ID of an operator, or "local" for anybody else. Set by the store,
+	// and empty for an older service.
+	// Requires apply version 13.
 	Author string `protobuf:"bytes,73,opt,name=author,proto3" json:"author,omitempty"`
-	// The losses that no operator has accepted yet, oldest first. Set by the store from apply version
-	// 13 on.
+	// The losses that no operator has accepted yet, oldest first. Set by the store.
+	// Requires apply version 13.
 	LostVolumes []*LostVolume `protobuf:"bytes,20,rep,name=lost_volumes,json=lostVolumes,proto3" json:"lost_volumes,omitempty"`
 	// If true, the service may have data that the cluster does not know, so its tasks create no
 	// volumes. The field can be set when the service is created. After that, only the store changes
-	// it. Requires apply version 13.
+	// it.
+	// Requires apply version 13.
 	VolumesHeld   bool `protobuf:"varint,21,opt,name=volumes_held,json=volumesHeld,proto3" json:"volumes_held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6766,7 +6838,8 @@ type UpdateStatus struct {
 	// The reason why the update was paused or rolled back.
 	Message string `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
 	// True if the update is a rebalance. The spec is unchanged, and existing tasks move to the nodes
-	// that the scheduler prefers. Requires apply version 4.
+	// that the scheduler prefers.
+	// Requires apply version 4.
 	Rebalances    bool `protobuf:"varint,7,opt,name=rebalances,proto3" json:"rebalances,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6934,13 +7007,15 @@ type TaskStatus struct {
 	Refreshes uint32 `protobuf:"varint,8,opt,name=refreshes,proto3" json:"refreshes,omitempty"`
 	// Unspecified if the task has no health check.
 	Health Health `protobuf:"varint,9,opt,name=health,proto3,enum=warden.v1.Health" json:"health,omitempty"`
-	// The target ports of the service's published ports on which the task does not listen. Requires
-	// apply version 5.
+	// The target ports of the service's published ports on which the task does not listen.
+	// Requires apply version 5.
 	Silent []*HostPort `protobuf:"bytes,10,rep,name=silent,proto3" json:"silent,omitempty"`
 	// The ports that the task's image declares with EXPOSE. Nodes report them for a task whose
-	// container has report_exposed. Requires apply version 9.
+	// container has report_exposed.
+	// Requires apply version 9.
 	Exposed []*HostPort `protobuf:"bytes,11,rep,name=exposed,proto3" json:"exposed,omitempty"`
-	// One of the task's expected_volumes that the node does not have. Requires apply version 13.
+	// One of the task's expected_volumes that the node does not have.
+	// Requires apply version 13.
 	MissingVolume string `protobuf:"bytes,20,opt,name=missing_volume,json=missingVolume,proto3" json:"missing_volume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7078,8 +7153,8 @@ type Task struct {
 	StartAfterNs int64 `protobuf:"varint,11,opt,name=start_after_ns,json=startAfterNs,proto3" json:"start_after_ns,omitempty"`
 	// The number of consecutive failures in this slot before this task.
 	Restarts uint32 `protobuf:"varint,12,opt,name=restarts,proto3" json:"restarts,omitempty"`
-	// The command time at which the task was reported as running. Set by the store from apply version
-	// 2 on.
+	// The command time at which the task was reported as running. Set by the store.
+	// Requires apply version 2.
 	RunningNs int64 `protobuf:"varint,13,opt,name=running_ns,json=runningNs,proto3" json:"running_ns,omitempty"`
 	// The task's IP address. The store sets it when it places a task that has its own network.
 	Address string `protobuf:"bytes,14,opt,name=address,proto3" json:"address,omitempty"`
@@ -7095,31 +7170,35 @@ type Task struct {
 	// The login for the registry of the task's image. The store sets it when it places the task.
 	// Requires apply version 4.
 	Login *SecretReference `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`
-	// The states that the task has been in, each listed once, in order. Set by the store from apply
-	// version 4 on.
+	// The states that the task has been in, each listed once, in order. Set by the store.
+	// Requires apply version 4.
 	States []*StateTime `protobuf:"bytes,21,rep,name=states,proto3" json:"states,omitempty"`
 	// Set if this task replaces a task that must leave its node. The value is the command time since
 	// which the old task has had to leave. The old task keeps running until this task is ready.
 	// Requires apply version 5.
 	MovingSinceNs int64 `protobuf:"varint,22,opt,name=moving_since_ns,json=movingSinceNs,proto3" json:"moving_since_ns,omitempty"`
 	// The store sets this field when it places a task that has placeholders or templates. The values
-	// never change, so that the node and all managers get the same names. Requires apply version 6.
+	// never change, so that the node and all managers get the same names.
+	// Requires apply version 6.
 	Node *TaskNode `protobuf:"bytes,23,opt,name=node,proto3" json:"node,omitempty"`
 	// If true, the node holds the program back until a client has attached, so that the client misses
-	// no output. After ClientWait, the program starts without a client. Requires apply
-	// version 9.
+	// no output. After ClientWait, the program starts without a client.
+	// Requires apply version 9.
 	AwaitClient bool `protobuf:"varint,24,opt,name=await_client,json=awaitClient,proto3" json:"await_client,omitempty"`
 	// True if the task's service has a Run. The record of such a task outlives its service by a few
-	// seconds, so that a client that waits for the container can read the exit code. Requires apply
-	// version 9.
+	// seconds, so that a client that waits for the container can read the exit code.
+	// Requires apply version 9.
 	OfRun bool `protobuf:"varint,25,opt,name=of_run,json=ofRun,proto3" json:"of_run,omitempty"`
 	// The command time since which the task's node has been down, or 0. The status of such a task is
-	// the node's last report. This field and the next require apply version 13.
+	// the node's last report.
+	// Requires apply version 13.
 	AbsentSinceNs int64 `protobuf:"varint,30,opt,name=absent_since_ns,json=absentSinceNs,proto3" json:"absent_since_ns,omitempty"`
 	// True if the task is absent, and new connections go only to the other tasks of its service.
+	// Requires apply version 13.
 	Bypassed bool `protobuf:"varint,31,opt,name=bypassed,proto3" json:"bypassed,omitempty"`
 	// The names of the volumes that earlier tasks have used on this task's node. The node does not
-	// start the task while one of them is missing. Set by the store from apply version 13 on.
+	// start the task while one of them is missing. Set by the store.
+	// Requires apply version 13.
 	ExpectedVolumes []string `protobuf:"bytes,40,rep,name=expected_volumes,json=expectedVolumes,proto3" json:"expected_volumes,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -7475,17 +7554,21 @@ type Secret struct {
 	// True if the record is a config.
 	Config bool `protobuf:"varint,7,opt,name=config,proto3" json:"config,omitempty"`
 	// Like Service.author. For a registry login, this is who stored the current password.
+	// Requires apply version 13.
 	Author string `protobuf:"bytes,73,opt,name=author,proto3" json:"author,omitempty"`
 	// Set if the secret is a registry password. Nodes use it to pull images, and tasks never receive
-	// it. Requires apply version 4.
+	// it.
+	// Requires apply version 4.
 	Login *RegistryLogin `protobuf:"bytes,20,opt,name=login,proto3" json:"login,omitempty"`
-	// "golang" if the node replaces the placeholders in the value, and otherwise empty. Requires
-	// apply version 6.
+	// "golang" if the node replaces the placeholders in the value, and otherwise empty.
+	// Requires apply version 6.
 	TemplateDriver string `protobuf:"bytes,21,opt,name=template_driver,json=templateDriver,proto3" json:"template_driver,omitempty"`
-	// Set if the leader generated the current version. Requires apply version 11.
+	// Set if the leader generated the current version.
+	// Requires apply version 11.
 	Recipe *SecretRecipe `protobuf:"bytes,22,opt,name=recipe,proto3" json:"recipe,omitempty"`
 	// True if the charter of a guarded zone lists the versions. zones then names only that zone, and
-	// the value of a secret is a ciphertext that no manager can open. Requires apply version 12.
+	// the value of a secret is a ciphertext that no manager can open.
+	// Requires apply version 12.
 	Guarded       bool `protobuf:"varint,23,opt,name=guarded,proto3" json:"guarded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8162,10 +8245,12 @@ type Volume struct {
 	// deletes the data.
 	Removing bool `protobuf:"varint,8,opt,name=removing,proto3" json:"removing,omitempty"`
 	// True until a task has run with the volume. The node may not have the directory yet. Set by the
-	// store from apply version 13 on.
+	// store.
+	// Requires apply version 13.
 	Fresh bool `protobuf:"varint,10,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// True from an operator's confirmation that the node has data until a task gets the volume. Set
-	// by the store from apply version 13 on.
+	// by the store.
+	// Requires apply version 13.
 	Confirmed     bool `protobuf:"varint,11,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

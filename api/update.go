@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"warden"
+	"warden/internal/fieldrule"
 	"warden/taskspec"
 )
 
@@ -39,17 +39,11 @@ func Resolve(spec *TaskSpec, current func(secretID string) uint64) *TaskSpec {
 	return spec
 }
 
-// stays lists the fields of a TaskSpec that can change without replacing the task:
-//   - The restart and stop settings are read from the service, even for running tasks.
-//   - A task stays as long as its node meets the new constraints. The caller checks this.
-//   - The platforms only describe the image, and do not select a different one.
-var stays = map[protoreflect.Name]bool{"constraints": true, "platforms": true, "restart": true, "restart_delay_ns": true, "restart_attempts_max": true, "restart_window_ns": true, "stop_grace_ns": true}
-
 // Changed reports whether a task must be replaced because its spec (has) differs from the wanted
-// spec (want). Both specs must come from Resolve. Changed compares every field except the fields in
-// stays, network aliases, service labels that no placeholder of the spec uses, and the differences
-// that Refreshed can apply to a running task. The order of secrets, configs and networks is
-// ignored.
+// spec (want). Both specs must come from Resolve. Changed compares every field except those whose
+// rule is "stays", network aliases, service labels that no placeholder of the spec uses, and the
+// differences that Refreshed can apply to a running task. The order of secrets, configs and
+// networks is ignored.
 func Changed(want, has *TaskSpec) bool {
 	if want == has {
 		return false
@@ -58,7 +52,7 @@ func Changed(want, has *TaskSpec) bool {
 	fields := w.Descriptor().Fields()
 	for i := range fields.Len() {
 		switch f := fields.Get(i); {
-		case stays[f.Name()]:
+		case fieldrule.Is(f, fieldrule.Stays):
 		case f.Name() == "network":
 			if !sameNetwork(want, has) {
 				return true

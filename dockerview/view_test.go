@@ -2,7 +2,6 @@ package dockerview_test
 
 import (
 	"fmt"
-	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +11,7 @@ import (
 
 	"warden/api"
 	"warden/dockerview"
+	"warden/internal/fieldrule"
 	"warden/test/leaktest"
 )
 
@@ -19,7 +19,7 @@ func TestMain(m *testing.M) { leaktest.Main(m) }
 
 // TestInspectShowsNothingSecret (I10): whatever a record holds, its bytes fields (keys, sealed
 // values, certificates) do not appear, but for the hashes of public keys; every other field does,
-// so that a new one is not forgotten.
+// so that a new one is not forgotten, unless its rule is "uninspected".
 func TestInspectShowsNothingSecret(t *testing.T) {
 	for name, c := range map[string]struct {
 		message proto.Message
@@ -43,32 +43,12 @@ func TestInspectShowsNothingSecret(t *testing.T) {
 	} {
 		marks := map[string]string{}
 		fill(c.message.ProtoReflect(), "", marks)
-		// only a signed statement has the length
-		delete(marks, "description.guard.length")
-		// the number of replicas tells it
-		delete(marks, "nodes")
 		// the versions that tasks had are shown in their place
 		delete(marks, "previous.spec.task.secrets.version")
-		// the capabilities that are left are shown
-		delete(marks, "task_policy.capability_drop")
-		// only issuing CAs have it
-		delete(marks, "issued.revoked_ns")
 		// no task has it as a file
 		for _, field := range []string{"target", "uid", "gid", "mode", "signal"} {
 			delete(marks, "login."+field)
 		}
-		// These fields have no effect, and are stored only for Docker's clients.
-		for _, field := range []string{"spec.docker_fields", "previous.spec.docker_fields", "options"} {
-			delete(marks, field)
-		}
-		// The audit log names the author, and `network check` names the ports of a host.
-		for _, field := range []string{"author", "description.manager_ports", "description.network.withheld.port.port"} {
-			delete(marks, field)
-		}
-		// `status` says whether the zone key counts as stolen.
-		delete(marks, "guard.removed_before_key")
-		// it is the image of the spec
-		maps.DeleteFunc(marks, func(field, _ string) bool { return strings.HasSuffix(field, "platforms.image") })
 		// its prefix alone is of use to anybody
 		if name == "address block" {
 			marks = map[string]string{"prefix": marks["prefix"]}
@@ -115,6 +95,10 @@ func fill(m protoreflect.Message, path string, marks map[string]string) {
 	for i := range fields.Len() {
 		f := fields.Get(i)
 		at, n := path+string(f.Name()), 1000+len(marks)
+		marks := marks
+		if fieldrule.Is(f, fieldrule.Uninspected) {
+			marks = map[string]string{}
+		}
 		switch {
 		case f.IsMap() && f.MapValue().Kind() == protoreflect.Int64Kind:
 			m.Mutable(f).Map().Set(protoreflect.ValueOf(fmt.Sprintf("key%d", n)).MapKey(), protoreflect.ValueOf(int64(1)))

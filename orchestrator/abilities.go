@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/fieldrule"
 	"warden/scheduler"
 	"warden/taskspec"
 )
@@ -12,6 +13,11 @@ import (
 // This file says what a task needs of its node, and what a node can do. Each setting that an
 // executor refuses for a reason that the spec shows needs a scheduler.Needs here. Otherwise tasks
 // are placed on nodes that reject them.
+
+// versionNeeds has the ability to apply the fields that an apply version has added to a task.
+var versionNeeds = map[uint32]scheduler.Needs{
+	warden.NoNewPrivilegesVersion: scheduler.ForbidSetuid, warden.RunVersion: scheduler.Attach, warden.IdentityVersion: scheduler.Identify,
+}
 
 // needsOf returns the abilities that a node needs to run the spec.
 func needsOf(spec *api.TaskSpec) scheduler.Needs {
@@ -46,17 +52,14 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	if container.NamesNode() {
 		all |= scheduler.NameNode
 	}
-	if container.NoNewPrivileges {
-		all |= scheduler.ForbidSetuid
-	}
-	if container.Stdin != "" || spec.GetContainer().GetReportExposed() {
-		all |= scheduler.Attach
+	for _, f := range fieldrule.Newer(spec, 0) {
+		all |= versionNeeds[fieldrule.Of(f).Since]
 	}
 	if container.HighestID() > lowIDsMax {
 		all |= scheduler.HighIDs
 	}
 	if spec.GetIdentity() != nil {
-		all |= scheduler.Identify | scheduler.DetachMounts
+		all |= scheduler.DetachMounts
 	}
 	if spec.NewSetting() != "" {
 		all |= scheduler.NewSettings
@@ -97,17 +100,13 @@ func knowledge(d *api.NodeDescription) (can scheduler.Needs) {
 	if d.GetApplyVersion() >= warden.ProgramsVersion {
 		can |= scheduler.NewSettings
 	}
-	if d.GetApplyVersion() >= warden.NoNewPrivilegesVersion {
-		can |= scheduler.ForbidSetuid
-	}
-	if d.GetApplyVersion() >= warden.RunVersion {
-		can |= scheduler.Attach
+	for version, need := range versionNeeds {
+		if d.GetApplyVersion() >= version {
+			can |= need
+		}
 	}
 	if d.GetApplyVersion() >= warden.ReadAPIVersion {
 		can |= scheduler.ReadAPI
-	}
-	if d.KnowsIdentities() {
-		can |= scheduler.Identify
 	}
 	if d.GetApplyVersion() >= warden.PrivilegesVersion || abilities(d)&scheduler.Grant != 0 {
 		can |= scheduler.GrantConfined

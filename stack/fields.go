@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"warden/api"
+	"warden/internal/fieldrule"
 )
 
 // Field is one difference between an object and its declaration.
@@ -18,10 +19,6 @@ type Field struct {
 	Name string // such as "replicas" or "env.MODE"
 	Text string // such as "1 -> 3" or "changes"
 }
-
-// hidden lists the fields whose values are never shown, because they often hold passwords. Viewers
-// of a service do not see them either.
-var hidden = map[string]bool{"env": true, "command": true, "entrypoint": true, "health.test": true}
 
 // derived lists the fields that only repeat what other fields say, or that have no effect.
 var derived = map[protoreflect.Name]bool{"secret_id": true, "network_id": true, "templated": true, "service_labels": true, "platforms": true, "docker_fields": true}
@@ -52,14 +49,14 @@ func messageFields(prefix string, old, next protoreflect.Message) (all []Field) 
 			all = append(all, Field{name, text})
 		case derived[f.Name()] || a.Equal(b):
 		case name == "env":
-			all = append(all, mapFields(name, variables(a.List()), variables(b.List()))...)
-		case hidden[name]:
+			all = append(all, mapFields(name, variables(a.List()), variables(b.List()), true)...)
+		case fieldrule.Is(f, fieldrule.Sensitive):
 			all = append(all, Field{name, "changes"})
 		case f.IsMap():
 			if f.FullName() == "warden.v1.TaskSpec.labels" {
 				name = "container_labels"
 			}
-			all = append(all, mapFields(name, texts(a.Map()), texts(b.Map()))...)
+			all = append(all, mapFields(name, texts(a.Map()), texts(b.Map()), false)...)
 		case f.IsList():
 			all = append(all, listFields(name, entries(f, a.List()), entries(f, b.List()))...)
 		case name == "task", name == "container", name == "network":
@@ -80,8 +77,8 @@ func fieldName(f protoreflect.FieldDescriptor) string {
 	return strings.NewReplacer("_ns", "", "nano_", "", "secret_name", "name", "network_name", "name").Replace(string(f.Name()))
 }
 
-// mapFields returns the differences between two maps.
-func mapFields(name string, old, next map[string]string) (all []Field) {
+// mapFields returns the differences between two maps, without the values if these are hidden.
+func mapFields(name string, old, next map[string]string, hidden bool) (all []Field) {
 	for _, k := range slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(next))))) {
 		a, had := old[k]
 		b, has := next[k]
@@ -91,16 +88,16 @@ func mapFields(name string, old, next map[string]string) (all []Field) {
 			text = "is removed"
 		case had && a == b:
 			continue
-		case hidden[name] && had:
+		case hidden && had:
 			text = "changes"
-		case hidden[name]:
+		case hidden:
 			text = "is added"
 		case !had:
 			text = fmt.Sprintf("is added: %q", b)
 		}
 		all = append(all, Field{name + "." + k, text})
 	}
-	if len(all) == 0 && hidden[name] {
+	if len(all) == 0 && hidden {
 		return []Field{{name, "the order changes"}}
 	}
 	return all
@@ -192,6 +189,8 @@ func messageText(m protoreflect.Message) string {
 	for i := range fields.Len() {
 		switch f := fields.Get(i); {
 		case !m.Has(f) || derived[f.Name()]:
+		case fieldrule.Is(f, fieldrule.Sensitive):
+			parts = append(parts, fieldName(f)+"=(hidden)")
 		case f.IsMap():
 			parts = append(parts, fieldName(f)+"="+strings.TrimPrefix(fmt.Sprint(texts(m.Get(f).Map())), "map"))
 		case f.IsList():

@@ -144,7 +144,7 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 	case err == nil:
 		f.update, f.rotates, f.prunes = update, reply.Rotation != nil, reply.Rotation.GetPrunedVersion()
 		if reply.LabelsChanged {
-			f.Fields = mapFields("labels", f.stored.Labels, update.Labels)
+			f.Fields = mapFields("labels", f.stored.Labels, update.Labels, false)
 		}
 		others := slices.DeleteFunc(slices.Concat(reply.Rotation.GetServices(), reply.Rotation.GetRefreshed()), func(name string) bool {
 			return p.now.records[key{api.Kind_KIND_SERVICE, name}].stack() == p.stack.Name

@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/internal/fieldrule"
 	"warden/stack/compose"
 )
 
@@ -42,19 +43,11 @@ func advice(hint string) string {
 
 const containerFields = "TaskTemplate.ContainerSpec."
 
-// dockerFields maps the fields that the managers name to those of Docker's spec.
+// dockerFields maps the fields that the managers name to those of Docker's spec, if the field's
+// rule does not.
 var dockerFields = map[string]string{
-	"labels": "Labels", "update": "UpdateConfig", "rollback": "RollbackConfig", "placement": "TaskTemplate.Placement", "endpoint_mode": "EndpointSpec.Mode",
-	"replicas": "Mode.Replicated.Replicas", "task.resources": "TaskTemplate.Resources", "task.logs": "TaskTemplate.LogDriver", "task.network": "TaskTemplate.Networks",
-	"task.restart_delay_ns": "TaskTemplate.RestartPolicy.Delay", "task.image": imageField, "task.command": containerFields + "Args",
-	"task.env": containerFields + "Env", "task.labels": containerFields + "Labels", "task.health": containerFields + "Healthcheck",
-	"task.stop_grace_ns": containerFields + "StopGracePeriod", "task.container.user": containerFields + "User", "task.container.groups": containerFields + "Groups",
-	"task.container.capability_add": containerFields + "CapabilityAdd", "task.container.hostname": containerFields + "Hostname",
-	"task.container.workdir": containerFields + "Dir", "task.container.entrypoint": containerFields + "Command",
-	"task.container.stop_signal": containerFields + "StopSignal", "task.container.sysctls": containerFields + "Sysctls",
-	"task.container.ulimits": containerFields + "Ulimits", "task.container.hosts": containerFields + "Hosts",
-	"task.container.dns_servers": containerFields + "DNSConfig.Nameservers", "task.container.dns_searches": containerFields + "DNSConfig.Search",
-	"task.container.dns_options": containerFields + "DNSConfig.Options", "task.identity": compose.IdentityField,
+	"update": "UpdateConfig", "rollback": "RollbackConfig", "task.network": "TaskTemplate.Networks",
+	"task.image": imageField, "task.identity": compose.IdentityField,
 }
 
 // dockerField returns the field of the declared spec that a finding is about, and the object that
@@ -91,6 +84,11 @@ func (s *serviceChange) dockerField(f *api.StepFinding) (field string, uses key)
 	case f.Field == "task.network.networks" && i < len(networks):
 		uses = networkKey(networks[i])
 		return entry("TaskTemplate.Networks", slices.IndexFunc(declared.TaskTemplate.Networks, func(n swarm.NetworkAttachmentConfig) bool { return n.Target == uses.name })), uses
+	}
+	for path, docker := range fieldrule.DockerFields(s.spec) {
+		if path == f.Field {
+			return docker, key{}
+		}
 	}
 	return dockerFields[f.Field], key{}
 }

@@ -155,7 +155,7 @@ func (p *planner) meetManagers(ctx context.Context, names map[api.Kind][]string)
 			f.Action, f.Fields = Update, []Field{{"value", fmt.Sprintf("changes, and becomes version %d", f.nextVersion())}}
 		}
 		if f.stored != nil && !maps.Equal(f.stored.Labels, f.request.Labels) {
-			f.Action, f.Fields = Update, append(f.Fields, mapFields("labels", f.stored.Labels, f.request.Labels)...)
+			f.Action, f.Fields = Update, append(f.Fields, mapFields("labels", f.stored.Labels, f.request.Labels, false)...)
 			f.update = &api.UpdateSecretRequest{Reference: f.ID, Labels: f.request.Labels}
 		}
 	}

@@ -13,40 +13,6 @@ import (
 	"warden/api"
 )
 
-// TestEveryFieldIsClassed fails when a record gets a field, until somebody has decided whether
-// tasks may read it.
-func TestEveryFieldIsClassed(t *testing.T) {
-	seen := map[protoreflect.Name]bool{}
-	var visit func(protoreflect.MessageDescriptor)
-	visit = func(m protoreflect.MessageDescriptor) {
-		if seen[m.Name()] {
-			return
-		}
-		seen[m.Name()] = true
-		var has []string
-		for i := range m.Fields().Len() {
-			f := m.Fields().Get(i)
-			has = append(has, string(f.Name()))
-			if slices.Contains(shownFields[m.Name()], string(f.Name())) && f.Message() != nil && !f.IsMap() {
-				visit(f.Message())
-			}
-		}
-		classed := strings.Fields(fields[m.Name()].shown + " " + fields[m.Name()].hidden)
-		slices.Sort(has)
-		if slices.Sort(classed); !slices.Equal(has, classed) {
-			t.Errorf("%s has the fields %q, but zoneview/fields.go classes %q", m.Name(), has, classed)
-		}
-	}
-	for _, m := range []proto.Message{&api.Service{}, &api.Task{}, &api.Node{}, &api.NodeState{}, &api.Network{}} {
-		visit(m.ProtoReflect().Descriptor())
-	}
-	for name := range fields {
-		if !seen[name] {
-			t.Errorf("no view can hold a %s", name)
-		}
-	}
-}
-
 // canaries fills each text and each byte string below m with its own name, as in <Task.id>, and
 // gives m an unknown field.
 func canaries[M proto.Message](m M) M {

@@ -5,7 +5,7 @@
 // protocol is defined in api/view.proto.
 //
 // Invariants:
-//   - The view has only the fields that fields.go allows, and only records of one zone.
+//   - The view has only the fields that api/*.proto marks as public, and only records of one zone.
 //   - A copy never answers from a view that has arrived in part.
 //   - The lines of a view are shared and never changed.
 package zoneview

@@ -100,7 +100,7 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 			f.issued(as[*api.Cluster](old).GetWorkloadCa(), c.GetWorkloadCa())
 		}
 		if old != nil {
-			f.add("changed", knownParts(changedParts(old, next), x.version())...)
+			f.add("changed", changedParts(old, next, x.version())...)
 		}
 	}
 	o.Fields = f.list

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -10,36 +11,36 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"warden"
 	"warden/api"
+	"warden/internal/fieldrule"
 )
 
-// TestPartsAreComplete fails for a new field until someone has decided whether an audit record
-// names its change. A record may do so only from the field's apply version on.
-func TestPartsAreComplete(t *testing.T) {
-	for _, c := range []struct {
-		listed parts
-		others string // fields that never change, follow a listed field, or are described elsewhere
-	}{
-		{clusterParts, "id meta backup_recipients restore leaf_ttl_changed_ns unlock_key_id unlock_shares keyset_generation dek_changed_ns"},
-		{nodeParts, "id meta restored had_identity token_id join_key_hash leaf_not_before_ns leaf_not_after_ns leaf_role leaf_zone leaf_generation leaf_dek_generation"},
-		{containerParts, ""},
-		{secretParts, "id meta name config author"},
-		{versionParts, "id meta secret_id version size_bytes config data"},
-		{networkParts, "id meta name internal subnet deployer_subnet attachable options"},
-		{volumeParts, "id meta name node_id fresh confirmed"},
+// Managers of a release write the same records for good, whatever fields the messages get. The file
+// has one line for each message, with the parts in their order and with their first versions.
+func TestReleasedPartsNeverChange(t *testing.T) {
+	const released = warden.GuardVersion
+	var got strings.Builder
+	for _, list := range []parts{
+		clusterParts, nodeParts, serviceParts, taskParts, containerParts, secretParts, versionParts, networkParts, volumeParts,
 	} {
-		fields := c.listed[0].ContainingMessage().Fields()
-		for i := range fields.Len() {
-			if f := fields.Get(i); slices.Contains(c.listed, f) == slices.Contains(strings.Fields(c.others), string(f.Name())) {
-				t.Errorf("the field %s must be in exactly one of the two lists", f.FullName())
+		fmt.Fprint(&got, list[0].field.Parent().Name(), ":")
+		for _, p := range list {
+			if p.since <= released {
+				got.WriteString(" " + strings.TrimSuffix(fmt.Sprint(p.name, "@", p.since), "@0"))
 			}
 		}
+		got.WriteString("\n")
+	}
+	want, err := os.ReadFile("testdata/released_parts.txt")
+	if err != nil || got.String() != string(want) {
+		t.Errorf("the parts of apply version %d are\n%s\nwant\n%s(%v)", released, &got, want, err)
 	}
 }
 
-// TestChangedSpecIsComplete is like TestPartsAreComplete, for the spec of a service.
+// TestChangedSpecIsComplete changes each field of a spec, also from absent to empty.
 func TestChangedSpecIsComplete(t *testing.T) {
-	others := map[string][]string{"ServiceSpec.task": nil, "TaskSpec.container": nil, "TaskSpec.service_labels": nil, "TaskSpec.labels": {"container_labels"}}
+	others := map[string][]string{"ServiceSpec.task": nil, "TaskSpec.container": nil, "TaskSpec.labels": {"container_labels"}}
 	old := &api.ServiceSpec{Task: &api.TaskSpec{}}
 	for _, within := range []func(*api.ServiceSpec) protoreflect.Message{
 		(*api.ServiceSpec).ProtoReflect, func(s *api.ServiceSpec) protoreflect.Message { return s.Task.ProtoReflect() },
@@ -63,11 +64,11 @@ func TestChangedSpecIsComplete(t *testing.T) {
 				}
 			}
 			want, other := others[string(f.Parent().Name()+"."+f.Name())]
-			if !other {
+			if !other && fieldrule.Is(f, fieldrule.Audited) {
 				want = []string{strings.TrimSuffix(string(f.Name()), "_ns")}
 			}
-			if got := changedSpec(old, next); !slices.Equal(got, want) {
-				t.Errorf("changedSpec with another %s = %q, want %q", f.FullName(), got, want)
+			if got := changedParts(&api.Service{Spec: old}, &api.Service{Spec: next}, warden.ApplyVersion); !slices.Equal(got, want) {
+				t.Errorf("changedParts with another %s = %q, want %q", f.FullName(), got, want)
 			}
 		}
 	}

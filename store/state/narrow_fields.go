@@ -7,10 +7,11 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/fieldrule"
 )
 
-// This file decides which fields of a visible record an operator sees. No function here modifies
-// its argument.
+// This file decides which fields of a visible record an operator sees. Each sensitive field has a
+// replacement of its own. No function here modifies its argument.
 
 const (
 	// hidden replaces a value that the operator may not read.
@@ -86,15 +87,7 @@ func (v *View) Shown(o *api.Object) *api.Object {
 	switch _, record := Unwrap(o); r := record.(type) {
 	case *api.Cluster:
 		if !s.view.all {
-			var restore *api.Restore
-			if r.Restore != nil {
-				restore = &api.Restore{Held: r.Restore.Held, Exported: r.Restore.Exported}
-			}
-			return Wrap(&api.Cluster{
-				Restore: restore, Id: r.Id, Meta: r.Meta, ApplyVersion: r.ApplyVersion,
-				RootCert: r.RootCert, IssuingCert: r.IssuingCert, PlacementStrategy: r.PlacementStrategy,
-				LeafTtlNs: r.LeafTtlNs, Autolock: r.Autolock, AddressPools: r.AddressPools, AddressMaskLength: r.AddressMaskLength, DataPathPort: r.DataPathPort,
-			})
+			return Wrap(clusterForZones(r))
 		}
 	case *api.Task:
 		r = api.Shallow(r)
@@ -110,6 +103,20 @@ func (v *View) Shown(o *api.Object) *api.Object {
 		return Wrap(r)
 	}
 	return o
+}
+
+// clusterForZones returns what an operator who sees only some zones may read of the cluster.
+func clusterForZones(c *api.Cluster) *api.Cluster {
+	out := &api.Cluster{}
+	for f, v := range c.ProtoReflect().Range {
+		if fieldrule.Is(f, fieldrule.Private) {
+			out.ProtoReflect().Set(f, v)
+		}
+	}
+	if c.Restore != nil {
+		out.Restore = &api.Restore{Held: c.Restore.Held, Exported: c.Restore.Exported}
+	}
+	return out
 }
 
 func (s *sight) shownService(spec *api.ServiceSpec) *api.ServiceSpec {

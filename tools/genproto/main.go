@@ -2,7 +2,7 @@
 // them, so that generating needs no protoc on the machine.
 //
 // Usage, from the folder tools: go run ./genproto ../api. Generated files land in the folder of
-// their go_package.
+// their go_package. The rules of the fields become the table of package fieldrule.
 package main
 
 import (
@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sort"
 
 	"github.com/bufbuild/protocompile"
@@ -52,8 +53,20 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
+	rules, err := readFieldRules(files)
+	if err != nil {
+		return err
+	}
+	table, err := rules.table()
+	if err != nil {
+		return err
+	}
+	if err := write(dir, "internal/fieldrule/table.go", table); err != nil {
+		return err
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == fieldRulesFile })
 	req := &pluginpb.CodeGeneratorRequest{FileToGenerate: names, Parameter: proto.String("module=warden")}
-	seen := map[string]bool{}
+	seen := map[string]bool{fieldRulesFile: true}
 	var add func(fd protoreflect.FileDescriptor)
 	add = func(fd protoreflect.FileDescriptor) {
 		if seen[fd.Path()] {
@@ -63,7 +76,9 @@ func run(args []string) error {
 		for i := range fd.Imports().Len() {
 			add(fd.Imports().Get(i).FileDescriptor)
 		}
-		req.ProtoFile = append(req.ProtoFile, toProto(fd))
+		file := toProto(fd)
+		rules.finish(file)
+		req.ProtoFile = append(req.ProtoFile, file)
 	}
 	for _, f := range files {
 		add(f)
@@ -108,10 +123,15 @@ func generate(plugin string, req *pluginpb.CodeGeneratorRequest, dir string) err
 		return fmt.Errorf("%s", resp.GetError())
 	}
 	for _, f := range resp.File {
-		path := filepath.Join(dir, "..", f.GetName())
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(f.GetContent()), 0o644)); err != nil {
+		if err := write(dir, f.GetName(), []byte(f.GetContent())); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// write writes a file of the module whose definitions are in dir.
+func write(dir, name string, content []byte) error {
+	path := filepath.Join(dir, "..", name)
+	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644))
 }
