@@ -1,5 +1,5 @@
-# `make demo` shows the product at work, and `make test` runs all tests. Both install what they
-# need.
+# `make help` lists the targets. `make demo` shows the product at work, and `make test` tests it.
+# Both install what they need.
 
 GO      ?= go
 VERSION ?= $(shell git describe --always --dirty 2>/dev/null || echo dev)
@@ -27,9 +27,9 @@ PREFIX ?= /usr/local
 BIN    ?= bin
 ZSHDIR ?= $(PREFIX)/share/zsh/site-functions
 TO      = $(DESTDIR)$(PREFIX)
-# `make install`: programs, systemd unit, manual pages and shell completion, below PREFIX. It needs
-# no Go if the programs are already built. `make build install` installs the new build.
-install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,$(MAKECMDGOALS))
+# `make install` needs no Go if the programs are already built. `make build install` installs the
+# new build.
+install: $(if $(filter build,$(MAKECMDGOALS)),build,$(BIN)/warden) $(filter kms,$(MAKECMDGOALS)) ## programs, systemd units, manual pages and shell completion, below PREFIX
 	@set -e; umask 022; mkdir -p $(TO)/bin $(TO)/lib/systemd/system $(TO)/share/man/man1 $(TO)/share/bash-completion/completions $(TO)/share/fish/vendor_completions.d $(DESTDIR)$(ZSHDIR); \
 		install -m 755 $(BIN)/warden $(BIN)/wardenctl $(TO)/bin/; \
 		if [ -e $(BIN)/warden-kms ]; then install -m 755 $(BIN)/warden-kms $(TO)/bin/; fi; \
@@ -100,68 +100,31 @@ bin/released/%/warden:
 		$(MAKE) -C bin/.released-$* TEST_BIN=$(CURDIR)/bin/.released-$*/out TEST_VERSION=$* bin/test/warden; \
 		mv bin/.released-$*/out bin/released/$*; rm -rf bin/.released-$*
 
-# INSTALL installs the packages $(2) unless the program $(1) exists.
-INSTALL = command -v $(1) >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
-		&& (apt-get update -qq; RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(2) >/dev/null); } \
-		|| echo "setup: $(1) is missing, and installing it needs root and apt-get. Tests that need it cannot run"
-# INSTALL_MODULE installs a module for Debian's Python.
-INSTALL_MODULE = /usr/bin/python3 -I -c 'import $(1)' 2>/dev/null || { $(call INSTALL,python3-$(1),python3-$(1)); }
+# test/needs.txt lists the programs of each tier and of the demo.
+needs-%: FORCE
+	@test/install.sh $*
 
-setup: ## what the demo and the tests run as services
-	@$(call INSTALL,redis-server,redis-server redis-tools)
-	@$(call INSTALL,ip,iproute2)
-	@$(call INSTALL,nft,nftables)
-	@$(call INSTALL,openssl,openssl)
-	@$(call INSTALL,certtool,gnutls-bin)
-	@$(call INSTALL,curl,curl)
-	@$(call INSTALL,/usr/bin/python3,python3)
-	@$(call INSTALL,softhsm2-util,softhsm2)
-	@$(call INSTALL,systemd-creds,systemd)
-	@$(call INSTALL,swtpm,swtpm)
-	@$(call INSTALL,tpm2_pcrextend,tpm2-tools)
-	@$(call INSTALL,age,age)
-	@$(call INSTALL,gcc,gcc libc6-dev)
-	@$(call INSTALL,haproxy,haproxy)
-	@$(call INSTALL,javac,default-jdk-headless)
-	@$(call INSTALL,ping,iputils-ping)
-	@$(call INSTALL,busybox,busybox-static)
-	@$(call INSTALL,sudo,sudo)
-	@$(call INSTALL,/usr/sbin/sshd,openssh-server openssh-client)
-	@$(call INSTALL,nginx,nginx-light)
-	@$(call INSTALL,pg_ctlcluster,postgresql)
-	@$(call INSTALL,mariadbd,mariadb-server)
-	@$(call INSTALL,rabbitmq-server,rabbitmq-server)
-	@$(call INSTALL,tini,tini)
-	@$(call INSTALL,dumb-init,dumb-init)
-	@$(call INSTALL,etcd,etcd-server)
-	@$(call INSTALL,etcdctl,etcd-client)
-	@$(call INSTALL,/usr/share/zookeeper/bin/zkServer.sh,zookeeper)
-	@$(call INSTALL,chromium,chromium fonts-dejavu-core fonts-inter)
-	@$(call INSTALL,groff,groff-base)
-	@$(call INSTALL,prometheus,prometheus)
-	@$(call INSTALL,ansible-community,ansible)
-	@$(call INSTALL_MODULE,jsondiff)
-	@$(call INSTALL_MODULE,docker)
-	@$(call INSTALL,linux.uml,user-mode-linux)
+setup: needs-test needs-engine needs-programs needs-stories needs-kernels firewalls ## installs the programs of all tiers
+
+firewalls: needs-test
 	@test/e2e/firewalls.sh bin/firewalls
+.PHONY: firewalls
 
-setup-engine: ## a running Docker Engine; some tests also start engines of their own
-	@$(call INSTALL,dockerd,docker.io containerd)
+setup-engine: needs-docker ## a running Docker Engine; some tests also start engines of their own
 	@docker version >/dev/null 2>&1 || { service docker start && timeout 60 sh -c 'until docker version >/dev/null 2>&1; do sleep 1; done'; } \
 		|| echo 'setup: no Docker Engine runs. Tests that need one cannot run'
 .PHONY: setup-engine
 
-setup-vm: setup ## qemu and Debian's stock kernel, for test/vm
+setup-vm: needs-test ## qemu and Debian's stock kernel, for test/vm
 	@test/vm/kernel.sh linux-image-amd64 bin/kernels/linux-image-amd64
 .PHONY: setup-vm
 
-demo: setup build ## the main job, in about a minute
-	@$(call INSTALL,/usr/bin/ssh-keygen,openssh-client)
+demo: needs-demo build ## the main job, in about a minute
 	@./demo/demo.sh
 
 # `make containers`: three managers and two workers as containers on this machine's Docker Engine,
 # until Ctrl-C. The folder bin/containers is the root of their image.
-containers: build
+containers: build ## a cluster of five containers, until Ctrl-C
 	@mkdir -p bin/containers/bin && cp bin/warden bin/wardenctl bin/containers/bin/
 	@CGO_ENABLED=0 $(GO) build -o bin/containers/bin/host ./test/bed/containers
 	@CGO_ENABLED=0 $(GO) build -o bin/containers/bin/app ./test/bed/testdata/app
@@ -181,51 +144,37 @@ OWN_SESSION := setsid --fork --wait setpriv --pdeathsig INT timeout 0
 # Each test program uses two threads (-cpu). Each program that a test starts uses one thread
 # (GOMAXPROCS). Dozens of those programs run at once, and with more threads the idle ones would
 # waste processor time searching for work.
-GOTEST = $(GO) test -json -vet=off -count=1 -shuffle=$(SEED) -timeout 60m -cpu 2 -parallel 4 -exec "$(OWN_SESSION) env GOMAXPROCS=1"
+GOTEST = -exec "$(OWN_SESSION) env GOMAXPROCS=1" $(GO) test -json -vet=off -count=1 -shuffle=$(SEED) -timeout 60m -cpu 2 -parallel 4
 # Without these options, a program that is built with -race sleeps for a second before it exits, and
 # maps new memory for each large allocation.
 RACE_OPTIONS := atexit_sleep_ms=0,clear_shadow_mmap_threshold=1073741824
-# REPORT takes quoted commands as arguments and runs them side by side.
-REPORT = $(SEEDS) GORACE=$(RACE_OPTIONS) WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/tools/testreport -skips test/skips.txt
+REPORT = $(SEEDS) GORACE=$(RACE_OPTIONS) WARDEN_TEST_BIN=$(CURDIR)/bin/test bin/tools/testreport
+CHECK  = -check '$(MAKE) --no-print-directory check'
 
-# In these packages the product runs in other processes, so the race detector would see only the
-# harness. The harness runs under the race detector in test/bed. The slowest package comes first.
-STORIES := test/e2e test/upgrade test/life test/dockerclients test/adversary test/history test/proxy test/dashboard
-GUESTS  := test/guest test/vm
-# Each of these packages can fill the processors by itself, so they run one after the other.
-# test/powerloss stops its daemons at every system call, and each stop is slow on busy processors.
-# That package is last, so that it usually starts after the stories have ended.
-GREEDY  := executor/docker executor/process test/bed test/powerloss
-# These packages mostly wait, so they start first among the remaining packages.
-SLOW    := network/tunnel network/plane orchestrator daemon manager control
-# These tests repeat sequential work thousands of times, which the race detector makes several times
-# as slow. Other tests run the same code under the detector.
-BULK_TESTS := Script FullSize Log Snapshots KeyFile CrashLoopsCostTheLogLittle RolloutLaws VacancyLaws AddressLaws \
-	EveryBitFlipIsRefused ForgedBoxesAreRefused Seal KeyFormats ControlSeedsReachEveryMethod
-BULK_NAMES  = Test($(subst $() ,|,$(BULK_TESTS)))
-BULK        = ^$(BULK_NAMES)$$
-BULK_IN     = $(addprefix ./,$(sort $(dir $(shell git grep -lwE '^func $(BULK_NAMES)' '*_test.go'))))
-OTHERS      = $(filter-out $(addprefix warden/,$(1)),$(shell $(GO) list ./...))
-RACE_TEST   = $(GOTEST) -race -skip "$(BULK)"
-
-# Three groups run side by side, so that the processors have work while clusters wait for timers.
-# Running more tests at once would not shorten the run, and would make daemons miss their deadlines.
-test: setup setup-engine setup-vm bin/tools/testreport bin/test/warden ## everything
-	@$(REPORT) '$(RACE_TEST) -p 1 $(GREEDY:%=./%)' \
-		'failed=0; $(GOTEST) -p 2 $(STORIES:%=./%) || failed=1; \
-		$(RACE_TEST) -p 4 $(SLOW:%=./%) $(call OTHERS,$(STORIES) $(GUESTS) $(GREEDY) $(SLOW)) || failed=1; exit $$failed' \
-		'failed=0; $(GOTEST) -p 2 $(GUESTS:%=./%) || failed=1; $(MAKE_CHECK) || failed=1; \
-		$(GOTEST) -run "$(BULK)" $(BULK_IN) || failed=1; \
-		(cd tools && $(GOTEST) -race ./...) || failed=1; (cd kms && $(GOTEST) ./...) || failed=1; \
-		(cd test/bench/peers && $(GOTEST) -short ./...) || failed=1; exit $$failed'
-MAKE_CHECK = $(MAKE) --no-print-directory check
+# test/tiers.txt says which tests each tier has, and how they run.
+TESTING := needs-test bin/tools/testreport bin/test/warden
+test: $(TESTING) ## check, the unit tests and a core of the stories; without root, those that can run
+	@$(REPORT) -tiers test $(CHECK) $(GOTEST)
+test-engine: $(TESTING) needs-engine setup-engine ## the Docker executor, and Docker's clients
+	@$(REPORT) -tiers engine $(GOTEST)
+test-programs: $(TESTING) needs-programs setup-engine ## databases, proxies, discovery, HSM and TPM
+	@$(REPORT) -tiers programs $(GOTEST)
+test-stories: $(TESTING) needs-stories firewalls ## clusters under faults, attacks and upgrades; the dashboard
+	@$(REPORT) -tiers stories $(GOTEST)
+test-kernels: $(TESTING) needs-kernels setup-vm ## guests with other kernels and with systemd
+	@$(REPORT) -tiers kernels $(GOTEST)
+test-rest: $(TESTING) setup setup-engine setup-vm ## all tiers but the first, side by side
+	@$(REPORT) -tiers engine,programs,stories,kernels $(GOTEST)
+test-all: $(TESTING) setup setup-engine setup-vm ## all tiers, side by side
+	@$(REPORT) -tiers test,engine,programs,stories,kernels $(CHECK) $(GOTEST)
+.PHONY: test-engine test-programs test-stories test-kernels test-rest test-all
 
 # These packages run real tasks, devices or daemons in most of their tests.
 HEAVY := test/% executor/docker executor/process network/tunnel network/plane network/rules
 # These tests take long, or need the programs built, or more property cases than -short draws.
 NOT_QUICK := ^Test(Script|FullSize|Tour|FirstScreen|DocumentedCommandsExist|LawsAreReached)$$
 quick: ## the unit tests, without the race detector; Go skips the packages that have not changed
-	@$(SEEDS) $(GO) test -short -vet=off -p 6 -skip '$(NOT_QUICK)' $(call OTHERS,$(HEAVY))
+	@$(SEEDS) $(GO) test -short -vet=off -p 6 -skip '$(NOT_QUICK)' $(filter-out $(HEAVY:%=warden/%),$(shell $(GO) list ./...))
 .PHONY: quick
 
 # `make flake RUN=TestUnlock PKGS=./daemon` repeats a test until it fails or has passed 20 times.
@@ -233,13 +182,11 @@ quick: ## the unit tests, without the race detector; Go skips the packages that 
 RUN   ?= .
 TIMES ?= 20
 flake: export FLAKE_RUN = $(value RUN)
-# `make flake`: the same tests TIMES times.
-flake: setup setup-engine setup-vm bin/tools/testreport bin/test/warden
-	@$(REPORT) '$(GOTEST) -race -failfast -count=$(TIMES) -timeout 2h -run "$$FLAKE_RUN" $(PKGS)'
+flake: $(TESTING) setup setup-engine setup-vm ## the tests RUN of the packages PKGS, TIMES times
+	@$(REPORT) $(GOTEST) -race -failfast -count=$(TIMES) -timeout 2h -run "$$FLAKE_RUN" $(PKGS)
+.PHONY: flake
 
-# `make check`: formatting, vet, lint, generated code, the comparison with the releases, and
-# wardenctl for macOS and Windows.
-check: check-clients compat bin/tools/comments
+check: check-clients compat bin/tools/comments ## formatting, vet, lint, generated code, and compat
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'check: run make format'; exit 1; }
 	bin/tools/comments
 	$(GO) vet $(PKGS)
@@ -259,8 +206,7 @@ format: bin/tools/comments ## gofmt, and comments wrapped at 100 columns
 # To add a release, add its commit to this line, run `make compat`, and commit the new file in
 # tools/compat/released.
 RELEASES := d63bde1 be0a581 28744471
-# `make compat`: what the releases offered is still there: Go names, flags, columns, proto fields.
-compat: bin/tools/compat $(RELEASES:%=tools/compat/released/%.txt)
+compat: bin/tools/compat $(RELEASES:%=tools/compat/released/%.txt) ## compares names, flags, columns and fields with the releases
 	bin/tools/compat $(RELEASES)
 .PHONY: compat
 
@@ -287,22 +233,21 @@ bench: ## every benchmark
 # `make figures` measures the figures of the manual, and saves the results in bin/figures.
 # `make figures ONLY='^(join|scale)$'` selects entries by name.
 figures: export FIGURES_ONLY = $(value ONLY)
-figures: setup setup-engine setup-vm bin/test/warden
-	@$(call INSTALL,debootstrap,debootstrap)
+figures: setup setup-engine setup-vm needs-figures bin/test/warden ## measures the figures of the manual
 	@GO=$(GO) WARDEN_TEST_BIN=$(CURDIR)/bin/test test/bench/figures.sh test/bench/figures.txt bin/figures "$$FIGURES_ONLY"
 .PHONY: figures
 
 PEERS ?=
 # `make peers` runs the same workloads on Warden and SwarmKit in turn. It prints a table, saves it
 # as bin/peers.md, and draws the chart bin/peers.svg. `make peers PEERS=-quick` is shorter.
-peers: bin/peers
+peers: bin/peers ## the same workloads on Warden and SwarmKit
 	@cd test/bench/peers && ../../../bin/peers -svg ../../../bin/peers.svg -md ../../../bin/peers.md $(PEERS)
 .PHONY: peers
 
-# `make scale` takes a cluster of NODES nodes through the steps of test/bench/peers/scale.go, and saves the
-# table as bin/scale.md.
+# `make scale` takes a cluster of NODES nodes through the steps of test/bench/peers/scale.go, and
+# saves the table as bin/scale.md.
 NODES ?= 9000
-scale: bin/peers
+scale: bin/peers ## a cluster of NODES nodes
 	@cd test/bench/peers && ../../../bin/peers -scale $(NODES) -runs 1 -timeout 6m -md ../../../bin/scale.md $(PEERS)
 .PHONY: scale
 
@@ -314,8 +259,7 @@ bin/peers: FORCE
 # ciphers use. The guest has no udev, so the recipe loads the driver for AES-NI.
 TURNS ?= 5
 CPU   ?= Westmere
-peers-network: setup-vm bin/test/warden
-	@$(call INSTALL,dockerd,docker.io containerd)
+peers-network: setup setup-vm bin/test/warden ## the network beside Swarm's, in qemu
 	CGO_ENABLED=0 $(GO) build -o bin/network/ ./test/bed/echo ./test/bench/network/load
 	CGO_ENABLED=0 $(GO) test -c -o bin/network/ ./test/bench/network
 	@WARDEN_VM_CPU=$(CPU) test/vm/vm.sh bin/kernels/linux-image-amd64 env WARDEN_TEST_BIN=$(CURDIR)/bin/test \
@@ -331,26 +275,26 @@ peers-check: ## vet and the short tests of test/bench/peers, which is a module o
 
 # `make traefik` builds Traefik's Swarm provider into a small proxy, and runs it as a task. The
 # first build takes minutes. Kubernetes' client is linked in but never runs, so it is not optimised.
-traefik: setup setup-engine bin/test/warden
+traefik: setup setup-engine bin/test/warden ## Traefik's Swarm provider as a task
 	cd test/dockerclients/traefik && CGO_ENABLED=0 $(GO) build -gcflags 'k8s.io/...=-N -l' -ldflags '-s -w' -o $(CURDIR)/bin/traefik/ .
 	@WARDEN_TEST_TRAEFIK=$(CURDIR)/bin/traefik/traefik WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/dockerclients -run TestTraefik -count=1 -v
 .PHONY: traefik
 
 # `make picture` takes the README's picture of the dashboard from a real cluster.
 # `make picture SHOTS=FOLDER` also saves each view there: light, dark and on a phone.
-picture: setup bin/test/warden
+picture: setup bin/test/warden ## the README's picture of the dashboard
 	@WARDEN_TEST_PICTURE=$(CURDIR)/docs/operate/dashboard.png WARDEN_TEST_SHOTS=$(abspath $(SHOTS)) WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/dashboard -run TestPicture -count=1 -v
 .PHONY: picture
 
 # `make guest` runs the process executor's tests on a kernel with cgroup v2, with and without
 # systemd. RUN selects tests; the default is all.
-guest: setup bin/test/warden
+guest: setup bin/test/warden ## the process executor on cgroup v2, with and without systemd
 	@WARDEN_GUEST_RUN='$(RUN)' WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/guest -run TestAll -count=1 -v -timeout 4h
 .PHONY: guest
 
 # `make vm`: the README's first screen and a long story of three nodes, on Debian's kernels 6.1 and
 # 6.12, with each rp_filter.
-vm: setup-vm bin/test/warden
+vm: setup-vm bin/test/warden ## a long story on Debian's kernels 6.1 and 6.12
 	@test/vm/kernel.sh linux-image-6.12-amd64 bin/kernels/linux-image-6.12-amd64
 	@WARDEN_VM_LONG=1 WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/vm -run 'TestLong/$(RUN)' -count=1 -v -timeout 4h
 .PHONY: vm
@@ -387,7 +331,7 @@ life: setup bin/test/warden ## a cluster with all features meets drawn events, f
 
 # `make powerloss` tests a kill after every call that changes a file, and every possible power loss.
 # `make test` tries only a sample.
-powerloss:
+powerloss: ## every possible kill and power loss
 	@WARDEN_POWERLOSS_ALL=1 $(GO) test ./test/powerloss -race -count=1 -v -timeout 2h
 .PHONY: powerloss
 
@@ -400,5 +344,9 @@ corpus: ## stores inputs that `make fuzz` found in fuzz/testdata
 		awk -v n=$$n -v keep=$(KEEP) 'NR == 1 || int(NR*keep/n) > int((NR-1)*keep/n)' $$to/.all | xargs -r cp -t $$to; rm $$to/.all; done; du -sh fuzz/testdata
 .PHONY: corpus
 
-clean:
+clean: ## removes bin/
 	rm -rf bin
+
+help: ## this list
+	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "%-14s %s\n", $$1, $$2 }' Makefile
+.PHONY: help

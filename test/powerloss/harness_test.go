@@ -23,7 +23,7 @@ import (
 )
 
 // allVar names the environment variable that has every state tried, and a kill after every call,
-// where `make test` draws some.
+// where `make test-stories` draws some.
 const allVar = "WARDEN_POWERLOSS_ALL"
 
 const seed = 1

@@ -7,22 +7,33 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 )
 
-// start starts all shell commands at once. The returned reader merges their standard outputs line
-// by line, and ends when the last command has ended. wait returns the errors of the failed
-// commands.
-func start(commands, env []string) (output io.Reader, wait func() error) {
+// command is a program to run.
+type command struct {
+	name string // for messages; the arguments are so long that they would crowd out the failures
+	dir  string
+	argv []string
+	// isCheck marks a command that runs no tests. Its error quotes the end of its output, since no
+	// failed test shows the reason.
+	isCheck bool
+}
+
+// start starts all lanes at once. A lane runs its commands one after the other, also after a
+// failure. The returned reader merges their standard outputs line by line, and ends when the last
+// command has ended. wait returns the errors of the failed commands.
+func start(lanes [][]command, env []string) (output io.Reader, wait func() error) {
 	r, w := io.Pipe()
-	errs := make([]error, len(commands))
+	errs := make([]error, len(lanes))
 	var all sync.WaitGroup
-	for i, command := range commands {
+	for i, lane := range lanes {
 		all.Go(func() {
-			if err := runCommand(command, env, w); err != nil {
-				// The command's text is so long that it would crowd the failed tests out of the
-				// last lines of output.
-				errs[i] = fmt.Errorf("running command %d of %d: %w", i+1, len(commands), err)
+			for _, c := range lane {
+				if err := c.run(env, w); err != nil {
+					errs[i] = errors.Join(errs[i], fmt.Errorf("running %s: %w", c.name, err))
+				}
 			}
 		})
 	}
@@ -37,27 +48,37 @@ func start(commands, env []string) (output io.Reader, wait func() error) {
 	}
 }
 
-// runCommand runs a shell command, and passes each line of its output to out in a single write.
-func runCommand(command string, env []string, out io.Writer) error {
-	cmd := exec.Command("sh", "-c", command)
-	cmd.Env, cmd.Stderr = env, os.Stderr
+// run runs the command, and passes each line of its output to out in a single write.
+func (c command) run(env []string, out io.Writer) error {
+	cmd := exec.Command(c.argv[0], c.argv[1:]...)
+	cmd.Dir, cmd.Stderr = c.dir, os.Stderr
+	cmd.Env = append(cmd.Environ(), env...)
 	pipe, err := cmd.StdoutPipe()
+	if c.isCheck {
+		cmd.Stderr = cmd.Stdout
+	}
 	if err == nil {
 		err = cmd.Start()
 	}
 	if err != nil {
 		return err
 	}
+	var printed []string
 	for lines := bufio.NewReader(pipe); ; {
-		line, _ := lines.ReadBytes('\n')
-		if len(line) == 0 {
-			return cmd.Wait()
+		line, _ := lines.ReadString('\n')
+		if line == "" {
+			break
 		}
-		if line[len(line)-1] != '\n' {
-			line = append(line, '\n')
+		line = strings.TrimSuffix(line, "\n")
+		if c.isCheck {
+			printed = append(printed, line)
 		}
 		// A write fails only after the report has failed. The command's output must still be
 		// drained.
-		_, _ = out.Write(line)
+		_, _ = io.WriteString(out, line+"\n")
 	}
+	if err := cmd.Wait(); err != nil {
+		return fmt.Errorf("%w%s", err, lastOf(printed, logLines))
+	}
+	return nil
 }

@@ -7,18 +7,22 @@ import (
 	"testing"
 )
 
-// TestStart checks that commands run at once, that their lines stay whole, and that one failure is
-// reported.
+// TestStart checks that lanes run at once, that their lines stay whole, that a lane goes on after a
+// failure, and that a failed check is reported with its last words.
 func TestStart(t *testing.T) {
-	output, wait := start([]string{
-		`printf fir; touch "$DIR/a"; until test -e "$DIR/b"; do sleep 0.01; done; echo st`,
-		`until test -e "$DIR/a"; do sleep 0.01; done; printf second; touch "$DIR/b"; exit 3`,
-	}, []string{"PATH=/usr/bin:/bin", "DIR=" + t.TempDir()})
+	sh := func(name, script string) command { return command{name: name, argv: []string{"sh", "-c", script}} }
+	check := sh("check", "echo finding >&2; exit 4")
+	check.isCheck = true
+	output, wait := start([][]command{
+		{sh("a", `printf fir; touch "$DIR/a"; until test -e "$DIR/b"; do sleep 0.01; done; echo st`)},
+		{sh("b", `until test -e "$DIR/a"; do sleep 0.01; done; printf second; touch "$DIR/b"; exit 3`), check},
+	}, []string{"DIR=" + t.TempDir()})
 	text, err := io.ReadAll(output)
-	if got := slices.Sorted(strings.Lines(string(text))); err != nil || !slices.Equal(got, []string{"first\n", "second\n"}) {
-		t.Errorf("the output is %q, %v, want the lines first and second", text, err)
+	want := []string{"finding\n", "first\n", "second\n"}
+	if got := slices.Sorted(strings.Lines(string(text))); err != nil || !slices.Equal(got, want) {
+		t.Errorf("the output is %q, %v, want the lines %q", text, err, want)
 	}
-	if err := wait(); err == nil || err.Error() != "running command 2 of 2: exit status 3" {
-		t.Errorf("wait() = %v, want exit status 3 of the second command", err)
+	if err, want := wait(), "running b: exit status 3\nrunning check: exit status 4\n        finding"; err == nil || err.Error() != want {
+		t.Errorf("wait() = %v, want %s", err, want)
 	}
 }

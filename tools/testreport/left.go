@@ -88,8 +88,8 @@ func (m machine) files() (found []string) {
 }
 
 // shared returns the resources that do not reveal their owner: named network namespaces, bridges
-// and tunnels, empty cgroups of tasks, and the Docker Engine's objects.
-func shared() map[string]bool {
+// and tunnels, empty cgroups of tasks, and the Docker Engine's objects. Tests replace it.
+var shared = func() map[string]bool {
 	all := map[string]bool{}
 	namespaces, _ := filepath.Glob("/run/netns/*")
 	for _, n := range namespaces {

@@ -1,63 +1,153 @@
-// Command testreport runs shell commands side by side, and turns the output of `go test -json`
-// among them into one report that a person can read. Other output is passed on.
+// Command testreport runs tiers of tests, and turns the output of `go test -json` into one report
+// that a person can read. It runs in the root of the tree.
 //
-//	testreport [-skips FILE] COMMAND...
+//	testreport [-n] [-tiers TIER,...] [-check COMMAND] [-exec COMMAND] go test -json [ARGUMENT...]
+//
+// With -tiers, it adds the flags and packages that test/tiers.txt gives those tiers, and runs
+// several such commands side by side. Without -tiers, it runs the one command as given.
 //
 // While the tests run, it prints each package's result and the whole output of each failed test. At
-// the end it prints the slowest tests, the skipped tests with their reasons, the counts, and a
-// short excerpt of each failure, because CI may keep only the end of the output.
+// the end it prints the slowest tests, the time of each tier, the skipped tests with their reasons,
+// a short excerpt of each failure, and the counts, because CI may keep only the end of the output.
 //
-// It exits 1 if a command or a test failed, if no test ran, if a test skipped itself without an
-// entry in the list of allowed skips, or if the tests left something on the machine. The tests get
-// a temporary folder of their own as TMPDIR, which is kept after a failure.
+// It exits 1 if a command or a test failed, if no test ran, if a test of the tiers did not run or
+// called a program of another tier, or if the tests left something on the machine. For root, it
+// also exits 1 if a test skipped itself without an entry in test/skips.txt. The tests get a
+// temporary folder of their own as TMPDIR, which is kept after a failure.
 package main
 
 import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 )
 
+const (
+	tiersFile = "test/tiers.txt"
+	needsFile = "test/needs.txt"
+	skipsFile = "test/skips.txt"
+)
+
+type options struct {
+	tiers, check, wrapper string
+	goTest                []string
+	onlyList, isRoot      bool
+}
+
 func main() {
-	skips := flag.String("skips", os.DevNull, "the `file` that lists the tests which may skip themselves")
+	o := options{isRoot: os.Geteuid() == 0}
+	flag.StringVar(&o.tiers, "tiers", "", "the tiers to run, separated by commas: "+strings.Join(tiers, ", "))
+	flag.StringVar(&o.check, "check", "", "a `command` to run beside the tests")
+	flag.StringVar(&o.wrapper, "exec", "", "the `command` that starts each test binary, as for go test")
+	flag.BoolVar(&o.onlyList, "n", false, "list the tests with their tiers and modes, and run nothing")
+	picks := flag.String("picks", "", "internal: run a test binary with the tests that this `folder` names")
 	flag.Parse()
-	if err := run(*skips, flag.Args()); err != nil {
+	var err error
+	switch o.goTest = flag.Args(); {
+	case len(o.goTest) == 0 && !o.onlyList:
+		err = errors.New("want the command that runs tests, such as: go test -json")
+	case *picks != "":
+		err = runPicked(*picks, flag.Args())
+	default:
+		err = run(o, os.Stdout)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "testreport:", err)
 		os.Exit(1)
 	}
 }
 
-func run(skipsFile string, commands []string) error {
-	if len(commands) == 0 {
-		return errors.New("want at least one command that runs tests")
+// load passes the text of a file to parse, and names the file in an error.
+func load(file string, parse func(text string) error) error {
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = parse(string(text))
 	}
-	text, err := os.ReadFile(skipsFile)
+	if err != nil {
+		return fmt.Errorf("reading %s: %w", file, err)
+	}
+	return nil
+}
+
+// prepare returns the commands of each lane, and the tests that they must run. It fills the folder
+// hidden with stand-ins, and the folder work with the files that the commands need.
+func (o options) prepare(work, hidden string) (commands [][]command, chosen []test, err error) {
+	if o.tiers == "" {
+		return [][]command{{{name: "the tests", argv: append(o.goTest, "-exec", o.wrapper)}}}, nil, nil
+	}
+	names := strings.Split(o.tiers, ",")
+	for _, name := range names {
+		if !slices.Contains(tiers, name) {
+			return nil, nil, fmt.Errorf("there is no tier %q; the tiers are %s", name, strings.Join(tiers, ", "))
+		}
+	}
+	all, err := findTests(".")
+	if err == nil {
+		err = errors.Join(
+			load(tiersFile, func(text string) error { return classify(all, text) }),
+			load(needsFile, func(text string) error { return hide(hidden, text, names) }))
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	chosen = slices.DeleteFunc(slices.Clone(all), func(t test) bool { return !slices.Contains(names, t.tier.name) })
+	if commands, err = plan(all, chosen, o.goTest, o.wrapper, work); err != nil {
+		return nil, nil, err
+	}
+	if check := strings.Fields(o.check); len(check) > 0 {
+		commands[lanes-1] = append(commands[lanes-1], command{name: o.check, argv: check, isCheck: true})
+	}
+	return commands, chosen, nil
+}
+
+// tempDir makes a folder that tests can also use if they run as other users.
+func tempDir(prefix string, mode os.FileMode) (string, error) {
+	dir, err := os.MkdirTemp("", prefix)
+	if err != nil {
+		return "", err
+	}
+	return dir, os.Chmod(dir, mode)
+}
+
+func run(o options, out io.Writer) error {
+	work, err := tempDir("testreport-", 0o755)
 	if err != nil {
 		return err
 	}
-	allowed, err := parseSkips(string(text))
+	defer os.RemoveAll(work)
+	hidden := filepath.Join(work, "hidden")
+	commands, chosen, err := o.prepare(work, hidden)
 	if err != nil {
-		return fmt.Errorf("reading %s: %w", skipsFile, err)
+		return err
+	}
+	if o.onlyList {
+		for _, t := range chosen {
+			fmt.Fprintln(out, t.tier.name, t.mode.name, t.dir, t.name)
+		}
+		return nil
+	}
+	r := report{out: out, planned: chosen, mayLeaveOut: !o.isRoot}
+	if err := load(skipsFile, func(text string) (err error) { r.allowed, err = parseSkips(text); return err }); err != nil {
+		return err
 	}
 	// The name is short because the path of a Unix socket has at most 107 bytes.
-	tmp, err := os.MkdirTemp("", "wt-")
-	if err == nil {
-		err = os.Chmod(tmp, 0o777|os.ModeSticky) // as /tmp: some tests run as other users
-	}
-	if err != nil {
+	if r.tmp, err = tempDir("wt-", 0o777|os.ModeSticky); err != nil {
 		return err
 	}
-	m := look(tmp)
-	events, wait := start(commands, append(os.Environ(), "TMPDIR="+tmp))
-	isGood := report(events, os.Stdout, allowed)
+	m := look(r.tmp)
+	events, wait := start(commands, []string{"TMPDIR=" + r.tmp, "PATH=" + hidden + ":" + os.Getenv("PATH")})
+	isGood := r.read(events)
 	// An exit status also reveals a build error or a linter's finding, which fail no test.
-	if err := wait(); !isGood || err != nil {
-		return errors.Join(err, fmt.Errorf("the run failed; the tests' files are kept in %s", tmp))
+	if err := errors.Join(wait(), hiddenCalls(hidden)); !isGood || err != nil {
+		return errors.Join(err, fmt.Errorf("the run failed; the tests' files are kept in %s", r.tmp))
 	}
 	if left := m.awaitLeft(patience); len(left) > 0 {
 		return fmt.Errorf("the tests left behind:\n  %s", strings.Join(left, "\n  "))
 	}
-	return os.RemoveAll(tmp)
+	return os.RemoveAll(r.tmp)
 }

@@ -7,150 +7,192 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 type event struct {
+	Time                          time.Time
 	Action, Package, Test, Output string
 	Elapsed                       float64
 }
 
-// report turns the events of `go test -json` into text. It returns true if at least one test
-// passed, none failed, and every skip is allowed.
-func report(in io.Reader, out io.Writer, allowed skipList) bool {
-	var passed, failed, skipped int
-	var skips, fails []string
-	var slow []event
-	output := map[string][]string{}
+func (e event) id() string { return e.Package + " " + e.Test }
+
+// report turns the events of `go test -json` into text.
+type report struct {
+	out         io.Writer
+	tmp         string // the tests' temporary folder
+	planned     []test // the tests that must run
+	allowed     skipList
+	mayLeaveOut bool // whether every skip is allowed, as it is without root
+
+	passed, skipped int
+	skips, fails    []string
+	// counts the skips that only mayLeaveOut allows, by package and reason
+	leftOut    map[string]int
+	output     map[string][]string // of the running tests and packages, by id
+	ended      map[string]event    // the results of tests, without subtests, by id
+	began      map[string]time.Time
+	hasCrashed bool // whether a test binary exited in the middle of a test
+}
+
+// read prints the report. It returns true if at least one test passed, none failed, every planned
+// test ran, and every skip is allowed.
+func (r *report) read(in io.Reader) bool {
+	r.leftOut, r.output, r.ended, r.began = map[string]int{}, map[string][]string{}, map[string]event{}, map[string]time.Time{}
+	began := time.Now()
 	s := bufio.NewScanner(in)
 	s.Buffer(nil, 16<<20)
 	for s.Scan() {
 		var e event
 		// A line that is not an event is a build error or output of the go command itself.
 		if json.Unmarshal(s.Bytes(), &e) != nil || e.Action == "" {
-			fmt.Fprintln(out, s.Text())
+			fmt.Fprintln(r.out, s.Text())
 			continue
 		}
-		id := e.Package + " " + e.Test
 		switch e.Action {
-		case "output", "build-output":
-			output[id] = append(output[id], e.Output)
-			if e.Action == "build-output" {
-				fmt.Fprint(out, e.Output)
-			}
+		case "run":
+			r.began[e.id()] = e.Time
+		case "build-output":
+			fmt.Fprint(r.out, e.Output)
+		case "output":
+			r.output[e.id()] = append(r.output[e.id()], e.Output)
 		case "pass", "fail", "skip":
 			if e.Test == "" {
-				if e.Action != "skip" {
-					fmt.Fprintf(out, "%-4s  %s  %.1fs\n", e.Action, e.Package, e.Elapsed)
-				}
-				if e.Action == "fail" {
-					failed++
-					fails = append(fails, id+said(output[id]))
-					fmt.Fprint(out, strings.Join(output[id], ""))
-					// Report the tests that were still running when the test binary exited. Their
-					// output holds the stack trace.
-					for _, test := range slices.Sorted(maps.Keys(output)) {
-						if strings.HasPrefix(test, id) && test != id {
-							fails = append(fails, test+" (never ended)"+said(output[test]))
-							fmt.Fprintf(out, "FAIL  %s never ended\n%s", test, strings.Join(output[test], ""))
-							delete(output, test)
-						}
-					}
-				}
-				continue
+				r.endPackage(e)
+			} else {
+				r.endTest(e)
 			}
-			if !strings.Contains(e.Test, "/") {
-				slow = append(slow, e)
-			}
-			switch e.Action {
-			case "pass":
-				passed++
-			case "fail":
-				failed++
-				fails = append(fails, id+said(output[id]))
-				fmt.Fprintf(out, "FAIL  %s\n%s", id, strings.Join(output[id], ""))
-			case "skip":
-				if why := reason(output[id]); allowed.allows(e.Package, e.Test, why) {
-					skipped++
-					skips = append(skips, id+saidIndent+why)
-				} else {
-					failed++
-					fails = append(fails, id+" skipped itself, and test/skips.txt does not allow this reason"+saidIndent+why)
-				}
-			}
-			delete(output, id)
+			delete(r.output, e.id())
 		}
 	}
 	if err := s.Err(); err != nil {
-		fmt.Fprintln(out, "testreport:", err)
-		failed++
+		r.fails = append(r.fails, "reading the output of the tests: "+err.Error())
 	}
-	slices.SortFunc(slow, func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) })
-	for _, e := range slow[:min(len(slow), slowest)] {
-		fmt.Fprintf(out, "slow  %s %s  %.1fs\n", e.Package, e.Test, e.Elapsed)
+	// After a failure, the tests that it kept from running say nothing new.
+	if len(r.fails) == 0 {
+		for _, t := range r.planned {
+			if _, ok := r.ended[t.id()]; !ok {
+				r.fails = append(r.fails, t.id()+" did not run")
+			}
+		}
 	}
-	for _, k := range skips {
-		fmt.Fprintln(out, "skip  "+k)
+	r.printTimes(time.Since(began))
+	r.printResults()
+	return len(r.fails) == 0 && r.passed > 0
+}
+
+func (r *report) endPackage(e event) {
+	if e.Action != "skip" {
+		fmt.Fprintf(r.out, "%-4s  %s  %.1fs\n", e.Action, e.Package, e.Elapsed)
 	}
-	for _, k := range fails {
-		fmt.Fprintln(out, "fail  "+k)
+	if e.Action != "fail" {
+		return
 	}
-	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", passed, failed, skipped)
-	return failed == 0 && passed > 0
+	r.fails = append(r.fails, e.id()+said(r.output[e.id()]))
+	fmt.Fprint(r.out, strings.Join(r.output[e.id()], ""))
+	// Report the tests that were still running when the test binary exited. Their output holds the
+	// stack trace.
+	for _, id := range slices.Sorted(maps.Keys(r.output)) {
+		if strings.HasPrefix(id, e.id()) && id != e.id() {
+			r.hasCrashed = true
+			r.fails = append(r.fails, id+" (never ended)"+said(r.output[id]))
+			fmt.Fprintf(r.out, "FAIL  %s never ended\n%s", id, strings.Join(r.output[id], ""))
+			delete(r.output, id)
+		}
+	}
+}
+
+func (r *report) endTest(e event) {
+	id := e.id()
+	if !strings.Contains(e.Test, "/") {
+		r.ended[id] = e
+	}
+	switch why := reason(r.output[id]); {
+	case e.Action == "pass":
+		r.passed++
+	case e.Action == "fail":
+		r.fails = append(r.fails, id+said(r.output[id]))
+		fmt.Fprintf(r.out, "FAIL  %s\n%s", id, strings.Join(r.output[id], ""))
+	case r.allowed.allows(e.Package, e.Test, why):
+		r.skipped++
+		r.skips = append(r.skips, id+saidIndent+why)
+	case r.mayLeaveOut:
+		r.skipped++
+		r.leftOut[e.Package+": "+where.ReplaceAllString(why, "")]++
+	default:
+		r.fails = append(r.fails, id+" skipped itself, and "+skipsFile+" does not allow this reason"+saidIndent+why)
+	}
+}
+
+func (r *report) printResults() {
+	for _, k := range r.skips {
+		fmt.Fprintln(r.out, "skip  "+k)
+	}
+	for _, k := range slices.Sorted(maps.Keys(r.leftOut)) {
+		fmt.Fprintf(r.out, "left out %3d of %s\n", r.leftOut[k], k)
+	}
+	if len(r.leftOut) > 0 {
+		fmt.Fprintln(r.out, "To run the tests that were left out, run the same command as root.")
+	}
+	if r.hasCrashed {
+		fmt.Fprint(r.out, keptLogs(r.tmp))
+	}
+	for _, k := range r.fails {
+		fmt.Fprintln(r.out, "fail  "+k)
+	}
+	fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", r.passed, len(r.fails), r.skipped)
 }
 
 const (
-	slowest    = 20 // number of slow tests to list, including subtests
-	saidFirst  = 3  // first messages of a failed test, which show its setup
-	saidLast   = 12 // last messages, which show why it failed
-	saidBelow  = 3  // lines of a message after its first
-	saidBytes  = 300
-	saidIndent = "\n      "
+	slowTests    = 20
+	slowPackages = 8 // of each tier
 )
 
-// where matches the start of a test's message, a race report or a panic.
-var where = regexp.MustCompile(`^\s*(\S+\.go:\d+: |WARNING: DATA RACE|panic: |fatal error: )`)
+// span is the time from the start of the first of some tests to the end of the last.
+type span struct{ from, to time.Time }
 
-// said returns the first and last messages of a test, one per line. It also keeps the end of a
-// multi-line message, because a failed program prints its reason there.
-func said(lines []string) string {
-	var all [][]string // the lines of each message
-	for _, l := range lines {
-		switch text := strings.TrimSpace(l); {
-		case where.MatchString(l):
-			all = append(all, []string{text})
-		case len(all) > 0 && text != "" && !strings.HasPrefix(text, "---") && !strings.HasPrefix(text, "==="):
-			all[len(all)-1] = append(all[len(all)-1], text)
-		}
+func (s span) with(from, to time.Time) span {
+	if s.from.IsZero() || from.Before(s.from) {
+		s.from = from
 	}
-	var s strings.Builder
-	for i, message := range all {
-		if left := len(all) - saidFirst - saidLast; left > 0 && i >= saidFirst && i < saidFirst+left {
-			if i == saidFirst {
-				fmt.Fprintf(&s, "%s… %d more …", saidIndent, left)
-			}
-			continue
-		}
-		s.WriteString(saidIndent + cut(message[0]))
-		for _, l := range message[max(1, len(message)-saidBelow):] {
-			s.WriteString(saidIndent + "  " + cut(l))
-		}
+	if to.After(s.to) {
+		s.to = to
 	}
-	return s.String()
+	return s
 }
 
-// cut truncates a line to saidBytes.
-func cut(l string) string { return l[:min(len(l), saidBytes)] }
+func (s span) length() time.Duration { return s.to.Sub(s.from).Round(time.Second) }
 
-// reason returns the last message of a skipped test.
-func reason(lines []string) string {
-	for i := len(lines) - 1; i >= 0; i-- {
-		l := strings.TrimSpace(lines[i])
-		if l != "" && !strings.HasPrefix(l, "---") && !strings.HasPrefix(l, "===") {
-			return l
-		}
+// printTimes prints the slowest tests, and the time and slowest packages of each tier. Tiers that
+// run side by side share the processors, so each takes longer than it would alone.
+func (r *report) printTimes(total time.Duration) {
+	slow := slices.SortedFunc(maps.Values(r.ended), func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) })
+	for _, e := range slow[:min(len(slow), slowTests)] {
+		fmt.Fprintf(r.out, "slow  %s  %.1fs\n", e.id(), e.Elapsed)
 	}
-	return "gave no reason"
+	for _, tier := range tiers {
+		var whole span
+		packages := map[string]span{}
+		for _, t := range r.planned {
+			if e, ok := r.ended[t.id()]; ok && t.tier.name == tier {
+				name := fmt.Sprintf("%s (%s)", t.pkg, t.mode.name)
+				whole, packages[name] = whole.with(r.began[t.id()], e.Time), packages[name].with(r.began[t.id()], e.Time)
+			}
+		}
+		if len(packages) == 0 {
+			continue
+		}
+		fmt.Fprintf(r.out, "time  tier %s  %s", tier, whole.length())
+		names := slices.SortedFunc(maps.Keys(packages), func(a, b string) int {
+			return cmp.Or(cmp.Compare(packages[b].length(), packages[a].length()), cmp.Compare(a, b))
+		})
+		for _, name := range names[:min(len(names), slowPackages)] {
+			fmt.Fprintf(r.out, "%s%s  %s", saidIndent, name, packages[name].length())
+		}
+		fmt.Fprintln(r.out)
+	}
+	fmt.Fprintf(r.out, "time  the whole run  %s\n", total.Round(time.Second))
 }

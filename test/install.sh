@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Usage: install.sh WHO...
+#
+# Installs the missing programs that test/needs.txt lists for WHO, which is a tier or "demo". If it
+# cannot install a program, it says so and goes on, because the tests that need it skip themselves.
+set -euo pipefail
+PATH=$PATH:/usr/sbin:/sbin
+updated=''
+
+install() {
+  [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || return
+  [ -n "$updated" ] || apt-get update -qq
+  updated=yes
+  echo "setup: installing $*"
+  # With RUNLEVEL=1, a package does not start its service.
+  RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@" >/dev/null
+}
+
+while read -r -u 3 program users packages; do
+  case $program in '' | '#'*) continue ;; /*) [ ! -e "$program" ] || continue ;; esac
+  for who in "$@"; do
+    [[ ,$users, == *,$who,* ]] || continue
+    command -v "$program" >/dev/null || install $packages ||
+      echo "setup: $program is missing, and installing it needs root and apt-get. Tests that need it cannot run"
+    break
+  done
+done 3<"$(dirname "$0")/needs.txt"

@@ -1,0 +1,124 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// mode is a way to run tests. test/tiers.txt says which tests run in each mode, and why.
+type mode struct {
+	name  string
+	lane  int
+	flags string // of `go test`
+}
+
+const defaultMode = "units"
+
+// Three lanes run side by side, so that the processors have work while clusters wait for timers.
+// More tests at once would not shorten the run, and would make daemons miss their deadlines. Each
+// lane runs its modes in the order of this list.
+var modes = []mode{
+	{"greedy", 0, "-race -p 1"},
+	{"clusters", 1, "-p 2"},
+	{defaultMode, 1, "-race -p 4"},
+	{"guests", 2, "-p 2"},
+	{"plain", 2, ""},
+	{"short", 2, "-short"},
+}
+
+const lanes = 3
+
+// plan returns the commands of each lane that together run each chosen test once. all has the tests
+// of every tier. goTest is the command `go test` with its flags, and wrapper is its -exec command.
+//
+// One command tests many packages, because each start of the go command costs a second. Its flag
+// -run applies to all of them, and packages share names of tests. So plan writes one pattern per
+// package into the folder work, and this program passes it to the test binary (see runPicked).
+func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]command, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	total := map[string]int{}
+	for _, t := range all {
+		total[t.dir]++
+	}
+	chosen = slices.Clone(chosen)
+	slices.SortStableFunc(chosen, func(a, b test) int { return cmp.Or(a.mode.line, math.MaxInt) - cmp.Or(b.mode.line, math.MaxInt) })
+	commands := make([][]command, lanes)
+	for _, m := range modes {
+		var modules []string
+		dirs, names := map[string][]string{}, map[string][]string{} // by module, and by folder
+		for _, t := range chosen {
+			if t.mode.name != m.name {
+				continue
+			}
+			if dirs[t.module] == nil {
+				modules = append(modules, t.module)
+			}
+			if names[t.dir] == nil {
+				dirs[t.module] = append(dirs[t.module], t.dir)
+			}
+			names[t.dir] = append(names[t.dir], t.name)
+		}
+		for _, module := range modules {
+			picks := filepath.Join(work, m.name)
+			c := command{name: fmt.Sprintf("the tests of mode %s in %s", m.name, filepath.Join(module, "go.mod")), dir: module}
+			c.argv = slices.Concat(goTest, strings.Fields(m.flags), []string{"-exec", fmt.Sprintf("%s '%s' -picks '%s'", wrapper, self, picks)})
+			for _, dir := range dirs[module] {
+				rel, err := filepath.Rel(module, dir)
+				if err == nil && len(names[dir]) < total[dir] {
+					err = pick(picks, dir, names[dir])
+				}
+				if err != nil {
+					return nil, err
+				}
+				c.argv = append(c.argv, "./"+strings.TrimPrefix(rel, "."))
+			}
+			commands[m.lane] = append(commands[m.lane], c)
+		}
+	}
+	return commands, nil
+}
+
+// pick records that only the named tests of the package in dir are to run.
+func pick(picks, dir string, names []string) error {
+	file, err := pickFile(picks, dir)
+	if err == nil {
+		err = os.MkdirAll(filepath.Dir(file), 0o700)
+	}
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, []byte("^("+strings.Join(names, "|")+")$"), 0o600)
+}
+
+// pickFile returns the path of the file with the pattern for the package in dir.
+func pickFile(picks, dir string) (string, error) {
+	dir, err := filepath.Abs(dir)
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	return filepath.Join(picks, dir, ".run"), err
+}
+
+// runPicked replaces this process with a test binary, which `go test` starts in the folder of its
+// package. The binary runs the tests that pick has recorded, or else all tests.
+func runPicked(picks string, argv []string) error {
+	file, err := pickFile(picks, ".")
+	if err != nil {
+		return err
+	}
+	if pattern, err := os.ReadFile(file); err == nil {
+		argv = append(argv, "-test.run="+string(pattern))
+	} else if !os.IsNotExist(err) {
+		return err
+	}
+	return syscall.Exec(argv[0], argv, os.Environ())
+}

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+)
+
+// firstTier has the tests that no row puts elsewhere.
+const firstTier = "test"
+
+var tiers = []string{firstTier, "engine", "programs", "stories", "kernels"}
+
+// label is a test's tier or mode.
+type label struct {
+	name string
+	line int // of the row that gave the label; 0 for the default
+}
+
+// rule gives a label to one name in a row of test/tiers.txt, which describes its own format.
+type rule struct {
+	label
+	pkg, test string
+}
+
+const rest = "*"
+
+func (r rule) matches(t test) bool {
+	pkg, withBelow := strings.CutSuffix(r.pkg, "/...")
+	return (t.dir == pkg || withBelow && strings.HasPrefix(t.dir, pkg+"/")) && (r.test == t.name || r.test == rest)
+}
+
+// rows yields the number and the words of each line that is neither empty nor a comment.
+func rows(text string) iter.Seq2[int, []string] {
+	return func(yield func(int, []string) bool) {
+		for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
+			if words := strings.Fields(line); len(words) > 0 && words[0][0] != '#' && !yield(i+1, words) {
+				return
+			}
+		}
+	}
+}
+
+// classify gives each test exactly one tier and one mode, according to the text of test/tiers.txt.
+// It fails if a name in the table matches no test, or if two rows disagree about a test.
+func classify(tests []test, table string) error {
+	var tierRules, modeRules []rule
+	var errs []error
+	for line, words := range rows(table) {
+		rules := &modeRules
+		if slices.Contains(tiers, words[0]) {
+			rules = &tierRules
+		} else if !slices.ContainsFunc(modes, func(m mode) bool { return m.name == words[0] }) {
+			return fmt.Errorf("line %d: %q is neither a tier nor a mode", line, words[0])
+		}
+		if len(words) < 3 {
+			return fmt.Errorf("line %d: want a label, a package and tests", line)
+		}
+		for _, name := range words[2:] {
+			r := rule{label{words[0], line}, words[1], name}
+			if !slices.ContainsFunc(tests, r.matches) {
+				errs = append(errs, fmt.Errorf("line %d: %s has no test %s", line, r.pkg, name))
+			}
+			*rules = append(*rules, r)
+		}
+	}
+	for i, t := range tests {
+		tier, tierErr := choose(t, tierRules, firstTier)
+		mode, modeErr := choose(t, modeRules, defaultMode)
+		tests[i].tier, tests[i].mode = tier, mode
+		errs = append(errs, tierErr, modeErr)
+	}
+	return errors.Join(errs...)
+}
+
+// choose returns the label of the one rule that names the test, or else of the one rule for the
+// rest of its package, or else the default.
+func choose(t test, rules []rule, byDefault string) (label, error) {
+	for _, name := range []string{t.name, rest} {
+		var found []label
+		for _, r := range rules {
+			if r.test == name && r.matches(t) {
+				found = append(found, r.label)
+			}
+		}
+		if len(found) > 1 {
+			return label{}, fmt.Errorf("lines %d and %d both have %s of %s", found[0].line, found[1].line, t.name, t.dir)
+		}
+		if len(found) == 1 {
+			return found[0], nil
+		}
+	}
+	return label{name: byDefault}, nil
+}

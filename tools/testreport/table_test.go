@@ -1,0 +1,85 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const root = "../.."
+
+// TestEachTestIsInOneTier checks the project's own table against the tests of all its modules.
+func TestEachTestIsInOneTier(t *testing.T) {
+	all, err := findTests(root)
+	if err == nil {
+		err = load(filepath.Join(root, tiersFile), func(text string) error { return classify(all, text) })
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, module := range []string{".", "tools", "kms", "test/bench/peers"} {
+		if !slices.ContainsFunc(all, func(t test) bool { return t.module == module }) {
+			t.Errorf("findTests() has no test of the module %s", module)
+		}
+	}
+}
+
+// TestCIRunsEachTierOnce reads the tiers from the commands that the targets of .ci/run would run.
+func TestCIRunsEachTierOnce(t *testing.T) {
+	script, err := os.ReadFile(filepath.Join(root, ".ci/run"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var ci []string
+	for _, m := range regexp.MustCompile(`(?m)^make (\S+)$`).FindAllSubmatch(script, -1) {
+		ci = append(ci, string(m[1]))
+	}
+	for _, targets := range [][]string{ci, {"test-all"}} {
+		var out strings.Builder
+		dry := command{dir: root, argv: append([]string{"make", "-n"}, targets...)}
+		if err := dry.run([]string{"MAKEFLAGS="}, &out); err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for _, m := range regexp.MustCompile(` -tiers (\S+)`).FindAllStringSubmatch(out.String(), -1) {
+			got = append(got, strings.Split(m[1], ",")...)
+		}
+		if !slices.Equal(got, tiers) || strings.Count(out.String(), " -check ") != 1 {
+			t.Errorf("make -n %s runs the tiers %q, want %q and the check once:\n%s", targets, got, tiers, &out)
+		}
+	}
+}
+
+func TestClassify(t *testing.T) {
+	for table, want := range map[string]string{
+		"":                                 "test/units test/units test/units test/units",
+		"engine a *\ntest a TestB":         "engine/units test/units test/units test/units",
+		"# c\r\nengine a/... TestA\r\n":    "engine/units test/units engine/units test/units",
+		"plain a TestA\ngreedy a/... *":    "test/plain test/greedy test/greedy test/units",
+		"engine a TestA TestC":             "line 1: a has no test TestC",
+		"engine c *":                       "line 1: c has no test *",
+		"engine a TestA\nstories a TestA":  "lines 1 and 2 both have TestA of a",
+		"engine a/b *\nstories a/... *":    "lines 1 and 2 both have TestA of a/b",
+		"plain a/b TestA\nunits a/b TestA": "lines 1 and 2 both have TestA of a/b",
+		"engin a TestA":                    `line 1: "engin" is neither a tier nor a mode`,
+		"engine a":                         "line 1: want a label, a package and tests",
+	} {
+		tests := []test{{dir: "a", name: "TestA"}, {dir: "a", name: "TestB"}, {dir: "a/b", name: "TestA"}, {dir: "ab", name: "TestA"}}
+		err := classify(tests, table)
+		got := fmt.Sprint(err)
+		if err == nil {
+			var labels []string
+			for _, t := range tests {
+				labels = append(labels, t.tier.name+"/"+t.mode.name)
+			}
+			got = strings.Join(labels, " ")
+		}
+		if got != want {
+			t.Errorf("classify(%q) = %s, want %s", table, got, want)
+		}
+	}
+}
