@@ -517,6 +517,7 @@ func TestFirstScreen(t *testing.T) {
 	}
 	sh := newShell(t, dir)
 	t.Cleanup(func() {
+		testcluster.ShowLogs(t, dir+"/*.log")
 		sh.run(t, "wardenctl swarm leave --force; kill $(jobs -p); wait")
 		sh.end()
 		os.RemoveAll(dir)
@@ -540,6 +541,7 @@ func TestTour(t *testing.T) {
 	}
 	sh := newShell(t, dir)
 	t.Cleanup(func() {
+		testcluster.ShowLogs(t, dir+"/*.log")
 		for n := 1; n <= 3; n++ {
 			sh.run(t, fmt.Sprintf("wardenctl --host unix://%s/n%d.sock swarm leave --force", dir, n))
 		}

@@ -186,14 +186,4 @@ func (p *place) liveness(id string) api.Liveness {
 	return state.Liveness
 }
 
-// await waits until something holds, and fails the test where it does not within a minute.
-func await(t testing.TB, what string, holds func() bool) {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(time.Minute); !holds(); <-tick.C {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain: %s", what)
-		}
-	}
-}
+var await = testcluster.Until

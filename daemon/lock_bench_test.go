@@ -49,7 +49,7 @@ func BenchmarkUnlock(b *testing.B) {
 		b.Fatal(err)
 	}
 	must[*api.ChangeReply](b)(p.ctl.CreateService(b.Context(), &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: "s", Replicas: tasks, Task: &api.TaskSpec{Image: "host", Command: []string{"true"}}}}))
-	poll(b, "the tasks exist", func() bool {
+	await(b, "the tasks exist", func() bool {
 		return len(must[*api.ListReply](b)(p.ctl.List(b.Context(), &api.ListRequest{Kind: api.Kind_KIND_TASK})).Objects) == tasks
 	})
 	for i := 0; b.Loop(); i++ {

@@ -127,18 +127,6 @@ func (p *place) unlock(key autolock.UnlockKey) error {
 	return fails(p.local.Unlock(p.t.Context(), &api.UnlockRequest{SealedKey: sealed}))
 }
 
-// poll asks until it is true, or fails the test after a minute.
-func poll(t testing.TB, what string, ask func() bool) {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for stop := time.Now().Add(time.Minute); !ask(); <-tick.C {
-		if time.Now().After(stop) {
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
-
 // state returns what the leader knows of the one manager; nil where it does not answer.
 func (p *place) state() *api.NodeState {
 	r, err := p.ctl.List(p.t.Context(), &api.ListRequest{Kind: api.Kind_KIND_NODE})
@@ -157,7 +145,7 @@ func (p *place) renewed() bool {
 // isRotated reports whether the cluster's unlock key is this one.
 func (p *place) isRotated(keyID string) (is bool) {
 	p.t.Helper()
-	poll(p.t, "the manager serves", func() bool {
+	await(p.t, "the manager serves", func() bool {
 		r, err := p.ctl.List(p.t.Context(), &api.ListRequest{Kind: api.Kind_KIND_CLUSTER})
 		is = err == nil && r.Objects[0].GetCluster().UnlockKeyId == keyID
 		return err == nil
@@ -173,7 +161,7 @@ func (p *place) awaitLock(keyID string, dek uint64) {
 			p.t.Logf("last: %v", last)
 		}
 	}()
-	poll(p.t, fmt.Sprintf("sealed under %q with DEK %d", keyID, dek), func() bool {
+	await(p.t, fmt.Sprintf("sealed under %q with DEK %d", keyID, dek), func() bool {
 		last = p.state()
 		return last.GetLockState() == clusterkeys.LockUnlocked && last.GetUnlockKeyId() == keyID && last.GetDekGeneration() == dek
 	})
@@ -253,8 +241,8 @@ func TestI9KilledInARotation(t *testing.T) {
 			if err := p.unlock(old); err != nil {
 				t.Fatal(err)
 			}
-			poll(t, "the manager serves", func() bool { return p.state().GetLockState() == clusterkeys.LockUnlocked })
-			poll(t, "the file is written", func() bool { return os.WriteFile(p.points(), nil, 0o600) == nil })
+			await(t, "the manager serves", func() bool { return p.state().GetLockState() == clusterkeys.LockUnlocked })
+			await(t, "the file is written", func() bool { return os.WriteFile(p.points(), nil, 0o600) == nil })
 			key, to := p.newKey()
 			newID := key.Recipient().KeyID()
 			_, err := p.ctl.RotateUnlockKey(t.Context(), &api.RotateUnlockKeyRequest{UnlockRecipient: to})
@@ -263,14 +251,14 @@ func TestI9KilledInARotation(t *testing.T) {
 					t.Fatal(err)
 				}
 				p.awaitLock(newID, 2)
-				poll(t, "the node key is renewed", p.renewed)
+				await(t, "the node key is renewed", p.renewed)
 				points = strings.Split(strings.TrimSpace(string(must[[]byte](t)(os.ReadFile(p.points())))), "\n")
 				if want := "after the sealer knows that it is cleaned"; !slices.Contains(points, want) || len(points) > 40 {
 					t.Fatalf("%d points %q, want one %q", len(points), points, want)
 				}
 			}
 			// a renewal may take a point more or less
-			poll(t, "the process has killed itself, or come to the end", func() bool {
+			await(t, "the process has killed itself, or come to the end", func() bool {
 				select {
 				case <-ended:
 					return true
@@ -304,7 +292,7 @@ func TestI9KilledInARotation(t *testing.T) {
 			if r := must[*api.ListReply](t)(p.ctl.List(t.Context(), &api.ListRequest{Kind: api.Kind_KIND_ZONE})); len(r.Objects) != 6 {
 				t.Errorf("%d zones, want 6", len(r.Objects))
 			}
-			poll(t, "the node key is renewed", p.renewed)
+			await(t, "the node key is renewed", p.renewed)
 			p.wantAcceptedBy(before)
 			if err := p.stop(); err != nil {
 				t.Fatal(err)
@@ -387,17 +375,17 @@ func TestRotationOnAFullDisk(t *testing.T) {
 	})
 	key, to := p.newKey()
 	must[*api.ChangeReply](t)(p.ctl.RotateUnlockKey(t.Context(), &api.RotateUnlockKeyRequest{UnlockRecipient: to}))
-	poll(t, "the old key shows", func() bool { return p.state().GetLockState() == clusterkeys.LockOldKey })
+	await(t, "the old key shows", func() bool { return p.state().GetLockState() == clusterkeys.LockOldKey })
 	if got := p.state(); got.UnlockKeyId != old.Recipient().KeyID() || got.DekGeneration != 1 {
 		t.Errorf("on a full disk: %v", got)
 	}
-	poll(t, "the daemon says why", func() bool { return strings.Contains(p.info().Message, "no space left") })
+	await(t, "the daemon says why", func() bool { return strings.Contains(p.info().Message, "no space left") })
 	if _, err := p.read(old); err != nil {
 		t.Errorf("the old key on the old file: %v", err)
 	}
 	undo()
 	p.awaitLock(key.Recipient().KeyID(), 2)
-	poll(t, "the trouble is over", func() bool { return p.info().Message == "" })
+	await(t, "the trouble is over", func() bool { return p.info().Message == "" })
 }
 
 // A renewal may bring a newer lock than the replica's record has as yet: what it sealed is not
@@ -415,7 +403,7 @@ func TestRenewalAheadOfTheReplica(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.halt()
-	poll(t, "the manager is ready", d.manager.Ready)
+	await(t, "the manager is ready", d.manager.Ready)
 	d.keeper.end()
 	i, sealer := d.identity, d.sealer
 	key, _ := p.newKey()
@@ -440,7 +428,7 @@ func TestRenewalAheadOfTheReplica(t *testing.T) {
 		t.Error("the replica has caught up with what is to come")
 	}
 	k.caughtUp = d.manager.CaughtUpSince
-	poll(t, "the record counts", func() bool {
+	await(t, "the record counts", func() bool {
 		if err := k.follow(true); err != nil {
 			t.Fatal(err)
 		}

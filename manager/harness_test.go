@@ -24,6 +24,7 @@ import (
 	"warden/join"
 	"warden/liveness"
 	"warden/store"
+	"warden/test/testcluster"
 	"warden/tokens"
 )
 
@@ -360,13 +361,4 @@ func cut(t testing.TB, conn net.Conn) {
 	}
 }
 
-func await(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for stop := time.Now().Add(time.Minute); !ok(); <-tick.C {
-		if time.Now().After(stop) {
-			t.Fatalf("waited in vain: %s", what)
-		}
-	}
-}
+var await = testcluster.Until

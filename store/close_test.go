@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/store"
 	"warden/store/storetest"
+	"warden/test/testcluster"
 )
 
 // TestCloseAnswersProposals checks that no proposal hangs after Close. A stopping raft never
@@ -27,13 +28,13 @@ func TestCloseAnswersProposals(t *testing.T) {
 			_, err := s.Propose(context.Background(), storetest.Command(store.Put(storetest.Zone(warden.NewID()), 0)))
 			errs <- err
 		}()
-		until(t, func() bool { return store.Handed(s) > before })
+		testcluster.Until(t, "the entry is handed to Raft", func() bool { return store.Handed(s) > before })
 	}
 	closed := make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // makes Close skip all waiting
 	go func() { closed <- s.Close(ctx) }()
-	until(t, func() bool { return !s.IsLeader() })
+	testcluster.Until(t, "the manager has stopped leading", func() bool { return !s.IsLeader() })
 	release()
 	limit := time.After(20 * time.Second)
 	for range n {
@@ -69,15 +70,5 @@ func TestCloseLeavesNothingBehind(t *testing.T) {
 			cancel()
 			wg.Wait()
 		})
-	}
-}
-
-func until(t *testing.T, ok func() bool) {
-	t.Helper()
-	for limit := time.Now().Add(20 * time.Second); !ok(); {
-		if time.Now().After(limit) {
-			t.Fatal("waited 20 s")
-		}
-		<-time.After(time.Millisecond)
 	}
 }

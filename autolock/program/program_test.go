@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/autolock"
 	"warden/test/leaktest"
+	"warden/test/testcluster"
 	"warden/test/unlocker"
 )
 
@@ -72,20 +73,9 @@ func TestOnlyRootMayChangeTheProgram(t *testing.T) {
 	}
 }
 
-func await(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for !holds() {
-		if !warden.Sleep(ctx, 10*time.Millisecond) {
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
-
 // childOf returns the process ID that the script writes to PATH.pid.
 func childOf(t *testing.T, p *Program) (pid int) {
-	await(t, "the child runs", func() bool {
+	testcluster.Until(t, "the child runs", func() bool {
 		text, _ := os.ReadFile(p.path + ".pid")
 		pid, _ = strconv.Atoi(strings.TrimSpace(string(text)))
 		return pid > 0
@@ -94,7 +84,7 @@ func childOf(t *testing.T, p *Program) (pid int) {
 }
 
 func awaitEnd(t *testing.T, pid int) {
-	await(t, "the child has ended", func() bool {
+	testcluster.Until(t, "the child has ended", func() bool {
 		stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 		return err != nil || strings.Contains(string(stat), ") Z ")
 	})

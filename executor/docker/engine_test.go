@@ -26,6 +26,7 @@ import (
 	"warden/executor/docker"
 	"warden/internal/sensitive"
 	"warden/taskspec"
+	"warden/test/testcluster"
 )
 
 // holderVerb is the argument that makes the test binary hold an engine's namespaces open. The
@@ -209,10 +210,7 @@ func (e *ownEngine) hang(t *testing.T) {
 // end kills every process in the engine's mount namespace or cgroup, and removes the engine's
 // files.
 func (e *ownEngine) end(t *testing.T) {
-	if t.Failed() {
-		log, _ := os.ReadFile(filepath.Join(e.dir, "log"))
-		t.Logf("log of the engine:\n%s", log[max(0, len(log)-4000):])
-	}
+	testcluster.ShowLog(t, "the engine", filepath.Join(e.dir, "log"))
 	mine, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/mnt", e.holder.Process.Pid))
 	if err != nil {
 		t.Error(err)

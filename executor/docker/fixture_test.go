@@ -24,6 +24,7 @@ import (
 	"warden/executor"
 	"warden/executor/docker"
 	"warden/test/leaktest"
+	"warden/test/testcluster"
 )
 
 const self = "/proc/self/exe"
@@ -440,22 +441,10 @@ func firstLine(t testing.TB, task executor.Task) string {
 	return first
 }
 
-// await calls ask repeatedly until it returns nil, and fails the test after limit.
+// await is testcluster.Await with short pauses, since no question here starts a program.
 func await(t testing.TB, limit time.Duration, ask func() error) {
 	t.Helper()
-	deadline := time.NewTimer(limit)
-	defer deadline.Stop()
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := ask()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatalf("waited %s: %v", limit, err)
-		}
+	if err := testcluster.Poll(limit, 100*time.Millisecond, ask); err != nil {
+		t.Fatalf("waited %s: %v", limit, err)
 	}
 }

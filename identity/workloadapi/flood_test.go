@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"warden/internal/fairshare"
+	"warden/test/testcluster"
 )
 
 func TestLimitsAreExplained(t *testing.T) {
@@ -37,7 +38,7 @@ func TestLimitsAreExplained(t *testing.T) {
 			}
 		}
 		// On a slow machine, an excess connection may be closed before its first call.
-		n.await("the refusal names the limit", func() bool {
+		testcluster.Until(n.t, "the refusal names the limit", func() bool {
 			_, err := watch(n.withHeader(), conns[len(conns)-1])
 			if status.Code(err) != codes.Unavailable {
 				t.Fatalf("FetchX509SVID() after %d %s = %v, want Unavailable", limit, what, err)
@@ -46,7 +47,7 @@ func TestLimitsAreExplained(t *testing.T) {
 		})
 		n.expect("quiet", n.start("quiet"))
 		conns[0].Close()
-		n.await("the task is served again", func() bool {
+		testcluster.Until(n.t, "the task is served again", func() bool {
 			c := n.dial("greedy")
 			defer c.Close()
 			_, err := watch(n.withHeader(), c)
@@ -119,7 +120,7 @@ func TestFloodsHarmNoOtherTask(t *testing.T) {
 		all.Go(func() {
 			flood(ctx, n.path(task), task != "deaf", func(s uint32) []byte { sent.Add(1); return frames(s) })
 		})
-		n.await("the flood of "+task+" runs", func() bool { return sent.Load() > 300 })
+		testcluster.Until(n.t, "the flood of "+task+" runs", func() bool { return sent.Load() > 300 })
 	}
 	n.start("silent")
 	for range 600 {
@@ -142,7 +143,7 @@ func TestFloodsHarmNoOtherTask(t *testing.T) {
 	for task := range floods {
 		n.Drop(task)
 	}
-	n.await("the child has closed the connections", func() bool { return childFiles() <= before })
+	testcluster.Until(n.t, "the child has closed the connections", func() bool { return childFiles() <= before })
 	if n.logged.Load() != 0 {
 		t.Error("the floods reached the log")
 	}

@@ -141,15 +141,6 @@ func watch(ctx context.Context, c *grpc.ClientConn) (grpc.ServerStreamingClient[
 	return stream, err
 }
 
-func (n *node) await(what string, holds func() bool) {
-	n.t.Helper()
-	for tick := time.Tick(5 * time.Millisecond); !holds(); <-tick {
-		if n.ctx.Err() != nil {
-			n.t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
-
 // childID returns the process ID of the child, or 0.
 func childID() int {
 	for _, path := range must(filepath.Glob("/proc/[0-9]*/status")) {

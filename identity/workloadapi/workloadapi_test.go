@@ -24,6 +24,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/test/testcluster"
 )
 
 func TestSourcesFollowUpdates(t *testing.T) {
@@ -41,7 +42,7 @@ func TestSourcesFollowUpdates(t *testing.T) {
 	next := newFiles("web", slices.Repeat([]string{longest}, warden.IdentityDNSMax+1)...)
 	next.Bundle = append(next.Bundle, web.Bundle...)
 	n.expect("web", n.update("web", next))
-	n.await("the sources have the update", func() bool {
+	testcluster.Until(n.t, "the sources have the update", func() bool {
 		return bytes.Equal(must(source.GetX509SVID()).Certificates[0].Raw, joinBlocks(next.SVID)) &&
 			len(must(bundles.GetX509BundleForTrustDomain(id.TrustDomain())).X509Authorities()) == 2
 	})
@@ -131,7 +132,7 @@ func TestReplaceDropAndClose(t *testing.T) {
 		if _, err := second.Recv(); status.Code(err) != codes.Unavailable {
 			t.Errorf("Recv() after the task's end = %v, want Unavailable", err)
 		}
-		n.await("the socket is closed", func() bool {
+		testcluster.Until(n.t, "the socket is closed", func() bool {
 			c, err := net.Dial("unix", n.path("web"))
 			if err == nil {
 				c.Close()
@@ -163,7 +164,7 @@ func TestTasksComeAndGo(t *testing.T) {
 		})
 	}
 	all.Wait()
-	n.await("the child has closed the sockets", func() bool { return childFiles() == before })
+	testcluster.Until(n.t, "the child has closed the sockets", func() bool { return childFiles() == before })
 }
 
 func TestChildIsReplaced(t *testing.T) {
@@ -172,13 +173,13 @@ func TestChildIsReplaced(t *testing.T) {
 		n.timing.probe, n.timing.answer = 10*time.Millisecond, 3*time.Second
 		n.start("web")
 		db := n.start("db")
-		n.await("the child answers", func() bool { return n.Update(n.ctx, "web", newFiles("web")) == nil })
+		testcluster.Until(n.t, "the child answers", func() bool { return n.Update(n.ctx, "web", newFiles("web")) == nil })
 		web := n.update("web", newFiles("web"))
 		old := childID()
 		if old == 0 || syscall.Kill(old, signal) != nil {
 			t.Fatal("no child runs")
 		}
-		n.await("the child is gone", func() bool { return childID() != old })
+		testcluster.Until(n.t, "the child is gone", func() bool { return childID() != old })
 		n.expect("web", web)
 		n.expect("db", db)
 		n.Close()
@@ -192,7 +193,7 @@ func TestOnlyUpdateWaitsForTheChild(t *testing.T) {
 	child := must(os.FindProcess(childID()))
 	defer child.Release()
 	_ = child.Signal(syscall.SIGSTOP)
-	n.await("the child has stopped", func() bool {
+	testcluster.Until(n.t, "the child has stopped", func() bool {
 		return !slices.ContainsFunc(must(filepath.Glob(ofChild("task/*/status"))), func(path string) bool {
 			return !bytes.Contains(must(os.ReadFile(path)), []byte("(stopped)"))
 		})
@@ -225,7 +226,7 @@ func TestIdleChildEnds(t *testing.T) {
 	for range 2 {
 		n.expect("web", n.start("web"))
 		n.Drop("web")
-		n.await("the child has ended", func() bool { return childID() == 0 })
+		testcluster.Until(n.t, "the child has ended", func() bool { return childID() == 0 })
 	}
 	if n.logged.Load() != 0 {
 		t.Error("the end of an idle child was logged")

@@ -17,6 +17,7 @@ import (
 	"warden/internal/keyio"
 	"warden/internal/sensitive"
 	"warden/test/ptytest"
+	"warden/test/testcluster"
 )
 
 func newKey(t *testing.T, args ...string) (*keyio.NewKey, error) {
@@ -61,6 +62,7 @@ func shell(t *testing.T, stdin, script string) string {
 
 // holders changes to a new directory with the key pairs of four people.
 func holders(t *testing.T) {
+	testcluster.Need(t, "ssh-keygen", "age")
 	t.Chdir(t.TempDir())
 	shell(t, "", `ssh-keygen -N '' -t ed25519 -f alice; ssh-keygen -N '' -t rsa -b 2048 -f bob; ssh-keygen -N '' -t ecdsa -f dave
 		age-keygen -o carol; age-keygen -y carol | sed 's/$/\r/' | iconv -t UTF-16 >carol.pub`)

@@ -23,6 +23,7 @@ import (
 	"warden/api"
 	"warden/network"
 	"warden/network/tunnel"
+	"warden/test/testcluster"
 	"warden/test/wire"
 )
 
@@ -37,7 +38,7 @@ func start(t *testing.T, dir, version string) (*Client, context.CancelFunc) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		wire.Until(t, "the process ends with its daemon", func() bool { return pid(dir) == 0 && !hasLock(t) })
+		testcluster.Until(t, "the process ends with its daemon", func() bool { return pid(dir) == 0 && !hasLock(t) })
 	})
 	return c, end
 }
@@ -166,11 +167,11 @@ func TestLife(t *testing.T) {
 		}
 	})
 	well := func() bool { s := <-seen; return s.GetVersion() == "1" && s.GetReport().GetTrouble() == "" }
-	wire.Until(t, "the process has the host's network", well)
+	testcluster.Until(t, "the process has the host's network", well)
 	if err := unix.Kill(first, unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	wire.Until(t, "another process has it", well)
+	testcluster.Until(t, "another process has it", well)
 	second := pid(dir)
 	if second == first || second == 0 {
 		t.Fatalf("process %d serves after %d was killed, want another", second, first)
@@ -202,7 +203,7 @@ func TestLife(t *testing.T) {
 		t.Errorf("Detach(a task that is not attached) = %v, want nil", err)
 	}
 	end()
-	wire.Until(t, "a process that keeps nothing ends with its daemon", func() bool { return pid(dir) == 0 })
+	testcluster.Until(t, "a process that keeps nothing ends with its daemon", func() bool { return pid(dir) == 0 })
 }
 
 // TestOnePlane checks that a second daemon cannot manage the same host's network.
@@ -257,8 +258,8 @@ func TestOlderProcess(t *testing.T) {
 		t.Errorf("beside an older process: trouble = %q, want another Warden daemon", got)
 	}
 	older()
-	wire.Until(t, "the network is free", func() bool { return trouble() == "" })
-	wire.Until(t, "the process has the name, so that an older one would not manage the network too", hasName)
+	testcluster.Until(t, "the network is free", func() bool { return trouble() == "" })
+	testcluster.Until(t, "the process has the name, so that an older one would not manage the network too", hasName)
 }
 
 // hasName reports whether any process has bound olderName.
@@ -288,7 +289,7 @@ func holdName(args []string) (handled bool) {
 // hold starts a process that binds olderName until the test ends or end is called.
 func hold(t *testing.T, who string, attr *syscall.SysProcAttr) (end func()) {
 	t.Helper()
-	wire.Until(t, "no process has the name", func() bool { return !hasName() })
+	testcluster.Until(t, "no process has the name", func() bool { return !hasName() })
 	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{"warden", verb, who}, SysProcAttr: attr}
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -370,11 +371,11 @@ func TestMemory(t *testing.T) {
 	if err := unix.Kill(was, unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	wire.Until(t, "another process serves", func() bool { _, err := c.remote.Hello(t.Context(), &api.PlaneHello{}); return err == nil })
+	testcluster.Until(t, "another process serves", func() bool { _, err := c.remote.Hello(t.Context(), &api.PlaneHello{}); return err == nil })
 	knows(c, "the one after its death")
 	next, _ := start(t, dir, "2")
 	// Start returns after callTime, even if the new process is still reading the large state.
-	wire.Until(t, "the next version serves", func() bool { _, err := next.remote.Hello(t.Context(), &api.PlaneHello{}); return err == nil })
+	testcluster.Until(t, "the next version serves", func() bool { _, err := next.remote.Hello(t.Context(), &api.PlaneHello{}); return err == nil })
 	knows(next, "the one of another version")
 	end()
 }

@@ -22,6 +22,7 @@ import (
 	"warden/internal/netns"
 	"warden/network"
 	"warden/test/guardtest"
+	"warden/test/testcluster"
 	"warden/test/wire"
 )
 
@@ -85,7 +86,7 @@ func (c *guardedCluster) send(edit func(n *node, s *api.NetworkSet)) {
 	var before uint64
 	c.change(func() { c.edit, before = edit, c.index })
 	for _, n := range c.nodes {
-		wire.Until(c.t, "the node has the tables", func() bool {
+		testcluster.Until(c.t, "the node has the tables", func() bool {
 			status, _ := n.client.remote.Hello(c.t.Context(), &api.PlaneHello{})
 			return status.GetHave()[red] > before
 		})
@@ -161,7 +162,7 @@ func TestGuardedPortsFollowOrders(t *testing.T) {
 	c.signed.change(func(z *guardtest.Zone) {
 		z.Sign(func(d *guard.Draft) { d.RemoveOrder(z.Charter.Orders("web")[0]) })
 	})
-	wire.Until(t, "the removed order has no port", func() bool { return !connects(client, atA, briefly) })
+	testcluster.Until(t, "the removed order has no port", func() bool { return !connects(client, atA, briefly) })
 	c.misses(client, atB, "after the removal of the order")
 }
 
@@ -251,7 +252,7 @@ func TestGuardedProcessFailsClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.signed.change(func(z *guardtest.Zone) { z.Rules(func(r *api.CharterRules) { r.Key = next.Public() }) })
-	wire.Until(t, "the nodes report the missing key", func() bool {
+	testcluster.Until(t, "the nodes report the missing key", func() bool {
 		return !slices.ContainsFunc(c.nodes, func(n *node) bool {
 			n.mu.Lock()
 			defer n.mu.Unlock()
@@ -266,7 +267,7 @@ func TestAnOutdatedFilterShowsAsLag(t *testing.T) {
 	c := newGuardedCluster(t)
 	lags := func(want string) {
 		t.Helper()
-		wire.Until(t, "the lag is "+strconv.Quote(want), func() bool { return c.a.client.CharterLag(t.Context()) == want })
+		testcluster.Until(t, "the lag is "+strconv.Quote(want), func() bool { return c.a.client.CharterLag(t.Context()) == want })
 	}
 	c.start(c.a, 2, web)
 	c.send(func(_ *node, s *api.NetworkSet) { s.Settings.Address = "" })
@@ -295,10 +296,10 @@ func TestChangesDuringAFailedSetupAreNotLost(t *testing.T) {
 		return errors.Join(stopped.Signal(syscall.SIGSTOP), netlink.LinkDel(&netlink.Vxlan{LinkAttrs: netlink.LinkAttrs{Name: "wdx0"}}), netlink.LinkAdd(rival))
 	})
 	c.b.kill("internal-network")
-	wire.Until(t, "the setup fails", func() bool { return strings.Contains(c.b.client.CharterLag(t.Context()), "not loaded") })
+	testcluster.Until(t, "the setup fails", func() bool { return strings.Contains(c.b.client.CharterLag(t.Context()), "not loaded") })
 	c.send(nil)
 	c.b.Do(t, func() error { return netlink.LinkDel(rival) })
-	wire.Until(t, "the port leads to the task", func() bool { return connects(c.outside.Netns, c.b.IP()+":80", briefly) })
+	testcluster.Until(t, "the port leads to the task", func() bool { return connects(c.outside.Netns, c.b.IP()+":80", briefly) })
 }
 
 func TestAnAbandonedCharterIsIgnored(t *testing.T) {

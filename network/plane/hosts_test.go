@@ -23,6 +23,7 @@ import (
 	"warden/api"
 	"warden/internal/netns"
 	"warden/network"
+	"warden/test/testcluster"
 	"warden/test/wire"
 )
 
@@ -93,17 +94,14 @@ func (n *node) config() Config {
 // remains.
 func (n *node) leave() {
 	n.end()
-	if n.c.t.Failed() {
-		log, _ := os.ReadFile(filepath.Join(n.dir, folder, logFile))
-		n.c.t.Logf("log of host %d:\n%s", n.Number, log)
-	}
+	testcluster.ShowLog(n.c.t, fmt.Sprint("host ", n.Number), filepath.Join(n.dir, folder, logFile))
 	if err := Disconnect(context.Background(), n.config()); err != nil {
 		n.c.t.Error(err)
 	}
 	if found := n.ours(); len(found) > 0 {
 		n.c.t.Errorf("host %d has %v after Disconnect", n.Number, found)
 	}
-	wire.Until(n.c.t, "its processes have ended", func() bool { return n.process("internal-") == 0 })
+	testcluster.Until(n.c.t, "its processes have ended", func() bool { return n.process("internal-") == 0 })
 }
 
 // begin simulates the start of a daemon.
@@ -266,7 +264,7 @@ func (c *cluster) start(n *node, number int, service string) *task {
 			}()
 		}
 	}()
-	wire.Until(c.t, "the task is ready", func() bool { return n.isReady(id) })
+	testcluster.Until(c.t, "the task is ready", func() bool { return n.isReady(id) })
 	// Copy the slice, because messages that were already sent must not change.
 	c.change(func() {
 		c.tasks = slices.Clone(c.tasks)
@@ -387,7 +385,7 @@ func (n *node) kill(kind string) {
 	if err := unix.Kill(was, unix.SIGKILL); err != nil {
 		n.c.t.Fatalf("killing %s, process %d: %v", kind, was, err)
 	}
-	wire.Until(n.c.t, kind+" is there again", func() bool { now := n.process(kind); return now != 0 && now != was })
+	testcluster.Until(n.c.t, kind+" is there again", func() bool { now := n.process(kind); return now != 0 && now != was })
 }
 
 // TestHosts checks that tasks on several hosts reach each other, and that their connections survive
@@ -396,7 +394,7 @@ func TestHosts(t *testing.T) {
 	c := newCluster(t, 4)
 	a, b, client := c.nodes[0], c.nodes[1], c.nodes[3]
 	for _, n := range c.nodes {
-		wire.Until(t, "the nodes have keys", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.last.GetReport().GetKeys()) == 1 })
+		testcluster.Until(t, "the nodes have keys", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.last.GetReport().GetKeys()) == 1 })
 		if found := n.ours(); !slices.Equal(found, []string{"device wdlock"}) {
 			t.Errorf("host %d has %v before there is a task, want only the lock", n.Number, found)
 		}
@@ -413,12 +411,12 @@ func TestHosts(t *testing.T) {
 	if got := direct(); got != "task22 sees 10.192.1.2" {
 		t.Errorf("a call from task to task = %q", got)
 	}
-	wire.Until(t, "the service has its name", func() bool { return lookup(caller.ns, "web") == "10.200.0.5" })
+	testcluster.Until(t, "the service has its name", func() bool { return lookup(caller.ns, "web") == "10.200.0.5" })
 	virtual := call(t, caller.ns, "10.200.0.5:8080")
 	if got := virtual(); got != "task22 sees 10.192.1.2" {
 		t.Errorf("a call by virtual IP = %q", got)
 	}
-	wire.Until(t, "a node without tasks answers the published port", func() bool {
+	testcluster.Until(t, "a node without tasks answers the published port", func() bool {
 		return strings.HasPrefix(call(t, client.Netns, c.nodes[2].IP()+":80")(), "task22 sees ")
 	})
 	outside := call(t, client.Netns, c.nodes[2].IP()+":80")
@@ -438,10 +436,10 @@ func TestHosts(t *testing.T) {
 		n.kill("internal-network")
 	}
 	still("the death of the planes")
-	wire.Until(t, "names are back", func() bool { return lookup(caller.ns, "web") == "10.200.0.5" })
-	wire.Until(t, "new calls pass", func() bool { return call(t, caller.ns, "10.200.0.5:8080")() == "task22 sees 10.192.1.2" })
+	testcluster.Until(t, "names are back", func() bool { return lookup(caller.ns, "web") == "10.200.0.5" })
+	testcluster.Until(t, "new calls pass", func() bool { return call(t, caller.ns, "10.200.0.5:8080")() == "task22 sees 10.192.1.2" })
 	for _, n := range c.nodes {
-		wire.Until(t, "the planes are back", func() bool { _, err := n.client.remote.Hello(t.Context(), &api.PlaneHello{}); return err == nil })
+		testcluster.Until(t, "the planes are back", func() bool { _, err := n.client.remote.Hello(t.Context(), &api.PlaneHello{}); return err == nil })
 	}
 	still("the planes' return")
 
@@ -453,14 +451,14 @@ func TestHosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.client.kill(time.Minute)
-	wire.Until(t, "another process is there for one that hung", func() bool { now := a.process("internal-network"); return now != 0 && now != hung })
+	testcluster.Until(t, "another process is there for one that hung", func() bool { now := a.process("internal-network"); return now != 0 && now != hung })
 	still("the replacement of a plane that hung")
-	wire.Until(t, "names are back", func() bool { return lookup(caller.ns, "web") == "10.200.0.5" })
+	testcluster.Until(t, "names are back", func() bool { return lookup(caller.ns, "web") == "10.200.0.5" })
 
 	plane := a.process("internal-network")
 	a.end()
 	still("the end of the daemon")
-	wire.Until(t, "names work without a daemon", func() bool { return lookup(caller.ns, "web") == "10.200.0.5" })
+	testcluster.Until(t, "names work without a daemon", func() bool { return lookup(caller.ns, "web") == "10.200.0.5" })
 	a.begin()
 	if now := a.process("internal-network"); now != plane {
 		t.Errorf("the next daemon has the plane %d, want %d", now, plane)
@@ -494,7 +492,7 @@ func TestHosts(t *testing.T) {
 			return err
 		})
 	}
-	wire.Until(t, "a task answers its host", func() bool { return ask() == nil })
+	testcluster.Until(t, "a task answers its host", func() bool { return ask() == nil })
 	if err := b.client.Detach(t.Context(), gone.record.GetId()); err != nil || ask() == nil {
 		t.Errorf("Detach() = %v, want nil and no more answers of the task", err)
 	}

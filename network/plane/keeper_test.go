@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/network"
+	"warden/test/testcluster"
 	"warden/test/wire"
 )
 
@@ -58,7 +59,7 @@ func TestNamesAfterALateClaim(t *testing.T) {
 	if err := k.made.names.Serve(&api.Task{Id: "t1", Spec: &api.TaskSpec{Network: &api.TaskNetwork{Networks: []*api.NetworkAttachment{{NetworkId: red}}}}}, ns); err != nil {
 		t.Fatal(err)
 	}
-	wire.Until(t, "the task finds web", func() bool { return strings.Contains(lookup(ns, "web"), "10.200.0.5") })
+	testcluster.Until(t, "the task finds web", func() bool { return strings.Contains(lookup(ns, "web"), "10.200.0.5") })
 }
 
 // TestAttachForNobody checks that a cancelled attach connects nothing. The daemon cancels the call

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"warden/api"
-	"warden/test/wire"
+	"warden/test/testcluster"
 )
 
 // TestLogIsBounded checks that the log of a running process is emptied when it passes its limit.
@@ -19,7 +19,7 @@ func TestLogIsBounded(t *testing.T) {
 		if err := os.Truncate(path, logMax+1); err != nil {
 			t.Fatal(err)
 		}
-		wire.Until(t, "the log is within its limit", func() bool {
+		testcluster.Until(t, "the log is within its limit", func() bool {
 			info, err := os.Stat(path)
 			return err == nil && info.Size() <= logMax
 		})

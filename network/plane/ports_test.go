@@ -10,6 +10,7 @@ import (
 	"warden/api"
 	"warden/internal/netns"
 	"warden/network"
+	"warden/test/testcluster"
 	"warden/test/wire"
 )
 
@@ -39,16 +40,16 @@ func TestTakenPort(t *testing.T) {
 		}
 	}()
 	for _, n := range c.nodes {
-		wire.Until(t, "the nodes have keys", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.last.GetReport().GetKeys()) == 1 })
+		testcluster.Until(t, "the nodes have keys", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.last.GetReport().GetKeys()) == 1 })
 	}
 	c.start(b, 2, web)
-	wire.Until(t, "the other node answers the published port", func() bool { return strings.HasPrefix(call(t, client.Netns, b.IP()+":80")(), "task22 sees ") })
+	testcluster.Until(t, "the other node answers the published port", func() bool { return strings.HasPrefix(call(t, client.Netns, b.IP()+":80")(), "task22 sees ") })
 	for _, from := range []string{client.Netns, a.Netns} {
 		if got := call(t, from, a.IP()+":80")(); got != "the program" {
 			t.Errorf("a call to the port that a program of the host had first = %q", got)
 		}
 	}
-	wire.Until(t, "the node says who has the port", func() bool {
+	testcluster.Until(t, "the node says who has the port", func() bool {
 		reply, err := a.client.Check(t.Context(), &api.CheckNetworkRequest{})
 		return err == nil && len(reply.GetFindings()) == 1 && strings.Contains(reply.GetFindings()[0].GetText(), "port 80/tcp, so service web")
 	})
@@ -59,7 +60,7 @@ func TestTakenPort(t *testing.T) {
 		t.Errorf("Release() while the program listens = %v, want code %s", err, warden.CodeInUse)
 	}
 	program.Close()
-	wire.Until(t, "the node keeps the port for the program", func() bool {
+	testcluster.Until(t, "the node keeps the port for the program", func() bool {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		withheld := a.last.GetReport().GetWithheld()
@@ -71,7 +72,7 @@ func TestTakenPort(t *testing.T) {
 	if err := release(); err != nil {
 		t.Fatal(err)
 	}
-	wire.Until(t, "the service has the port", func() bool { return strings.HasPrefix(call(t, client.Netns, a.IP()+":80")(), "task22 sees ") })
+	testcluster.Until(t, "the service has the port", func() bool { return strings.HasPrefix(call(t, client.Netns, a.IP()+":80")(), "task22 sees ") })
 	if l, err := listen(); err == nil {
 		l.Close()
 		t.Error("a program of the host can have the port of a service")

@@ -15,6 +15,7 @@ import (
 	"warden/api"
 	"warden/network"
 
+	"warden/test/testcluster"
 	"warden/test/wire"
 )
 
@@ -477,7 +478,7 @@ func TestLostCallParts(t *testing.T) {
 	})
 	answer := make(chan string, 1)
 	go func() { answer <- ask(l.at["a1"], "tcp", "10.200.0.5:8080", patience) }()
-	wire.Until(t, "the call is on its way", func() bool {
+	testcluster.Until(t, "the call is on its way", func() bool {
 		called := false
 		within(t, l.at["a"], func() error {
 			return connections(func(c connection) { called = called || c.to == 0x0ac00202 && !c.answered })

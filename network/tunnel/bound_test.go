@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden/internal/cgroups"
+	"warden/test/testcluster"
 	"warden/test/wire"
 )
 
@@ -31,7 +32,7 @@ func TestGroup(t *testing.T) {
 	h.in(func() error { return h.Open() })
 	for range 2 {
 		process := processOf(h, devices[0])
-		wire.Until(t, "the process is in its cgroup", func() bool { return read("cgroup.procs") == strconv.Itoa(process) })
+		testcluster.Until(t, "the process is in its cgroup", func() bool { return read("cgroup.procs") == strconv.Itoa(process) })
 		if got := read("memory.max") + read("memory.limit_in_bytes"); got != strconv.Itoa(groupMax) {
 			t.Errorf("memory limit of %s = %s, want %d", group, got, groupMax)
 		}
@@ -53,5 +54,5 @@ func TestGroup(t *testing.T) {
 	}
 	defer unix.Unmount(all, unix.MNT_DETACH)
 	h.in(func() error { return h.Open() })
-	wire.Until(t, "the tunnel says that it has no cgroup", func() bool { return errors.Is(h.Free(), errOpen) })
+	testcluster.Until(t, "the tunnel says that it has no cgroup", func() bool { return errors.Is(h.Free(), errOpen) })
 }

@@ -11,7 +11,7 @@ import (
 
 	"warden/api"
 	"warden/network"
-	"warden/test/wire"
+	"warden/test/testcluster"
 )
 
 const natAddress = "10.99.0.200" // in the hosts' subnet, but unused
@@ -89,7 +89,7 @@ func TestAllAddressesAreTried(t *testing.T) {
 		h.open()
 	}
 	tell(hosts, 0)
-	wire.Until(t, "the nodes have met", func() bool { b.mend(); return speaks(b, a, 100*time.Millisecond) })
+	testcluster.Until(t, "the nodes have met", func() bool { b.mend(); return speaks(b, a, 100*time.Millisecond) })
 	b.Close()
 	b.begin()
 	b.state = network.State{}

@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"warden/test/testcluster"
 	"warden/test/wire"
 )
 
@@ -33,7 +34,7 @@ func TestSendToBothFamilies(t *testing.T) {
 	})
 	defer peer.Close()
 	// The kernel adds the route to a new IPv6 address in the background, even without DAD.
-	wire.Until(t, "the address has its local route", func() (isLocal bool) {
+	testcluster.Until(t, "the address has its local route", func() (isLocal bool) {
 		h.Do(t, func() error {
 			routes, err := netlink.RouteGet(net.ParseIP("fd66::3"))
 			isLocal = err == nil && len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL

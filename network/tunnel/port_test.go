@@ -11,7 +11,7 @@ import (
 
 	"warden"
 	"warden/network"
-	"warden/test/wire"
+	"warden/test/testcluster"
 )
 
 // run runs a program in the host's network.
@@ -64,7 +64,7 @@ func moveTo(hosts []*host, port uint32, epoch uint64) {
 // awaitWay waits until the traffic between two hosts takes a device in both directions.
 func awaitWay(a, b *host, device string, epoch uint64) {
 	a.t.Helper()
-	wire.Until(a.t, "both nodes use "+device, func() bool {
+	testcluster.Until(a.t, "both nodes use "+device, func() bool {
 		a.mend()
 		b.mend()
 		tell([]*host{a, b}, epoch)
@@ -84,7 +84,7 @@ func TestMoveToOtherPorts(t *testing.T) {
 	if sent, came := end(); sent != came {
 		t.Errorf("%d of %d datagrams were lost while the ports changed", sent-came, sent)
 	}
-	wire.Until(t, "the old key goes", func() bool { a.age(quietTime); a.mend(); return len(a.Keys()) == 1 })
+	testcluster.Until(t, "the old key goes", func() bool { a.age(quietTime); a.mend(); return len(a.Keys()) == 1 })
 	a.occupy(warden.TunnelPort)
 	a.Close()
 	a.begin()

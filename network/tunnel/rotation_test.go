@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"warden/network"
-	"warden/test/wire"
+	"warden/test/testcluster"
 )
 
 // TestAKeyWaitsForItsDevice checks that a new key is not announced until its device is prepared,
@@ -44,7 +44,7 @@ func TestOldKeysLeaveTogether(t *testing.T) {
 	a, b := hosts[0], hosts[1]
 	tell(hosts, 1) // both nodes create a key
 	tell(hosts, 1) // both nodes learn the new keys
-	wire.Until(t, "both nodes use their new devices", func() bool {
+	testcluster.Until(t, "both nodes use their new devices", func() bool {
 		a.mend()
 		b.mend()
 		return a.Way(b.id()) == devices[1] && b.Way(a.id()) == devices[1]
@@ -53,7 +53,7 @@ func TestOldKeysLeaveTogether(t *testing.T) {
 		h.devices[0].quiet = h.devices[0].quiet.Add(-quietTime)
 		h.devices[1].made = h.devices[1].made.Add(-quietTime)
 	}
-	wire.Until(t, "the first node drops its old key", func() bool {
+	testcluster.Until(t, "the first node drops its old key", func() bool {
 		wait(b)
 		b.mend()
 		return len(b.Keys()) == 1

@@ -18,6 +18,7 @@ import (
 
 	"warden/api"
 	"warden/network"
+	"warden/test/testcluster"
 	"warden/test/wire"
 )
 
@@ -59,7 +60,7 @@ func newHost(t testing.TB, w wire.Host) *host {
 	h.begin()
 	t.Cleanup(func() {
 		h.in(func() error { return h.Remove() })
-		wire.Until(t, "the processes end with their devices", func() bool { return processOf(h, devices[0])+processOf(h, devices[1]) == 0 })
+		testcluster.Until(t, "the processes end with their devices", func() bool { return processOf(h, devices[0])+processOf(h, devices[1]) == 0 })
 	})
 	return h
 }
@@ -446,7 +447,7 @@ func TestRotation(t *testing.T) {
 	old := a.Keys()[0].String()
 	tell(hosts, 1) // every node creates a key
 	tell(hosts, 1) // every node learns the new keys
-	wire.Until(t, "the old keys go", func() bool {
+	testcluster.Until(t, "the old keys go", func() bool {
 		done := true
 		for _, h := range hosts {
 			h.mend()
@@ -474,7 +475,7 @@ func TestRoutesMoveFirst(t *testing.T) {
 	tell(hosts, 1) // both nodes create a key
 	tell(hosts, 1) // both nodes learn the new keys
 	old, next := a.devices[0], a.devices[1]
-	wire.Until(t, "the nodes have spoken by the new devices", func() bool {
+	testcluster.Until(t, "the nodes have spoken by the new devices", func() bool {
 		a.in(func() error { return errors.Join(old.look(), next.look()) })
 		return !next.shook[keyOf(a.peers[b.id()], 1)].IsZero()
 	})
@@ -515,7 +516,7 @@ func TestRotationsInARow(t *testing.T) {
 	}
 	until := func(what string, holds func(keys []*api.TunnelKey) bool) {
 		t.Helper()
-		wire.Until(t, what, func() bool {
+		testcluster.Until(t, what, func() bool {
 			done := true
 			for _, h := range all {
 				h.mend()

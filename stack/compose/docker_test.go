@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"warden/test/testcluster"
 )
 
 // recorder plays an empty Swarm in which all external objects exist, and keeps what is created.
@@ -25,6 +27,7 @@ type recorder struct {
 }
 
 func newRecorder(t *testing.T) *recorder {
+	testcluster.Need(t, "docker")
 	version, err := exec.Command("docker", "--version").Output()
 	must(t, err)
 	dir := t.TempDir()

@@ -19,6 +19,7 @@ import (
 
 	"warden/store/rafttransport"
 	"warden/store/sealedlog"
+	"warden/test/testcluster"
 )
 
 const clusterID = "cluster000000000000000000"
@@ -192,25 +193,10 @@ func (c *cluster) stop(m *member) {
 	}
 }
 
-// until polls ok every few milliseconds, and fails the test after a minute.
-func (c *cluster) until(what string, ok func() bool) {
-	c.t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	late := time.After(time.Minute)
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-late:
-			c.t.Fatal("waited too long for ", what)
-		}
-	}
-}
-
 func (c *cluster) leader() *member {
 	c.t.Helper()
 	var leader *member
-	c.until("a leader", func() bool {
+	testcluster.Until(c.t, "a leader", func() bool {
 		for _, m := range c.members {
 			if m.run != nil && m.run.raft.VerifyLeader().Error() == nil {
 				leader = m
@@ -227,7 +213,7 @@ func (c *cluster) apply(from, n int) {
 	c.t.Helper()
 	leader := c.leader()
 	for i := range n {
-		c.until("a commit", func() bool {
+		testcluster.Until(c.t, "a commit", func() bool {
 			err := leader.run.raft.Apply(fmt.Appendf(nil, "line %d", from+i), 10*time.Second).Error()
 			if err != nil {
 				leader = c.leader() // an overloaded machine may have caused an election
@@ -246,7 +232,7 @@ func (c *cluster) settled(n int) {
 	}
 	for id, m := range c.members {
 		if m.run != nil {
-			c.until("the lines at "+id, func() bool { return bytes.Equal(m.run.fsm.get(), want) })
+			testcluster.Until(c.t, "the lines at "+id, func() bool { return bytes.Equal(m.run.fsm.get(), want) })
 		}
 	}
 }
@@ -270,7 +256,7 @@ func TestThreeManagers(t *testing.T) {
 	c := bootstrap(t)
 	c.apply(0, 20)
 	c.settled(20)
-	c.until("a handover", func() bool { return c.leader().run.raft.LeadershipTransfer().Error() == nil })
+	testcluster.Until(c.t, "a handover", func() bool { return c.leader().run.raft.LeadershipTransfer().Error() == nil })
 	c.apply(20, 1)
 	for round := range 2 {
 		for _, m := range c.members {

@@ -38,9 +38,7 @@ func Launch(t testing.TB, program string, args ...string) {
 	t.Cleanup(func() {
 		cmd.Process.Kill()
 		cmd.Wait()
-		if text, _ := os.ReadFile(log.Name()); t.Failed() {
-			t.Logf("%s:\n%s", program, text[max(0, len(text)-3000):])
-		}
+		testcluster.ShowLog(t, program, log.Name())
 	})
 }
 

@@ -50,7 +50,6 @@ const (
 	lockFile  = "lock" // locked while its bed's process lives
 	keptFile  = "kept" // there if a test failed: its folder is no left-over
 	hostsMax  = 250    // of one /24
-	logLines  = 40     // of each host are shown when a test failed
 )
 
 // Bed is a network and its hosts. It ends with the test, or by End.
@@ -176,9 +175,7 @@ func (b *Bed) End() {
 func (b *Bed) collect() {
 	b.t.Helper()
 	for _, h := range b.all {
-		log, _ := os.ReadFile(h.Log)
-		lines := strings.Split(strings.TrimSpace(string(log)), "\n")
-		b.t.Logf("log of %s:\n%s", h.Name, strings.Join(lines[max(0, len(lines)-logLines):], "\n"))
+		testcluster.ShowLog(b.t, h.Name, h.Log)
 		var s strings.Builder
 		for _, argv := range [][]string{{"ip", "addr"}, {"nft", "list", "ruleset"}, {"ps", "axf"}} {
 			out, err := h.Run(argv...)

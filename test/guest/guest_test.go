@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// How long a guest may take on a machine that is busy with other tests: one of `make test`, and one
+// How long a guest may take on a machine that is busy with other tests: one of the tier, and one
 // that runs everything.
 const (
 	someTime = 30 * time.Minute
@@ -84,7 +84,8 @@ func run(t *testing.T, dir string, limit time.Duration, g guest.Guest) {
 	}
 	if t.Failed() {
 		journal, _ := os.ReadFile(filepath.Join(dir, "journal"))
-		t.Logf("console of the guest:\n%s\njournal, newest line first:\n%s", console, journal)
+		t.Logf("log of the guest's console:\n%s", console)
+		t.Logf("log of the guest's systemd:\n%s", journal)
 	}
 }
 

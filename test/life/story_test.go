@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"warden/test/bed"
+	"warden/test/testcluster"
 )
 
 // settleTime is how long the cluster may take to be well again. It is twice the longest delay
@@ -232,12 +233,7 @@ func differ(a, b string) bool { return times.ReplaceAllString(a, "") != times.Re
 
 // within calls ask until ask returns nil. After limit, it returns the last error.
 func within(limit time.Duration, ask func() error) error {
-	for began := time.Now(); ; <-time.After(500 * time.Millisecond) {
-		isLast := time.Since(began) >= limit
-		if err := ask(); err == nil || isLast {
-			return err
-		}
-	}
+	return testcluster.Poll(limit, 500*time.Millisecond, ask)
 }
 
 func fork(r *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(r.Uint64(), 0)) }

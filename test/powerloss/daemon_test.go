@@ -32,6 +32,7 @@ import (
 	"warden/internal/courier"
 	"warden/store"
 	"warden/store/sealedlog"
+	"warden/test/testcluster"
 )
 
 // idle is an executor that has no tasks.
@@ -118,20 +119,10 @@ func loopback() error {
 
 // await asks until ask returns nil.
 func await(what string, ask func() error) error {
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	late := time.After(limit / 3)
-	for {
-		err := ask()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-tick.C:
-		case <-late:
-			return fmt.Errorf("waiting until %s: %w", what, err)
-		}
+	if err := testcluster.Poll(limit/3, 50*time.Millisecond, ask); err != nil {
+		return fmt.Errorf("waiting until %s: %w", what, err)
 	}
+	return nil
 }
 
 func (m *manage) unlock(key autolock.UnlockKey) error {

@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"fmt"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -15,23 +16,41 @@ type Commander = interface {
 }
 
 // Await calls ask until ask returns nil. After limit, it fails the test with the last error.
-//
-// Most questions start a program, and other tests need the processors. The pause between two
-// questions therefore grows with the cost of a question and with the time already spent waiting.
 func Await(t testing.TB, limit time.Duration, ask func() error) {
 	t.Helper()
+	if err := Poll(limit, time.Second, ask); err != nil {
+		t.Fatalf("waited %s: %v", limit, err)
+	}
+}
+
+// Until waits until a condition holds that is cheap to check. After two minutes it fails the test.
+func Until(t testing.TB, what string, holds func() bool) {
+	t.Helper()
+	err := Poll(2*time.Minute, 10*time.Millisecond, func() error {
+		if holds() {
+			return nil
+		}
+		return os.ErrDeadlineExceeded
+	})
+	if err != nil {
+		t.Fatalf("waited in vain: %s", what)
+	}
+}
+
+// Poll calls ask until ask returns nil. After limit, it returns the last error.
+//
+// Most questions start a program, and other tests need the processors. The pause between two
+// questions therefore grows with the cost of a question and with the time already spent waiting, up
+// to maxPause.
+func Poll(limit, maxPause time.Duration, ask func() error) error {
 	for began := time.Now(); ; {
 		asked := time.Now()
-		err := ask()
-		if err == nil {
-			return
-		}
-		// A stalled call of ask may return an outdated error. The test therefore fails only on a
+		// A stalled call of ask may return an outdated error. Poll therefore gives up only after a
 		// call that began after the limit.
-		if asked.Sub(began) >= limit {
-			t.Fatalf("waited %s: %v", limit, err)
+		if err := ask(); err == nil || asked.Sub(began) >= limit {
+			return err
 		}
-		<-time.After(min(max(3*time.Since(asked), time.Since(began)/3, 20*time.Millisecond), time.Second))
+		<-time.After(min(max(3*time.Since(asked), time.Since(began)/3, 20*time.Millisecond), maxPause))
 	}
 }
 

@@ -34,6 +34,16 @@ func Root(t testing.TB) {
 	}
 }
 
+// Need skips the test unless all the programs are installed.
+func Need(t testing.TB, programs ...string) {
+	t.Helper()
+	for _, program := range programs {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skipf("needs %s, which `make setup` installs", program)
+		}
+	}
+}
+
 // Canary is a marker that tests put into secrets. At the end of each test, the harness searches for
 // it in all command output, daemon logs and state directories (I10).
 const Canary = "canary-7f3a9e51c2"
@@ -62,10 +72,8 @@ func New(t testing.TB) *Cluster {
 	c := &Cluster{t: t, Dir: dir, tool: NewTool(t)}
 	t.Cleanup(func() {
 		c.searchCanary()
-		if t.Failed() {
-			for _, h := range c.all {
-				t.Logf("log of %s:\n%s", h.Name, tail(h.LogPath, 60))
-			}
+		for _, h := range c.all {
+			ShowLog(t, h.Name, h.LogPath)
 		}
 		for _, h := range c.all {
 			c.reportRace(filepath.Join(h.State, "network", "log")) // Leaving may remove this log.
@@ -394,13 +402,4 @@ func (h *Host) Join(token string, at ...*Host) {
 func (h *Host) ID() string {
 	h.c.t.Helper()
 	return h.Line("swarm", "status", "--format", "{{.NodeID}}")
-}
-
-func tail(path string, lines int) string {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return err.Error()
-	}
-	all := strings.Split(strings.TrimSpace(string(b)), "\n")
-	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }

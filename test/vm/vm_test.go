@@ -82,7 +82,7 @@ func boot(t *testing.T, kernel string, env ...string) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGTERM}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	out, err := cmd.CombinedOutput()
-	t.Logf("the guest printed:\n%s", out)
+	t.Logf("log of the guest:\n%s", out)
 	if err != nil {
 		t.Fatalf("vm.sh = %v (time limit: %v)", err, ctx.Err())
 	}

@@ -11,7 +11,6 @@ import (
 	"runtime"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -171,14 +170,4 @@ func Address(name, prefix string) error {
 		return err
 	}
 	return errors.Join(netlink.AddrReplace(link, a), netlink.LinkSetUp(link))
-}
-
-// Until waits until f is true.
-func Until(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !f(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not so after 2 minutes: %s", what)
-		}
-	}
 }

@@ -283,8 +283,7 @@ func work() error {
 		}
 	}
 	if g.Systemd {
-		// The newest lines come first, because CI may cut off the end of a long journal.
-		journal, err := exec.Command("journalctl", "--no-pager", "--reverse", "--output=short-monotonic").CombinedOutput()
+		journal, err := exec.Command("journalctl", "--no-pager", "--output=short-monotonic").CombinedOutput()
 		if err := errors.Join(err, os.WriteFile(filepath.Join(guest.Shared, "journal"), journal, 0o644)); err != nil {
 			return err
 		}
