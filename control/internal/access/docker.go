@@ -26,7 +26,7 @@ func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequ
 	var warnings []string
 	reply, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		id := s.Request.NewID(s.ClusterID, api.Kind_KIND_OPERATOR)
-		c := core.Change{Kind: api.Kind_KIND_OPERATOR, ID: id, Action: "create operator", Name: r.Name, Create: true}
+		c := core.Change{Kind: api.Kind_KIND_OPERATOR, ID: id, Action: s.Rule.Action, Name: r.Name, Create: true}
 		if err := needs.DockerTLS(v, op); err != nil {
 			return c, err
 		}
@@ -105,7 +105,7 @@ func ExportKey(ctx context.Context, s *core.Call, r *api.ExportKeyRequest) (*api
 	_, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		export := &api.ExportKey{Id: id, Hash: r.Hash, TtlNs: r.TtlNs, Replaces: r.Replaces}
 		return core.Change{
-			Kind: api.Kind_KIND_OPERATOR, ID: s.Actor.Id, Name: s.Actor.Name, Action: "export key",
+			Kind: api.Kind_KIND_OPERATOR, ID: s.Actor.Id, Name: s.Actor.Name, Action: s.Rule.Action,
 			Ops: []*api.Operation{{Of: &api.Operation_ExportKey{ExportKey: export}}},
 		}, needs.DockerTLS(v, op)
 	})

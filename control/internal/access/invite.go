@@ -33,7 +33,7 @@ func InviteOperator(ctx context.Context, s *core.Call, r *api.InviteOperatorRequ
 	reply := &api.InviteOperatorReply{}
 	var token tokens.Token
 	_, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_OPERATOR, Action: "invite operator", Name: r.Name}
+		c := s.ChangeOf(r.Name)
 		if err := needs.Operators(v, op); err != nil {
 			return c, err
 		}

@@ -23,7 +23,7 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 	op := "changing operator " + warden.Clip(r.Reference)
 	var warnings []string
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_OPERATOR, Action: "update operator", Name: r.Reference}
+		c := s.ChangeOf(r.Reference)
 		var err error
 		if c.ID, err = v.Resolve(c.Kind, r.Reference); err != nil {
 			return c, cmp.Or(needs.Operators(v, op), err)
@@ -110,7 +110,7 @@ func RenewKey(ctx context.Context, s *core.Call, r *api.RenewKeyRequest) (*api.R
 	var before *api.Operator
 	_, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		before = v.Operator(s.Actor.Id)
-		c := core.Change{Kind: api.Kind_KIND_OPERATOR, ID: s.Actor.Id, Name: s.Actor.Name, Action: "renew key"}
+		c := core.Change{Kind: api.Kind_KIND_OPERATOR, ID: s.Actor.Id, Name: s.Actor.Name, Action: s.Rule.Action}
 		if len(r.NextHash) > 0 {
 			c.Action = "announce key"
 		}

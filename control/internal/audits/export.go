@@ -52,7 +52,7 @@ func ExportAudit(ctx context.Context, s *core.Call, r *api.ExportAuditRequest, s
 	if err := needsAudit(s, op); err != nil {
 		return err
 	}
-	if err := s.NoteRead(ctx, "export audit log"); err != nil {
+	if err := s.NoteRead(ctx, s.Rule.Action); err != nil {
 		return err
 	}
 	// Without a leader, the local socket exports what this manager has.

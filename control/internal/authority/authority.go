@@ -24,14 +24,14 @@ import (
 // RotateIssuing creates a new issuing CA. Every node then renews its leaf automatically. Until
 // then, the node's record vouches for its key.
 func RotateIssuing(ctx context.Context, s *core.Call, _ *api.RotateIssuingRequest) (*api.ChangeReply, error) {
-	return cluster.Change(ctx, s, "rotate issuing CA", func(c *api.Cluster) (bool, error) {
+	return cluster.Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
 		return true, s.Cluster.NextIssuing(ctx, c)
 	})
 }
 
 // RequestIssuing makes the key and the CSR of an issuing CA that is signed outside the cluster.
 func RequestIssuing(ctx context.Context, s *core.Call, _ *api.RequestIssuingRequest) (*api.ChangeReply, error) {
-	return cluster.Change(ctx, s, "request issuing CA", func(c *api.Cluster) (bool, error) {
+	return cluster.Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
 		if c.ApplyVersion < s.Rule.Since {
 			return false, needs.Upgrade("creating the CSR of an issuing CA", "older managers cannot install its certificate")
 		}

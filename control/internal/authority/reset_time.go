@@ -25,7 +25,7 @@ func ResetTime(ctx context.Context, s *core.Call, r *api.ResetTimeRequest) (*api
 	var reply *api.ResetTimeReply
 	_, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		now, c := time.Now(), api.Clone(v.Cluster())
-		ch := core.Change{Kind: api.Kind_KIND_CLUSTER, ID: c.GetId(), Action: "reset time"}
+		ch := core.Change{Kind: api.Kind_KIND_CLUSTER, ID: c.GetId(), Action: s.Rule.Action}
 		reply = &api.ResetTimeReply{ToNs: now.UnixNano()}
 		if v.CheckTime(now) == nil {
 			if s.Request.Effect(v) != nil {

@@ -62,7 +62,7 @@ func beginBackup(ctx context.Context, s *core.Call, r *api.BackupInput) error {
 	if err := s.Seen().Whole().Cluster().CheckBackupReady(); err != nil {
 		return err
 	}
-	return s.NoteRead(ctx, "create backup")
+	return s.NoteRead(ctx, s.Rule.Action)
 }
 
 // awaitLeadersState waits until this replica has every change that was acknowledged before the

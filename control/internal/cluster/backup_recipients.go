@@ -24,7 +24,7 @@ func AddBackupRecipient(ctx context.Context, s *core.Call, r *api.AddBackupRecip
 		return nil, warden.Wrap(op, err)
 	}
 	added := &api.BackupRecipient{Id: api.BackupKeyID(parsed.Key), Key: parsed.Key, Name: r.Name}
-	return Change(ctx, s, "add backup recipient", func(c *api.Cluster) (bool, error) {
+	return Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
 		if c.ApplyVersion < s.Rule.Since {
 			return false, needs.Upgrade(op, "older managers cannot write backups")
 		}
@@ -50,7 +50,7 @@ func AddBackupRecipient(ctx context.Context, s *core.Call, r *api.AddBackupRecip
 // it does not quote the reference, which may be a key.
 func RemoveBackupRecipient(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	var last bool
-	reply, err := Change(ctx, s, "remove backup recipient", func(c *api.Cluster) (bool, error) {
+	reply, err := Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
 		i := slices.Index(c.BackupKeyIDs(), strings.ToLower(r.Reference))
 		if i < 0 && r.Reference != "" {
 			i = slices.IndexFunc(c.BackupRecipients, func(b *api.BackupRecipient) bool { return b.Name == r.Reference })

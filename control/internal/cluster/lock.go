@@ -40,7 +40,7 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 		to = &parsed
 	}
 	var warnings []string
-	reply, err := Change(ctx, s, "update cluster", func(c *api.Cluster) (changed bool, err error) {
+	reply, err := Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (changed bool, err error) {
 		if done, err := s.CheckBasis(op, c.Meta, r.Version); done || err != nil {
 			return false, err
 		}
@@ -157,7 +157,7 @@ func RotateUnlockKey(ctx context.Context, s *core.Call, r *api.RotateUnlockKeyRe
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	reply, err := Change(ctx, s, "rotate unlock key", func(c *api.Cluster) (bool, error) {
+	return Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
 		switch {
 		case !c.Autolock:
 			return false, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "autolock is off: there is no unlock key"),
@@ -168,7 +168,6 @@ func RotateUnlockKey(ctx context.Context, s *core.Call, r *api.RotateUnlockKeyRe
 		relock(c, &to)
 		return true, recordShares(op, c, r.UnlockShares)
 	})
-	return reply, err
 }
 
 // relock sets the cluster's unlock recipient; nil turns autolock off. With a new unlock key, every
@@ -195,20 +194,18 @@ func recordShares(op string, c *api.Cluster, record *api.KeyShares) error {
 
 // RotateDEK makes every manager create a new DEK and node key, and reseal its state.
 func RotateDEK(ctx context.Context, s *core.Call, _ *api.RotateDEKRequest) (*api.ChangeReply, error) {
-	reply, err := Change(ctx, s, "rotate DEKs", func(c *api.Cluster) (bool, error) {
+	return Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
 		c.DekGeneration++
 		return true, nil
 	})
-	return reply, err
 }
 
 // RotateTunnelKeys has every node make new keys for the traffic between nodes.
 func RotateTunnelKeys(ctx context.Context, s *core.Call, _ *api.RotateTunnelKeysRequest) (*api.ChangeReply, error) {
-	reply, err := Change(ctx, s, "rotate tunnel keys", func(c *api.Cluster) (bool, error) {
+	return Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
 		c.TunnelEpoch++
 		return true, needs.Networks("rotating the keys between nodes", c.ApplyVersion)
 	})
-	return reply, err
 }
 
 // Change applies plan to the cluster's record and commits the result, unless plan reports no

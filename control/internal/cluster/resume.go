@@ -84,7 +84,7 @@ func endHold(ctx context.Context, s *core.Call) error {
 			return warden.Wrap("resuming the cluster", err)
 		}
 	}
-	_, err := Change(ctx, s, "resume cluster", func(c *api.Cluster) (bool, error) {
+	_, err := Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
 		c.Restore.Held, c.Restore.Outdated = false, s.Seen().Outdated()
 		if c.ApplyVersion >= warden.CharterPastVersion {
 			c.Restore.ResumedIndex = s.Seen().Index()

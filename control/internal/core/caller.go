@@ -36,7 +36,7 @@ func (c Caller) Check(method string, req any) error {
 func Answer[Q, R proto.Message](ctx context.Context, c Caller, method string, r Q, do func(context.Context, *Call, Q) (R, error)) (R, error) {
 	var none R
 	reply, err := c.answer(ctx, method, r, none.ProtoReflect().New().Interface(),
-		func(s *Call, ctx context.Context, r proto.Message) (proto.Message, error) {
+		func(ctx context.Context, s *Call, r proto.Message) (proto.Message, error) {
 			return do(ctx, s, r.(Q))
 		})
 	if err != nil {

@@ -44,6 +44,24 @@ type Change struct {
 	Check func(v *store.View) bool
 }
 
+// ChangeOf begins the change of the named object, with the kind and the action in the call's rule.
+func (s *Call) ChangeOf(name string) Change {
+	return Change{Kind: AttemptOf(s.Rule).Kind, Action: s.Rule.Action, Name: name}
+}
+
+// ChangeOfService is like ChangeOf for the service that ref names, which it also returns. It
+// refuses a service that the caller may not change.
+func (s *Call) ChangeOfService(v *store.View, op, ref string) (Change, *api.Service, error) {
+	c := s.ChangeOf(ref)
+	id, err := v.Resolve(api.Kind_KIND_SERVICE, ref)
+	if err != nil {
+		return c, nil, err
+	}
+	now := v.Service(id)
+	c.ID, c.Name = id, now.Spec.Name
+	return c, now, warden.Wrap(op, s.Owns(v, now))
+}
+
 // version returns the version that the command gave the object, or 0 if the command removed it. The
 // state may already hold a newer version.
 func (c Change) version(res *api.Result) uint64 {

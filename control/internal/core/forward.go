@@ -28,8 +28,8 @@ func Wipe(req any) {
 	}
 }
 
-// unary is a method of a call that has one reply.
-type unary func(s *Call, ctx context.Context, req proto.Message) (proto.Message, error)
+// unary is a handler with one reply.
+type unary func(ctx context.Context, s *Call, req proto.Message) (proto.Message, error)
 
 // answer authorises a call and runs it here or on the leader. reply is an empty message of the
 // method's reply type. answer wipes any secret value in req.
@@ -40,12 +40,12 @@ func (c Caller) answer(ctx context.Context, method string, req, reply proto.Mess
 		return nil, err
 	}
 	run := do
-	do = func(s *Call, ctx context.Context, req proto.Message) (proto.Message, error) {
-		reply, err := run(s, ctx, req)
+	do = func(ctx context.Context, s *Call, req proto.Message) (proto.Message, error) {
+		reply, err := run(ctx, s, req)
 		return reply, s.recordDenial(method, req, err)
 	}
 	if s.Request = c.forwarded; s.Request != "" || s.here(req) {
-		return do(s, ctx, req)
+		return do(ctx, s, req)
 	}
 	if s.Request, err = RequestOf(ctx, c.actor); err != nil {
 		return nil, err
@@ -102,7 +102,7 @@ func (s *Call) try(ctx context.Context, method string, req, reply proto.Message,
 	if s.Store.IsLeader() {
 		req := proto.Clone(req)
 		defer Wipe(req)
-		reply, err := do(s, ctx, req)
+		reply, err := do(ctx, s, req)
 		return reply, api.FromError(err)
 	}
 	raw, err := proto.Marshal(req)

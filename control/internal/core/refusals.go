@@ -20,13 +20,14 @@ type Attempted struct {
 // Rules has the rule of each call, by its full method name.
 var Rules = callrule.Of(api.File_control_proto, api.File_local_proto)
 
-func AttemptOf(r *callrule.Rule) Attempted {
-	return Attempted{r.GetAction(), api.Kind(api.Kind_value["KIND_"+r.GetObject().String()])}
+// RuleOf returns the rule of a call of Control, or nil. It ignores the service's name in method.
+func RuleOf(method string) *callrule.Rule {
+	return Rules["/"+api.Control_ServiceDesc.ServiceName+"/"+path.Base(method)]
 }
 
-// attemptAt describes a call of Control. It ignores the service's name in method.
-func attemptAt(method string) Attempted {
-	return AttemptOf(Rules["/"+api.Control_ServiceDesc.ServiceName+"/"+path.Base(method)])
+// AttemptOf describes a call by its rule, which may be nil.
+func AttemptOf(r *callrule.Rule) Attempted {
+	return Attempted{r.GetAction(), api.Kind(api.Kind_value["KIND_"+r.GetObject().String()])}
 }
 
 // recordDenial queues a note for the audit log if err is a denial, or if the call has met an object
@@ -34,7 +35,7 @@ func attemptAt(method string) Attempted {
 // Only the manager that made the decision sees a denial, because forwarding keeps only an error's
 // code and texts. The apply records its own refusals. Each refusal therefore gets one record.
 func (s *Call) recordDenial(method string, req any, err error) error {
-	a := attemptAt(method)
+	a := AttemptOf(RuleOf(method))
 	if _, ok := errors.AsType[denial](err); !ok {
 		s.recordHidden(a, req, err)
 		return err

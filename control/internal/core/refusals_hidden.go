@@ -32,7 +32,7 @@ func (s *Call) recordHidden(a Attempted, req any, err error) {
 		if asked.GetPurpose().GetIncidental() {
 			return
 		}
-		if a.Action = attemptAt(asked.GetPurpose().GetMethod()).Action; a.Action == "" {
+		if a.Action = RuleOf(asked.GetPurpose().GetMethod()).GetAction(); a.Action == "" {
 			v := s.Seen()
 			a.Action, references = "inspect", slices.DeleteFunc(references, func(r lookup.Reference) bool { return r.HandedOut(v) })
 		}

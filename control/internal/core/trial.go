@@ -3,6 +3,7 @@ package core
 import (
 	"warden"
 	"warden/api"
+	"warden/internal/callrule"
 	"warden/store"
 )
 
@@ -28,9 +29,10 @@ type Ruling struct{ error }
 
 func (r Ruling) Unwrap() error { return r.error }
 
-// OnTrial returns a new call by the same caller that reads and changes only the trial.
-func (s *Call) OnTrial(trial *store.Trial) *Call {
+// OnTrial returns a new call by the same caller, with the rule, that reads and changes only the
+// trial. The call is not authorised again, but each of its changes is.
+func (s *Call) OnTrial(trial *store.Trial, rule *callrule.Rule) *Call {
 	next := *s
-	next.Trial, next.Request = trial, Request(warden.NewID())
+	next.Trial, next.Rule, next.Request = trial, rule, Request(warden.NewID())
 	return &next
 }

@@ -43,7 +43,7 @@ func CreateNetwork(ctx context.Context, s *core.Call, r *api.CreateNetworkReques
 	hidesManager := SparesManagers(ctx, s, r.Subnet)
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		if err := needs.Networks(op, v.ApplyVersion()); err != nil {
-			return core.Change{Kind: api.Kind_KIND_NETWORK, Action: op, Audited: "create network", Name: r.Name}, err
+			return core.Change{Kind: api.Kind_KIND_NETWORK, Action: op, Audited: s.Rule.Action, Name: r.Name}, err
 		}
 		c, err := core.Create(v, op, r.Name,
 			&api.Network{Id: id, Name: r.Name, Labels: r.Labels, Zones: zones, Internal: r.Internal, Subnet: r.Subnet,

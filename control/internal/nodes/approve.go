@@ -34,7 +34,7 @@ func ApproveKey(ctx context.Context, s *core.Call, r *api.ApproveKeyRequest) (*a
 func approve(ctx context.Context, s *core.Call, ref string, key []byte) (*api.ChangeReply, error) {
 	op := "approving node " + ref
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_NODE, Action: "approve node", Name: ref}
+		c := s.ChangeOf(ref)
 		if err := s.TooEarly(v, op, "older managers cannot approve nodes"); err != nil {
 			return c, err
 		}

@@ -45,7 +45,7 @@ func UpdateNode(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*a
 	var warnings []string
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		warnings = nil
-		c := core.Change{Kind: api.Kind_KIND_NODE, Action: "update node", Name: r.Reference}
+		c := s.ChangeOf(r.Reference)
 		id, err := v.Resolve(api.Kind_KIND_NODE, r.Reference)
 		if err != nil {
 			return c, err

@@ -43,7 +43,7 @@ func CreateToken(ctx context.Context, s *core.Call, r *api.CreateTokenRequest) (
 	reply := &api.CreateTokenReply{Id: id}
 	var token tokens.Token
 	_, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_TOKEN, ID: id, Action: "create token", Name: r.Role.Word()}
+		c := core.Change{Kind: api.Kind_KIND_TOKEN, ID: id, Action: s.Rule.Action, Name: r.Role.Word()}
 		zone, err := tokenZone(s, v, r)
 		if err != nil {
 			return c, warden.Wrap(op, err)
@@ -127,7 +127,7 @@ func RevokeToken(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*a
 	var warnings []string
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		warnings = nil
-		c := core.Change{Kind: api.Kind_KIND_TOKEN, Action: "revoke token", Name: r.Reference}
+		c := s.ChangeOf(r.Reference)
 		id, err := v.Resolve(api.Kind_KIND_TOKEN, r.Reference)
 		if err != nil {
 			return c, err

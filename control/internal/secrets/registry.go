@@ -128,7 +128,7 @@ func tryLogin(ctx context.Context, s *core.Call, registry string, r *api.LogInRe
 // record.
 func planLogin(s *core.Call, v *store.View, id, registry string,
 	r *api.LogInRequest, value []byte) (c core.Change, warnings []string, err error) {
-	c = core.Change{Kind: api.Kind_KIND_SECRET, ID: id, Action: "store registry login", Name: taskspec.LoginName(registry)}
+	c = core.Change{Kind: api.Kind_KIND_SECRET, ID: id, Action: s.Rule.Action, Name: taskspec.LoginName(registry)}
 	if err := s.TooEarly(v, "", "older managers do not know logins"); err != nil {
 		return c, nil, err
 	}

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strings"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -12,6 +15,7 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/networks"
 	"warden/control/internal/secrets"
+	"warden/internal/callrule"
 	"warden/store"
 )
 
@@ -114,7 +118,7 @@ func (p *rehearsal) effect(o outcome) api.StepEffect {
 	if o.state == p.state {
 		return api.StepEffect_STEP_EFFECT_NONE
 	}
-	before, after := p.real.OnTrial(p.state).Seen(), p.real.OnTrial(o.state).Seen()
+	before, after := p.real.OnTrial(p.state, nil).Seen(), p.real.OnTrial(o.state, nil).Seen()
 	resolved := func(v *store.View) *api.TaskSpec {
 		return api.Resolve(v.Service(o.id).Spec.Task, func(id string) uint64 { return v.File(id).GetCurrentVersion() })
 	}
@@ -124,9 +128,22 @@ func (p *rehearsal) effect(o outcome) api.StepEffect {
 	return api.StepEffect_STEP_EFFECT_CHANGES
 }
 
+// callOf returns the rule and the request of a step's call, or nil for an unknown step. The field
+// of a step has the name of its call.
+func callOf(step *api.PlanStep) (*callrule.Rule, proto.Message) {
+	m := step.ProtoReflect()
+	field := m.WhichOneof(m.Descriptor().Oneofs().Get(0))
+	if field == nil {
+		return nil, nil
+	}
+	name := field.JSONName()
+	return core.RuleOf(strings.ToUpper(name[:1]) + name[1:]), m.Get(field).Message().Interface()
+}
+
 // try makes the call of a step, and leaves the rehearsal's state as it is.
 func (p *rehearsal) try(ctx context.Context, step *api.PlanStep) outcome {
-	s := p.real.OnTrial(p.state)
+	rule, _ := callOf(step)
+	s := p.real.OnTrial(p.state, rule)
 	// value returns the value to use for a secret or config.
 	value := func(given []byte, generate *api.SecretRecipe) []byte {
 		if len(given) > 0 || generate != nil {
@@ -181,24 +198,11 @@ func removeInTrial(ctx context.Context, s *core.Call, reference string) (*api.Ch
 // would. An operator therefore cannot use a plan to probe them without leaving a record.
 func (p *rehearsal) audit(step *api.PlanStep, err error) {
 	s := p.real
-	if !s.Limited() {
+	rule, req := callOf(step)
+	if !s.Limited() || req == nil {
 		return
 	}
-	m := step.ProtoReflect()
-	field := m.WhichOneof(m.Descriptor().Oneofs().Get(0))
-	if field == nil {
-		return
-	}
-	req, kind := m.Get(field).Message().Interface(), api.Kind_KIND_SERVICE
-	switch step.Of.(type) {
-	case *api.PlanStep_CreateNetwork:
-		kind = api.Kind_KIND_NETWORK
-	case *api.PlanStep_CreateSecret, *api.PlanStep_RotateSecret:
-		kind = api.Kind_KIND_SECRET
-	case *api.PlanStep_CreateConfig, *api.PlanStep_RotateConfig:
-		kind = api.Kind_KIND_CONFIG
-	}
-	action := s.Rule.Action
+	action, kind := s.Rule.Action, core.AttemptOf(rule).Kind
 	_, ruled := errors.AsType[core.Ruling](err)
 	switch code := warden.CodeOf(err); {
 	case code == warden.CodeDenied, code == warden.CodeExists, ruled:

@@ -85,15 +85,9 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 	stale := false
 	var warnings []string
 	reply, err = s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_SERVICE, Action: "update service", Name: r.Reference}
-		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
+		c, now, err := s.ChangeOfService(v, op, r.Reference)
 		if err != nil {
 			return c, err
-		}
-		now := v.Service(id)
-		c.ID, c.Name = id, now.Spec.Name
-		if err := s.Owns(v, now); err != nil {
-			return c, warden.Wrap(op, err)
 		}
 		next := api.Clone(now)
 		// Clearing the status resumes a paused update.
@@ -135,42 +129,37 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 
 // ScaleService sets the number of replicas. An unchanged number creates no new version.
 func ScaleService(ctx context.Context, s *core.Call, r *api.ScaleServiceRequest) (*api.ChangeReply, error) {
+	op := "scaling service " + r.Reference
 	if err := taskspec.CheckService(taskspec.Service{Replicas: r.Replicas}, 0); err != nil {
-		return nil, warden.Wrap("scaling service "+r.Reference, err)
+		return nil, warden.Wrap(op, err)
 	}
-	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_SERVICE, Action: "scale service", Name: r.Reference}
-		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
+	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
+		c, now, err := s.ChangeOfService(v, op, r.Reference)
 		if err != nil {
 			return c, err
 		}
-		now := v.Service(id)
-		if err := s.Owns(v, now); err != nil {
-			return c, warden.Wrap("scaling service "+r.Reference, err)
-		}
 		if now.Spec.Mode.Global() {
-			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, "scaling service "+r.Reference, "it has one task on each node that fits"),
+			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it has one task on each node that fits"),
 				"choose the nodes with `wardenctl service update --constraint-add`")
 		}
 		// The store refuses all other numbers. This one would report success and start nothing.
 		if r.Replicas == 1 && now.Spec.Run.GetStopped() {
-			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, "scaling service "+r.Reference,
+			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op,
 				"it is a container of `docker run` that is stopped"), "use `docker start "+now.Spec.Name+"`")
 		}
 		sv := api.Clone(now) // a paused update stays paused
 		sv.Spec.Replicas, sv.Previous = r.Replicas, nil
 		if r.Replicas > now.Spec.Replicas { // A higher slot can make a name too long.
 			if _, _, err := secrets.SampleTask(sv.Spec, max(1, v.ApplyVersion())); err != nil {
-				return c, warden.Wrap("scaling service "+r.Reference, err)
+				return c, warden.Wrap(op, err)
 			}
 		}
 		if now.Spec.Replicas == r.Replicas {
 			c.Already = now.Meta
 		}
-		c.ID, c.Name, c.Ops = id, sv.Spec.Name, []*api.Operation{store.Put(sv, now.Meta.Version)}
+		c.Ops = []*api.Operation{store.Put(sv, now.Meta.Version)}
 		return c, nil
 	})
-	return reply, err
 }
 
 // RollBackService restores the spec that worked before the service's last update.
@@ -180,7 +169,7 @@ func RollBackService(ctx context.Context, s *core.Call, r *api.ReferenceRequest)
 	op := "rolling back service " + r.Reference
 	id := ""
 	reply, err = s.Commit(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_SERVICE, Action: "roll back service", Name: r.Reference}
+		c := s.ChangeOf(r.Reference)
 		if err := s.TooEarly(v, op, "older managers cannot roll services back"); err != nil {
 			return c, err
 		}
@@ -217,23 +206,17 @@ func RollBackService(ctx context.Context, s *core.Call, r *api.ReferenceRequest)
 func RebalanceService(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "rebalancing service " + r.Reference
 	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_SERVICE, Action: "rebalance service", Name: r.Reference}
 		if err := s.TooEarly(v, op, "older managers cannot rebalance services"); err != nil {
-			return c, err
+			return s.ChangeOf(r.Reference), err
 		}
-		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
+		c, now, err := s.ChangeOfService(v, op, r.Reference)
 		if err != nil {
 			return c, err
-		}
-		now := v.Service(id)
-		c.ID, c.Name = id, now.Spec.Name
-		if err := s.Owns(v, now); err != nil {
-			return c, warden.Wrap(op, err)
 		}
 		if err := now.MayRebalance(); err != nil {
 			return c, warden.Wrap(op, err)
 		}
-		c.Ops = []*api.Operation{{Of: &api.Operation_Rebalance{Rebalance: &api.Rebalance{ServiceId: id, Expect: now.Meta.Version}}}}
+		c.Ops = []*api.Operation{{Of: &api.Operation_Rebalance{Rebalance: &api.Rebalance{ServiceId: c.ID, Expect: now.Meta.Version}}}}
 		return c, nil
 	})
 }

@@ -21,18 +21,12 @@ func AcceptEmptyVolumes(ctx context.Context, s *core.Call, r *api.ReferenceReque
 	op := "accepting empty volumes for service " + warden.Clip(r.Reference)
 	var warnings []string
 	reply, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_SERVICE, Action: "accept empty volumes", Name: r.Reference}
 		if v.ApplyVersion() < s.Rule.Since {
-			return c, needs.LostVolumes(op)
+			return s.ChangeOf(r.Reference), needs.LostVolumes(op)
 		}
-		id, err := v.Resolve(api.Kind_KIND_SERVICE, r.Reference)
+		c, now, err := s.ChangeOfService(v, op, r.Reference)
 		if err != nil {
 			return c, err
-		}
-		now := v.Service(id)
-		c.ID, c.Name = id, now.Spec.Name
-		if err := s.Owns(v, now); err != nil {
-			return c, warden.Wrap(op, err)
 		}
 		warnings = nil
 		for _, l := range now.LostVolumes {
@@ -41,7 +35,7 @@ func AcceptEmptyVolumes(ctx context.Context, s *core.Call, r *api.ReferenceReque
 		if len(now.LostVolumes) == 0 && !now.VolumesHeld {
 			c.Already, warnings = now.Meta, []string{"service " + c.Name + " has lost no volume, and waits for none"}
 		}
-		c.Ops = []*api.Operation{decideVolumes(id, false)}
+		c.Ops = []*api.Operation{decideVolumes(c.ID, false)}
 		return c, nil
 	})
 	if err == nil {

@@ -40,7 +40,7 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 	}
 	var warnings []string
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_VOLUME, ID: r.Name, Action: op, Audited: "create volume", Name: r.Name, Create: true}
+		c := core.Change{Kind: api.Kind_KIND_VOLUME, ID: r.Name, Action: op, Audited: s.Rule.Action, Name: r.Name, Create: true}
 		if err := s.TooEarly(v, op, "older managers do not know volumes"); err != nil {
 			return c, err
 		}
@@ -121,7 +121,7 @@ func RemoveVolume(ctx context.Context, s *core.Call, r *api.RemoveVolumeRequest)
 	var node *api.Node
 	name, away := "", false
 	reply, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_VOLUME, ID: r.Reference, Action: "remove volume", Name: r.Reference}
+		c := core.Change{Kind: api.Kind_KIND_VOLUME, ID: r.Reference, Action: s.Rule.Action, Name: r.Reference}
 		found, err := lookup.VolumesOf(v, r.Reference, r.Node)
 		if err != nil {
 			return c, err

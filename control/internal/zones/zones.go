@@ -27,13 +27,13 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		policy, err := r.GetTaskPolicy().Normalized()
 		if err != nil {
-			return core.Change{Kind: api.Kind_KIND_ZONE, Action: op, Audited: "create zone", Name: r.Name}, warden.Wrap(op, err)
+			return core.Change{Kind: api.Kind_KIND_ZONE, Action: op, Audited: s.Rule.Action, Name: r.Name}, warden.Wrap(op, err)
 		}
 		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden,
 			HostPorts: api.ChangeHostPorts(nil, nil, r.HostPorts), TaskPolicy: policy,
 			OfflineLimitNs: r.OfflineLimitNs, WaitForLostVolumes: r.WaitForLostVolumes}
 		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
-			return core.Change{Kind: api.Kind_KIND_ZONE, Action: op, Audited: "create zone", Name: r.Name}, warden.Wrap(op, err)
+			return core.Change{Kind: api.Kind_KIND_ZONE, Action: op, Audited: s.Rule.Action, Name: r.Name}, warden.Wrap(op, err)
 		}
 		c, err := core.Create(v, op, r.Name, z)
 		switch {
@@ -70,7 +70,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 	op := "updating zone " + r.Reference
 	var warnings []string
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_ZONE, ID: r.Reference, Action: "update zone", Name: r.Reference}
+		c := core.Change{Kind: api.Kind_KIND_ZONE, ID: r.Reference, Action: s.Rule.Action, Name: r.Reference}
 		id, err := v.Resolve(api.Kind_KIND_ZONE, r.Reference)
 		if err == nil {
 			err = needs.Networks(op, v.ApplyVersion())
