@@ -75,6 +75,7 @@ type Ulimit struct {
 type HostEntry struct{ Name, Address string }
 
 // HostGateway is the address of a HostEntry that stands for the node of the task, as in Docker.
+// On the host network, it stands for 127.0.0.1.
 const HostGateway = "host-gateway"
 
 // HostsOn returns the host entries with the given address of the node in place of HostGateway.

@@ -119,7 +119,7 @@ func (s *scanner) end() (trims, closed bool) {
 	return trims, s.take("}}")
 }
 
-// placeholder reads what stands between the braces.
+// placeholder reads what stands between the braces. One pair of parentheses may surround it.
 func (s *scanner) placeholder(inFile bool) (name, arg string) {
 	s.skipBlanks()
 	if inFile && s.take("/*") {
