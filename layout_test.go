@@ -135,7 +135,7 @@ var may = map[string]string{
 	"control/internal/tasks":    handlers,
 	"control/internal/audits":   handlers + " audit store/auditlog",
 	"control/internal/nodes":    handlers + " clusterhealth identity tokens" + belowControl("secrets networks volumes"),
-	"control/internal/services": handlers + " internal/callrule internal/servicehost scheduler servicespec" + belowControl("secrets networks volumes"),
+	"control/internal/services": handlers + " internal/callrule internal/fieldrule internal/servicehost scheduler servicespec" + belowControl("secrets networks volumes"),
 	"control/internal/access":   handlers + " ca/subject tokens" + belowControl("nodes"),
 	"control/internal/reads":    handlers + " audit store/auditlog" + belowControl("secrets networks volumes audits nodes"),
 	"control/internal/zones":    handlers + " guard internal/charterwarn" + belowControl("nodes"),

@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/fieldrule"
 )
 
 // A call stops at its first refusal, and names no field. The search finds the field by leaving out
@@ -30,17 +31,8 @@ type part struct {
 	index int
 }
 
-var (
-	// listParts are the lists whose entries can be left out one by one.
-	listParts = []string{"ports", "task.mounts", "task.secrets", "task.configs", "task.constraints", "task.network.networks"}
-	// wholeParts are the fields that can be left out as a whole.
-	wholeParts = []string{"labels", "placement", "endpoint_mode", "replicas", "task.command", "task.env", "task.labels",
-		"task.resources", "task.health", "task.logs", "task.restart_delay_ns",
-		"task.stop_grace_ns", "task.container.user", "task.container.groups",
-		"task.container.capability_add", "task.container.hostname", "task.container.workdir", "task.container.entrypoint",
-		"task.container.stop_signal", "task.container.sysctls", "task.container.ulimits", "task.container.dns_servers",
-		"task.container.dns_searches", "task.container.dns_options", "task.container.hosts", "task.identity"}
-)
+// listParts are the lists whose entries can be left out one by one.
+var listParts = []string{"ports", "task.mounts", "task.secrets", "task.configs", "task.constraints", "task.network.networks"}
 
 // imagePart cannot be left out. Another image shows whether the image is at fault, and the search
 // ends there.
@@ -106,10 +98,13 @@ func partsOf(spec *api.ServiceSpec) (parts []part) {
 			parts = append(parts, part{path, i})
 		}
 	}
-	for _, path := range wholeParts {
+	for path := range fieldrule.DockerFields(spec) {
 		if m, f := fieldAt(spec, path); m.Has(f) {
 			parts = append(parts, part{field: path})
 		}
+	}
+	if spec.Task.Identity != nil {
+		parts = append(parts, part{field: "task.identity"})
 	}
 	if spec.Task.GetNetwork().GetMode() == api.NetworkMode_NETWORK_MODE_HOST {
 		parts = append(parts, part{field: "task.network"})

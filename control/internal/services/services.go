@@ -20,6 +20,7 @@ import (
 	"warden/control/internal/networks"
 	"warden/control/internal/secrets"
 	"warden/control/internal/volumes"
+	"warden/internal/fieldrule"
 	"warden/policy"
 	"warden/scheduler"
 	"warden/servicespec"
@@ -247,9 +248,6 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if err := taskspec.CheckDockerFields(spec.DockerFields); err != nil {
 		return warden.Wrap(op, err)
 	}
-	if t.Container.GetNoNewPrivileges() && v.ApplyVersion() < warden.NoNewPrivilegesVersion {
-		return needs.Upgrade(op, "older managers would ignore no-new-privileges")
-	}
 	for _, labels := range []map[string]string{spec.Labels, t.Labels} {
 		if err := lookup.CheckLabels(op, labels); err != nil {
 			return err
@@ -316,6 +314,9 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	}
 	if err := checkTaskIdentity(v, op, spec); err != nil {
 		return err
+	}
+	if newer := fieldrule.Newer(spec, rules); len(newer) > 0 {
+		return needs.Upgrade(op, "older managers would ignore %s", strings.ReplaceAll(string(newer[0].Name()), "_", "-"))
 	}
 	if err := checkReservedNames(op, spec, now); err != nil {
 		return err
