@@ -190,7 +190,7 @@ check: check-clients compat bin/tools/comments ## formatting, vet, lint, generat
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'check: run make format'; exit 1; }
 	bin/tools/comments
 	$(GO) vet $(PKGS)
-	$(GO) vet -tags wardentest . ./cmd/wardenctl ./daemon ./manager
+	$(GO) vet -tags wardentest . ./cmd/wardenctl/... ./daemon ./manager
 	cd tools && $(GO) vet ./...
 	cd test/bench/peers && $(GO) vet ./...
 	cd tools && $(GO) build -o ../bin/tools/ honnef.co/go/tools/cmd/staticcheck && cd .. && bin/tools/staticcheck $(PKGS)

@@ -199,6 +199,42 @@ func belowControl(names string) string {
 	return strings.ReplaceAll(" "+names, " ", " control/internal/")
 }
 
+// ctlMay lists, for each package in cmd/wardenctl/internal, the siblings that it may import. Each
+// of them may also import what the row of cmd/wardenctl names.
+var ctlMay = map[string]string{
+	"clitest":  "",
+	"opt":      "",
+	"ui":       "opt",
+	"cli":      "opt ui",
+	"await":    "ui cli",
+	"signing":  "opt ui cli",
+	"secrets":  "opt ui cli signing",
+	"networks": "opt ui cli signing",
+	"volumes":  "opt ui cli",
+	"tasks":    "opt ui cli",
+	"services": "opt ui cli await signing secrets volumes tasks",
+	"stacks":   "opt ui cli await signing secrets tasks services",
+	"nodes":    "opt ui cli await secrets volumes tasks",
+	"zones":    "opt ui cli signing",
+	"access":   "opt ui cli",
+	"audit":    "opt ui cli",
+	"backup":   "opt ui cli",
+	"ca":       "opt ui cli await nodes",
+	"cluster":  "opt ui cli signing nodes backup ca",
+	"docker":   "opt ui cli access",
+}
+
+func init() {
+	const below = "cmd/wardenctl/internal/"
+	outside := may["cmd/wardenctl"]
+	for pkg, siblings := range ctlMay {
+		may[below+pkg] = outside + strings.ReplaceAll(" "+siblings, " ", " "+below)
+		if pkg != "clitest" {
+			may["cmd/wardenctl"] += " " + below + pkg
+		}
+	}
+}
+
 // TestImports holds the layers: what a package may know of.
 func TestImports(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./...").Output()

@@ -9,25 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"warden/api"
-	"warden/convergence"
+	"warden/cmd/wardenctl/internal/clitest"
+	"warden/cmd/wardenctl/internal/ui"
 	"warden/test/ptytest"
 )
-
-// The lines for a terminal have no control characters, and they fit on the screen.
-func TestProgressLines(t *testing.T) {
-	one := convergence.Progress{Total: 2, Slots: []convergence.Slot{{Number: 2, State: api.TaskState_TASK_PENDING, Reason: "exit code 1; waiting 1s\x1b[2J"}}}
-	if got := strings.Join(progressLines(one, "web", 10), "\n"); strings.Contains(got, "\x1b") || !strings.Contains(got, `web.2: pending   exit code 1; waiting 1s\x1b[2J`) {
-		t.Errorf("progressLines() = %q, want the reason without control characters", got)
-	}
-	many := convergence.Progress{Total: 1000, Slots: make([]convergence.Slot, 1000)}
-	for i := range many.Slots {
-		many.Slots[i] = convergence.Slot{Number: uint64(i + 1), Reason: "no suitable node"}
-	}
-	if got := len(progressLines(many, "web", 10)); got > 10 {
-		t.Errorf("progressLines(10) = %d lines, want at most 10", got)
-	}
-}
 
 // screenOf runs a command with a pseudo-terminal for all three streams, and returns its exit code
 // and all that the terminal got. saw is called with that at each line.
@@ -58,7 +43,7 @@ func screenOf(t *testing.T, ctx context.Context, saw func(soFar string), args ..
 // that will not come.
 func TestServiceCreateAtATerminal(t *testing.T) {
 	os.Unsetenv("TERM")
-	f := newFakeManager(testNow)
+	f := newFakeManager(clitest.Now)
 	socket := t.TempDir() + "/s"
 	stop, err := f.serve(socket)
 	if err != nil {
@@ -77,8 +62,8 @@ func TestServiceCreateAtATerminal(t *testing.T) {
 				t.Errorf("the screen is %q, want %q", screen, want)
 			}
 		}
-		if exit != exitDone {
-			t.Errorf("service create = %d, want %d", exit, exitDone)
+		if exit != ui.ExitDone {
+			t.Errorf("service create = %d, want %d", exit, ui.ExitDone)
 		}
 	})
 	t.Run("no node", func(t *testing.T) {
@@ -90,8 +75,8 @@ func TestServiceCreateAtATerminal(t *testing.T) {
 				t.Errorf("the screen is %q, want %q", screen, want)
 			}
 		}
-		if exit != exitFailed {
-			t.Errorf("service create = %d, want %d", exit, exitFailed)
+		if exit != ui.ExitFailed {
+			t.Errorf("service create = %d, want %d", exit, ui.ExitFailed)
 		}
 	})
 	t.Run("interrupted", func(t *testing.T) {
@@ -102,13 +87,13 @@ func TestServiceCreateAtATerminal(t *testing.T) {
 				interrupt()
 			}
 		}, create("left", "pci")...)
-		if exit != exitFailed || !strings.Contains(screen, "waiting for service left: interrupted") || !strings.Contains(screen, "the service was created, and Warden keeps trying to start its tasks: see `wardenctl service ps left`") {
-			t.Errorf("service create, interrupted = %d, %q, want %d and that the service stays", exit, screen, exitFailed)
+		if exit != ui.ExitFailed || !strings.Contains(screen, "waiting for service left: interrupted") || !strings.Contains(screen, "the service was created, and Warden keeps trying to start its tasks: see `wardenctl service ps left`") {
+			t.Errorf("service create, interrupted = %d, %q, want %d and that the service stays", exit, screen, ui.ExitFailed)
 		}
 	})
 	t.Run("detached", func(t *testing.T) {
 		t.Parallel()
-		if exit, screen := screenOf(t, t.Context(), quiet, create("apart", "dmz", "--detach")...); exit != exitDone || !regexp.MustCompile(`^[0-9a-z]{25}\r\n$`).MatchString(screen) {
+		if exit, screen := screenOf(t, t.Context(), quiet, create("apart", "dmz", "--detach")...); exit != ui.ExitDone || !regexp.MustCompile(`^[0-9a-z]{25}\r\n$`).MatchString(screen) {
 			t.Errorf("service create --detach = %d, %q, want its ID alone", exit, screen)
 		}
 	})

@@ -10,7 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"warden"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/clitest"
+	"warden/cmd/wardenctl/internal/ui"
 )
 
 func everyCommand(cmd *cobra.Command, visit func(*cobra.Command)) {
@@ -21,7 +23,7 @@ func everyCommand(cmd *cobra.Command, visit func(*cobra.Command)) {
 }
 
 func TestEveryCommandHasHelpWithExamplesThatExist(t *testing.T) {
-	root := newRoot(&cli{console: console{stdout: &checkedWriter{w: io.Discard}}})
+	root := newRoot(cli.New(nil, io.Discard, nil))
 	everyCommand(root, func(cmd *cobra.Command) {
 		path := cmd.CommandPath()
 		if strings.HasPrefix(path, "wardenctl completion ") {
@@ -57,53 +59,15 @@ func TestEveryCommandHasHelpWithExamplesThatExist(t *testing.T) {
 
 // Secrets are never taken from the environment: only WARDEN_HOST is read.
 func TestOnlyHostComesFromTheEnvironment(t *testing.T) {
-	t.Setenv("WARDEN_JOIN_TOKEN", fakeToken)
-	t.Setenv("WARDEN_TOKEN", fakeToken)
+	t.Setenv("WARDEN_JOIN_TOKEN", clitest.Token)
+	t.Setenv("WARDEN_TOKEN", clitest.Token)
 	t.Setenv("WARDEN_HOST", "unix:///nowhere/warden.sock")
 	var out, errs bytes.Buffer
-	if exit := run(t.Context(), []string{"swarm", "join", "192.0.2.1"}, strings.NewReader(""), &out, &errs); exit != exitUsage {
-		t.Errorf("run(swarm join without a token) = %d, want %d", exit, exitUsage)
+	if exit := run(t.Context(), []string{"swarm", "join", "192.0.2.1"}, strings.NewReader(""), &out, &errs); exit != ui.ExitUsage {
+		t.Errorf("run(swarm join without a token) = %d, want %d", exit, ui.ExitUsage)
 	}
-	if exit := run(t.Context(), []string{"status"}, strings.NewReader(""), &out, &errs); exit != exitFailed || !strings.Contains(errs.String(), "/nowhere/warden.sock") {
-		t.Errorf("run(status) = %d %q, want %d and the path of WARDEN_HOST", exit, errs.String(), exitFailed)
-	}
-}
-
-func TestReport(t *testing.T) {
-	cmd := &cobra.Command{Use: "wardenctl"}
-	for _, c := range []struct {
-		name string
-		err  error
-		exit int
-		want string
-	}{
-		{"nothing", nil, exitDone, ""},
-		{"code and hint", warden.Hint(warden.Errorf(warden.CodeDenied, "asking", "no"), "ask root"), exitRefused, "wardenctl: error: asking: no [denied]\nwardenctl: hint: ask root\n"},
-		{"failed", warden.Errorf(warden.CodeNotFound, "", "no x"), exitFailed, "wardenctl: error: no x [not-found]\n"},
-		{"parser", errors.New("unknown flag: --x"), exitUsage, "wardenctl: error: unknown flag: --x [usage]\nwardenctl: hint: see `wardenctl --help`\n"},
-		{"forced", exitError{warden.Errorf(warden.CodeLocked, "", "locked"), exitFailed}, exitFailed, "wardenctl: error: locked [locked]\n"},
-		{"several", several{warden.Errorf(warden.CodeNotFound, "", "a"), warden.Errorf(warden.CodeInUse, "", "b")}, exitRefused,
-			"wardenctl: error: a [not-found]\nwardenctl: error: b [in-use]\n"},
-		{"a key", warden.Errorf(warden.CodeInvalid, "", "bad WDNKEY-1-abc-def and WDNTKN-1-x"), exitFailed, "wardenctl: error: bad WDNKEY-REDACTED and WDNTKN-REDACTED [invalid]\n"},
-		{"how keys begin", warden.Errorf(warden.CodeInvalid, "", "it does not begin with WDNTKN-1-, WDNKEY-1-"), exitFailed, "wardenctl: error: it does not begin with WDNTKN-1-, WDNKEY-1- [invalid]\n"},
-		{"terminal escapes", warden.Errorf(warden.CodeInvalid, "", "a\x1b[2J\nwardenctl: hint: b"), exitFailed, `wardenctl: error: a\x1b[2J\nwardenctl: hint: b [invalid]` + "\n"},
-	} {
-		var out bytes.Buffer
-		if exit := report(&out, cmd, c.err); exit != c.exit || out.String() != c.want {
-			t.Errorf("%s: report(%v) = %d %q, want %d %q", c.name, c.err, exit, out.String(), c.exit, c.want)
-		}
-	}
-}
-
-// Every code that is a refusal ends with 3, usage with 2, all others with 1.
-func TestExitCodes(t *testing.T) {
-	for code, want := range map[warden.Code]int{
-		warden.CodeUsage: exitUsage, warden.CodeLocked: exitRefused, warden.CodeNoQuorum: exitRefused, warden.CodeExpired: exitRefused,
-		warden.CodeInternal: exitFailed, warden.CodeInvalid: exitFailed, warden.CodeNoLeader: exitFailed, warden.CodeTimeout: exitFailed,
-	} {
-		if got := report(io.Discard, &cobra.Command{}, warden.Errorf(code, "", "x")); got != want {
-			t.Errorf("report(%s) = %d, want %d", code, got, want)
-		}
+	if exit := run(t.Context(), []string{"status"}, strings.NewReader(""), &out, &errs); exit != ui.ExitFailed || !strings.Contains(errs.String(), "/nowhere/warden.sock") {
+		t.Errorf("run(status) = %d %q, want %d and the path of WARDEN_HOST", exit, errs.String(), ui.ExitFailed)
 	}
 }
 
@@ -113,31 +77,13 @@ func (brokenWriter) Write([]byte) (int, error) { return 0, errors.New("the disk 
 
 func TestOutputThatCannotBeWrittenIsAFailure(t *testing.T) {
 	var errs bytes.Buffer
-	if exit := run(t.Context(), []string{"help"}, strings.NewReader(""), brokenWriter{}, &errs); exit != exitFailed || !strings.Contains(errs.String(), "the disk is full") {
-		t.Errorf("run(help) into a broken pipe = %d %q, want %d and the reason", exit, errs.String(), exitFailed)
-	}
-}
-
-func TestSocketPath(t *testing.T) {
-	for _, c := range []struct {
-		flag, env, want string
-		code            warden.Code
-	}{
-		{"", "", warden.DefaultSocket, ""},
-		{"", "unix:///a", "/a", ""},
-		{"unix:///b", "unix:///a", "/b", ""},
-		{"unix://relative", "", "", warden.CodeUsage},
-		{"/plain/path", "", "", warden.CodeUsage},
-		{"", "tcp://192.0.2.1:2377", "", warden.CodeUnsupported},
-	} {
-		if got, err := socketPath(c.flag, c.env); got != c.want || warden.CodeOf(err) != c.code {
-			t.Errorf("socketPath(%q, %q) = %q, %v, want %q, %q", c.flag, c.env, got, err, c.want, c.code)
-		}
+	if exit := run(t.Context(), []string{"help"}, strings.NewReader(""), brokenWriter{}, &errs); exit != ui.ExitFailed || !strings.Contains(errs.String(), "the disk is full") {
+		t.Errorf("run(help) into a broken pipe = %d %q, want %d and the reason", exit, errs.String(), ui.ExitFailed)
 	}
 }
 
 func TestInterruptedStreamsEndWell(t *testing.T) {
-	f := newFakeManager(testNow)
+	f := newFakeManager(clitest.Now)
 	socket := t.TempDir() + "/s"
 	stop, err := f.serve(socket)
 	if err != nil {
@@ -146,7 +92,7 @@ func TestInterruptedStreamsEndWell(t *testing.T) {
 	defer stop()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	for args, want := range map[string]int{"events": exitDone, "service logs -f web": exitDone, "node ls": exitFailed, "service logs web": exitFailed} {
+	for args, want := range map[string]int{"events": ui.ExitDone, "service logs -f web": ui.ExitDone, "node ls": ui.ExitFailed, "service logs web": ui.ExitFailed} {
 		var errs bytes.Buffer
 		words := append([]string{"--host", "unix://" + socket}, strings.Fields(args)...)
 		if exit := run(ctx, words, strings.NewReader(""), io.Discard, &errs); exit != want {

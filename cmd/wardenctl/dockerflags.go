@@ -9,20 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/opt"
 	"warden/dockerspec"
 	"warden/dockerview"
 )
-
-// refusal is the error for a flag of Docker, or a value of one, that Warden cannot honour. Unlike
-// the parser's errors, it does not quote the value, which may hold a password.
-type refusal struct{ flag, reason, hint string }
-
-func (r refusal) Error() string { return "--" + r.flag + " is refused: " + r.reason }
-
-// explain returns the refusal as a usage error with its hint.
-func (r refusal) explain() error {
-	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%s", r.Error()), r.hint)
-}
 
 // dockerFlag is a flag of Docker that has no counterpart in Warden. The values in takes ask for
 // what Warden does anyway, and are accepted. Any other value is refused.
@@ -40,43 +31,60 @@ var (
 		{"isolation", "", []string{"", "default"}, dockerspec.WhyNoIsolation, "choose how tasks are isolated with --confinement"},
 		{"memory-swap", "", []string{"0"}, dockerspec.WhyNoSwap, "set --limit-memory to all the memory that a task needs"},
 		{"memory-swappiness", "", []string{"-1"}, dockerspec.WhyNoSwappiness, "set vm.swappiness on the nodes, or leave out the flag"},
-		{"oom-score-adj", "", []string{"0"}, dockerspec.WhyNoOOMScore, "protect tasks from each other with --limit-memory and --reserve-memory"},
+		{"oom-score-adj", "", []string{"0"}, dockerspec.WhyNoOOMScore,
+			"protect tasks from each other with --limit-memory and --reserve-memory"},
 	}
 	dockerClusterFlags = []dockerFlag{
 		{"external-ca", "", nil, "managers sign the certificates of nodes themselves, and call no signing server",
 			"keep the root key in an HSM with --root-kms, or put the cluster under your own CA: see `wardenctl swarm ca --help`"},
-		{"max-snapshots", "", nil, "managers decide which snapshots they keep, so that none outlives the rotation of its key", leaveOut + "; for a backup, copy the state directory of a stopped manager"},
+		{"max-snapshots", "", nil, "managers decide which snapshots they keep, so that none outlives the rotation of its key",
+			leaveOut + "; for a backup, copy the state directory of a stopped manager"},
 		{"snapshot-interval", "", nil, "managers take snapshots at a fixed interval, which bounds the time of a restart", leaveOut},
-		{"task-history-limit", "", []string{strconv.Itoa(warden.TaskHistoryPerSlot)}, fmt.Sprintf("the cluster always keeps the last %d ended tasks of each slot", warden.TaskHistoryPerSlot), leaveOut},
+		{"task-history-limit", "", []string{strconv.Itoa(warden.TaskHistoryPerSlot)},
+			fmt.Sprintf("the cluster always keeps the last %d ended tasks of each slot", warden.TaskHistoryPerSlot), leaveOut},
 	}
 	dockerDataPathFlag = dockerFlag{"data-path-addr", "", []string{""}, "the tunnels between nodes use the addresses that managers see",
 		"choose the network with --advertise-addr; `wardenctl node update --address-add` gives a node an address to fall back on"}
 )
 
-// dockerFlags lists those flags for each command. docs/reference/docker-options.md explains them to users.
+// dockerFlags lists those flags for each command. docs/reference/docker-options.md explains them to
+// users.
 var dockerFlags = map[string][]dockerFlag{
 	"service create": dockerServiceFlags,
 	"service update": dockerServiceFlags,
 	"secret create": {
-		{"driver", "d", []string{""}, "managers store all secrets themselves, and load no plugins", "pipe the value from your secret store into `wardenctl secret create NAME -`"},
+		{"driver", "d", []string{""}, "managers store all secrets themselves, and load no plugins",
+			"pipe the value from your secret store into `wardenctl secret create NAME -`"},
 	},
 	"network create": {
-		{"driver", "d", []string{dockerview.NetworkDriver}, "all networks use the driver overlay", leaveOut + "; for the network of the node, use `wardenctl service create --network host`"},
+		{"driver", "d", []string{dockerview.NetworkDriver}, "all networks use the driver overlay",
+			leaveOut + "; for the network of the node, use `wardenctl service create --network host`"},
 		{"scope", "", []string{dockerview.NetworkScope}, "all networks have the scope swarm", leaveOut},
-		{"opt", "o", []string{"encrypted", "encrypted=", "encrypted=true"}, "networks have no options, and are always encrypted", leaveOut + "; the MTU follows the routes between the nodes"},
+		{"opt", "o", []string{"encrypted", "encrypted=", "encrypted=true"}, "networks have no options, and are always encrypted",
+			leaveOut + "; the MTU follows the routes between the nodes"},
 		{"ingress", "", []string{"false"}, "published ports need no network", "publish ports with `wardenctl service create --publish`"},
 		{"ipv4", "", []string{"true"}, "tasks have IPv4 addresses", leaveOut},
-		{"ipv6", "", []string{"false"}, "tasks have IPv4 addresses only", leaveOut + "; a service with --network host has the IPv6 addresses of its node"},
+		{"ipv6", "", []string{"false"}, "tasks have IPv4 addresses only",
+			leaveOut + "; a service with --network host has the IPv6 addresses of its node"},
 		{"gateway", "", nil, "the node of a task is its gateway", leaveOut},
-		{"ip-range", "", nil, "tasks get their addresses from their node", "choose the addresses of all tasks with `wardenctl swarm init --default-addr-pool`"},
-		{"aux-address", "", nil, "tasks get their addresses from their node", "keep addresses that others use out of --subnet and the cluster's address pools"},
+		{"ip-range", "", nil, "tasks get their addresses from their node",
+			"choose the addresses of all tasks with `wardenctl swarm init --default-addr-pool`"},
+		{"aux-address", "", nil, "tasks get their addresses from their node",
+			"keep addresses that others use out of --subnet and the cluster's address pools"},
 		{"ipam-driver", "", []string{"default"}, "the managers give out all addresses", "choose the range of the virtual IPs with --subnet"},
 		{"ipam-opt", "", nil, "the managers give out all addresses", "choose the range of the virtual IPs with --subnet"},
 		{"config-only", "", []string{"false"}, "networks cannot share a configuration", "give each network its own flags"},
 		{"config-from", "", nil, "networks cannot share a configuration", "give each network its own flags"},
 	},
+	"volume create": {
+		{"driver", "d", []string{api.VolumeDriver}, "all volumes have the driver local", leaveOut},
+		{"opt", "o", nil, "volumes have no options",
+			"mount a file system on the node, and use it with `wardenctl service create --mount type=bind`"},
+		{"scope", "", []string{"single"}, "each volume is of one node", leaveOut},
+	},
 	"swarm init": append([]dockerFlag{dockerDataPathFlag,
-		{"force-new-cluster", "", []string{"false"}, "a cluster is recovered while its daemon is stopped, so that no other manager still uses the state",
+		{"force-new-cluster", "", []string{"false"},
+			"a cluster is recovered while its daemon is stopped, so that no other manager still uses the state",
 			"stop the daemons of all managers, and run `warden recover` on the one with the newest state"},
 	}, dockerClusterFlags...),
 	"swarm join":   {dockerDataPathFlag},
@@ -115,5 +123,5 @@ func (f dockerFlag) Set(text string) error {
 	if slices.Contains(f.takes, text) {
 		return nil
 	}
-	return refusal{f.name, f.reason, f.hint}
+	return opt.Refuse(f.name, f.reason, f.hint)
 }

@@ -9,6 +9,8 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/ui"
 	"warden/servicespec"
 )
 
@@ -45,7 +47,7 @@ const (
 )
 
 func TestEveryFlagOfDockerIsKnown(t *testing.T) {
-	root := newRoot(&cli{console: console{stdout: &checkedWriter{w: io.Discard}}})
+	root := newRoot(cli.New(nil, io.Discard, nil))
 	for path, flags := range flagsOfDocker {
 		cmd, _, _ := root.Find(strings.Fields(path))
 		for word := range strings.FieldsSeq(flags) {
@@ -72,8 +74,8 @@ func TestRefusedFlagsAreExplained(t *testing.T) {
 		_, help := ctl(path, "--help")
 		for _, f := range flags {
 			want := "wardenctl: error: --" + f.name + " is refused: " + f.reason + " [usage]\nwardenctl: hint: " + f.hint + "\n"
-			if exit, out := ctl(path, "--"+f.name+"=CANARY"); exit != exitUsage || out != want || f.reason == "" || f.hint == "" {
-				t.Errorf("%s --%s = %d %q, want %d %q", path, f.name, exit, out, exitUsage, want)
+			if exit, out := ctl(path, "--"+f.name+"=CANARY"); exit != ui.ExitUsage || out != want || f.reason == "" || f.hint == "" {
+				t.Errorf("%s --%s = %d %q, want %d %q", path, f.name, exit, out, ui.ExitUsage, want)
 			}
 			if strings.Contains(help, "  --"+f.name+" ") || strings.Contains(help, ", --"+f.name+" value") {
 				t.Errorf("%s --help lists the refused flag --%s", path, f.name)

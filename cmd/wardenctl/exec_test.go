@@ -13,6 +13,8 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/cmd/wardenctl/internal/clitest"
+	"warden/cmd/wardenctl/internal/ui"
 )
 
 // Exec prints the request to standard error and copies the input. The program "missing" is not
@@ -48,7 +50,7 @@ func (f *fake) Exec(s grpc.BidiStreamingServer[api.ExecInput, api.ExecOutput]) e
 }
 
 func TestExec(t *testing.T) {
-	f := newFakeManager(testNow)
+	f := newFakeManager(clitest.Now)
 	const serviceID, m1, w1 = "s1ddddddddddddddddddddddd", "m1aaaaaaaaaaaaaaaaaaaaaaa", "w1bbbbbbbbbbbbbbbbbbbbbbb"
 	f.add(&api.Object{Of: &api.Object_Service{Service: &api.Service{Id: serviceID, Spec: &api.ServiceSpec{Name: "db.eu"}}}})
 	for _, task := range []struct {
@@ -80,7 +82,7 @@ func TestExec(t *testing.T) {
 		}
 	}
 	check("task exec -i abcd cat", strings.NewReader(binary), 7, binary, "abcd[cat]")
-	check("task exec -i abcd cat", iotest.ErrReader(errors.New("bad disk")), exitFailed, "", "reading standard input: bad disk")
+	check("task exec -i abcd cat", iotest.ErrReader(errors.New("bad disk")), ui.ExitFailed, "", "reading standard input: bad disk")
 	for _, c := range []struct {
 		args   string
 		exit   int
@@ -93,13 +95,13 @@ func TestExec(t *testing.T) {
 		{"service exec db.eu ls", 7, "third[ls]"},
 		{"service exec --slot 4 db.eu ls", 7, "fourth[ls]"},
 		{"service exec --node m1 db.eu ls", 7, "fourth[ls]"},
-		{"service exec --slot 1 db.eu ls", exitFailed, "service db.eu has no running task in slot 1"},
+		{"service exec --slot 1 db.eu ls", ui.ExitFailed, "service db.eu has no running task in slot 1"},
 		{"task exec abcd missing", 127, `wardenctl: error: not found\x1b[2J`},
-		{"task exec --timeout 1ms abcd hang", exitFailed, "[" + string(warden.CodeTimeout) + "]"},
-		{"task exec -it abcd sh", exitUsage, "leave out -t"},
-		{"task exec abcd -it sh", exitUsage, `flags of wardenctl come before "abcd"`},
-		{"task exec -u root abcd sh", exitUsage, "runs as the user of its task"},
-		{"task exec abcd", exitUsage, "at least 2 arguments"},
+		{"task exec --timeout 1ms abcd hang", ui.ExitFailed, "[" + string(warden.CodeTimeout) + "]"},
+		{"task exec -it abcd sh", ui.ExitUsage, "leave out -t"},
+		{"task exec abcd -it sh", ui.ExitUsage, `flags of wardenctl come before "abcd"`},
+		{"task exec -u root abcd sh", ui.ExitUsage, "runs as the user of its task"},
+		{"task exec abcd", ui.ExitUsage, "at least 2 arguments"},
 	} {
 		check(c.args, strings.NewReader("unread"), c.exit, "", c.stderr)
 	}

@@ -8,6 +8,8 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/clitest"
 )
 
 func (f *fake) CreateNetwork(_ context.Context, r *api.CreateNetworkRequest) (*api.ChangeReply, error) {
@@ -17,7 +19,7 @@ func (f *fake) CreateNetwork(_ context.Context, r *api.CreateNetworkRequest) (*a
 		return nil, api.Error(err)
 	}
 	id := f.newID("n")
-	f.add(&api.Object{Of: &api.Object_Network{Network: &api.Network{Id: id, Meta: meta(time.Now().UnixNano()), Name: r.GetName(), Labels: r.GetLabels(), Zones: r.GetZones(),
+	f.add(&api.Object{Of: &api.Object_Network{Network: &api.Network{Id: id, Meta: clitest.Meta(time.Now().UnixNano()), Name: r.GetName(), Labels: r.GetLabels(), Zones: r.GetZones(),
 		Internal: r.GetInternal(), Subnet: r.GetSubnet(), Attachable: r.GetAttachable()}}})
 	f.add(&api.Object{Of: &api.Object_AddressBlock{AddressBlock: &api.AddressBlock{Id: id, Prefix: "10.200.0.0/26", NetworkId: id}}})
 	return f.change(id), nil
@@ -71,7 +73,7 @@ func (f *fake) UpdateZone(_ context.Context, r *api.UpdateZoneRequest) (*api.Cha
 
 // networkUses says which services are in the networks of a reply. Their virtual IPs are invented.
 func (f *fake) networkUses(reply *api.ListReply) (uses []*api.NetworkUse) {
-	for _, n := range pick(reply, (*api.Object).GetNetwork) {
+	for _, n := range cli.Pick(reply, (*api.Object).GetNetwork) {
 		use := &api.NetworkUse{NetworkId: n.GetId()}
 		for _, o := range f.objects {
 			for _, a := range o.GetService().GetSpec().GetTask().GetNetwork().GetNetworks() {

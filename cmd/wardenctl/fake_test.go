@@ -16,6 +16,8 @@ import (
 	"warden"
 	"warden/api"
 	"warden/autolock"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/clitest"
 	"warden/internal/courier"
 )
 
@@ -50,11 +52,6 @@ type fake struct {
 	overtaken bool // somebody else unlocks the manager just before the call Unlock
 }
 
-const (
-	fakeUnlockKey = "WDNKEY-1-0123456789-abcdef"
-	fakeToken     = "WDNTKN-1-0123456789-abcdef"
-)
-
 func (f *fake) serve(socket string) (stop func(), err error) {
 	listener, err := net.Listen("unix", socket)
 	if err != nil {
@@ -80,18 +77,16 @@ func newFakeManager(created time.Time) *fake {
 			{NodeId: "w1bbbbbbbbbbbbbbbbbbbbbbb", Liveness: api.Liveness_LIVENESS_READY, SessionManager: "m1aaaaaaaaaaaaaaaaaaaaaaa"},
 		},
 	}
-	f.add(&api.Object{Of: &api.Object_Node{Node: &api.Node{Id: "m1aaaaaaaaaaaaaaaaaaaaaaa", Meta: meta(ns), Hostname: "m1", Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER,
+	f.add(&api.Object{Of: &api.Object_Node{Node: &api.Node{Id: "m1aaaaaaaaaaaaaaaaaaaaaaa", Meta: clitest.Meta(ns), Hostname: "m1", Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER,
 		Zone: "default", Availability: api.Availability_AVAILABILITY_DRAIN, Address: "192.0.2.1:2377", Description: &api.NodeDescription{Version: "1.0.0"}}}})
-	f.add(&api.Object{Of: &api.Object_Node{Node: &api.Node{Id: "w1bbbbbbbbbbbbbbbbbbbbbbb", Meta: meta(ns), Hostname: "w1", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER,
+	f.add(&api.Object{Of: &api.Object_Node{Node: &api.Node{Id: "w1bbbbbbbbbbbbbbbbbbbbbbb", Meta: clitest.Meta(ns), Hostname: "w1", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER,
 		Zone: "pci", Availability: api.Availability_AVAILABILITY_ACTIVE, Ip: "192.0.2.2", Labels: map[string]string{"disk": "ssd"}, Description: &api.NodeDescription{Version: "1.0.0"}}}})
 	f.status.Nodes = f.states
-	f.add(&api.Object{Of: &api.Object_Cluster{Cluster: &api.Cluster{Id: "cluster00000000000000000", Meta: meta(ns), RootCert: []byte("DER of the root"), IssuingGeneration: 1,
+	f.add(&api.Object{Of: &api.Object_Cluster{Cluster: &api.Cluster{Id: "cluster00000000000000000", Meta: clitest.Meta(ns), RootCert: []byte("DER of the root"), IssuingGeneration: 1,
 		LockGeneration: 1, DekGeneration: 1, ApplyVersion: warden.ContainersVersion}}})
-	f.add(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: "z1ccccccccccccccccccccccc", Meta: meta(ns), Name: "default"}}})
+	f.add(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: "z1ccccccccccccccccccccccc", Meta: clitest.Meta(ns), Name: "default"}}})
 	return f
 }
-
-func meta(ns int64) *api.Meta { return &api.Meta{Version: 1, Index: 7, CreatedNs: ns, UpdatedNs: ns} }
 
 func (f *fake) add(o *api.Object) { f.objects = append(f.objects, o) }
 
@@ -168,7 +163,7 @@ func (f *fake) List(_ context.Context, r *api.ListRequest) (*api.ListReply, erro
 		reply.Nodes = f.states
 	}
 	reply.Networks = f.networkUses(reply)
-	for _, s := range pick(reply, (*api.Object).GetSecret) {
+	for _, s := range cli.Pick(reply, (*api.Object).GetSecret) {
 		for _, u := range f.uses {
 			if u.GetSecretId() == s.GetId() {
 				reply.Uses = append(reply.Uses, u)
@@ -203,7 +198,7 @@ func (f *fake) CreateZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 		return nil, api.Error(warden.Errorf(warden.CodeUnavailable, "creating a zone", "the leader changed"))
 	}
 	id := f.newID("z")
-	f.add(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: id, Meta: meta(time.Now().UnixNano()), Name: r.GetName(),
+	f.add(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: id, Meta: clitest.Meta(time.Now().UnixNano()), Name: r.GetName(),
 		HostNetworkForbidden: r.GetHostNetworkForbidden(), HostPorts: r.GetHostPorts(), TaskPolicy: r.GetTaskPolicy(), OfflineLimitNs: r.GetOfflineLimitNs()}}})
 	return f.change(id), nil
 }
@@ -219,7 +214,7 @@ func (f *fake) CreateSecret(_ context.Context, r *api.CreateSecretRequest) (*api
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	id := f.newID("s")
-	f.add(&api.Object{Of: &api.Object_Secret{Secret: &api.Secret{Id: id, Meta: meta(time.Now().UnixNano()), Name: r.GetName(), Labels: r.GetLabels(), Zones: r.GetZones(), CurrentVersion: 1}}})
+	f.add(&api.Object{Of: &api.Object_Secret{Secret: &api.Secret{Id: id, Meta: clitest.Meta(time.Now().UnixNano()), Name: r.GetName(), Labels: r.GetLabels(), Zones: r.GetZones(), CurrentVersion: 1}}})
 	f.uses = append(f.uses, &api.SecretUse{SecretId: id, Version: 1, SizeBytes: uint64(len(r.GetData())), Current: true, CreatedNs: time.Now().UnixNano()})
 	return f.change(id), nil
 }
@@ -273,9 +268,9 @@ func (f *fake) CreateService(_ context.Context, r *api.CreateServiceRequest) (*a
 			r.SecretId = f.objects[i].GetSecret().GetId()
 		}
 	}
-	f.add(&api.Object{Of: &api.Object_Service{Service: &api.Service{Id: id, Meta: meta(now), Spec: spec}}})
+	f.add(&api.Object{Of: &api.Object_Service{Service: &api.Service{Id: id, Meta: clitest.Meta(now), Spec: spec}}})
 	for slot := uint64(1); slot <= spec.GetReplicas(); slot++ {
-		task := &api.Task{Id: f.newID("t"), Meta: meta(now), ServiceId: id, ServiceName: spec.GetName(), Slot: slot, DesiredState: api.TaskState_TASK_RUNNING, Spec: spec.GetTask(),
+		task := &api.Task{Id: f.newID("t"), Meta: clitest.Meta(now), ServiceId: id, ServiceName: spec.GetName(), Slot: slot, DesiredState: api.TaskState_TASK_RUNNING, Spec: spec.GetTask(),
 			NodeId: "w1bbbbbbbbbbbbbbbbbbbbbbb", Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING, TimeNs: now}}
 		if spec.GetTask().GetNetwork().GetMode() == api.NetworkMode_NETWORK_MODE_OWN {
 			task.Address = fmt.Sprintf("10.192.0.%d", slot+1)
@@ -542,9 +537,9 @@ func (f *fake) CreateToken(_ context.Context, r *api.CreateTokenRequest) (*api.C
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	expires := time.Now().Add(time.Hour).UnixNano()
-	f.add(&api.Object{Of: &api.Object_Token{Token: &api.Token{Id: "tok000000001", Meta: meta(time.Now().UnixNano()), Role: r.GetRole(), Zone: r.GetZone(), Hostname: r.GetHostname(),
+	f.add(&api.Object{Of: &api.Object_Token{Token: &api.Token{Id: "tok000000001", Meta: clitest.Meta(time.Now().UnixNano()), Role: r.GetRole(), Zone: r.GetZone(), Hostname: r.GetHostname(),
 		Cidr: r.GetCidr(), ExpiresNs: expires, UsesMax: r.GetUsesMax(), Key: []byte("CANARY")}}})
-	return &api.CreateTokenReply{Id: "tok000000001", Token: fakeToken, ExpiresNs: expires, Revoked: 2, Addresses: []string{"192.0.2.1:2377"}}, nil
+	return &api.CreateTokenReply{Id: "tok000000001", Token: clitest.Token, ExpiresNs: expires, Revoked: 2, Addresses: []string{"192.0.2.1:2377"}}, nil
 }
 
 func (f *fake) RevokeToken(_ context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
@@ -604,7 +599,7 @@ func (f *fake) Init(_ context.Context, r *api.InitRequest) (*api.InitReply, erro
 }
 
 func (f *fake) Join(_ context.Context, r *api.LocalJoinRequest) (*api.LocalJoinReply, error) {
-	if r.GetToken() != fakeToken {
+	if r.GetToken() != clitest.Token {
 		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeInvalid, "joining", "malformed join token"), "copy the whole token"))
 	}
 	if want := []string{"192.0.2.1:2377", "192.0.2.2:9000"}; !slices.Equal(r.GetAddresses(), want) {
@@ -637,7 +632,7 @@ func (f *fake) Unlock(_ context.Context, r *api.UnlockRequest) (*api.UnlockReply
 	}
 	right := false
 	if key, err := fakeInbox.Open(r.GetSealedKey()); err == nil {
-		_ = key.Use(func(b []byte) error { right = string(b) == fakeUnlockKey; return nil })
+		_ = key.Use(func(b []byte) error { right = string(b) == clitest.UnlockKey; return nil })
 	}
 	if !right {
 		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "unlocking", "this key does not open this manager"), "it needs key0000001"))

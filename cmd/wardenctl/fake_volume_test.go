@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/cmd/wardenctl/internal/clitest"
 )
 
 func (f *fake) CreateVolume(_ context.Context, r *api.CreateVolumeRequest) (*api.ChangeReply, error) {
@@ -16,7 +17,7 @@ func (f *fake) CreateVolume(_ context.Context, r *api.CreateVolumeRequest) (*api
 	if err != nil {
 		return nil, err
 	}
-	v := &api.Volume{Name: r.GetName(), NodeId: f.objects[i].GetNode().GetId(), Labels: r.GetLabels(), Meta: meta(time.Now().UnixNano())}
+	v := &api.Volume{Name: r.GetName(), NodeId: f.objects[i].GetNode().GetId(), Labels: r.GetLabels(), Meta: clitest.Meta(time.Now().UnixNano())}
 	v.Id = v.NodeId + "/" + v.Name
 	f.add(&api.Object{Of: &api.Object_Volume{Volume: v}})
 	return f.change(v.Id), nil

@@ -13,11 +13,11 @@ import (
 
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
 	"warden/guard"
 	"warden/guard/signer"
 	"warden/store"
@@ -27,10 +27,10 @@ import (
 
 // notes returns the notes of the manager's status.
 func (k *desk) notes() string {
-	d, err := new(cli).connect()
+	d, err := new(cli.Run).Connect()
 	k.check(err)
-	defer d.close()
-	reply, err := d.control.Status(k.t.Context(), &api.StatusRequest{})
+	defer d.Close()
+	reply, err := d.Control.Status(k.t.Context(), &api.StatusRequest{})
 	k.check(err)
 	return strings.Join(reply.Notes, "\n")
 }
@@ -338,31 +338,4 @@ func TestSignedWithAFIDOToken(t *testing.T) {
 	if out := k.output("zone update --host-port-add 53/udp pci"); strings.Contains(out, "FIDO") {
 		t.Errorf("a change without a token prints %q, want nothing about tokens", out)
 	}
-}
-
-func TestAZoneKeyGoesToNoHostOfAnotherZone(t *testing.T) {
-	keys, err := guard.NewKeys("pci")
-	if err != nil {
-		t.Fatal(err)
-	}
-	// The daemon has no other call than Info, so the test panics if the key is sent.
-	d := &daemon{local: guardedMember{zone: "dmz"}}
-	c := &cli{console: console{stdin: strings.NewReader(string(keys.Encode()))}}
-	for command, err := range map[string]error{
-		"swarm guard": c.swarmGuard(t.Context(), d, nil, "-"),
-		"swarm join":  d.mayGetGuard(t.Context(), &api.GuardSettings{Keys: keys.Encode()}),
-	} {
-		if warden.CodeOf(err) != warden.CodeDenied {
-			t.Errorf("%s on a host of another zone = %v, want [denied]", command, err)
-		}
-	}
-}
-
-type guardedMember struct {
-	api.LocalClient
-	zone string
-}
-
-func (m guardedMember) Info(context.Context, *api.InfoRequest, ...grpc.CallOption) (*api.InfoReply, error) {
-	return &api.InfoReply{NodeId: "n", ApplyVersion: warden.ApplyVersion, Guard: &api.HostGuard{Zone: m.zone}}, nil
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/ui"
 	"warden/store"
 	"warden/test/audittest"
 )
@@ -67,12 +69,12 @@ func TestNoInspectOrListControlsTheTerminal(t *testing.T) {
 	show := func(args ...string) string {
 		t.Helper()
 		code, out := wardenctl(args...)
-		if code != exitDone || strings.ContainsFunc(out, func(r rune) bool { return r != '\n' && r != '\t' && unprintable(r) }) {
+		if code != ui.ExitDone || strings.ContainsFunc(out, func(r rune) bool { return r != '\n' && r != '\t' && ui.Unprintable(r) }) {
 			t.Errorf("%s = exit %d and %q, want success without control characters", strings.Join(args, " "), code, out)
 		}
 		return out
 	}
-	everyCommand(newRoot(&cli{console: console{stdout: &checkedWriter{w: io.Discard}}}), func(cmd *cobra.Command) {
+	everyCommand(newRoot(cli.New(nil, io.Discard, nil)), func(cmd *cobra.Command) {
 		if cmd.Name() != "inspect" {
 			return
 		}

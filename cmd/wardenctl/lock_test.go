@@ -6,12 +6,15 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"warden/cmd/wardenctl/internal/clitest"
+	"warden/cmd/wardenctl/internal/ui"
 )
 
 // A new unlock key that could not be written, as nobody reads it or the disk is full, is said to be
 // lost: a broken pipe does not end the program without a word, and what the cluster took is named.
 func TestNewKeyThatNobodyReads(t *testing.T) {
-	f := newFakeManager(testNow)
+	f := newFakeManager(clitest.Now)
 	f.lock("key0000001")
 	socket := t.TempDir() + "/s"
 	stop, err := f.serve(socket)
@@ -39,7 +42,7 @@ func TestNewKeyThatNobodyReads(t *testing.T) {
 			f.mu.Lock()
 			taken := f.cluster().UnlockKeyId
 			f.mu.Unlock()
-			if cmd.ProcessState.ExitCode() != exitFailed || !strings.Contains(errs.String(), "unlock key "+taken+" could not be printed") || strings.Contains(errs.String(), "WDNKEY") {
+			if cmd.ProcessState.ExitCode() != ui.ExitFailed || !strings.Contains(errs.String(), "unlock key "+taken+" could not be printed") || strings.Contains(errs.String(), "WDNKEY") {
 				t.Errorf("%s to %s: %v\n%s", args, out.Name(), err, errs.String())
 			}
 		}

@@ -14,21 +14,39 @@
 //
 // Scripts rely on the commands, flags, output fields and exit codes, so these must keep working.
 // They are modelled on the docker command line.
+//
+// This package holds only the tree of commands. Below internal, each noun has a package with its
+// commands. The nouns share the core packages opt, ui and cli, and the packages await and signing.
 package main
 
 import (
 	"context"
-	"errors"
 	"io"
 	"os"
 	"os/signal"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"warden"
+	"warden/cmd/wardenctl/internal/access"
+	"warden/cmd/wardenctl/internal/audit"
+	"warden/cmd/wardenctl/internal/backup"
+	"warden/cmd/wardenctl/internal/ca"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/cluster"
+	"warden/cmd/wardenctl/internal/docker"
+	"warden/cmd/wardenctl/internal/networks"
+	"warden/cmd/wardenctl/internal/nodes"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/secrets"
+	"warden/cmd/wardenctl/internal/services"
+	"warden/cmd/wardenctl/internal/stacks"
+	"warden/cmd/wardenctl/internal/tasks"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/cmd/wardenctl/internal/volumes"
+	"warden/cmd/wardenctl/internal/zones"
 	"warden/internal/manpage"
 	"warden/remote"
 )
@@ -39,42 +57,26 @@ func main() {
 	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// cli is what the commands of one run share: where they read and write, and how they reach the
-// daemon.
-type cli struct {
-	console
-	unguarded bool // managers may know the secrets of this run: see keepSecrets
-	host      string
-	context   string
-	timeout   time.Duration
-	requestID string // of this run: see changeID
-	noHelp    error  // the error if --help was given for an unknown command
-	signing   signing
-	// An exported context may be a pipe, so signerPaths and connect share one reading of it. unused
-	// is the same client until connect takes it.
-	opened, unused *remote.Client
-}
-
 // run executes one command line and returns the exit code: 0 done, 1 failed, 2 usage, 3 refused.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	c := &cli{console: console{stdin: stdin, stdout: &checkedWriter{w: stdout}, stderr: stderr}}
+	c := cli.New(stdin, stdout, stderr)
 	root := newRoot(c)
-	root.SetArgs(contextBeforeStack(args))
+	root.SetArgs(stacks.ContextBeforeStack(args))
 	root.SetIn(stdin)
-	root.SetOut(c.stdout)
+	root.SetOut(c.Stdout)
 	root.SetErr(stderr)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
-		err = c.noHelp
+		err = c.NoHelp
 	}
-	if err == nil && c.stdout.err != nil && !isClosedPipe(c.stdout.err) {
-		err = warden.Errorf(warden.CodeInternal, "writing the output", "%w", c.stdout.err)
+	if err == nil && c.Stdout.Err != nil && !ui.IsClosedPipe(c.Stdout.Err) {
+		err = warden.Errorf(warden.CodeInternal, "writing the output", "%w", c.Stdout.Err)
 	}
-	return report(stderr, cmd, err)
+	return ui.Report(stderr, cmd, err)
 }
 
 // newRoot returns the whole tree of commands.
-func newRoot(c *cli) *cobra.Command {
+func newRoot(c *cli.Run) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "wardenctl",
 		Short: "Operate a Warden cluster",
@@ -90,43 +92,33 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 refused.`,
 		SilenceErrors:              true,
 		SuggestionsMinimumDistance: 2,
 	}
-	asGroup(root)
+	opt.AsGroup(root)
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), "{{if .Runnable}}", "{{if and .Runnable (not .HasAvailableSubCommands)}}"))
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		// If the command is unknown, report the command instead of its flag.
-		if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
-			return cmd.Args(cmd, words)
-		}
-		if refused, ok := errors.AsType[refusal](err); ok {
-			return refused.explain()
-		}
-		return usage(cmd, "%w", plainNumber(err))
-	})
+	root.SetFlagErrorFunc(opt.FlagError)
 	help := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
 		// --help for an unknown command is an error.
 		if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
-			c.noHelp = cmd.Args(cmd, words)
+			c.NoHelp = cmd.Args(cmd, words)
 			return
 		}
 		help(cmd, args)
 	})
-	root.PersistentFlags().StringVarP(&c.host, "host", "H", "", "`ADDRESS` of the daemon's socket, unix:///path or ssh://[USER@]HOST[:PORT][/path] (default WARDEN_HOST or unix://"+warden.DefaultSocket+")")
-	root.PersistentFlags().StringVarP(&c.context, "context", "c", "", "`NAME` of the context to use, or the path of an exported one (default WARDEN_CONTEXT or the current context)")
-	root.RegisterFlagCompletionFunc("context", contextNames(-1, remote.Default))
-	root.PersistentFlags().DurationVar(&c.timeout, "timeout", time.Minute, "stop waiting after this time, 0 for never; events and logs --follow end only if it is given")
-	root.PersistentFlags().StringVar(&c.requestID, "request-id", "", "repeat a command safely: with the same `ID`, a change is made only once (default: a random ID for each run)")
-	c.signing.addFlags(root)
-	root.AddCommand(swarmCommand(c), nodeCommand(c), serviceCommand(c), stackCommand(c), secretCommand(c), configCommand(c), volumeCommand(c), registryCommand(c), imageCommand(c), networkCommand(c), zoneCommand(c), taskCommand(c),
-		loginCommand(c), whoamiCommand(c), contextCommand(c), dockerCommand(c), operatorCommand(c), auditCommand(c), backupCommand(c), identityCommand(c), eventsCommand(c), statusCommand(c), dashboardCommand(c), versionCommand(c), dialStdioCommand(c), manpage.Command("wardenctl", version))
+	c.AddFlags(root)
+	root.RegisterFlagCompletionFunc("context", cli.ContextNames(-1, remote.Default))
+	root.AddCommand(cluster.Command(c), nodes.Command(c), services.Command(c), stacks.Command(c), secrets.Command(c), secrets.ConfigCommand(c),
+		volumes.Command(c), secrets.RegistryCommand(c), services.ImageCommand(c), networks.Command(c), zones.Command(c), tasks.Command(c),
+		access.LoginCommand(c), access.WhoamiCommand(c), access.ContextCommand(c), docker.Command(c, version), access.OperatorCommand(c),
+		audit.Command(c), backup.Command(c), ca.IdentityCommand(c), cluster.EventsCommand(c), cluster.StatusCommand(c),
+		docker.DashboardCommand(c), versionCommand(c), cli.DialStdioCommand(c), manpage.Command("wardenctl", version))
 	addDockerFlags(root)
-	keepToHosts(c, root)
-	completes(c, root)
-	wrapLong(root)
-	root.SetHelpCommand(helpCommand())
+	c.KeepToHosts(root)
+	cli.CompleteFlags(c, root)
+	opt.WrapLong(root)
+	root.SetHelpCommand(opt.HelpCommand())
 	root.InitDefaultCompletionCmd()
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
-		asGroup(completion)
+		opt.AsGroup(completion)
 		completion.Example = "  source <(wardenctl completion bash)"
 	}
 	return root

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 
+	"warden/cmd/wardenctl/internal/clitest"
+	"warden/cmd/wardenctl/internal/ui"
 	"warden/test/ptytest"
 )
 
@@ -34,7 +36,7 @@ func (w *promptWatch) Write(p []byte) (int, error) {
 
 // On a terminal the unlock key is asked for, and what is typed does not appear on the screen (I10).
 func TestUnlockPromptDoesNotEcho(t *testing.T) {
-	f := newFakeManager(testNow)
+	f := newFakeManager(clitest.Now)
 	f.info.State = "locked"
 	socket := t.TempDir() + "/s"
 	stop, err := f.serve(socket)
@@ -48,9 +50,9 @@ func TestUnlockPromptDoesNotEcho(t *testing.T) {
 		if ptytest.Echoes(t, program) {
 			t.Error("the prompt is out before echo is off")
 		}
-		io.WriteString(user, fakeUnlockKey+"\n")
+		io.WriteString(user, clitest.UnlockKey+"\n")
 	}}}
-	if exit := run(t.Context(), []string{"--host", "unix://" + socket, "swarm", "unlock"}, program, &out, errs); exit != exitDone {
+	if exit := run(t.Context(), []string{"--host", "unix://" + socket, "swarm", "unlock"}, program, &out, errs); exit != ui.ExitDone {
 		t.Fatalf("run(swarm unlock) on a terminal = %d, %s", exit, errs.String())
 	}
 	if !strings.HasPrefix(errs.String(), "Unlock key: ") {
@@ -77,8 +79,8 @@ func TestInterruptedPromptGivesTheEchoBack(t *testing.T) {
 	_, program := ptytest.Open(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	errs := &promptWatch{prompted: []func(){cancel}}
-	if exit := run(ctx, []string{"swarm", "unlock"}, program, io.Discard, errs); exit != exitFailed || !strings.Contains(errs.String(), "interrupted") {
-		t.Errorf("run(swarm unlock), interrupted = %d %q, want %d and that it was interrupted", exit, errs.String(), exitFailed)
+	if exit := run(ctx, []string{"swarm", "unlock"}, program, io.Discard, errs); exit != ui.ExitFailed || !strings.Contains(errs.String(), "interrupted") {
+		t.Errorf("run(swarm unlock), interrupted = %d %q, want %d and that it was interrupted", exit, errs.String(), ui.ExitFailed)
 	}
 	if !ptytest.Echoes(t, program) {
 		t.Error("the terminal does not echo any more")
@@ -88,7 +90,7 @@ func TestInterruptedPromptGivesTheEchoBack(t *testing.T) {
 // A shell reads what a command leaves on the terminal: of a paste, nothing may be left, and no part
 // of it may be stored.
 func TestPasteReachesTheShellNever(t *testing.T) {
-	f := newFakeManager(testNow)
+	f := newFakeManager(clitest.Now)
 	dir := t.TempDir()
 	stop, err := f.serve(dir + "/s")
 	if err != nil {

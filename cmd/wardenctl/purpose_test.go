@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
 	"warden/store"
 	"warden/taskspec"
 	"warden/test/audittest"
@@ -178,7 +179,7 @@ func TestEveryCommandRecordsItsAttempts(t *testing.T) {
 			exempt[words] = true
 		}
 	}
-	root := newRoot(&cli{console: console{stdout: &checkedWriter{w: io.Discard}}})
+	root := newRoot(cli.New(nil, io.Discard, nil))
 	root.InitDefaultHelpCmd()
 	everyCommand(root, func(cmd *cobra.Command) {
 		_, words, _ := strings.Cut(cmd.CommandPath(), " ")
@@ -196,7 +197,7 @@ func TestEveryCommandRecordsItsAttempts(t *testing.T) {
 	for words := range attemptsByCommand {
 		exempt[words] = true
 	}
-	for words := range intended {
+	for words := range cli.Intended {
 		exempt[words] = true
 	}
 	for words := range exempt {

@@ -16,6 +16,8 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/clitest"
 	"warden/test/leaktest"
 )
 
@@ -24,14 +26,12 @@ type checked struct{ m *testing.M }
 
 // Run also keeps the tests away from the contexts and the daemon of whoever runs them.
 func (c checked) Run() int {
-	os.Setenv("WARDEN_CONFIG", os.DevNull)
-	os.Setenv("WARDEN_HOST", "unix:///nowhere/warden.sock")
-	os.Unsetenv("WARDEN_CONTEXT")
+	clitest.Isolate()
 	return leaktest.Run(c.m)
 }
 
 func TestMain(m *testing.M) {
-	completionTimeout = time.Minute // A busy machine can take more than a second to answer.
+	cli.CompletionTimeout = time.Minute // A busy machine can take more than a second to answer.
 	testscript.Main(checked{m}, map[string]func(){"wardenctl": main})
 }
 

@@ -22,6 +22,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
 	"warden/control"
 	"warden/guard"
 	"warden/guard/signer"
@@ -192,10 +193,10 @@ func (k *desk) guard() {
 
 // upload gives the manager the folder's entries, and makes no other call.
 func (k *desk) upload() {
-	d, err := new(cli).connect()
+	d, err := new(cli.Run).Connect()
 	k.check(err)
-	defer d.close()
-	k.check(k.zone().Push(k.t.Context(), d.control, false))
+	defer d.Close()
+	k.check(k.zone().Push(k.t.Context(), d.Control, false))
 }
 
 func (k *desk) zone() *signer.Zone {

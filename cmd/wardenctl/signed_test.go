@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"warden/api"
+	"warden/cmd/wardenctl/internal/opt"
 	"warden/dockerspec"
 	"warden/guard"
 )
@@ -397,7 +398,7 @@ func TestSignedDigestsGoWithTheirVersions(t *testing.T) {
 	want(1, "zone tidy")
 	t.Setenv("WARDEN_CONFIG", t.TempDir())
 	k.signs("secret rm db", "")
-	t.Setenv("WARDEN_CONFIG", absolutePath("config"))
+	t.Setenv("WARDEN_CONFIG", opt.AbsolutePath("config"))
 	k.passes("zone pull pci", "")
 	want(0, "another signer's removal")
 }

@@ -5,9 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"warden"
 	"warden/api"
-	"warden/guard/signer"
 )
 
 // newZoneKey signs the zone key in new.key. The file old.key has the first key.
@@ -91,14 +89,6 @@ func TestSignedCommandsEscapeTheManagersText(t *testing.T) {
 	}))
 	k.refuses("network create --zone pci front", `[\x1b[8m]`)
 	k.refuses("network create --zone pci front", "hint: the managers say: trust me")
-}
-
-func TestSignedFoldersMayBeOutdated(t *testing.T) {
-	for _, state := range []signer.State{signer.Ahead, signer.OtherBranch} {
-		if hint := warden.HintOf(checkVerdicts("pci", []*signer.Verdict{{State: state}})); !strings.Contains(hint, "ask the owners") {
-			t.Errorf("the hint for %q = %q, want that the owners confirm the pin", state, hint)
-		}
-	}
 }
 
 func TestSignedSpecsThatAreWithheldMayNeedAnything(t *testing.T) {

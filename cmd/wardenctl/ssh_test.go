@@ -1,48 +1,17 @@
 package main
 
 import (
-	"bufio"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
-
-	"warden"
 )
-
-func TestSSHArguments(t *testing.T) {
-	for address, want := range map[string][]string{
-		"ssh://m1":                     {"--", "m1", "wardenctl dial-stdio"},
-		"ssh://m1/":                    {"--", "m1", "wardenctl dial-stdio"},
-		"ssh://a.b@corp@m1.example:22": {"-l", "a.b@corp", "-p", "22", "--", "m1.example", "wardenctl dial-stdio"},
-		"ssh://[fe80::1%25eth0]:22":    {"-p", "22", "--", "fe80::1%eth0", "wardenctl dial-stdio"},
-		"ssh://m1/a b/$c;d":            {"--", "m1", "wardenctl dial-stdio --host 'unix:///a b/$c;d'"},
-	} {
-		if got, err := sshArguments(address); err != nil || !slices.Equal(got[len(got)-len(want):], want) {
-			t.Errorf("sshArguments(%q) = %q, %v, want the end %q", address, got, err, want)
-		}
-	}
-	for _, rest := range []string{"", "/a", "-v", "-v@m1", "@m1", "a$b@m1", "m1;x", "a:CANARY@m1", "a:CANARY@m 1", "m1:0", "m1:65536", "m1:x",
-		"m1/it's", "m1/a%27", "m1/a%0Ab", `m1/a\b`, "m1?x", "m1#x", "[fe80::1%25a;b]"} {
-		if got, err := sshArguments("ssh://" + rest); warden.CodeOf(err) != warden.CodeUsage || strings.Contains(err.Error(), "CANARY") {
-			t.Errorf("sshArguments(ssh://%s) = %q, %v, want a usage error without the password", rest, got, err)
-		}
-	}
-}
-
-func TestGreetingAfterEndlessNoise(t *testing.T) {
-	noise := strings.Repeat("x", sshNoiseMax) + dialMark + "{}\n"
-	if err := readGreeting(bufio.NewReader(strings.NewReader(noise)), new(dialGreeting)); err == nil {
-		t.Errorf("readGreeting(%d bytes of noise) = nil, want an error", sshNoiseMax)
-	}
-}
 
 // TestSSH tells a story through the system's ssh and a real sshd.
 func TestSSH(t *testing.T) {

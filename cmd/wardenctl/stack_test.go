@@ -16,11 +16,11 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/ui"
 	"warden/control"
-	"warden/convergence"
 	"warden/orchestrator"
 	"warden/secrets"
-	"warden/stack"
 	"warden/store"
 	"warden/store/storetest"
 )
@@ -98,42 +98,18 @@ func TestStackAtATerminal(t *testing.T) {
 			interrupt()
 		}
 	}, deploy...)
-	shows(exit, exitFailed, screen, "created service app_a", "waiting for stack app: interrupted", "the stack was deployed")
+	shows(exit, ui.ExitFailed, screen, "created service app_a", "waiting for stack app: interrupted", "the stack was deployed")
 	exit, screen = screenOf(t, t.Context(), func(string) {}, deploy...)
-	shows(exit, exitFailed, screen, "app: nothing changed", "overall progress: 1 out of 3 services", "app_b:    0/1 pending: no suitable node",
+	shows(exit, ui.ExitFailed, screen, "app: nothing changed", "overall progress: 1 out of 3 services", "app_b:    0/1 pending: no suitable node",
 		"waiting for service app_a: 0 of 1 tasks run", "waiting for service app_b", "2 of 3 services did not come up")
 	exit, screen = screenOf(t, t.Context(), func(string) {}, "--host", host, "stack", "ps", "--filter", "name=app_b", "--format", "<{{.Name}}>", "app")
-	shows(exit, exitDone, screen, "<app_b.1>")
+	shows(exit, ui.ExitDone, screen, "<app_b.1>")
 	exit, screen = screenOf(t, t.Context(), func(string) {}, "--host", host, "stack", "rm", "app")
-	shows(exit, exitDone, screen, "removed network app_default", "all tasks have stopped")
-}
-
-func TestStackProgressFitsTheScreen(t *testing.T) {
-	w := &stack.Watch{}
-	for range 100 {
-		w.Services = append(w.Services, &stack.Watched{Change: &stack.Change{Name: "up"}, Settled: true, Progress: convergence.Progress{Verdict: convergence.Converged}})
-	}
-	w.Services[99] = &stack.Watched{Change: &stack.Change{Name: "web"}, Progress: convergence.Progress{Total: 1, Slots: []convergence.Slot{{State: api.TaskState_TASK_FAILED, Reason: "\x1b[2J"}}}}
-	if got, want := stackProgress(w, 5), []string{"overall progress: 99 out of 100 services", `web: 0/1 failed: \x1b[2J`}; !slices.Equal(got, want) {
-		t.Errorf("stackProgress() = %q, want %q", got, want)
-	}
-}
-
-func TestContextBeforeStack(t *testing.T) {
-	for typed, want := range map[string]string{
-		"-c prod stack deploy -c f app":        "--context prod stack deploy -c f app",
-		"--timeout 1s -cprod stack config -cf": "--timeout 1s --context=prod stack config -cf",
-		"-c stack stack ls":                    "--context stack stack ls",
-		"-c prod service create -c stack":      "-c prod service create -c stack",
-	} {
-		if got := strings.Join(contextBeforeStack(strings.Fields(typed)), " "); got != want {
-			t.Errorf("contextBeforeStack(%s) = %s, want %s", typed, got, want)
-		}
-	}
+	shows(exit, ui.ExitDone, screen, "removed network app_default", "all tasks have stopped")
 }
 
 func TestStackHasTheFlagsOfDocker(t *testing.T) {
-	root := newRoot(&cli{console: console{stdout: &checkedWriter{w: io.Discard}}})
+	root := newRoot(cli.New(nil, io.Discard, nil))
 	for command, flags := range map[string]string{
 		"up": "compose-file/c detach/d prune quiet/q resolve-image with-registry-auth", "config": "compose-file/c skip-interpolation", "list": "format",
 		"ps": "filter/f format no-resolve no-trunc quiet/q", "services": "filter/f format quiet/q", "down": "detach/d",

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"warden/cmd/wardenctl/internal/clitest"
+	"warden/cmd/wardenctl/internal/ui"
 	"warden/test/ptytest"
 )
 
@@ -29,24 +31,25 @@ func served(t *testing.T, f *fake) func(stdin io.Reader, args ...string) (exit i
 
 // An update that somebody else's overtook is made again from what the service is now, a few times.
 func TestUpdateIsMadeAgainAfterAConflict(t *testing.T) {
-	f := newFakeManager(testNow)
+	f := newFakeManager(clitest.Now)
 	ctl := served(t, f)
-	if exit, _, errs := ctl(nil, "service", "create", "--name", "web", "host", "sleep", "5"); exit != exitDone {
+	if exit, _, errs := ctl(nil, "service", "create", "--name", "web", "host", "sleep", "5"); exit != ui.ExitDone {
 		t.Fatal(errs)
 	}
+	const updateTries = 5
 	f.races = updateTries - 1
-	if exit, out, errs := ctl(nil, "service", "update", "--env-add", "A=B", "web"); exit != exitDone || out != "web\n" {
+	if exit, out, errs := ctl(nil, "service", "update", "--env-add", "A=B", "web"); exit != ui.ExitDone || out != "web\n" {
 		t.Errorf("update after %d conflicts = %d %q %s", updateTries-1, exit, out, errs)
 	}
 	if exit, out, errs := ctl(nil, "service", "inspect", "--format", "{{join .Spec.TaskTemplate.ContainerSpec.Env \" \"}} {{.Version.Number}}", "web"); out != "A=B 6\n" {
 		t.Errorf("inspect = %d %q %s", exit, out, errs)
 	}
 	f.races, f.released = 1, true
-	if exit, _, errs := ctl(nil, "service", "update", "--env-add", "A=D", "web"); exit != exitDone {
+	if exit, _, errs := ctl(nil, "service", "update", "--env-add", "A=D", "web"); exit != ui.ExitDone {
 		t.Errorf("update after a conflict on a released manager = %d %s", exit, errs)
 	}
 	f.races, f.released = updateTries, false
-	if exit, _, errs := ctl(nil, "service", "update", "--env-add", "A=C", "web"); exit != exitFailed || !strings.Contains(errs, "[conflict]") {
+	if exit, _, errs := ctl(nil, "service", "update", "--env-add", "A=C", "web"); exit != ui.ExitFailed || !strings.Contains(errs, "[conflict]") {
 		t.Errorf("update with endless conflicts = %d %s", exit, errs)
 	}
 }
@@ -54,10 +57,10 @@ func TestUpdateIsMadeAgainAfterAConflict(t *testing.T) {
 // On a terminal "node rm --rotate" asks for each value without showing it; an empty answer makes
 // one.
 func TestNodeRotateAsks(t *testing.T) {
-	f := newFakeManager(testNow)
+	f := newFakeManager(clitest.Now)
 	ctl := served(t, f)
 	for _, name := range []string{"a", "b", "c"} {
-		if exit, _, errs := ctl(strings.NewReader("first"), "secret", "create", name, "-"); exit != exitDone {
+		if exit, _, errs := ctl(strings.NewReader("first"), "secret", "create", name, "-"); exit != ui.ExitDone {
 			t.Fatal(errs)
 		}
 	}
@@ -70,7 +73,7 @@ func TestNodeRotateAsks(t *testing.T) {
 	var stdout bytes.Buffer
 	exit := run(t.Context(), []string{"--host", f.host, "node", "rm", "--compromised", "--rotate", "w1"}, program, &stdout, watch)
 	out, errs := stdout.String(), watch.String()
-	if exit != exitDone {
+	if exit != ui.ExitDone {
 		t.Fatalf("node rm --rotate = %d\n%s%s", exit, out, errs)
 	}
 	if !strings.Contains(errs, "New value of secret a (leave empty for a random one): ") || strings.Count(out, ": version 2") != 3 {
@@ -95,7 +98,7 @@ func TestNodeRotateAsks(t *testing.T) {
 
 // Where there is nobody to ask, nothing happens: neither the eviction nor a rotation.
 func TestNodeRotateWithoutATerminalDoesNothing(t *testing.T) {
-	f := newFakeManager(testNow)
+	f := newFakeManager(clitest.Now)
 	ctl := served(t, f)
 	null, err := os.Open(os.DevNull)
 	if err != nil {
@@ -103,11 +106,11 @@ func TestNodeRotateWithoutATerminalDoesNothing(t *testing.T) {
 	}
 	defer null.Close()
 	for _, stdin := range []io.Reader{null, strings.NewReader("value\n")} {
-		if exit, _, errs := ctl(stdin, "node", "rm", "--compromised", "--rotate", "w1"); exit != exitUsage || !strings.Contains(errs, "nothing was done") {
+		if exit, _, errs := ctl(stdin, "node", "rm", "--compromised", "--rotate", "w1"); exit != ui.ExitUsage || !strings.Contains(errs, "nothing was done") {
 			t.Errorf("node rm --rotate without a terminal = %d %s", exit, errs)
 		}
 	}
-	if exit, _, errs := ctl(nil, "node", "inspect", "w1"); exit != exitDone {
+	if exit, _, errs := ctl(nil, "node", "inspect", "w1"); exit != ui.ExitDone {
 		t.Errorf("the node is gone: %s", errs)
 	}
 }

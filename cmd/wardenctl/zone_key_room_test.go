@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 func TestRotateKeyWarnsBeforeTheFileIsFull(t *testing.T) {
 	t.Setenv("WARDEN_CONFIG", filepath.Join(t.TempDir(), "config"))
+	const keyRoomLow = 6
 	keys, err := guard.NewKeys("pci")
 	for err == nil && keys.Room() > keyRoomLow+2 {
 		keys, err = keys.Rotated()
@@ -18,7 +20,7 @@ func TestRotateKeyWarnsBeforeTheFileIsFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "pci.key")
-	if err := createKeyFile(file, keys); err != nil {
+	if err := os.WriteFile(file, keys.Encode(), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []bool{false, true} {

@@ -83,10 +83,10 @@ func readVariables(src source) facts {
 	found := facts{}
 	for dir := range src.files {
 		program, ok := strings.CutPrefix(dir, "cmd/")
-		if !ok {
+		if !ok || strings.Contains(program, "/") {
 			continue
 		}
-		for _, f := range src.functions(dir) {
+		for _, f := range src.functions(program) {
 			names, reads := facts{}, false
 			for n := range ast.Preorder(f) {
 				if call, ok := n.(*ast.CallExpr); ok {

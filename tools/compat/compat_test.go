@@ -72,6 +72,11 @@ import "io"
 type View struct{ Index int }
 func (v *View) Write(w io.Writer) {}`,
 	}
+	cut := map[string]string{
+		"cmd/wardenctl/zone.go": "package main",
+		"cmd/wardenctl/internal/zones/zone.go": strings.NewReplacer("package main", "package zones", "zoneListing", "ZoneListing",
+			"listing", "ui.Listing", "fields", "Fields", "shown", "Shown").Replace(released["cmd/wardenctl/zone.go"]),
+	}
 	deps := newDependencies()
 	old, err := edited(t, deps, "", "", nil)
 	if err != nil {
@@ -86,6 +91,7 @@ func (v *View) Write(w io.Writer) {}`,
 		{name: "new function", from: "func helper", to: "func Helper"},
 		{name: "internal package", from: "func Count", to: "func count"},
 		{name: "moved type", files: moved},
+		{name: "moved tables", files: cut},
 		{name: "last column", from: `{"ID", "Name"}}`, to: `{"ID", "Name"}}; l.shown = append(l.shown, "Age")`},
 		{name: "renamed table", from: "func zoneListing", to: "func zones"},
 		{name: "new field", from: "string id = 1;", to: "string id = 1; string zone = 4;"},
@@ -104,6 +110,7 @@ func (v *View) Write(w io.Writer) {}`,
 		{"swapped columns", `"Node", "Lock"`, `"Lock", "Node"`, nil, "table status: the columns [Node Lock] do not come first"},
 		{"changed header line", `SECRET\t`, `SECRET\tZONE\t`, nil, "table exposed: the columns [SECRET VERSION] do not come first"},
 		{"removed placeholder", `, "Labels"`, "", nil, "table zoneListing: placeholder Labels removed"},
+		{"moved table loses a column", `"ID", "Name"}}`, `"ID"}}`, cut, "table zoneListing: the columns [ID Name] do not come first"},
 		{"removed table", `print("  SECRET\tVERSION")`, "", nil, "table exposed: removed"},
 		{"removed variable", "WARDEN_HOST", "WARDEN_ADDRESS", nil, "variable wardenctl WARDEN_HOST: removed"},
 

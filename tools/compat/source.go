@@ -54,12 +54,17 @@ func outsideModule(tree fs.FS, dir string) bool {
 	return err == nil || dir == "bin" || name == "testdata" || name[0] == '.' || name[0] == '_'
 }
 
-// functions returns the functions and methods that the package in dir declares.
-func (s source) functions(dir string) (all []*ast.FuncDecl) {
-	for _, file := range s.files[dir] {
-		for _, decl := range file.Decls {
-			if f, ok := decl.(*ast.FuncDecl); ok {
-				all = append(all, f)
+// functions returns the functions and methods that the packages of a program in cmd declare.
+func (s source) functions(program string) (all []*ast.FuncDecl) {
+	for dir, files := range s.files {
+		if !strings.HasPrefix(dir+"/", "cmd/"+program+"/") {
+			continue
+		}
+		for _, file := range files {
+			for _, decl := range file.Decls {
+				if f, ok := decl.(*ast.FuncDecl); ok {
+					all = append(all, f)
+				}
 			}
 		}
 	}

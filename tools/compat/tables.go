@@ -26,12 +26,14 @@ type tables map[string]table
 // header matches the header line of a table that is printed without the type listing.
 var header = regexp.MustCompile(`^ *[A-Z][A-Z ]*(\t[A-Z][A-Z ]*)+\n?$`)
 
+var listingType = regexp.MustCompile(`^(ui\.)?[Ll]isting$`)
+
 // readTables finds the tables in the source of wardenctl. It reads the values that each function
 // gives to the fields "fields" and "shown" of a listing. A value that it cannot evaluate is an
 // error, so that no table escapes the check.
 func readTables(src source) (tables, error) {
 	found := tables{}
-	for _, f := range src.functions("cmd/wardenctl") {
+	for _, f := range src.functions("wardenctl") {
 		r := tableReader{lists: map[string][]string{}}
 		for n := range ast.Preorder(f) {
 			if !r.read(n) {
@@ -39,14 +41,21 @@ func readTables(src source) (tables, error) {
 			}
 		}
 		if len(r.placeholders)+len(r.layouts) > 0 {
-			name := f.Name.Name
-			if f.Recv != nil {
-				name = strings.TrimPrefix(types.ExprString(f.Recv.List[0].Type), "*") + "." + name
+			name := unexported(f.Name.Name)
+			if _, taken := found[name]; taken {
+				return nil, fmt.Errorf("%s: another function with a table has this name; rename one", src.fset.Position(f.Pos()))
 			}
 			found[name] = r.table
 		}
 	}
 	return found, nil
+}
+
+// unexported returns a name without its package and with a small first letter. A table thus keeps
+// its name when its code moves between the packages of wardenctl.
+func unexported(name string) string {
+	name = name[strings.LastIndex(name, ".")+1:]
+	return strings.ToLower(name[:1]) + name[1:]
 }
 
 // A tableReader collects the table of one function from the function's nodes, in source order.
@@ -63,7 +72,7 @@ func (r *tableReader) read(n ast.Node) bool {
 			r.layouts = append(r.layouts, strings.Split(strings.TrimSpace(literal(n)), "\t"))
 		}
 	case *ast.CompositeLit:
-		if name, ok := n.Type.(*ast.Ident); ok && name.Name == "listing" {
+		if n.Type != nil && listingType.MatchString(types.ExprString(n.Type)) {
 			for _, element := range n.Elts {
 				pair, ok := element.(*ast.KeyValueExpr)
 				if !ok || !r.set(types.ExprString(pair.Key), pair.Value) {
@@ -78,7 +87,7 @@ func (r *tableReader) read(n ast.Node) bool {
 				r.lists[target.Name] = r.evaluate(value)
 			case *ast.SelectorExpr:
 				// The placeholders may be computed: --quiet narrows them to one at run time.
-				if !r.set(target.Sel.Name, value) && target.Sel.Name == "shown" {
+				if !r.set(target.Sel.Name, value) && unexported(target.Sel.Name) == "shown" {
 					return false
 				}
 			}
@@ -90,7 +99,7 @@ func (r *tableReader) read(n ast.Node) bool {
 // set records a value for a field of a listing. It returns false if it cannot evaluate the value.
 func (r *tableReader) set(field string, value ast.Expr) bool {
 	list := r.evaluate(value)
-	switch field {
+	switch unexported(field) {
 	case "fields":
 		r.placeholders = append(r.placeholders, list...)
 	case "shown":
@@ -109,10 +118,10 @@ func (r *tableReader) evaluate(e ast.Expr) []string {
 	case *ast.Ident:
 		return r.lists[e.Name]
 	case *ast.SelectorExpr:
-		if e.Sel.Name == "fields" {
+		if unexported(e.Sel.Name) == "fields" {
 			return r.placeholders
 		}
-		if e.Sel.Name == "shown" && len(r.layouts) > 0 {
+		if unexported(e.Sel.Name) == "shown" && len(r.layouts) > 0 {
 			return r.layouts[0]
 		}
 	case *ast.CallExpr:

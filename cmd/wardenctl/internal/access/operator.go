@@ -1,0 +1,293 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/policy"
+)
+
+func OperatorCommand(c *cli.Run) *cobra.Command {
+	return opt.Group("operator", "Manage the people and programs that use the cluster from their own machines",
+		"  wardenctl operator invite alice --role deployer --zone prod\n  wardenctl operator ls",
+		operatorInviteCommand(c), operatorCreateCommand(c), operatorListCommand(c), operatorInspectCommand(c), operatorUpdateCommand(c),
+		operatorRemoveCommand(c))
+}
+
+const rolesHelp = `Three roles apply to zones. A viewer lists and inspects. A deployer also reads logs, runs commands in
+tasks, and changes services, secrets, configs, networks and volumes. A deployer can therefore read every secret of the zone. A
+maintainer also adds, drains and removes workers.
+
+Three roles apply to the whole cluster. The role backup takes encrypted backups and sees nothing. An auditor views all zones and
+reads the audit log. An admin may do everything.`
+
+// roleFlags are --role and --zone, which together make one grant.
+type roleFlags struct {
+	role  string
+	zones []string
+}
+
+func (f *roleFlags) add(flags *pflag.FlagSet, help string) {
+	var names []string
+	for _, r := range policy.Roles() {
+		names = append(names, r.Name)
+	}
+	opt.Var(flags, &f.role, "role", strings.Join(names, "|"), help, func(s string) (string, error) {
+		if f.role != "" {
+			return "", errors.New("give one role; `wardenctl operator update --grant-add` adds more")
+		}
+		if s = strings.ToLower(strings.TrimSpace(s)); !slices.Contains(names, s) {
+			return "", errors.New("want one of " + strings.Join(names, ", "))
+		}
+		return s, nil
+	})
+	flags.StringSliceVar(&f.zones, "zone", nil, "`ZONE` in which the role applies (repeatable)")
+}
+
+// grants returns the grant that the flags describe, or nil if neither was given.
+func (f *roleFlags) grants(cmd *cobra.Command) ([]*api.Grant, error) {
+	switch {
+	case f.role != "":
+		return []*api.Grant{{Role: f.role, Zones: trimmed(f.zones)}}, nil
+	case len(f.zones) > 0:
+		return nil, opt.Usage(cmd, "--zone needs --role")
+	}
+	return nil, nil
+}
+
+// parseGrants parses grants of the form ROLE or ROLE:ZONE[,ZONE...]. The manager checks the names.
+func parseGrants(texts []string) (grants []*api.Grant) {
+	for _, text := range texts {
+		role, zones, zoned := strings.Cut(text, ":")
+		g := &api.Grant{Role: strings.ToLower(strings.TrimSpace(role))}
+		if zoned {
+			g.Zones = trimmed(strings.Split(zones, ","))
+		}
+		grants = append(grants, g)
+	}
+	return grants
+}
+
+// trimmed returns the words without the spaces around them.
+func trimmed(words []string) (out []string) {
+	for _, w := range words {
+		out = append(out, strings.TrimSpace(w))
+	}
+	return out
+}
+
+func operatorInviteCommand(c *cli.Run) *cobra.Command {
+	var (
+		role        roleFlags
+		ttl, static time.Duration
+		quiet       bool
+	)
+	cmd := &cobra.Command{
+		Use:   "invite [flags] NAME",
+		Short: "Invite an operator, and print the command that logs the operator in",
+		Long: `Invite an operator, and print the command that logs the operator in. Send the command to the operator over a private
+channel: anyone who has it can log in once, until the invitation expires. To let an existing operator log in on another machine,
+invite the same name again without --role.
+
+` + rolesHelp + `
+
+An operator's key renews itself. With --static, the key never changes, so "wardenctl context export" can hand it to a CI system.`,
+		Example: `  wardenctl operator invite alice --role deployer --zone prod
+  wardenctl operator invite alice
+  wardenctl operator invite ci --role deployer --zone test,prod --static=30d`,
+		ValidArgsFunction: c.FirstName(api.Kind_KIND_OPERATOR, opt.NoFiles),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			// In "--static 30d", the lifetime arrives as an argument, because the flag needs no
+			// value.
+			if i := slices.IndexFunc(args, func(s string) bool { _, err := opt.ParseDuration(s); return err == nil }); i >= 0 &&
+				len(args) == 2 && static != 0 {
+				static, _ = opt.ParseDuration(args[i])
+				args = []string{args[1-i]}
+			}
+			if err := opt.Takes(1, 1)(cmd, args); err != nil {
+				return err
+			}
+			grants, err := role.grants(cmd)
+			if err != nil {
+				return err
+			}
+			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+				if err := needsOperators(ctx, d); err != nil {
+					return err
+				}
+				reply, err := d.Control.InviteOperator(ctx,
+					&api.InviteOperatorRequest{Name: args[0], Grants: grants, TtlNs: int64(ttl), StaticNs: int64(static)})
+				if err != nil {
+					return err
+				}
+				c.Changed(&api.ChangeReply{Warnings: reply.GetWarnings()})
+				line := reply.GetInvitation()
+				if !quiet {
+					fmt.Fprintf(c.Stderr, "Send this command to %s. It works once, until %s.\n", ui.Clean(args[0]),
+						ui.Moment(reply.GetExpiresNs()))
+					line = strings.Join(append([]string{"wardenctl login --invitation", line}, shellWords(reply.GetAddresses())...), " ")
+				}
+				_, err = c.Println(ui.Clean(line))
+				return ui.WriteFailed(err)
+			})(cmd, args)
+		},
+	}
+	flags := cmd.Flags()
+	role.add(flags, "role of a new operator")
+	opt.Var(flags, &ttl, "ttl", "duration", "lifetime of the invitation (default "+warden.TokenTTLDefault.String()+")", opt.ParseDuration)
+	opt.Var(flags, &static, "static", "duration", "make a key for CI that is never replaced and lives this long", opt.ParseDuration)
+	flags.Lookup("static").NoOptDefVal = fmt.Sprintf("%dd", warden.StaticKeyDefault/(24*time.Hour))
+	flags.BoolVarP(&quiet, "quiet", "q", false, "print only the invitation")
+	return cmd
+}
+
+const subjectsHelp = `A client whose certificate has a bound subject acts as the operator, at managers that run with
+--docker-listen and trust the certificate's CA with --tls-ca. Write the subject as 'CN=alice,O=Acme', or as OpenSSL prints it. A
+subject has one operator.`
+
+func operatorCreateCommand(c *cli.Run) *cobra.Command {
+	var (
+		role     roleFlags
+		subjects []string
+	)
+	cmd := &cobra.Command{
+		Use:               "create [flags] NAME",
+		Short:             "Create an operator without an invitation, for a certificate of your own CA",
+		Long:              "Create an operator without an invitation. " + subjectsHelp + "\n\n" + rolesHelp,
+		Example:           "  wardenctl operator create jenkins --role deployer --zone test --subject 'CN=jenkins,O=Acme'",
+		Args:              opt.Takes(1, 1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			grants, err := role.grants(cmd)
+			if err != nil {
+				return err
+			}
+			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+				if err := d.Needs(ctx, warden.DockerTLSVersion, "`wardenctl operator create`"); err != nil {
+					return err
+				}
+				reply, err := d.Control.CreateOperator(ctx, &api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects})
+				if err != nil {
+					return err
+				}
+				c.Changed(reply)
+				_, err = c.Println(args[0])
+				return ui.WriteFailed(err)
+			})(cmd, args)
+		},
+	}
+	role.add(cmd.Flags(), "role of the operator")
+	cmd.Flags().StringArrayVar(&subjects, "subject", nil, "bind a certificate's `SUBJECT` to the operator (repeatable)")
+	return cmd
+}
+
+// shellWords returns the addresses as words for a command that is pasted into a shell. An IPv6
+// address is quoted, because a shell takes its brackets for a pattern. An address with any other
+// special character is left out, because managers choose their own addresses.
+func shellWords(addresses []string) (words []string) {
+	for _, a := range addresses {
+		switch {
+		case !opt.PlainWord.MatchString(strings.NewReplacer("[", "0", "]", "0", ":", "0").Replace(a)):
+		case strings.ContainsAny(a, "[]"):
+			words = append(words, `"`+a+`"`)
+		default:
+			words = append(words, a)
+		}
+	}
+	return words
+}
+
+// needsOperators refuses a command about operators in a cluster whose managers may not know them.
+func needsOperators(ctx context.Context, d *cli.Daemon) error {
+	return d.Needs(ctx, warden.OperatorsVersion, "`wardenctl operator`")
+}
+
+func operatorUpdateCommand(c *cli.Run) *cobra.Command {
+	var (
+		role              roleFlags
+		add, remove, keys []string
+		bind, unbind      []string
+	)
+	cmd := &cobra.Command{
+		Use:   "update [flags] OPERATOR",
+		Short: "Change the grants or subjects of an operator, or remove a key",
+		Long: `Change the grants or subjects of an operator, or remove a key. A grant is a role with its zones, and is written as
+ROLE or ROLE:ZONE[,ZONE...]. A change of the grants ends the operator's open connections on all managers. Removing a key ends the
+connections that use the key.
+
+` + subjectsHelp + "\n\n" + rolesHelp,
+		Example: `  wardenctl operator update alice --role viewer --zone prod
+  wardenctl operator update alice --grant-add deployer:test --grant-rm auditor
+  wardenctl operator update alice --key-rm 7kq0d2m4x1zz
+  wardenctl operator update alice --subject-add 'CN=alice,O=Acme'`,
+		Args:              opt.Takes(1, 1),
+		ValidArgsFunction: c.FirstName(api.Kind_KIND_OPERATOR, opt.NoFiles),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			grants, err := role.grants(cmd)
+			if err != nil {
+				return err
+			}
+			if len(grants)+len(add)+len(remove)+len(keys)+len(bind)+len(unbind) == 0 {
+				return opt.Usage(cmd, "nothing to change: give --role, --grant-add, --grant-rm, --key-rm, --subject-add or --subject-rm")
+			}
+			return c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+				if err := needsOperators(ctx, d); err != nil {
+					return err
+				}
+				if err := d.NeedsIf(ctx, len(bind)+len(unbind) > 0, warden.DockerTLSVersion, "a subject"); err != nil {
+					return err
+				}
+				reply, err := d.Control.UpdateOperator(ctx, &api.UpdateOperatorRequest{
+					Reference: args[0], Grants: grants, Add: parseGrants(add), Remove: parseGrants(remove), RemoveKeys: keys, AddSubjects: bind,
+					RemoveSubjects: unbind,
+				})
+				if err != nil {
+					return err
+				}
+				c.Changed(reply)
+				_, err = c.Println(args[0])
+				return ui.WriteFailed(err)
+			})(cmd, args)
+		},
+	}
+	flags := cmd.Flags()
+	role.add(flags, "replace all grants with this role")
+	flags.StringArrayVar(&add, "grant-add", nil, "add a `GRANT`, such as deployer:prod or auditor (repeatable)")
+	flags.StringArrayVar(&remove, "grant-rm", nil, "remove a `GRANT`; a role without zones is removed in all zones (repeatable)")
+	flags.StringArrayVar(&keys, "key-rm", nil, "remove the key or the invitation with this `ID` (repeatable)")
+	flags.StringArrayVar(&bind, "subject-add", nil, "bind a certificate's `SUBJECT` to the operator (repeatable)")
+	flags.StringArrayVar(&unbind, "subject-rm", nil, "remove a `SUBJECT` from the operator (repeatable)")
+	return cmd
+}
+
+func operatorRemoveCommand(c *cli.Run) *cobra.Command {
+	remove := c.Removal(api.ControlClient.RemoveOperator)
+	return &cobra.Command{
+		Use:     "rm OPERATOR...",
+		Aliases: []string{"remove"},
+		Short:   "Remove operators, with their keys and invitations",
+		Long: `Remove operators, with their keys and invitations. Their open connections end on all managers before the command returns.
+The services and other objects that they created stay. "wardenctl audit ls --operator NAME" shows what an operator did.`,
+		Example:           "  wardenctl operator rm alice",
+		Args:              opt.Takes(1, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_OPERATOR),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			if err := needsOperators(ctx, d); err != nil {
+				return err
+			}
+			return remove(ctx, d, args)
+		}),
+	}
+}

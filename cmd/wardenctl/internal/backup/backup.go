@@ -1,0 +1,116 @@
+// Package backup has the commands below "backup".
+package backup
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/backup/backupkey"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/keyio"
+)
+
+func Command(c *cli.Run) *cobra.Command {
+	return opt.Group("backup", "Take encrypted backups of the cluster", "  wardenctl backup key\n  wardenctl backup create cluster.age",
+		keyCommand(c), recipientCommand(c), createCommand(c))
+}
+
+func keyCommand(c *cli.Run) *cobra.Command {
+	var split keyio.Flags
+	var add, quiet bool
+	request := &api.AddBackupRecipientRequest{}
+	cmd := &cobra.Command{
+		Use:   "key",
+		Short: "Make a key for backups, and print it once",
+		Long: `Make a post-quantum age key for backups, and print it once. The cluster gets only the public half, and encrypts every
+later backup to it. Whoever has this key and a backup has every secret and key that the managers store.
+
+If the cluster has a backup key already, choose --add or --rotate. Earlier backups still need the earlier key.
+
+` + keyio.Help,
+		Example: "  wardenctl backup key\n  wardenctl backup key --shares 5 --threshold 3\n  wardenctl backup key --rotate --quiet > new.key",
+		Args:    opt.Takes(0, 0),
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			if add && request.Replace {
+				return opt.Usage(cmd, "use either --add or --rotate, not both")
+			}
+			if request.Name != "" {
+				return warden.CheckName("recipient", request.Name)
+			}
+			return nil
+		},
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			key, err := split.New(keyio.Backup)
+			if err != nil {
+				return err
+			}
+			defer key.Wipe()
+			if request.Key, err = publicHalf(key); err != nil {
+				return err
+			}
+			now, err := backupSettings(ctx, d, false)
+			if err != nil {
+				return err
+			}
+			earlier := strings.Join(now.BackupKeyIDs(), ", ")
+			if earlier != "" && !add && !request.Replace {
+				return warden.Hint(warden.Errorf(warden.CodeExists, "making a backup key",
+					"the cluster already has backup key %s, which cannot be shown again", earlier),
+					"--rotate replaces all keys with a new one, and --add makes an additional key")
+			}
+			if err := now.CheckBackupMix(&api.BackupRecipient{Key: request.Key}); add && err != nil {
+				return warden.Hint(err, "--rotate replaces all keys with the new one")
+			}
+			// The key is printed first, so that no backup is ever encrypted to a key that nobody
+			// has.
+			if err := key.Write(c.Stdout, quiet); err != nil {
+				return err
+			}
+			if _, err := d.Control.AddBackupRecipient(ctx, request); err != nil {
+				c.Warn("the cluster has not confirmed backup key %s: discard the key unless `wardenctl backup recipient ls` lists it", key.ID)
+				return err
+			}
+			if request.Replace && earlier != "" {
+				c.Warn("earlier backups still need backup key %s", earlier)
+			}
+			return nil
+		}),
+	}
+	f := cmd.Flags()
+	split.Add(f)
+	f.BoolVar(&add, "add", false, "keep the other recipients, so that each of the keys opens a backup")
+	f.BoolVar(&request.Replace, "rotate", false, "replace all recipients with the new key")
+	f.StringVar(&request.Name, "name", "", "`NAME` of the key in the list of recipients")
+	f.BoolVarP(&quiet, "quiet", "q", false, "print only the key or its shares")
+	return cmd
+}
+
+func publicHalf(key *keyio.NewKey) (recipient string, _ error) {
+	err := key.Text.Use(func(text []byte) error {
+		keys, err := backupkey.Parse(text, nil)
+		if err == nil {
+			recipient = backupkey.RecipientOf(keys[0])
+		}
+		return err
+	})
+	return recipient, err
+}
+
+// LastBackupText returns the line of `status` about backups. It returns "" if the cluster has never
+// used backups, or if the caller may not know.
+func LastBackupText(f *api.ClusterFacts, now time.Time) string {
+	switch last := f.GetLastBackupNs(); {
+	case last != 0:
+		return ui.Ago(last, now) + " (" + ui.Moment(last) + ")"
+	case f.GetBackupRecipients() > 0:
+		return "none"
+	}
+	return ""
+}

@@ -1,0 +1,121 @@
+package backup
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/backup/backupkey"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
+)
+
+func recipientCommand(c *cli.Run) *cobra.Command {
+	return opt.Group("recipient", "Manage the public keys to which backups are encrypted", "  wardenctl backup recipient ls",
+		recipientAddCommand(c), recipientListCommand(c), recipientRemoveCommand(c))
+}
+
+// backupSettings returns the cluster's record. It fails if the caller may not see the recipients.
+func backupSettings(ctx context.Context, d *cli.Daemon, local bool) (*api.Cluster, error) {
+	found, err := cli.Listed(ctx, d, api.Kind_KIND_CLUSTER, local, (*api.Object).GetCluster)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(found) == 0:
+		return nil, (*api.Cluster)(nil).CheckBackupReady()
+	case found[0].GetApplyVersion() < warden.BackupVersion:
+		return nil, cli.NotUpgraded("backup")
+	case found[0].GetIssuingGeneration() == 0:
+		// An operator who is limited to zones gets a short record.
+		return nil, warden.Errorf(warden.CodeDenied, "reading the backup recipients", "only auditors and admins may see them")
+	}
+	return found[0], nil
+}
+
+func recipientAddCommand(c *cli.Run) *cobra.Command {
+	request := &api.AddBackupRecipientRequest{}
+	cmd := &cobra.Command{
+		Use:   "add KEY|FILE|-",
+		Short: "Encrypt later backups to an age or SSH public key, too",
+		Long: `Encrypt later backups to an age or SSH public key, too, and print the ID of the key. Whoever has the private key
+and a backup has every secret and key that the managers store.
+
+Either all recipients are post-quantum keys, like those of "wardenctl backup key", or none is. SSH keys are not post-quantum.`,
+		Example: `  wardenctl backup recipient add --name alice ~/.ssh/id_ed25519.pub
+  age-keygen -y safe.key | wardenctl backup recipient add -`,
+		Args: opt.Takes(1, 1),
+		// The key is parsed here, so that a private key never leaves this machine.
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			text := args[0]
+			if !backupkey.IsRecipient(text) && !backupkey.IsPrivate(text) {
+				raw, err := c.ReadText(cmd.Context(), "public key", text, 4*warden.BackupRecipientBytes)
+				if err != nil {
+					return err
+				}
+				text = string(raw)
+			}
+			parsed, err := backupkey.ParseRecipient(text)
+			request.Key = parsed.Key
+			return warden.Wrap("reading the recipient", err)
+		},
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			reply, err := d.Control.AddBackupRecipient(ctx, request)
+			if err != nil {
+				return err
+			}
+			c.Changed(reply)
+			_, err = c.Println(api.BackupKeyID(request.Key))
+			return ui.WriteFailed(err)
+		}),
+	}
+	cmd.Flags().StringVar(&request.Name, "name", "", "`NAME` of the key in the list of recipients")
+	cmd.Flags().BoolVar(&request.Replace, "replace", false, "remove all other recipients")
+	return cmd
+}
+
+func recipientListCommand(c *cli.Run) *cobra.Command {
+	var flags cli.ListFlags
+	keys := []string{"id", "name"}
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List the recipients of backups",
+		Example: "  wardenctl backup recipient ls\n  wardenctl backup recipient ls --format '{{.Key}}'",
+		Args:    opt.Takes(0, 0),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			f, err := opt.ParseFilters(flags.Filters, keys...)
+			if err != nil {
+				return err
+			}
+			cluster, err := backupSettings(ctx, d, flags.Local)
+			if err != nil {
+				return err
+			}
+			var rows []ui.Row
+			for _, r := range cluster.GetBackupRecipients() {
+				if f.Fits("id", opt.Prefix(r.GetId())) && f.Fits("name", opt.Prefix(r.GetName())) {
+					rows = append(rows, ui.Row{"ID": r.GetId(), "Name": r.GetName(), "Type": r.Type(), "Key": r.GetKey()})
+				}
+			}
+			return flags.Print(c,
+				ui.Listing{Fields: []string{"ID", "Name", "Type", "Key"}, Shown: []string{"ID", "Name", "Type"}, Rows: ui.RowsOf(rows)})
+		}),
+	}
+	flags.Add(cmd, keys...)
+	return cmd
+}
+
+func recipientRemoveCommand(c *cli.Run) *cobra.Command {
+	return &cobra.Command{
+		Use:     "rm RECIPIENT...",
+		Aliases: []string{"remove"},
+		Short:   "Stop encrypting backups to a key",
+		Long:    "Stop encrypting backups to the recipient with this ID or name. Its key still opens the earlier backups.",
+		Example: "  wardenctl backup recipient rm alice",
+		Args:    opt.Takes(1, -1),
+		RunE:    c.With(c.Removal(api.ControlClient.RemoveBackupRecipient)),
+	}
+}

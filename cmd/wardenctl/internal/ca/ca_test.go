@@ -1,0 +1,76 @@
+package ca
+
+import (
+	"context"
+	"io"
+	"os/exec"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/ui"
+)
+
+// TestRotationWarnsOfAChainWithPSS gives --ca-cert a root whose own CA has signed with RSA-PSS.
+func TestRotationWarnsOfAChainWithPSS(t *testing.T) {
+	if _, err := exec.LookPath("openssl"); err != nil {
+		t.Skip(err)
+	}
+	t.Chdir(t.TempDir())
+	const script = `set -e
+		openssl req -x509 -subj /CN=top -newkey rsa:2048 -nodes -keyout top.key -out top.pem
+		openssl genpkey -algorithm ed25519 -out root.key
+		for salt in max digest; do
+			openssl req -x509 -subj /CN=root -key root.key -CA top.pem -CAkey top.key -out $salt.pem \
+				-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:$salt
+			cat $salt.pem top.pem >$salt-chain.pem
+		done`
+	if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
+		t.Fatalf("making the CAs: %v\n%s", err, out)
+	}
+	for file, want := range map[string]struct {
+		warns bool
+		above int
+	}{
+		"max-chain.pem":    {warns: true},
+		"max.pem":          {}, // The file has no higher CA to ignore.
+		"digest-chain.pem": {above: 1},
+	} {
+		var said strings.Builder
+		c := &cli.Run{Console: ui.Console{Stderr: &said}}
+		r := &rotation{c: c, files: KeyFiles{C: c}, caCert: file, caKey: "root.key"}
+		err := r.readCA(t.Context())
+		warns := strings.Contains(said.String(), "ignores the higher CAs in "+file) && strings.Contains(said.String(), "rsa_pss_saltlen:digest")
+		if above := len(r.request.RootChain.GetCerts()); err != nil || warns != want.warns || above != want.above {
+			t.Errorf("readCA(%s) = %v with %d higher CAs and the output %q, want %+v", file, err, above, &said, want)
+		}
+	}
+}
+
+// stuckRotation is a cluster whose rotation waits for a node that is down.
+type stuckRotation struct{ api.ControlClient }
+
+func (stuckRotation) IdentityStatus(context.Context, *api.IdentityStatusRequest, ...grpc.CallOption) (*api.IdentityStatusReply, error) {
+	return &api.IdentityStatusReply{Ca: &api.WorkloadCA{Rotation: &api.IdentityRotation{}},
+		LateNodes: []*api.LateNode{{Hostname: "w1", Down: true}}}, nil
+}
+
+func TestRotateNamesTheLateNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var notes strings.Builder
+		c := cli.New(nil, io.Discard, &notes)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := followIdentityRotation(ctx, c, &cli.Daemon{Control: stuckRotation{}}, false)
+		if warden.CodeOf(err) != warden.CodeTimeout || !strings.Contains(err.Error(), "w1 (down)") ||
+			strings.Count(notes.String(), "w1 (down)") != 1 {
+			t.Errorf("followIdentityRotation = %v after %q, want a timeout and one note that name the node", err, &notes)
+		}
+	})
+}

@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os/user"
+	"runtime"
+	"syscall"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"warden"
+	"warden/api"
+	"warden/clusterhealth"
+	"warden/cmd/wardenctl/internal/ui"
+)
+
+// Explain converts a call's error into an error with a code. The result says why the daemon was
+// unreachable, what the daemon replied, or why this daemon does not serve the call.
+func (d *Daemon) Explain(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	if many, ok := errors.AsType[ui.Several](err); ok {
+		for i := range many {
+			many[i] = d.Explain(ctx, many[i])
+		}
+		return many
+	}
+	if _, ok := errors.AsType[*warden.Error](err); ok {
+		return err
+	}
+	st, ok := status.FromError(err)
+	if !ok {
+		return warden.Recode(warden.CodeOf(err), "", err)
+	}
+	if dialErr := d.DialErr.Load(); dialErr != nil && st.Code() == codes.Unavailable {
+		return d.To.Unreachable(*dialErr)
+	}
+	if d.Remote != nil && st.Code() == codes.Unavailable && len(st.Details()) == 0 {
+		return d.explainCut(err)
+	}
+	if st.Code() == codes.DeadlineExceeded && len(st.Details()) == 0 {
+		return warden.Hint(warden.Errorf(warden.CodeTimeout, "waiting for "+d.To.Name, "no answer in time; the outcome is unknown"),
+			d.repeat("to wait longer, use --timeout"))
+	}
+	if UnknownCall(err) {
+		if d.Remote != nil {
+			return NotUpgraded("this command")
+		}
+		if info, infoErr := d.Info(ctx); infoErr == nil {
+			if info.GetState() == "running" && info.GetRole() == api.Role_ROLE_MANAGER {
+				return NotUpgraded("this command")
+			}
+			return clusterhealth.NotServing(info)
+		}
+	}
+	return api.FromError(err)
+}
+
+// unreachable explains a failed dial of the socket.
+func unreachable(socket string, err error) error {
+	op := "connecting to the daemon at " + socket
+	switch {
+	case runtime.GOOS != "linux" && socket == warden.DefaultSocket:
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "you are not logged in to a cluster"),
+			"run the `wardenctl login` line that an admin gets from `wardenctl operator invite`, or reach a manager with --host ssh://HOST")
+	case errors.Is(err, fs.ErrNotExist):
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the socket does not exist"),
+			"start a daemon with `warden run`, or name the socket of a running one with --host unix:///path")
+	case errors.Is(err, fs.ErrPermission):
+		return warden.Hint(warden.Errorf(warden.CodeDenied, op, "permission denied"), groupHint())
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "no daemon is listening"),
+			"the daemon has stopped: read its log, then start it with `warden run`")
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "%w", err), "check the path given with --host or WARDEN_HOST")
+}
+
+// socketGroup is the group whose members may use the daemon's socket.
+const socketGroup = "warden"
+
+// groupHint says how to get the right to use the socket.
+func groupHint() string {
+	hint := "run the command as root, or join the group `" + socketGroup + "`: `sudo usermod -aG " + socketGroup + " $USER`, then log in again"
+	if _, err := user.LookupGroup(socketGroup); err != nil {
+		hint = "run the command as root; or create the group `" + socketGroup + "` and join it: `sudo groupadd --system " + socketGroup +
+			" && sudo usermod -aG " + socketGroup + " $USER`, then restart the daemon and log in again"
+	}
+	return hint
+}
+
+// repeat returns the hint for a call whose outcome is unknown. If a change was sent, the hint
+// explains how to retry it safely. The text more is always included.
+func (d *Daemon) repeat(more string) string {
+	if !d.changes.Load() {
+		return more
+	}
+	return "the change may have been made; to repeat it safely, run the same command with --request-id " + d.Run + "; " + more
+}
+
+// Code returns the code of a call's error.
+func Code(err error) warden.Code { return warden.CodeOf(api.FromError(err)) }
+
+// UnknownCall reports whether a call has failed because the daemon is too old to have it.
+func UnknownCall(err error) bool {
+	st := status.Convert(err)
+	return st.Code() == codes.Unimplemented && len(st.Details()) == 0
+}

@@ -1,0 +1,145 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/dockerview"
+)
+
+// PeriodFlags declares --since and --until.
+func PeriodFlags(flags *pflag.FlagSet, what string, since, until *int64) {
+	// The smallest time is 1, because 0 means that the flag is absent.
+	parse := func(s string) (int64, error) { ns, err := opt.ParseSince(s, time.Now()); return max(1, ns), err }
+	opt.Var(flags, since, "since", "time",
+		"show "+what+` since a time, such as "2026-01-31" or "2026-01-31T13:23:37Z", or of the last "42m" or "7d"`, parse)
+	opt.Var(flags, until, "until", "time", "show "+what+" until a time, written as for --since", parse)
+}
+
+// CheckPeriod refuses a period that ends before it starts. Errors: CodeUsage.
+func CheckPeriod(since, until int64) error {
+	if until != 0 && until < since {
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "reading --until", "%s is before --since %s", ui.Moment(until), ui.Moment(since)),
+			"a duration counts back from now: write --since 2h --until 1h")
+	}
+	return nil
+}
+
+// Inspecting returns the action of an inspect command. The action looks up each reference
+// separately, and prints the objects that it finds even if others are missing. facts are the lines
+// that --pretty prints.
+func (c *Run) Inspecting(format *string, view func(ctx context.Context, d *Daemon, reference string) (dockerview.Object, error),
+	facts ...ui.Fact) action {
+	return c.InspectingAll(format, func(ctx context.Context, d *Daemon, ref string) ([]dockerview.Object, error) {
+		o, err := view(ctx, d, ref)
+		return []dockerview.Object{o}, err
+	}, facts...)
+}
+
+// InspectingAll is like inspecting, for references that can name several objects.
+func (c *Run) InspectingAll(format *string, view func(ctx context.Context, d *Daemon, reference string) ([]dockerview.Object, error),
+	facts ...ui.Fact) action {
+	return func(ctx context.Context, d *Daemon, args []string) error {
+		var found []dockerview.Object
+		err := c.Each(args, func(ref string) (string, error) {
+			o, err := view(ctx, d, ref)
+			if err == nil {
+				found = append(found, o...)
+			}
+			return "", err
+		})
+		if printErr := ui.WriteObjects(c.Stdout, found, *format, facts...); printErr != nil {
+			return printErr
+		}
+		return err
+	}
+}
+
+// ListFlags are the flags that every list has.
+type ListFlags struct {
+	Format  string
+	Quiet   bool
+	NoTrunc bool
+	Ids     bool // --no-resolve: show IDs instead of names; only for lists of tasks
+	Local   bool
+	Filters []string
+}
+
+// Add declares the flags on cmd; filterKeys are named in the help.
+func (f *ListFlags) Add(cmd *cobra.Command, filterKeys ...string) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.Format, "format", "",
+		"format the output with a Go `TEMPLATE`, such as \"table {{.ID}}\\t{{.Name}}\" or \"{{.Name}}\", or as \"json\"")
+	flags.BoolVarP(&f.Quiet, "quiet", "q", false, "print only IDs")
+	flags.BoolVar(&f.NoTrunc, "no-trunc", false, "do not shorten IDs and names of images")
+	flags.BoolVar(&f.Local, "local", false, "read from the replica of this manager, without asking the leader")
+	if len(filterKeys) > 0 {
+		flags.StringArrayVarP(&f.Filters, "filter", "f", nil,
+			"show only entries that match `KEY=VALUE` (repeatable); keys: "+strings.Join(filterKeys, ", "))
+		cmd.RegisterFlagCompletionFunc("filter", opt.Keys(filterKeys))
+	}
+}
+
+// ID shortens an ID unless --no-trunc was given.
+func (f *ListFlags) ID(id string) string {
+	if f.NoTrunc {
+		return id
+	}
+	return ui.ShortID(id)
+}
+
+// Print writes the listing as the flags want it. Errors: CodeUsage for a bad --format.
+func (f *ListFlags) Print(c *Run, l ui.Listing) error {
+	if f.Local {
+		c.Note("read from this manager's replica, which may be behind the leader")
+	}
+	if f.Quiet {
+		l.Fields = []string{cmp.Or(l.Key, "ID")}
+		f.Format = "{{." + l.Fields[0] + "}}"
+	}
+	return l.Write(c.Stdout, f.Format)
+}
+
+// Request builds the BrowseRequest for a kind from the flags. Errors: CodeUsage.
+func (f *ListFlags) Request(kind api.Kind) (*api.BrowseRequest, error) {
+	wanted, err := opt.ParseFilters(f.Filters, api.FilterKeys(kind)...)
+	if err == nil && kind == api.Kind_KIND_TASK {
+		err = wanted.OneOf("desired-state", "running", "shutdown", "complete")
+	}
+	if err == nil && kind == api.Kind_KIND_NODE {
+		err = wanted.OneOf("role", "manager", "worker")
+	}
+	if err == nil && kind == api.Kind_KIND_SERVICE {
+		err = wanted.OneOf("mode", "replicated", "global", "replicated-job", "global-job")
+	}
+	r := &api.BrowseRequest{Kind: kind, Local: f.Local}
+	for key, values := range wanted {
+		r.Filters = append(r.Filters, &api.Filter{Key: key, Values: values})
+	}
+	return r, err
+}
+
+// Image shortens the name of an image as Docker does, unless --no-trunc was given: a tag says
+// enough without its digest.
+func (f *ListFlags) Image(name string) string {
+	short, _, pinned := strings.Cut(name, "@")
+	if f.NoTrunc || !pinned || strings.LastIndexByte(short, ':') <= strings.LastIndexByte(short, '/') {
+		return name
+	}
+	return short
+}
+
+// AddForTasks declares the flags of a list of tasks.
+func (f *ListFlags) AddForTasks(cmd *cobra.Command) {
+	f.Add(cmd, api.FilterKeys(api.Kind_KIND_TASK)...)
+	cmd.Flags().BoolVar(&f.Ids, "no-resolve", false, "show the IDs of services and nodes, not their names")
+}

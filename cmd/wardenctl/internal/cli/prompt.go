@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os"
+	"runtime"
+	"strings"
+
+	"warden"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/prompt"
+)
+
+// Confirm asks a question if standard input is a terminal, unless --yes was given. The caller
+// pauses the deadline. Errors: CodeDenied unless the answer is yes.
+func (c *Run) Confirm(ctx context.Context, question string) error {
+	if c.Signing.Yes || ui.TerminalOf(c.Stdin) == nil {
+		return nil
+	}
+	fmt.Fprintf(c.Stderr, "%s [y/N] ", question)
+	answers := make(chan string, 1)
+	go func() { // ends with the line, or with the process after an interrupt
+		line, _ := bufio.NewReader(c.Stdin).ReadString('\n')
+		answers <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case answer := <-answers:
+		if answer == "y" || answer == "yes" {
+			return nil
+		}
+	case <-ctx.Done():
+		fmt.Fprintln(c.Stderr)
+	}
+	return warden.Errorf(warden.CodeDenied, "", "you did not answer yes, so nothing has changed")
+}
+
+// Passphrase implements signer.Passphrase. Standard input may carry the value of a secret, and the
+// question then goes to the terminal of the process.
+func (c *Run) Passphrase(ctx context.Context) ([]byte, error) {
+	t := c.Terminal()
+	if t == nil && ui.TerminalOf(c.Stderr) != nil {
+		device := "/dev/tty"
+		if runtime.GOOS == "windows" {
+			device = "CONIN$"
+		}
+		if file, err := os.OpenFile(device, os.O_RDWR, 0); err == nil {
+			defer file.Close()
+			t = prompt.On(file, c.Stderr)
+		}
+	}
+	if t == nil {
+		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the signing key needs a passphrase, but there is no terminal"),
+			"load the key with `ssh-add` first")
+	}
+	return t.Ask(ctx, "passphrase of the signing key", ui.PassphraseMax)
+}
+
+// NeedsAnswer fails if standard input is no terminal and --yes was not given. It protects changes
+// that the command line does not spell out.
+func (c *Run) NeedsAnswer() error {
+	if c.Signing.Yes || ui.TerminalOf(c.Stdin) != nil {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing has changed, because there is no terminal at which to ask you"),
+		"read the change above, and repeat the command with --yes")
+}

@@ -1,0 +1,181 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/discovery"
+)
+
+func swarmJoinCommand(c *cli.Run) *cobra.Command {
+	var (
+		request         api.LocalJoinRequest
+		token, fromFile string
+		guarded         joinGuardFlags
+	)
+	cmd := &cobra.Command{
+		Use:   "join (--token TOKEN | --token-file FILE) ADDR...",
+		Short: "Join this node to a cluster",
+		Long: `Join this node to a cluster. If you name several managers, the node joins through the first one that answers.
+The token decides the node's role and zone. The node joins only a cluster with the root certificate that the token names, and the token's secret
+is never sent over the network. On a node that waits for approval, a token of its role and zone gives that approval.
+
+Other users of this host can read command lines. --token-file reads the token from a file instead, or from standard input if FILE is "-"; a
+terminal does not show it.
+
+With --guard and --guard-key, a fresh host joins the guarded zone of the key file, and runs only what the zone's signers have signed. The host
+stays guarded until "wardenctl swarm leave --unguard", even if the join fails. A later join never moves the host to another chain: only
+"wardenctl swarm guard PIN" does.
+
+` + cli.AddressForms,
+		Example: `  wardenctl swarm join --token WDNTKN-1-... 192.0.2.1:2377
+  wardenctl swarm join --token-file - 192.0.2.1:2377 192.0.2.2:2377 < token
+  wardenctl swarm join --token-file token etcd://192.0.2.7,192.0.2.8/prod`,
+		Args: opt.Takes(1, -1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			settings, err := guarded.read(c, cmd, fromFile)
+			if err != nil {
+				return err
+			}
+			defer clear(settings.GetKeys())
+			if fromFile != "" {
+				text, err := c.ReadText(cmd.Context(), "join token", fromFile, warden.TokenTextMax)
+				if err != nil {
+					return err
+				}
+				token = string(text)
+			}
+			token = string(ui.PlainText([]byte(token)))
+			switch {
+			case token == "":
+				return opt.Usage(cmd, "the join token is empty")
+			case !utf8.ValidString(token):
+				return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "the join token has characters that cannot be in a token"),
+					"copy the whole token as `wardenctl swarm join-token` printed it")
+			}
+			addresses, err := c.FindManagers(cmd.Context(), args)
+			if err != nil {
+				return err
+			}
+			request.Token, request.Addresses, request.Guard = token, addresses, settings
+			return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+				if settings != nil {
+					c.WillSendKey(d, "the zone key")
+				}
+				if err := knowsListen(ctx, d, request.Listen); err != nil {
+					return err
+				}
+				if err := mayGetGuard(ctx, d, settings); err != nil {
+					return err
+				}
+				reply, err := d.Local.Join(ctx, &request)
+				if err != nil {
+					return err
+				}
+				if reply.GetApproved() {
+					if settings != nil {
+						c.Warn("an approval changes neither pin nor zone key: `wardenctl swarm guard` does")
+					}
+					c.Printf("The token has approved this node. It renews its certificate and stays node %s in zone %s.\n",
+						ui.Clean(reply.GetNodeId()), ui.Clean(reply.GetZone()))
+					return nil
+				}
+				c.Printf("This node joined a swarm as a %s.\nNode ID: %s, zone: %s\n", reply.GetRole().Word(), reply.GetNodeId(),
+					ui.Clean(reply.GetZone()))
+				return reportGuard(ctx, c, d, settings)
+			})(cmd, args)
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&token, "token", "", "join `TOKEN` (visible to other users of this host: see --token-file)")
+	flags.StringVar(&fromFile, "token-file", "", "`FILE` with the join token, \"-\" for standard input")
+	flags.StringVar(&request.Advertise, "advertise-addr", "",
+		"`ADDRESS` where other nodes reach this node as a manager: an interface, IP address or host name, "+
+			"with an optional :PORT (default: the address that a manager sees)")
+	guarded.add(cmd)
+	listenFlag(flags, &request.Listen)
+	opt.Var(flags, &request.Availability, "availability", "active|pause|drain",
+		"whether this node runs tasks (default: workers active, managers drain)", opt.ParseAvailability)
+	cmd.MarkFlagsOneRequired("token", "token-file")
+	cmd.MarkFlagsMutuallyExclusive("token", "token-file")
+	return cmd
+}
+
+func reconnectCommand(c *cli.Run) *cobra.Command {
+	return &cobra.Command{
+		Use:   "reconnect ADDR",
+		Short: "Give this node the address of a manager after all managers have moved",
+		Long: `Give this node the address of a manager after all managers have moved.
+
+This is needed only if the IP addresses of all managers have changed at once. Otherwise a node finds a manager that has moved
+through another manager, or through its host name. Run the command on managers first, until they have a leader again, then on each
+worker that does not reconnect. The node accepts only a manager of its own cluster, which must prove that it has its key, and learns
+the other addresses from it. A daemon that runs with --discovery finds the managers by itself.
+
+A manager that was restored from a backup has a new key, which the node accepts ` + ui.Span(warden.PinStale) + ` after its last contact with a
+manager. Until then the command fails with [wrong-key], but you need not repeat it: the node keeps the address, also over a restart,
+and goes on trying by itself. The node also keeps trying an address at which nothing answers yet. "wardenctl status" on the node
+shows what it waits for.
+
+` + cli.AddressForms,
+		Example: `  wardenctl swarm reconnect 192.0.2.9
+  wardenctl swarm reconnect manager-2.example:2377
+  wardenctl swarm reconnect dns://managers.example.com`,
+		Args: opt.Takes(1, 1),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			addresses, err := c.FindManagers(ctx, args)
+			if err != nil {
+				return err
+			}
+			reply, failures := discovery.First(ctx, addresses, func(ctx context.Context, address string) (*api.ReconnectReply, error) {
+				return d.Local.Reconnect(ctx, &api.ReconnectRequest{Address: address})
+			}, func(error) bool { return false })
+			if failures != nil { // A host that has answered says more than a host that is down.
+				return failures[max(0, slices.IndexFunc(failures, func(err error) bool { return !api.Transient(err) }))]
+			}
+			c.Printf("Connecting to manager %s at %s.\n", ui.Clean(reply.GetManagerId()), ui.Clean(reply.GetAddress()))
+			return nil
+		}),
+	}
+}
+
+func leaveCommand(c *cli.Run) *cobra.Command {
+	var force, unguard bool
+	cmd := &cobra.Command{
+		Use:   "leave",
+		Short: "Remove this node from its cluster",
+		Long: `Remove this node from its cluster. Its tasks stop, and its keys, secrets and state are deleted from its disk.
+
+A manager leaves only with --force. If the last manager leaves, the cluster and all its secrets are lost.
+
+A guarded host loses its zone key, but keeps its pin, chain and volumes, and joins again only with --guard. --unguard also deletes
+pin and chain, even after the host has left.`,
+		Example: "  wardenctl swarm leave\n  wardenctl swarm leave --force",
+		Args:    opt.Takes(0, 0),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			reply, err := d.Local.Leave(ctx, &api.LeaveRequest{Force: force, Unguard: unguard})
+			if err != nil {
+				return err
+			}
+			for _, w := range reply.GetWarnings() {
+				c.Warn("%s", w)
+			}
+			c.Println("Node left the swarm.")
+			if unguard {
+				c.Println("This host is not guarded.")
+			}
+			return nil
+		}),
+	}
+	cmd.Flags().BoolVarP(&force, "force", "f", false, "leave even if this node is a manager or cannot reach one")
+	cmd.Flags().BoolVar(&unguard, "unguard", false, "make this host unguarded, so that it can join an ordinary zone, where managers control it")
+	return cmd
+}

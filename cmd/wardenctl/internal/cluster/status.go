@@ -1,0 +1,385 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/clusterhealth"
+	"warden/cmd/wardenctl/internal/backup"
+	"warden/cmd/wardenctl/internal/ca"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/nodes"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/signing"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/dockerview"
+)
+
+func StatusCommand(c *cli.Run) *cobra.Command {
+	var format string
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the health of the cluster and of this daemon",
+		Long: `Show the health of the cluster and of this daemon, as this daemon sees it: leader, lock, nodes, certificates that
+expire soon, and tasks that do not run, with the reason. The exit code is 1 if something is unwell; a locked manager counts as
+unwell.
+
+--json prints the status as JSON. "Facts" has the daemon's counters, which ` + "`warden run --metrics`" + ` also exports to Prometheus.`,
+		Example: "  wardenctl status\n  wardenctl status --format '{{.State}} {{.Leader}}'\n  wardenctl status --json",
+		Args:    opt.Takes(0, 0),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			if asJSON && format != "" {
+				return warden.Errorf(warden.CodeUsage, "reading flags", "use either --json or --format, not both")
+			}
+			health, err := readHealth(ctx, d)
+			if err != nil {
+				return err
+			}
+			now := time.Now()
+			switch {
+			case asJSON:
+				err = ui.WriteObject(c.Stdout, health.view(now))
+			case format != "":
+				err = ui.WriteObjects(c.Stdout, []dockerview.Object{health.view(now)}, format)
+			default:
+				err = health.write(c.Stdout, now)
+			}
+			if err != nil {
+				return err
+			}
+			return health.verdict(now)
+		}),
+	}
+	ui.FormatFlag(cmd, &format)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the status and the daemon's counters as JSON")
+	return cmd
+}
+
+// health holds the status of the daemon and, if the daemon is a running manager, of the cluster.
+type health struct {
+	info *api.InfoReply
+	// empty at a socket; in a context, info has only the manager's names and version
+	context    string
+	cluster    *api.StatusReply // nil: no running manager, or it did not answer
+	clusterErr error
+	nodes      []*api.Line // the nodes to show
+	more       int         // nodes that are not shown
+}
+
+// nodesShown keeps the output of status short. In a larger cluster, status shows only the managers
+// and the nodes that are not ready.
+const nodesShown = 100
+
+func readHealth(ctx context.Context, d *cli.Daemon) (*health, error) {
+	info, err := d.Local.Info(ctx, &api.InfoRequest{Facts: true})
+	if err != nil {
+		return nil, err
+	}
+	h := &health{info: info, context: d.Context}
+	if info.GetState() != "running" || info.GetRole() != api.Role_ROLE_MANAGER {
+		return h, nil
+	}
+	h.cluster, err = d.Control.Status(ctx, &api.StatusRequest{})
+	if err != nil {
+		h.cluster, h.clusterErr = nil, d.Explain(ctx, err)
+		return h, nil
+	}
+	h.nodes, h.more = nodesToShow(ctx, d, cli.StatesByID(h.cluster.GetNodes()))
+	return h, nil
+}
+
+// nodesToShow returns the nodes that status shows, with their states, and the number of omitted
+// nodes. It returns nothing if the nodes cannot be listed.
+func nodesToShow(ctx context.Context, d *cli.Daemon, states map[string]*api.NodeState) (shown []*api.Line, more int) {
+	nodes, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true})
+	if err != nil {
+		return nil, 0
+	}
+	var first, notable []*api.Line
+	n := 0
+	for line, err := range nodes.Each() {
+		if err != nil {
+			return nil, 0
+		}
+		line.Node = states[line.GetObject().GetNode().GetId()]
+		if n++; n <= nodesShown {
+			first = append(first, line)
+		}
+		manager := line.GetObject().GetNode().EffectiveRole() == api.Role_ROLE_MANAGER
+		if manager || line.GetNode().GetLiveness() != api.Liveness_LIVENESS_READY && len(notable) < nodesShown {
+			notable = append(notable, line)
+		}
+	}
+	if n <= nodesShown {
+		return first, 0
+	}
+	return notable, n - len(notable)
+}
+
+// unwell returns the texts of the findings about this daemon and the cluster.
+func (h *health) unwell(now time.Time) (reasons []string) {
+	for _, f := range clusterhealth.Judge(h.info, h.cluster, h.clusterErr, now).Findings {
+		reasons = append(reasons, f.Text)
+	}
+	return reasons
+}
+
+// notes returns the notes about the cluster, and those about this daemon that the leader lacks.
+func (h *health) notes() []string {
+	notes := slices.Concat(h.cluster.GetNotes(), signing.UnusedKeyNotes(h.info.GetGuard()))
+	for _, note := range h.info.GetNotes() {
+		if id := h.info.GetNodeId(); id != "" {
+			note = clusterhealth.AboutNode(&api.Node{Id: id, Hostname: h.info.GetHostname()}) + ": " + note
+		}
+		if !slices.Contains(notes, note) {
+			notes = append(notes, note)
+		}
+	}
+	return notes
+}
+
+// verdict returns nil if all is well. Otherwise it returns an error with exit code 1, whatever the
+// reason is.
+func (h *health) verdict(now time.Time) error {
+	v := clusterhealth.Judge(h.info, h.cluster, h.clusterErr, now)
+	if v.Well() {
+		return nil
+	}
+	hint := "see the reasons under Unwell"
+	if v.Cause != nil {
+		hint = v.Cause.Hint
+	}
+	return ui.WithExit(warden.Hint(warden.Errorf(v.Code, "", "unwell: %s", v.Findings[0].Text), hint), ui.ExitFailed)
+}
+
+// name returns "host (short ID)" of a node.
+func (h *health) name(id string) string {
+	if id == "" {
+		return "none"
+	}
+	for _, l := range h.nodes {
+		if n := l.GetObject().GetNode(); n.GetId() == id {
+			return ui.Clean(n.GetHostname()) + " (" + ui.ShortID(id) + ")"
+		}
+	}
+	return ui.ShortID(id)
+}
+
+// write prints the status to w, and has no other effect.
+func (h *health) write(w io.Writer, now time.Time) error {
+	info, tw := h.info, tabwriter.NewWriter(w, 0, 1, 2, ' ', 0)
+	line := func(name, format string, args ...any) {
+		if text := fmt.Sprintf(format, args...); text != "" {
+			fmt.Fprintf(tw, "%s:\t%s\n", name, ui.Clean(text))
+		}
+	}
+	line("Context", "%s", h.context)
+	line("State", "%s", info.GetState())
+	line("Node", "%s", info.GetHostname())
+	line("Node ID", "%s", info.GetNodeId())
+	if info.GetRole() != api.Role_ROLE_UNSPECIFIED {
+		line("Role", "%s", info.GetRole().Word())
+	}
+	line("Zone", "%s", info.GetZone())
+	if g := info.GetGuard(); g != nil {
+		line("Guarded", "for zone %s; entry: %s", g.Zone, hostEntryText(g))
+		line("Last refusal", "%s", hostRefusalText(g, now))
+	}
+	line("Cluster", "%s", info.GetClusterId())
+	if info.GetRole() == api.Role_ROLE_MANAGER { // Only managers listen on a TCP port.
+		line("Address", "%s", info.GetAddress())
+	}
+	line("Discovery", "%s", info.GetDiscovery())
+	line("Version", "%s", info.GetVersion())
+	line("Executor", "%s", info.GetExecutor())
+	line("State directory", "%s", info.GetStateDir())
+	if end := info.GetLeafNotAfterNs(); end != 0 {
+		line("Certificate", "%s", leafText(info, now))
+	}
+	if info.GetNeedsApproval() && len(info.GetKeyHash()) > 0 {
+		line("Key", "%s", hex.EncodeToString(info.GetKeyHash()))
+	}
+	if info.GetState() == "running" && h.context == "" {
+		session := "none"
+		if info.GetSessionManager() != "" {
+			session = "with manager " + h.name(info.GetSessionManager())
+			if info.GetSessionSinceNs() != 0 {
+				session += " for " + ui.Span(max(0, now.Sub(time.Unix(0, info.GetSessionSinceNs()))))
+			}
+		}
+		line("Session", "%s", session)
+		line("Tasks here", "%d", len(info.GetTasks()))
+	}
+	if info.GetState() == "locked" {
+		line("Lock", "locked with unlock key %s: run `wardenctl swarm unlock`", info.GetUnlockKeyId())
+		if p := info.GetUnlockProgress(); p.GetThreshold() > 0 {
+			line("Shares", "%s", describeProgress(p))
+		}
+	}
+	if st := h.cluster; st != nil {
+		h.writeCounts(line, st)
+		line("Last backup", "%s", backup.LastBackupText(st.GetFacts().GetCluster(), now))
+	}
+	line("SVIDs", "%s", ca.SvidExpiryText(h.identityExpires(), now))
+	if err := tw.Flush(); err != nil {
+		return ui.WriteFailed(err)
+	}
+	if st := h.cluster; st != nil {
+		if err := h.writeNodes(w, st); err != nil {
+			return err
+		}
+		ui.WriteLines(w, "\nTasks that do not run:", problemLines(st.GetProblems()))
+		ui.WriteLines(w, "\nCertificates near expiry:", st.GetCertificates())
+	}
+	ui.WriteLines(w, "\nNotes:", h.notes())
+	ui.WriteLines(w, "\nUnwell:", h.unwell(now))
+	return nil
+}
+
+// identityExpires returns the earliest expiry of a task's SVID that the daemon knows of, or 0. A
+// worker knows only its own tasks.
+func (h *health) identityExpires() int64 {
+	return clusterhealth.Earlier(h.cluster.GetIdentityExpiresNs(), h.info.GetFacts().GetNode().GetIdentityExpiresNs())
+}
+
+func leafText(info *api.InfoReply, now time.Time) string {
+	end := time.Unix(0, info.GetLeafNotAfterNs())
+	left := "ended " + ui.Ago(info.GetLeafNotAfterNs(), now)
+	if end.After(now) {
+		left = ui.Span(end.Sub(now)) + " left"
+	}
+	return strings.TrimSpace(fmt.Sprintf("%s until %s (%s)", info.GetLeafSubject(), ui.Moment(info.GetLeafNotAfterNs()), left))
+}
+
+func (h *health) writeCounts(line func(string, string, ...any), st *api.StatusReply) {
+	leader := "none known"
+	if st.GetLeaderId() != "" {
+		leader = fmt.Sprintf("%s (%s)", cmp.Or(st.GetLeaderHostname(), "unknown"), ui.ShortID(st.GetLeaderId()))
+	}
+	line("Leader", "%s", leader)
+	line("Managers", "%d of %d reachable, %d needed for a majority", st.GetManagersReachable(), st.GetManagers(), st.GetManagers()/2+1)
+	line("Workers", "%d of %d ready", st.GetWorkersReady(), st.GetWorkers())
+	line("Autolock", "%s", map[bool]string{true: "on", false: "off"}[st.GetAutolock()])
+	line("Auto-unlock", "%s", autoUnlockText(st))
+	line("Raft", "applied %d of %d committed (this replica)", st.GetAppliedIndex(), st.GetCommitIndex())
+	line("Services", "%d%s", st.GetServices(), networkCounts(st))
+	line("Secrets", "%d", st.GetSecrets())
+	line("Networks", "%d", st.GetNetworks())
+	line("Address pools", "%s", strings.Join(st.GetAddressPools(), ", "))
+	line("Data path", "UDP ports %s", api.DataPathOf(st.GetDataPathPort()))
+	if keep := st.GetAuditRetentionNs(); keep != 0 {
+		line("Audit log", "keeps records for %s", warden.FormatSpan(time.Duration(keep)))
+	}
+	line("Tasks", "%d of %d running", st.GetTasksRunning(), st.GetTasksWanted())
+}
+
+// networkCounts says how many services have no network of their own; "" where all have. Pure.
+func networkCounts(st *api.StatusReply) string {
+	var counts []string
+	if n := st.GetServicesHostNetwork(); n > 0 {
+		counts = append(counts, fmt.Sprintf("%d on the host network", n))
+	}
+	if n := st.GetServicesNetworkUnset(); n > 0 {
+		counts = append(counts, fmt.Sprintf("%d on the Docker Engine's default bridge", n))
+	}
+	if len(counts) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(counts, ", ") + ")"
+}
+
+func (h *health) writeNodes(w io.Writer, st *api.StatusReply) error {
+	if len(h.nodes) == 0 {
+		return nil
+	}
+	rows := make([]ui.Row, len(h.nodes))
+	for i, l := range h.nodes {
+		rows[i] = nodes.Row(l, h.info.GetNodeId(), true)
+		rows[i]["ID"], rows[i]["Lock"] = ui.ShortID(l.GetObject().GetNode().GetId()), cmp.Or(l.GetNode().GetLockState(), "-")
+	}
+	shown := []string{"ID", "Hostname", "Status", "Availability", "ManagerStatus", "Lock", "Zone", "Message"}
+	fmt.Fprintln(w)
+	if err := (ui.Listing{Fields: shown, Shown: shown, Rows: ui.RowsOf(rows)}).Write(w, ""); err != nil || h.more == 0 {
+		return err
+	}
+	_, err := fmt.Fprintf(w, "and %s: see `wardenctl node ls`\n", ui.Plural(h.more, "other node", "other nodes"))
+	return ui.WriteFailed(err)
+}
+
+func problemLines(problems []*api.TaskProblem) []string {
+	lines := make([]string, 0, len(problems))
+	for _, p := range problems {
+		lines = append(lines, fmt.Sprintf("%s.%d (%s): %s: %s", p.GetServiceName(), p.GetSlot(), ui.ShortID(p.GetTaskId()), p.GetState(),
+			cmp.Or(p.GetReason(), "no reason given")))
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+// view returns the status as an object for --format.
+func (h *health) view(now time.Time) dockerview.Object {
+	info, st := h.info, h.cluster
+	reasons := h.unwell(now)
+	return dockerview.Object{
+		{"State", info.GetState()},
+		{"Well", len(reasons) == 0},
+		{"Unwell", dockerview.List(reasons)},
+		{"NodeID", info.GetNodeId()},
+		{"Hostname", info.GetHostname()},
+		{"Role", info.GetRole().Word()},
+		{"Zone", info.GetZone()},
+		{"ClusterID", info.GetClusterId()},
+		{"Address", info.GetAddress()},
+		{"Discovery", info.GetDiscovery()},
+		{"StateDir", info.GetStateDir()},
+		{"Executor", info.GetExecutor()},
+		{"Version", info.GetVersion()},
+		{"UnlockKeyID", info.GetUnlockKeyId()},
+		{"CertificateSubject", info.GetLeafSubject()},
+		{"CertificateNotBefore", dockerview.Stamp(info.GetLeafNotBeforeNs())},
+		{"CertificateNotAfter", dockerview.Stamp(info.GetLeafNotAfterNs())},
+		{"SessionManager", info.GetSessionManager()},
+		{"LocalTasks", dockerview.List(info.GetTasks())},
+		{"Leader", st.GetLeaderHostname()},
+		{"LeaderID", st.GetLeaderId()},
+		{"Autolock", st.GetAutolock()},
+		{"AutoUnlock", st.GetAutoUnlock()},
+		{"AppliedIndex", st.GetAppliedIndex()},
+		{"CommitIndex", st.GetCommitIndex()},
+		{"Managers", st.GetManagers()},
+		{"ManagersReachable", st.GetManagersReachable()},
+		{"Workers", st.GetWorkers()},
+		{"WorkersReady", st.GetWorkersReady()},
+		{"TasksRunning", st.GetTasksRunning()},
+		{"TasksWanted", st.GetTasksWanted()},
+		{"Services", st.GetServices()},
+		{"Secrets", st.GetSecrets()},
+		{"Networks", st.GetNetworks()},
+		{"AddressPools", dockerview.List(st.GetAddressPools())},
+		{"DataPathPort", api.DataPathOf(st.GetDataPathPort()).Ports()[0]},
+		{"AuditRetention", st.GetAuditRetentionNs()},
+		{"LastBackup", dockerview.Stamp(st.GetFacts().GetCluster().GetLastBackupNs())},
+		{"ServicesOnHostNetwork", st.GetServicesHostNetwork()},
+		{"ServicesWithoutNetworkField", st.GetServicesNetworkUnset()},
+		{"Problems", dockerview.List(problemLines(st.GetProblems()))},
+		{"Certificates", dockerview.List(st.GetCertificates())},
+		{"Notes", dockerview.List(h.notes())},
+		{"UnlockSharesGiven", len(info.GetUnlockProgress().GetNumbers())},
+		{"UnlockSharesNeeded", info.GetUnlockProgress().GetThreshold()},
+		{"IdentityExpires", dockerview.Stamp(h.identityExpires())},
+		{"Guard", hostGuardView(info.GetGuard())},
+		{"Facts", ui.FactsView(cmp.Or(st.GetFacts(), info.GetFacts()))},
+	}
+}

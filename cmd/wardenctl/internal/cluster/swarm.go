@@ -1,0 +1,202 @@
+// Package cluster has the commands "swarm", "status" and "events": founding, joining and unlocking
+// a cluster, its settings, and its health.
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/ca"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/internal/keyio"
+)
+
+func Command(c *cli.Run) *cobra.Command {
+	return opt.Group("swarm", "Manage the cluster",
+		"  wardenctl swarm init --advertise-addr 192.0.2.1:2377\n  wardenctl swarm join-token worker",
+		initCommand(c), swarmJoinCommand(c), joinTokenCommand(c), tokenCommand(c), unlockCommand(c), unlockKeyCommand(c), updateCommand(c),
+		rotateDEKCommand(c), ca.Command(c), reconnectCommand(c), guardCommand(c), resetTimeCommand(c), resumeCommand(c),
+		releaseBrakeCommand(c), leaveCommand(c), StatusCommand(c))
+}
+
+func updateCommand(c *cli.Run) *cobra.Command {
+	var (
+		split  keyio.Flags
+		expiry time.Duration
+		lock   bool
+		auto   *bool
+		insist *bool
+		pools  []string
+		place  api.PlacementStrategy
+		port   uint32
+		keep   time.Duration
+		domain string
+		ttl    time.Duration
+		beat   time.Duration
+	)
+	cmd := &cobra.Command{
+		Use:   "update",
+		Short: "Change the settings of the cluster",
+		Long: `Change the settings of the cluster. After a change of --cert-expiry all nodes renew their certificates within a minute.
+
+--autolock=true creates an unlock key and prints it once. A manager that restarts then stays locked until it gets this key, and its disk cannot
+be read without it. ` + rotationReach + `
+
+` + keyio.Help + `
+
+--autolock=false turns the lock off: managers store their keys unencrypted.
+
+--auto-unlock allow lets each manager that runs with "warden run --unlock-program" unlock itself, for example with its TPM. The
+unlock key still opens every manager. --auto-unlock forbid ends that, and gives every manager a new DEK and node key. Turning
+autolock off forbids it, too.
+
+--unlock-shares required refuses every change that would replace the shares of the unlock key with a whole key, or turn autolock
+off. --unlock-shares optional allows such changes, and ends the note of "wardenctl status" about one that was made.
+
+--addr-pool-add gives the cluster more addresses for tasks and virtual IPs. Existing addresses stay.
+
+--audit-retention says how long the audit log keeps a record, from 7d to 3660d. Only time during which the cluster has a leader
+counts, so a jump of the clock prunes nothing. After you shorten the retention, the older records are removed within minutes: export
+them first.
+
+--data-path-port moves the traffic between nodes to this UDP port and the next one. Open both ports in all firewalls first. Open
+connections continue: each node creates a new tunnel key on a new port, and keeps its old port until its peers have reached the new
+one.
+
+--trust-domain sets the DOMAIN in the SPIFFE IDs of tasks. Set it before the first service gets an identity. Later the domain can
+change only while no service or task has an identity, and the change discards the workload CA.
+
+--identity-ttl sets the lifetime of the tasks' SVIDs, from 10m to 30d. An SVID is renewed after a third of its lifetime, so tasks
+can do without managers for the other two thirds.
+
+--dispatcher-heartbeat says how fast a silent node counts as down: after four periods, which is 12s in a new cluster. The period is
+from 1s to 1h.
+
+--placement-strategy says which node gets a task where several fit, for services that choose no strategy themselves: "spread" takes
+the one with the fewest tasks of the service, "binpack" the one with the most tasks, so that others stay empty, and "random" any.
+Tasks that run stay where they are.`,
+		Example: "  wardenctl swarm update --cert-expiry 30d\n  wardenctl swarm update --autolock=true",
+		Args:    opt.Takes(0, 0),
+		PreRunE: func(cmd *cobra.Command, _ []string) error { return checkSplit(cmd, &split, lock, "--autolock") },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+				request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place,
+					DataPathPort: port, AuditRetentionNs: int64(keep)}
+				if request.AutoUnlock = auto; auto != nil {
+					if err := d.Needs(ctx, warden.AutoUnlockVersion, "--auto-unlock"); err != nil {
+						return err
+					}
+				}
+				if request.SharesRequired = insist; insist != nil {
+					if err := d.Needs(ctx, warden.SharesRequiredVersion, "--unlock-shares"); err != nil {
+						return err
+					}
+				}
+				if err := cmp.Or(
+					d.NeedsIf(ctx, len(pools) > 0, warden.NetworksVersion, "--addr-pool-add"),
+					d.NeedsIf(ctx, place != 0, warden.ContainersVersion, "--placement-strategy"),
+					d.NeedsIf(ctx, port != 0, warden.DataPathVersion, "--data-path-port"),
+					d.NeedsIf(ctx, keep != 0, warden.AuditVersion, "--audit-retention"),
+				); err != nil {
+					return err
+				}
+				if request.TrustDomain = domain; cmd.Flags().Changed("trust-domain") {
+					if domain == "" {
+						return opt.Usage(cmd, "--trust-domain is empty")
+					}
+					if err := d.Needs(ctx, warden.IdentityVersion, "--trust-domain"); err != nil {
+						return err
+					}
+				}
+				if request.IdentityTtlNs = int64(ttl); ttl != 0 {
+					if err := d.Needs(ctx, warden.IdentityVersion, "--identity-ttl"); err != nil {
+						return err
+					}
+				}
+				// Every version has the default period, so that value needs no upgrade.
+				if request.HeartbeatNs = int64(beat); beat != 0 && beat != warden.HeartbeatPeriod {
+					if err := d.Needs(ctx, warden.SilenceVersion, "--dispatcher-heartbeat"); err != nil {
+						return err
+					}
+				}
+				if cmd.Flags().Changed("autolock") {
+					return updateAutolock(c, ctx, d, request, lock, &split)
+				}
+				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 &&
+					auto == nil && insist == nil && domain == "" && ttl == 0 && beat == 0 {
+					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"),
+						"give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port, "+
+							"--dispatcher-heartbeat, --placement-strategy, --trust-domain, --identity-ttl or --unlock-shares")
+				}
+				reply, err := d.Control.UpdateCluster(ctx, request)
+				if err != nil {
+					return err
+				}
+				c.Changed(reply)
+				c.Println("Swarm updated.")
+				if auto != nil {
+					return afterAutoUnlock(c, ctx, d, *auto)
+				}
+				return nil
+			})(cmd, args)
+		},
+	}
+	opt.Var(cmd.Flags(), &expiry, "cert-expiry", "duration", "lifetime of node certificates, such as 12h or 90d", opt.ParseDuration)
+	cmd.Flags().BoolVar(&lock, "autolock", false, "lock each manager after a restart until it gets the unlock key")
+	opt.Var(cmd.Flags(), &keep, "audit-retention", "duration", "how long the audit log keeps a record, such as 90d (a new cluster has 400d)",
+		opt.ParseDuration)
+	cmd.Flags().StringVar(&domain, "trust-domain", "", "`DOMAIN` of the tasks' SPIFFE IDs, such as prod.example.org")
+	opt.Var(cmd.Flags(), &ttl, "identity-ttl", "duration", "lifetime of the tasks' SVIDs, such as 7d (a new cluster has 72h)",
+		opt.ParseDuration)
+	split.Add(cmd.Flags())
+	dataPathFlag(cmd.Flags(), &port, "")
+	heartbeatFlag(cmd.Flags(), &beat, "a new cluster has 3s")
+	opt.Var(cmd.Flags(), &auto, "auto-unlock", "allow|forbid",
+		"whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)", parseAutoUnlock)
+	opt.Var(cmd.Flags(), &insist, "unlock-shares", "required|optional",
+		"whether the unlock key must be split into shares (optional in a new cluster)", parseSharesRequired)
+	opt.Var(cmd.Flags(), &place, "placement-strategy", "spread|binpack|random", "which of the nodes that fit gets a task", opt.ParseStrategy)
+	cmd.Flags().StringArrayVar(&pools, "addr-pool-add", nil,
+		"`PREFIX` for more addresses of tasks and virtual IPs, such as 10.64.0.0/12 (repeatable)")
+	return cmd
+}
+
+// heartbeatFlag declares --dispatcher-heartbeat. The help ends with the remark.
+func heartbeatFlag(flags *pflag.FlagSet, period *time.Duration, remark string) {
+	opt.Var(flags, period, "dispatcher-heartbeat", "duration", "period of the heartbeat; a node is down after four periods ("+remark+")",
+		opt.ParseDuration)
+}
+
+func releaseBrakeCommand(c *cli.Run) *cobra.Command {
+	return &cobra.Command{
+		Use:   "release-brake",
+		Short: "Replace the tasks of nodes that fell silent together",
+		Long: `If most workers of a zone fall silent together, the managers suspect the network. They hold the replacement of
+these workers' tasks back, and "wardenctl status" says that the brake is on.
+
+Run this command if you know that the hosts are down. It starts replacements for the tasks of all nodes that are silent now, in
+all zones. Each old task is given up once its replacement is ready. To replace the tasks of only one node, drain that node
+instead.`,
+		Example: "  wardenctl swarm release-brake",
+		Args:    opt.Takes(0, 0),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			if err := d.Needs(ctx, warden.SilenceVersion, "swarm release-brake"); err != nil {
+				return err
+			}
+			reply, err := d.Control.UpdateCluster(ctx, &api.UpdateClusterRequest{ReleaseBrake: true})
+			if err != nil {
+				return err
+			}
+			c.Changed(reply)
+			c.Println("The brake is off.")
+			return nil
+		}),
+	}
+}

@@ -1,0 +1,81 @@
+package networks
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
+)
+
+func checkCommand(c *cli.Run) *cobra.Command {
+	return &cobra.Command{
+		Use:   "check [SERVICE [SERVICE]]",
+		Short: "Find out why services cannot reach each other",
+		Long: `Find out why services cannot reach each other. For each problem, the command names the node and says what to do.
+
+Without arguments, it checks the network of all nodes. With one service, it finds out why nobody can call this service. With two,
+it finds out why the first cannot call the second: for example, they share no network, no task is ready, or a firewall closes a
+UDP port between two nodes.
+
+Notes at the end name addresses that only a node itself reports, and the services on the host network, which reach every task of
+their nodes. The exit code is 1 if something is wrong.`,
+		Example: "  wardenctl network check\n  wardenctl network check web db",
+		Args:    opt.Takes(0, 2),
+		ValidArgsFunction: func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			if len(given) > 1 {
+				return nil, opt.NoFiles
+			}
+			return c.Names(api.Kind_KIND_SERVICE)(cmd, given, begun)
+		},
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			if err := d.Needs(ctx, warden.NetworksVersion, "network check"); err != nil {
+				return err
+			}
+			reply, err := d.Control.DiagnoseNetwork(ctx, &api.DiagnoseNetworkRequest{Services: args})
+			if err != nil {
+				return err
+			}
+			return writeFindings(c.Stdout, reply)
+		}),
+	}
+}
+
+// writeFindings prints each finding with its node and its hint. It returns an error if there are
+// problems, so that the exit code is not zero.
+func writeFindings(w io.Writer, reply *api.DiagnoseNetworkReply) error {
+	found := reply.GetFindings()
+	if len(found) == 0 {
+		_, err := fmt.Fprintf(w, "No problems found. Checked %s.\n", ui.Plural(int(reply.GetNodes()), "node", "nodes"))
+		return cmp.Or(ui.WriteFailed(err), writeAll(w, reply.GetNotes(), "note: "))
+	}
+	if err := cmp.Or(writeAll(w, found, ""), writeAll(w, reply.GetNotes(), "note: ")); err != nil {
+		return err
+	}
+	return ui.WithExit(warden.Errorf(warden.CodeUnavailable, "checking the network", "%s",
+		ui.Plural(len(found), "problem", "problems")), ui.ExitFailed)
+}
+
+// writeAll prints findings, each after the prefix.
+func writeAll(w io.Writer, all []*api.NodeFinding, prefix string) error {
+	for _, f := range all {
+		text := f.GetFinding().GetText()
+		if f.GetNodeId() != "" {
+			text = "node " + f.GetHostname() + ": " + text
+		}
+		if _, err := fmt.Fprintln(w, prefix+ui.Clean(text)); err != nil {
+			return ui.WriteFailed(err)
+		}
+		if hint := f.GetFinding().GetHint(); hint != "" {
+			fmt.Fprintf(w, "  %s\n", ui.Clean(hint))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,249 @@
+// Package networks has the commands below "network".
+package networks
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/signing"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/dockerview"
+)
+
+func Command(c *cli.Run) *cobra.Command {
+	return opt.Group("network", "Manage networks",
+		"  wardenctl network create backend\n  wardenctl service create --name db --network backend host redis-server",
+		createCommand(c), listCommand(c), inspectCommand(c), removeCommand(c), checkCommand(c), rotateTunnelKeysCommand(c))
+}
+
+func createCommand(c *cli.Run) *cobra.Command {
+	var (
+		request api.CreateNetworkRequest
+		labels  = opt.Pairs{}
+	)
+	cmd := &cobra.Command{
+		Use:   "create [flags] NAME",
+		Short: "Create a network",
+		Long: `Create a network. Tasks reach each other only over a network that their services share. There they find each other
+by the names of the services. The exception is a task on the host network, which reaches every task of its node. All traffic
+between nodes is encrypted.
+
+Services of the zone "default" can use the network, or services of each --zone that you name. If all networks of a service are
+--internal, its tasks reach nothing outside the cluster, and nothing outside reaches them.
+
+--subnet sets the range of the services' virtual IPs. Tasks get their addresses from their nodes.
+
+Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every network has these properties.`,
+		Example: `  wardenctl network create backend
+  wardenctl network create --internal --zone pci db
+  wardenctl network create --zone default --zone pci front`,
+		Args: opt.Takes(1, 1),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			if err := d.Needs(ctx, warden.NetworksVersion, "network create"); err != nil {
+				return err
+			}
+			if err := d.NeedsIf(ctx, request.GetAttachable(), warden.HabitsVersion, "--attachable"); err != nil {
+				return err
+			}
+			request.Name, request.Labels = args[0], labels
+			if now, err := signing.SignNetwork(ctx, c, d, &request); !now {
+				return err
+			}
+			reply, err := d.Control.CreateNetwork(ctx, &request)
+			if err != nil {
+				return err
+			}
+			c.Changed(reply)
+			c.Println(ui.Clean(reply.GetId()))
+			return nil
+		}),
+	}
+	c.SignFlags(cmd)
+	flags := cmd.Flags()
+	flags.BoolVar(&request.Attachable, "attachable", false,
+		"record the network as attachable, as files written for Docker expect; only tasks of services can join it")
+	subnet := &opt.EachOf{Kind: "string", Take: func(text string) error {
+		if request.Subnet != "" || strings.Contains(text, ",") {
+			return opt.Refuse("subnet", "a network has only one subnet",
+				"give one prefix, or leave out --subnet: the network then grows as needed")
+		}
+		request.Subnet = text
+		return nil
+	}}
+	flags.Var(subnet, "subnet",
+		"`PREFIX` for the virtual IPs of services, such as 10.9.0.0/24 (default: from the address pools of the cluster)")
+	flags.BoolVar(&request.Internal, "internal", false, "do not connect the network to the world outside the cluster")
+	flags.Var(labels, "label", "set a label (repeatable)")
+	flags.StringArrayVar(&request.Zones, "zone", nil,
+		"`ZONE` whose services can use the network (repeatable; default \""+warden.DefaultZone+"\")")
+	return cmd
+}
+
+func listCommand(c *cli.Run) *cobra.Command {
+	var flags cli.ListFlags
+	keys := []string{"id", "name", "label", "zone", "driver", "scope"}
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List networks",
+		Example: "  wardenctl network ls\n  wardenctl network ls --filter zone=pci --format '{{.Name}} {{.Services}}'",
+		Args:    opt.Takes(0, 0),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			f, err := opt.ParseFilters(flags.Filters, keys...)
+			if err != nil {
+				return err
+			}
+			if err := d.Needs(ctx, warden.NetworksVersion, "network ls"); err != nil {
+				return err
+			}
+			reply, err := d.List(ctx, api.Kind_KIND_NETWORK, flags.Local)
+			if err != nil {
+				return err
+			}
+			return flags.Print(c, networkListing(reply, &flags, f, time.Now()))
+		}),
+	}
+	flags.Add(cmd, keys...)
+	return cmd
+}
+
+// networkListing returns the table of networks, sorted by name. Pure.
+func networkListing(reply *api.ListReply, flags *cli.ListFlags, f opt.Filters, now time.Time) ui.Listing {
+	uses := map[string]*api.NetworkUse{}
+	for _, u := range reply.GetNetworks() {
+		uses[u.GetNetworkId()] = u
+	}
+	networks := slices.SortedFunc(slices.Values(cli.Pick(reply, (*api.Object).GetNetwork)), func(a, b *api.Network) int {
+		return cmp.Compare(a.GetName(), b.GetName())
+	})
+	var rows []ui.Row
+	for _, n := range networks {
+		if !f.Fits("id", opt.Prefix(n.GetId())) || !f.Fits("name", opt.Prefix(n.GetName())) || !f.Fits("label", label(n.GetLabels())) ||
+			!f.Fits("driver", opt.Word(dockerview.NetworkDriver)) || !f.Fits("scope", opt.Word(dockerview.NetworkScope)) ||
+			!f.Fits("zone", func(want string) bool { return slices.Contains(n.GetZones(), want) }) {
+			continue
+		}
+		rows = append(rows, ui.Row{
+			"ID": flags.ID(n.GetId()), "Name": n.GetName(), "Driver": dockerview.NetworkDriver, "Scope": dockerview.NetworkScope,
+			"Internal": fmt.Sprint(n.GetInternal()),
+			"Zones":    strings.Join(n.GetZones(), ","), "Services": fmt.Sprint(len(uses[n.GetId()].GetServices())), "Subnet": n.GetSubnet(),
+			"Labels":    ui.LabelText(n.GetLabels()),
+			"CreatedAt": ui.Ago(n.GetMeta().GetCreatedNs(), now),
+		})
+	}
+	return ui.Listing{
+		Fields: []string{"ID", "Name", "Driver", "Scope", "Zones", "Internal", "Services", "Subnet", "Labels", "CreatedAt"},
+		Shown:  []string{"ID", "Name", "Zones", "Internal", "Services"}, Rows: ui.RowsOf(rows),
+	}
+}
+
+func inspectCommand(c *cli.Run) *cobra.Command {
+	var format string
+	cmd := &cobra.Command{
+		Use:   "inspect NETWORK...",
+		Short: "Show networks as JSON, with their services, virtual IPs and tasks",
+		Example: `  wardenctl network inspect backend
+  wardenctl network inspect --format '{{range .Services}}{{.Name}} {{.VIP}}{{println}}{{end}}' backend`,
+		Args:              opt.Takes(1, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_NETWORK),
+		RunE: c.Reading(c.Inspecting(&format, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
+			reply, err := d.List(ctx, api.Kind_KIND_NETWORK, false, ref)
+			if err != nil {
+				return nil, err
+			}
+			networks := cli.Pick(reply, (*api.Object).GetNetwork)
+			if len(networks) != 1 || len(reply.GetNetworks()) != 1 {
+				return nil, cli.NoObject("network", ref)
+			}
+			n, use := networks[0], reply.GetNetworks()[0]
+			blocks, err := cli.Listed(ctx, d, api.Kind_KIND_ADDRESS_BLOCK, false, (*api.Object).GetAddressBlock, n.GetId())
+			if err != nil {
+				return nil, err
+			}
+			tasks, err := networkTasks(ctx, d, use)
+			if err != nil {
+				return nil, err
+			}
+			return dockerview.Network(n, use, blocks, tasks), nil
+		})),
+	}
+	ui.FormatFlag(cmd, &format)
+	return cmd
+}
+
+// networkTasks returns the tasks of the services in a network that have an address and are to run.
+func networkTasks(ctx context.Context, d *cli.Daemon, use *api.NetworkUse) (tasks []dockerview.NetworkTask, err error) {
+	var services []string
+	for _, m := range use.GetServices() {
+		services = append(services, m.GetServiceId())
+	}
+	if len(services) == 0 {
+		return nil, nil
+	}
+	found, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: services})
+	if err != nil {
+		return nil, err
+	}
+	for line, err := range found.Each() {
+		if err != nil {
+			return nil, err
+		}
+		if t := line.GetObject().GetTask(); t.GetAddress() != "" && !t.GetStatus().GetState().Ended() {
+			tasks = append(tasks, dockerview.NetworkTask{Task: t, Hostname: line.GetHostname()})
+		}
+	}
+	return tasks, nil
+}
+
+func removeCommand(c *cli.Run) *cobra.Command {
+	return signing.Removal(c, api.Kind_KIND_NETWORK, api.ControlClient.RemoveNetwork, &cobra.Command{
+		Use:               "rm NETWORK...",
+		Aliases:           []string{"remove"},
+		Short:             "Remove networks that no service is in",
+		Example:           "  wardenctl network rm backend",
+		Args:              opt.Takes(1, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_NETWORK),
+	})
+}
+
+func rotateTunnelKeysCommand(c *cli.Run) *cobra.Command {
+	return &cobra.Command{
+		Use:   "rotate-keys",
+		Short: "Replace the keys that encrypt the traffic between nodes",
+		Long: `Replace the tunnel keys, which encrypt the traffic between nodes. Each node creates its own new key. Open connections continue.
+"node inspect" shows the public keys.`,
+		Example: "  wardenctl network rotate-keys",
+		Args:    opt.Takes(0, 0),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			if err := d.Needs(ctx, warden.NetworksVersion, "network rotate-keys"); err != nil {
+				return err
+			}
+			reply, err := d.Control.RotateTunnelKeys(ctx, &api.RotateTunnelKeysRequest{})
+			if err != nil {
+				return err
+			}
+			c.Changed(reply)
+			_, err = c.Println("All nodes are replacing their tunnel keys.")
+			return ui.WriteFailed(err)
+		}),
+	}
+}
+
+// label returns a test that matches "key" or "key=value" against labels.
+func label(labels map[string]string) func(string) bool {
+	return func(want string) bool {
+		key, value, exact := strings.Cut(want, "=")
+		have, ok := labels[key]
+		return ok && (!exact || have == value)
+	}
+}

@@ -1,0 +1,259 @@
+package nodes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden/api"
+	"warden/clusterhealth"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/cmd/wardenctl/internal/volumes"
+)
+
+// removeFlags are those of "node rm".
+type removeFlags struct{ force, compromised, rotate, generate, dryRun bool }
+
+func removeCommand(c *cli.Run) *cobra.Command {
+	var f removeFlags
+	cmd := &cobra.Command{
+		Use:     "rm NODE...",
+		Aliases: []string{"remove"},
+		Short:   "Remove nodes permanently",
+		Long: `Remove nodes permanently. Every manager closes the node's connections, and its tasks run elsewhere. The ID and the
+keys of a removed node are never accepted again.
+
+The volumes of the node are abandoned, and their data stays on that host. The command names each service that loses a volume. At a
+terminal it asks first, unless you pass --yes or --compromised.
+
+The removal of a node that is or was a manager replaces the keys that it knew, and revokes all tokens. Each folder for Docker's
+clients then needs a new export. The command first names the operators who have such folders, and asks in the same way. --dry-run
+only shows what would stop.
+
+A node that is not down is removed only with --force. Join tokens stay valid, and a warning names those with which the host could
+join again.
+
+--compromised implies --force and assumes that an attacker knows the node's keys and everything that it held. It revokes every
+join token that the host can have. It lists every secret version that the node was ever assigned, the host's other credentials,
+what Warden has done, and what you have to do. An admin can also pass it for a node that was removed earlier.
+
+--rotate then sets a new value for each secret whose current value the node had; for a removed manager these are all secrets. The
+leader replaces the values of generated secrets, which needs no terminal. For each other secret, the command asks for the value
+without showing it. If the answer is empty, the command creates a random value. With --generate, the command creates all these
+values without asking. A random value has 32 bytes, written as base64url text, and is not shown. Services that follow these
+secrets replace their tasks.`,
+		Example: `  wardenctl node rm worker-3
+  wardenctl node rm --dry-run manager-3
+  wardenctl node rm --force --compromised worker-2
+  wardenctl node rm --compromised --rotate --generate worker-2`,
+		Args: opt.Takes(1, -1), ValidArgsFunction: c.Names(api.Kind_KIND_NODE),
+		RunE: func(cmd *cobra.Command, args []string) error { return removeNodes(c, cmd, args, &f) },
+	}
+	cmd.Flags().BoolVarP(&f.force, "force", "f", false, "remove the node even if it is not down")
+	cmd.Flags().BoolVar(&f.compromised, "compromised", false,
+		"assume that an attacker controls the node: revoke its tokens, and list what it had")
+	cmd.Flags().BoolVar(&f.rotate, "rotate", false, "set new values for the secrets that it had (with --compromised)")
+	cmd.Flags().BoolVar(&f.generate, "generate", false, "create random values instead of asking for them (with --rotate)")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "show what would stop working, but remove nothing")
+	c.YesFlag(cmd, "do not ask about the node's volumes or about Docker folders")
+	return cmd
+}
+
+// removeNodes first evicts all nodes, which protects the cluster, and then handles their secrets.
+// It continues after a failure.
+func removeNodes(c *cli.Run, cmd *cobra.Command, args []string, f *removeFlags) error {
+	switch {
+	case f.rotate && !f.compromised:
+		return opt.Usage(cmd, "--rotate requires --compromised")
+	case f.generate && !f.rotate:
+		return opt.Usage(cmd, "--generate requires --rotate")
+	case f.dryRun:
+		return c.Reading(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			defer c.Println("Nothing was changed.")
+			return c.Each(args, func(ref string) (string, error) { return "", previewRemoval(ctx, c, d, ref, f.compromised) })
+		})(cmd, args)
+	case f.rotate && !f.generate && c.Terminal() == nil:
+		if err := mayRotateUnasked(c, cmd); err != nil {
+			return err
+		}
+	}
+	var evicted []*api.RemoveNodeReply
+	err := c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+		return c.Each(args, func(ref string) (string, error) {
+			id, err := d.Self(ctx, ref)
+			if err == nil && d.Remote != nil {
+				err = d.Remote.Avoid(ctx, id) // A manager cannot remove itself.
+			}
+			if err == nil && !f.compromised {
+				err = volumes.AskAboutLosses(ctx, c, d, id, f.force)
+			}
+			if err == nil && !f.compromised {
+				err = askAboutFolders(ctx, c, d, id, f.force)
+			}
+			if err != nil {
+				return "", err
+			}
+			reply, err := d.Control.RemoveNode(ctx,
+				&api.RemoveNodeRequest{Reference: id, Force: f.force || f.compromised, Compromised: f.compromised})
+			if err != nil {
+				return "", err
+			}
+			evicted = append(evicted, reply)
+			c.Silent(reply.GetSilentManagers())
+			for _, warning := range reply.GetWarnings() {
+				c.Warn("%s", ui.Clean(warning))
+			}
+			c.Println(ref)
+			return "", WriteRemoval(c.Stdout, reply, f.compromised, f.rotate)
+		})
+	})(cmd, args)
+	if !f.rotate || len(evicted) == 0 {
+		return err
+	}
+	if err != nil {
+		c.Warn("a node that was not removed may get the new values, so its removal needs --rotate too")
+	}
+	return ui.Join(err, rotateSeen(c, cmd, evicted, f.generate))
+}
+
+// WriteRemoval prints the secrets and other credentials that a removed node held, the steps that
+// were taken, and the steps that remain. It omits empty sections. If rotates is set, the command
+// rotates the secrets itself, so that step is not listed.
+func WriteRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates bool) error {
+	name := fmt.Sprintf("%s (%s, %s)", ui.Clean(cmp.Or(reply.GetHostname(), reply.GetId())), ui.ShortID(reply.GetId()), reply.GetRole().Word())
+	if compromised || len(reply.GetExposures()) > 0 || reply.GetAllSecrets() {
+		fmt.Fprintf(w, "\nSecrets that %s had:\n", name)
+		if reply.GetAllSecrets() {
+			fmt.Fprintln(w, "  Every secret: a manager has the whole replicated state. Only guarded zones keep their secrets from managers.")
+		}
+		switch {
+		case len(reply.GetExposures()) > 0 || reply.GetAllSecrets():
+		case slices.ContainsFunc(reply.GetTodo(), func(step string) bool { return strings.HasPrefix(step, clusterhealth.AboutIncomplete) }):
+			fmt.Fprintln(w, "  The cluster knows of none, but its records may be incomplete: see the steps below.")
+		default:
+			fmt.Fprintln(w, "  No secret was ever assigned to it.")
+		}
+		tw := tabwriter.NewWriter(w, 10, 1, 3, ' ', 0)
+		if len(reply.GetExposures()) > 0 {
+			fmt.Fprintln(tw, "  SECRET\tVERSION\tFIRST\tLAST")
+		}
+		for _, e := range reply.GetExposures() {
+			fmt.Fprintf(tw, "  %s\t%d\t%s\t%s\n", ui.Clean(cmp.Or(e.GetSecretName(), e.GetSecretId())), e.GetVersion(),
+				ui.Moment(e.GetFirstNs()), ui.Moment(e.GetLastNs()))
+		}
+		if err := tw.Flush(); err != nil {
+			return ui.WriteFailed(err)
+		}
+		n := int(reply.GetOlderExposures())
+		for _, e := range reply.GetExposures() {
+			n += int(e.GetOlder())
+		}
+		if n > 0 {
+			fmt.Fprintf(w, "  and %s of the secrets above\n", ui.Plural(n, "older version", "older versions"))
+		}
+	}
+	var credentials []string
+	for _, c := range reply.GetCredentials() {
+		credentials = append(credentials, c.GetName()+": "+c.GetState())
+	}
+	ui.WriteLines(w, "\nOther credentials that its host had:", credentials)
+	ui.WriteLines(w, "\nDone:", reply.GetDone())
+	todo := reply.GetTodo()
+	if rotates {
+		todo = slices.DeleteFunc(slices.Clone(todo), func(line string) bool { return line == reply.GetSecretsTodo() })
+	}
+	ui.WriteLines(w, "\nTo do:", todo)
+	return nil
+}
+
+// This file says what the removal of a node will stop, before the node is removed. The client works
+// that out from the records, because an older manager would take a request for a dry run as a
+// request to remove the node.
+
+// stoppages lists what stops working when a node that is or was a manager is removed. folders is
+// true if Docker folders are among them. It reads the manager's own copy, and so needs no leader.
+func stoppages(ctx context.Context, d *cli.Daemon) (lines []string, folders bool, err error) {
+	clusters, err := cli.Listed(ctx, d, api.Kind_KIND_CLUSTER, true, (*api.Object).GetCluster)
+	if err != nil || len(clusters) == 0 {
+		return nil, false, err
+	}
+	cluster := clusters[0]
+	if len(cluster.GetApiCaCert()) > 0 { // Otherwise the manager may be too old to have operators.
+		operators, err := cli.Listed(ctx, d, api.Kind_KIND_OPERATOR, true, (*api.Object).GetOperator)
+		if err != nil {
+			return nil, false, err
+		}
+		if owners := clusterhealth.FolderOwners(cluster, operators, time.Now()); owners != "" {
+			folders = true
+			lines = append(lines,
+				"the Docker folders of these operators, until they run `wardenctl context export --docker CONTEXT FOLDER` again: "+owners)
+		}
+	}
+	lines = append(lines, "all join tokens and invitations, including the tokens of hosts that join by themselves")
+	if cluster.GetWorkloadCa() != nil {
+		lines = append(lines,
+			"outside programs that talk to tasks with identities, unless they get the new output of `wardenctl identity bundle`")
+	}
+	if len(cluster.GetAuditKeys()) > 0 {
+		lines = append(lines, "auditors' checks of new audit records, until they have the new key from `wardenctl audit key`")
+	}
+	return lines, folders, nil
+}
+
+func stoppagesHead(n *api.Node) string {
+	return fmt.Sprintf("The removal of %s replaces the keys that it knew as a manager. These stop working:", ui.Clean(n.GetHostname()))
+}
+
+// askAboutFolders says what will stop if the removal breaks Docker folders, and asks at a terminal
+// whether to go on. If the records cannot be read, the removal explains what is wrong.
+func askAboutFolders(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string, force bool) error {
+	n, _, err := d.Node(ctx, ref, true)
+	if err != nil || !n.GetWasManager() || !force && n.GetDesiredRole() == api.Role_ROLE_MANAGER {
+		return nil
+	}
+	lines, folders, err := stoppages(ctx, d)
+	if err != nil || !folders {
+		return nil
+	}
+	ui.WriteLines(c.Stderr, stoppagesHead(n), lines)
+	defer c.Signing.Deadline.Pause()()
+	return c.Confirm(ctx, "Remove the node now?")
+}
+
+// previewRemoval prints what the removal of the node would stop.
+func previewRemoval(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string, compromised bool) error {
+	n, state, err := d.Node(ctx, ref, false)
+	if err != nil {
+		return err
+	}
+	var lines []string
+	head := fmt.Sprintf("When %s is removed, these stop working:", ui.Clean(n.GetHostname()))
+	switch {
+	case n.GetWasManager():
+		if lines, _, err = stoppages(ctx, d); err != nil {
+			return err
+		}
+		head = stoppagesHead(n)
+	case compromised:
+		lines = append(lines,
+			fmt.Sprintf("the join tokens that its host can have, including all for a %s in zone %s", n.GetRole().Word(), n.GetZone()))
+		if n.GetHadIdentity() {
+			lines = append(lines,
+				"outside programs that talk to tasks with identities, until they get the new output of `wardenctl identity bundle`")
+		}
+	}
+	ui.WriteLines(c.Stdout, head, append(lines, "the node's own tasks"))
+	ui.WriteLines(c.Stdout, "The node is down, and may still have these secrets:", state.GetKeptSecrets())
+	losses, err := volumes.Losses(ctx, d, n)
+	ui.WriteLines(c.Stdout, volumes.LossesHead(n), losses)
+	return err
+}

@@ -1,0 +1,173 @@
+// Package opt reads the command line: groups of commands, arguments, the values of flags, and
+// filters. A mistake becomes a usage error that points to the help. The package calls no daemon.
+package opt
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+)
+
+func HelpCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "help [COMMAND]",
+		Short:   "Show the help of a command",
+		Example: "  wardenctl help service create",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			found, rest, err := cmd.Root().Find(args)
+			if err != nil || len(rest) > 0 {
+				return unknownCommand(cmd, args...)
+			}
+			found.InitDefaultHelpFlag()
+			return found.Help()
+		},
+	}
+}
+
+// Group returns a command that only has subcommands. Without arguments it prints its help. An
+// unknown subcommand is a usage error.
+func Group(use, short, example string, subs ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short, Example: example, SuggestionsMinimumDistance: 2}
+	AsGroup(cmd)
+	cmd.AddCommand(subs...)
+	return cmd
+}
+
+func AsGroup(cmd *cobra.Command) {
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return nil
+		}
+		_, groups, _ := strings.Cut(cmd.CommandPath(), " ")
+		err := unknownCommand(cmd, append(strings.Fields(groups), args[0])...)
+		if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
+			err = warden.Hint(err, fmt.Sprintf("did you mean %q?", near[0]))
+		}
+		return err
+	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+}
+
+// unknownCommand returns the usage error for an unknown command.
+func unknownCommand(cmd *cobra.Command, words ...string) error {
+	return Usage(cmd, "unknown command: %s", warden.Clip(strings.Join(words, " ")))
+}
+
+// Takes returns a check that a command has between least and most arguments. A negative most means
+// no upper limit. The error names the expected arguments and never echoes the input, which could be
+// a key.
+func Takes(least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) >= least && (most < 0 || len(args) <= most) {
+			return nil
+		}
+		want := fmt.Sprintf("%d arguments", least)
+		switch {
+		case most == 0:
+			want = "no arguments"
+		case most < 0 && least == 1:
+			want = "at least 1 argument"
+		case most < 0:
+			want = fmt.Sprintf("at least %d arguments", least)
+		case most > least:
+			want = fmt.Sprintf("%d to %d arguments", least, most)
+		case least == 1:
+			want = "1 argument"
+		}
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%q takes %s, got %d", cmd.CommandPath(), want, len(args)),
+			fmt.Sprintf("write `%s`, see `%s --help`", cmd.UseLine(), cmd.CommandPath()))
+	}
+}
+
+// Usage returns a CodeUsage error that points to the command's help.
+func Usage(cmd *cobra.Command, format string, args ...any) error {
+	return warden.Hint(warden.Errorf(warden.CodeUsage, "", format, args...), fmt.Sprintf("see `%s --help`", cmd.CommandPath()))
+}
+
+// helpWidth is how many columns the paragraphs of a help text fill.
+const helpWidth = 100
+
+// WrapLong breaks the long help of all commands into lines of helpWidth. A paragraph with indented
+// lines is a table, and stays as it is.
+func WrapLong(cmd *cobra.Command) {
+	paragraphs := strings.Split(cmd.Long, "\n\n")
+	for i, p := range paragraphs {
+		if !strings.Contains(p, "\n  ") {
+			paragraphs[i] = wrap(p, helpWidth)
+		}
+	}
+	cmd.Long = strings.Join(paragraphs, "\n\n")
+	for _, sub := range cmd.Commands() {
+		WrapLong(sub)
+	}
+}
+
+// wrap wraps text at width columns. It does not break longer words. Pure.
+func wrap(text string, width int) string {
+	var b strings.Builder
+	column := 0
+	for word := range strings.FieldsSeq(text) {
+		n := utf8.RuneCountInString(word)
+		switch {
+		case column == 0:
+		case column+1+n > width:
+			b.WriteByte('\n')
+			column = 0
+		default:
+			b.WriteByte(' ')
+			column++
+		}
+		b.WriteString(word)
+		column += n
+	}
+	return b.String()
+}
+
+const (
+	NoFiles = cobra.ShellCompDirectiveNoFileComp
+	Files   = cobra.ShellCompDirectiveDefault
+)
+
+// PlainWord matches text that every shell treats as one literal word and that cannot be mistaken
+// for a flag. Only such names are offered, because host names come from untrusted nodes.
+var PlainWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
+
+func FileNames(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return nil, Files
+}
+
+// Keys completes KEY= of a flag that takes KEY=VALUE.
+func Keys(words []string) cobra.CompletionFunc {
+	out := make([]cobra.Completion, len(words))
+	for i, w := range words {
+		out[i] = w + "="
+	}
+	return cobra.FixedCompletions(out, NoFiles|cobra.ShellCompDirectiveNoSpace)
+}
+
+// refusal is the error for a flag of Docker, or a value of one, that Warden cannot honour. Unlike
+// the parser's errors, it does not quote the value, which may hold a password.
+type refusal struct{ flag, reason, hint string }
+
+func (r refusal) Error() string { return "--" + r.flag + " is refused: " + r.reason }
+
+// Refuse returns the error for a flag of Docker that Warden cannot honour.
+func Refuse(flag, reason, hint string) error { return refusal{flag, reason, hint} }
+
+// FlagError turns an error of the flag parser into a usage error.
+func FlagError(cmd *cobra.Command, err error) error {
+	// If the command is unknown, report the command instead of its flag.
+	if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
+		return cmd.Args(cmd, words)
+	}
+	if r, ok := errors.AsType[refusal](err); ok {
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%s", r.Error()), r.hint)
+	}
+	return Usage(cmd, "%w", plainNumber(err))
+}

@@ -1,0 +1,79 @@
+package services
+
+import (
+	"encoding/json"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/dockerview"
+)
+
+func TestUpdatePrunesDockerFields(t *testing.T) {
+	const driver, action, consistency = "TaskTemplate.LogDriver.Name", "RollbackConfig.FailureAction", `TaskTemplate.ContainerSpec.Mounts["/data"].Consistency`
+	for flag, gone := range map[string]string{"--replicas=2": "", "--log-driver=local": driver, "--rollback-failure-action=pause": action,
+		"--mount-rm=/data": consistency} {
+		spec := &api.ServiceSpec{
+			Task:         &api.TaskSpec{Image: "nginx", Mounts: []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data"}}},
+			DockerFields: map[string]string{driver: "json-file", "RollbackConfig": "stated", action: "rollback", consistency: "cached"},
+		}
+		want := maps.Clone(spec.DockerFields)
+		delete(want, gone)
+		cmd := &cobra.Command{}
+		u := newServiceChange(&cli.Run{}, cmd, false)
+		if err := cmd.ParseFlags([]string{flag}); err != nil {
+			t.Fatal(err)
+		}
+		u.apply(spec, nil, nil)
+		if u.pruneDockerFields(spec); !maps.Equal(spec.DockerFields, want) {
+			t.Errorf("after %s, the stored fields are %q, want %q", flag, slices.Sorted(maps.Keys(spec.DockerFields)),
+				slices.Sorted(maps.Keys(want)))
+		}
+	}
+}
+
+// TestChooseInit checks what --init stores, as inspect shows it.
+func TestChooseInit(t *testing.T) {
+	const old, now = warden.ProgramsVersion - 1, warden.ProgramsVersion
+	shown := regexp.MustCompile(`"Init":\w+`)
+	for _, c := range []struct {
+		flag    string
+		version uint32
+		current *api.TaskSpec
+		want    string
+	}{
+		{"", now, nil, ""},
+		{"--init", now, nil, `"Init":true`},
+		{"--init=false", now, nil, `"Init":false`},
+		{"--init", old, nil, ""},
+		{"--init=false", old, nil, string(warden.CodeUnsupported)},
+		{"--init", now, &api.TaskSpec{}, ""},
+		{"--init", now, &api.TaskSpec{Edition: warden.EditionsVersion}, `"Init":true`},
+		{"--init", now, &api.TaskSpec{Container: &api.Container{Init: api.Init_INIT_NEVER}}, `"Init":true`},
+		{"--init=false", now, &api.TaskSpec{}, `"Init":false`},
+	} {
+		run := &cli.Run{}
+		cmd := createCommand(run)
+		cmd.ResetFlags()
+		u := newServiceChange(run, cmd, c.current == nil)
+		if err := cmd.Flags().Parse(strings.Fields(c.flag)); err != nil {
+			t.Fatal(err)
+		}
+		spec := &api.TaskSpec{}
+		if c.current != nil {
+			spec = api.Clone(c.current)
+		}
+		got := string(warden.CodeOf(u.chooseInit(spec, c.current, c.version)))
+		b, err := json.Marshal(dockerview.TaskSpec(spec))
+		if got += shown.FindString(string(b)); err != nil || got != c.want {
+			t.Errorf("%q on %v in apply version %d gave %q, %v, want %q", c.flag, c.current, c.version, got, err, c.want)
+		}
+	}
+}

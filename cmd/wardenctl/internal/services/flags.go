@@ -1,0 +1,72 @@
+package services
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"warden/api"
+	"warden/cmd/wardenctl/internal/opt"
+)
+
+// splitWords splits a command at spaces, without expanding anything. Text in single quotes is
+// literal. In double quotes, a backslash escapes only '"' and '\\'. Outside quotes, a backslash
+// escapes any character. On success, the result is never nil. Pure.
+func splitWords(s string) ([]string, error) {
+	words, word, in := []string{}, []rune(nil), false
+	quote, escaped := rune(0), false
+	for _, r := range s {
+		switch {
+		case escaped:
+			if quote == '"' && r != '"' && r != '\\' {
+				word = append(word, '\\')
+			}
+			word, escaped = append(word, r), false
+		case r == '\\' && quote != '\'':
+			in, escaped = true, true
+		case quote != 0 && r == quote:
+			quote = 0
+		case quote != 0:
+			word = append(word, r)
+		case r == '\'' || r == '"':
+			in, quote = true, r
+		case r == ' ' || r == '\t' || r == '\n':
+			if in {
+				words, word, in = append(words, string(word)), nil, false
+			}
+		default:
+			in, word = true, append(word, r)
+		}
+	}
+	switch {
+	case quote != 0:
+		return nil, fmt.Errorf("the quote %c is not closed", quote)
+	case escaped:
+		return nil, fmt.Errorf("nothing follows the last backslash")
+	case in:
+		words = append(words, string(word))
+	}
+	return words, nil
+}
+
+// parseMemory parses a size as Docker does: a number with an optional unit b, k, m, g or t, in
+// powers of 1024. Forms such as "mb" and "mib" are also accepted.
+func parseMemory(s string) (int64, error) {
+	bad := errors.New(`want a size such as "512m" or "1.5g"`)
+	number := strings.TrimRight(strings.ToLower(s), "bikmgt")
+	unit := strings.ToLower(s)[len(number):]
+	shift := map[string]int{"": 0, "b": 0, "k": 10, "kb": 10, "kib": 10, "m": 20, "mb": 20, "mib": 20, "g": 30, "gb": 30, "gib": 30,
+		"t": 40, "tb": 40, "tib": 40}
+	by, ok := shift[unit]
+	if !ok {
+		return 0, bad
+	}
+	return opt.Scaled(number, int64(1)<<by, true, bad)
+}
+
+// parseCPUs parses a number of processors such as "1.5" into billionths.
+func parseCPUs(s string) (int64, error) {
+	return opt.Scaled(s, 1e9, false, errors.New(`want a number of processors such as "0.5" or "2", at most 9 decimals`))
+}
+
+var parseRestart = opt.WordOf(api.RestartCondition_RESTART_ANY, api.RestartCondition_RESTART_ON_FAILURE, api.RestartCondition_RESTART_NONE)

@@ -1,0 +1,140 @@
+package services
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/secrets"
+	"warden/taskspec"
+)
+
+const taskIdentityHelp = `
+
+With --identity, each task gets a certificate for its service's name and host name, such as shop_api and api.shop.svc.warden.internal.
+Warden renews the certificate while the task runs. The task finds svid.pem, key.pem, bundle.pem, combined.pem, keystore.p12, truststore.p12
+and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `. --identity-files and --identity-dns imply --identity.`
+
+// identityChange holds the flags for the identity of a service's tasks.
+type identityChange struct {
+	on                bool
+	files             []string
+	dnsAdd, dnsRemove []string
+}
+
+func (u *serviceChange) addIdentity(flags *pflag.FlagSet) {
+	i := &u.identity
+	off, reset := "", ""
+	if !u.create {
+		off, reset = "; --identity=false takes it away", "; KEY=default resets an option"
+		flags.StringSliceVar(&i.dnsRemove, "identity-dns-rm", nil, "remove the DNS name `NAME` from the certificates (repeatable)")
+	}
+	flags.BoolVar(&i.on, "identity", false, "give each task a certificate in "+warden.IdentityDir+off)
+	flags.StringArrayVar(&i.files, "identity-files", nil,
+		"`OPTIONS` for the files' owner, the key's mode and the signal after a renewal: [uid=N][,gid=N][,mode=0400][,signal=HUP]"+reset)
+	flags.StringSliceVar(&i.dnsAdd, u.adds("identity-dns"), nil,
+		"add the DNS name `NAME` to the certificates, if the zone allows it (repeatable)")
+}
+
+// identifies returns a flag that asks for an identity, or "".
+func (u *serviceChange) identifies() string {
+	for _, flag := range []string{"identity-files", u.adds("identity-dns")} {
+		if u.given(flag) {
+			return flag
+		}
+	}
+	if u.identity.on {
+		return "identity"
+	}
+	return ""
+}
+
+// checkIdentity refuses flags that are malformed or contradict each other. Errors: CodeUsage.
+func (u *serviceChange) checkIdentity() error {
+	if flag := u.identifies(); flag != "" && u.given("identity") && !u.identity.on {
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--identity=false contradicts --%s", flag), "leave out one of them")
+	}
+	if err := u.identity.setFiles(&api.TaskIdentity{}); err != nil {
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --identity-files", "%w", err),
+			"write uid=N,gid=N,mode=0400,signal=HUP, or some of them")
+	}
+	return nil
+}
+
+// setFiles applies --identity-files to id. A setting that the flag does not name stays.
+func (i *identityChange) setFiles(id *api.TaskIdentity) error {
+	seen := map[string]bool{}
+	for _, options := range i.files {
+		for field := range strings.SplitSeq(options, ",") {
+			key, value, _ := strings.Cut(field, "=")
+			key, value = strings.ToLower(strings.TrimSpace(key)), strings.TrimSpace(value)
+			switch {
+			case value == "":
+				return fmt.Errorf("%q is not KEY=VALUE", field)
+			case seen[key]:
+				return fmt.Errorf("%s is given twice", key)
+			}
+			seen[key] = true
+			if err := setIdentityField(id, key, value); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func setIdentityField(id *api.TaskIdentity, key, value string) (err error) {
+	reset := strings.EqualFold(value, "default")
+	var file api.SecretReference // The owner and the mode are written as for a secret.
+	switch {
+	case key == "uid" && reset:
+		id.Uid = nil
+	case key == "gid" && reset:
+		id.Gid = nil
+	case key == "mode" && reset:
+		id.Mode = 0
+	case key == "signal" && (reset || strings.EqualFold(value, "none")):
+		id.Signal = ""
+	case key == "uid":
+		err = secrets.SetField(&file, key, value)
+		id.Uid = new(file.Uid)
+	case key == "gid":
+		err = secrets.SetField(&file, key, value)
+		id.Gid = new(file.Gid)
+	case key == "mode":
+		err = secrets.SetField(&file, key, value)
+		id.Mode = file.Mode
+	case key == "signal":
+		if id.Signal = taskspec.SignalName(value); taskspec.SignalNumber(id.Signal) == 0 {
+			err = fmt.Errorf("the signal %q does not exist", value)
+		}
+	default:
+		err = fmt.Errorf("%q is not one of uid, gid, mode, signal", key)
+	}
+	return err
+}
+
+// identify applies the identity's flags to t, and returns the names to remove that t lacks. Pure.
+func (u *serviceChange) identify(t *api.TaskSpec) (missing []string) {
+	i := &u.identity
+	for _, name := range i.dnsRemove {
+		if !slices.Contains(t.GetIdentity().GetDnsNames(), taskspec.DNSName(name)) {
+			missing = append(missing, "DNS name "+name)
+		}
+	}
+	if u.identifies() != "" {
+		t.Identity = cmp.Or(t.Identity, &api.TaskIdentity{})
+	} else if u.given("identity") {
+		t.Identity = nil
+	}
+	if id := t.Identity; id != nil {
+		_ = i.setFiles(id) // checked before
+		id.DnsNames = taskspec.ChangeDNSNames(id.DnsNames, i.dnsRemove, i.dnsAdd)
+	}
+	return missing
+}

@@ -1,0 +1,233 @@
+package services
+
+import (
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/taskspec"
+)
+
+// mountHelp says what --mount understands, and lists the placeholders.
+const mountHelp = `
+
+--mount has the keys of Docker:
+  type=volume|bind|tmpfs       a folder that the node keeps for tasks (default), a file or folder of
+                               the node itself, or memory
+  source=NAME|/PATH            the volume, which is made when it is missing (without a name, it ends
+                               with the task), or the path on the node
+  target=/PATH                 where the task has it
+  readonly                     the task cannot write there, nor to what is mounted below
+  volume-nocopy                a new volume stays empty, and does not get what the image has at the
+                               target
+  volume-subpath=FOLDER        mount this folder of the volume, which has to exist
+  volume-label=KEY=VALUE       label of a volume that is made (repeatable)
+  bind-propagation=MODE        rprivate (default) or private: what the node mounts later does not
+                               appear in the task
+  bind-recursive=MODE          what is mounted below the source: enabled (default), disabled, or
+                               with readonly: writable, readonly
+  tmpfs-size=BYTES             such as 64m; it counts towards the task's memory
+  tmpfs-mode=MODE              octal (default 1777)
+An operator must allow bind mounts: wardenctl zone update --bind-mount-add /PATH ZONE
+
+The node replaces placeholders in --hostname, in the values of --env, and in a volume's name and a
+mount's target:
+  {{.Service.ID}}  {{.Service.Name}}  {{.Service.Labels}}  {{index .Service.Labels "KEY"}}
+  {{.Node.ID}}  {{.Node.Hostname}}  {{.Node.Platform.OS}}  {{.Node.Platform.Architecture}}
+  {{.Task.ID}}  {{.Task.Name}}  {{.Task.Slot}}
+Other text in braces stays as it is. {{"{{"}} stands for two braces.`
+
+// mountKeys maps the aliases of keys to their canonical names.
+var mountKeys = map[string]string{"src": "source", "dst": "target", "destination": "target", "ro": "readonly"}
+
+// parseMount parses a mount as `docker service create` does: one CSV line of KEY=VALUE fields. As
+// in Docker, a source that is "." or starts with "./" is relative to the current directory.
+func parseMount(text string) (*api.Mount, error) {
+	if strings.ContainsAny(text, "\r\n") {
+		return nil, fmt.Errorf("%q has a line break", warden.Clip(text))
+	}
+	reader := csv.NewReader(strings.NewReader(text))
+	reader.LazyQuotes = taskspec.HasPlaceholder(text) // for {{index .Service.Labels "KEY"}}
+	fields, err := reader.Read()
+	if err != nil {
+		return nil, fmt.Errorf("%q is not a list of KEY=VALUE", warden.Clip(text))
+	}
+	m := &api.Mount{Type: api.MountType_MOUNT_TYPE_VOLUME}
+	given := map[string]bool{}
+	for _, field := range fields {
+		key, value, hasValue := strings.Cut(field, "=")
+		key = strings.ToLower(strings.TrimSpace(key))
+		if other := mountKeys[key]; other != "" {
+			key = other
+		}
+		if given[key] && key != "volume-label" {
+			return nil, fmt.Errorf("%s is given twice", warden.Clip(key))
+		}
+		given[key] = true
+		if !hasValue && slices.Contains([]string{"readonly", "volume-nocopy", "bind-nonrecursive"}, key) {
+			value, hasValue = "true", true
+		}
+		if !hasValue {
+			return nil, fmt.Errorf("%q is not KEY=VALUE", warden.Clip(field))
+		}
+		if err := setMountField(m, key, value); err != nil {
+			return nil, fmt.Errorf("%s: %w", warden.Clip(key), err)
+		}
+	}
+	if m.Target == "" {
+		return nil, errors.New("target=/PATH is missing")
+	}
+	for prefix, kind := range map[string]api.MountType{"volume-": api.MountType_MOUNT_TYPE_VOLUME, "bind-": api.MountType_MOUNT_TYPE_BIND,
+		"tmpfs-": api.MountType_MOUNT_TYPE_TMPFS} {
+		for key := range given {
+			if strings.HasPrefix(key, prefix) && m.Type != kind {
+				return nil, fmt.Errorf("%s is not for type=%s", key, m.Type.Word())
+			}
+		}
+	}
+	if m.Type == api.MountType_MOUNT_TYPE_BIND {
+		if m.Source == "" {
+			return nil, errors.New("source=/PATH is missing: it is what to mount of the node")
+		}
+		m.Source = path.Clean(m.Source)
+	}
+	m.Target = path.Clean(m.Target)
+	return m, nil
+}
+
+func setMountField(m *api.Mount, key, value string) (err error) {
+	switch key {
+	case "type":
+		return setMountType(m, strings.ToLower(value))
+	case "source":
+		if m.Source = value; value == "." || strings.HasPrefix(value, "./") {
+			if m.Source, err = filepath.Abs(value); err == nil && !path.IsAbs(m.Source) {
+				err = errors.New("a directory of Windows is not a path on a node; give the path on the node, such as /srv/data")
+			}
+		}
+	case "target":
+		m.Target = value
+	case "readonly":
+		m.ReadOnly, err = parseYes(value)
+	case "consistency":
+		if !slices.Contains([]string{"default", "consistent", "cached", "delegated"}, strings.ToLower(value)) {
+			err = errors.New("want consistent, cached or delegated, which are the same on Linux")
+		}
+	case "bind-propagation":
+		m.Propagation = strings.ToLower(value)
+	case "bind-nonrecursive":
+		m.NonRecursive, err = parseYes(value)
+	case "bind-recursive":
+		return setRecursive(m, strings.ToLower(value))
+	case "volume-nocopy":
+		m.NoCopy, err = parseYes(value)
+	case "volume-subpath":
+		m.Subpath = value
+	case "volume-label":
+		name, value, _ := strings.Cut(value, "=")
+		if m.Labels == nil {
+			m.Labels = map[string]string{}
+		}
+		m.Labels[name] = value
+	case "volume-driver":
+		if value != "local" && value != "" {
+			err = fmt.Errorf("there is no driver %q: volumes are folders of their node (local)", warden.Clip(value))
+		}
+	case "volume-opt":
+		err = errors.New("volumes are folders of their node, and have no options. To use a network share, mount it on the nodes, and use type=bind")
+	case "tmpfs-size":
+		m.TmpfsSizeBytes, err = opt.ZeroOr(parseMemory)(value)
+	case "tmpfs-mode":
+		mode, badMode := strconv.ParseUint(value, 8, 12)
+		if m.TmpfsMode = uint32(mode); badMode != nil {
+			err = errors.New("want an octal mode such as 1777")
+		}
+	default:
+		err = errors.New("there is no such key")
+	}
+	return err
+}
+
+func setMountType(m *api.Mount, word string) error {
+	for _, t := range []api.MountType{api.MountType_MOUNT_TYPE_VOLUME, api.MountType_MOUNT_TYPE_BIND, api.MountType_MOUNT_TYPE_TMPFS} {
+		if t.Word() == word {
+			m.Type = t
+			return nil
+		}
+	}
+	return fmt.Errorf("%q is not volume, bind or tmpfs", warden.Clip(word))
+}
+
+// setRecursive parses Docker's values for bind-recursive. "enabled" and "readonly" mean the same
+// here, because a task does not start unless its read-only mounts are recursively read-only.
+func setRecursive(m *api.Mount, word string) error {
+	switch word {
+	case "enabled", "readonly":
+	case "disabled":
+		m.NonRecursive = true
+	case "writable":
+		m.WritableBelow = true
+	default:
+		return errors.New("want enabled, disabled, writable or readonly")
+	}
+	return nil
+}
+
+func parseYes(s string) (bool, error) {
+	yes, err := strconv.ParseBool(s)
+	if err != nil {
+		return false, errors.New("want true or false")
+	}
+	return yes, nil
+}
+
+// mountChange holds the flags that change a task's mounts.
+type mountChange struct {
+	add    []*api.Mount
+	remove []string // targets
+}
+
+// take parses a flag's value and adds the mount.
+func (c *mountChange) take(text string) error {
+	m, err := parseMount(text)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(c.add, at(m.Target)) {
+		return fmt.Errorf("two mounts have the target %s", warden.Clip(m.Target))
+	}
+	c.add = append(c.add, m)
+	return nil
+}
+
+func at(target string) func(*api.Mount) bool {
+	return func(m *api.Mount) bool { return m.GetTarget() == target }
+}
+
+// change applies the flags to t, and returns the mounts to remove that it did not find. A new mount
+// replaces any mount with the same target.
+func (c *mountChange) change(t *api.TaskSpec) (missing []string) {
+	for _, target := range c.remove {
+		target = path.Clean(target)
+		if !slices.ContainsFunc(t.Mounts, at(target)) {
+			missing = append(missing, "mount at "+target)
+		}
+		t.Mounts = slices.DeleteFunc(t.Mounts, at(target))
+	}
+	for _, m := range c.add {
+		if i := slices.IndexFunc(t.Mounts, at(m.Target)); i >= 0 {
+			t.Mounts[i] = m
+			continue
+		}
+		t.Mounts = append(t.Mounts, m)
+	}
+	return missing
+}

@@ -1,0 +1,287 @@
+// Package services has the commands "service" and "image". The flags of create and update fill one
+// serviceChange, which is then applied to a spec.
+package services
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/await"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/signing"
+	"warden/cmd/wardenctl/internal/tasks"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/cmd/wardenctl/internal/volumes"
+	"warden/dockerview"
+)
+
+func Command(c *cli.Run) *cobra.Command {
+	return opt.Group("service", "Manage services",
+		"  wardenctl service create --name web --replicas 3 host python3 -m http.server\n  wardenctl service ps web",
+		createCommand(c), listCommand(c), tasksCommand(c), inspectCommand(c), updateCommand(c), rollbackCommand(c), rebalanceCommand(c),
+		scaleCommand(c),
+		volumes.AcceptEmptyCommand(c),
+		explainCommand(c), removeCommand(c), tasks.LogsCommand(c), tasks.ServiceExecCommand(c))
+}
+
+func listCommand(c *cli.Run) *cobra.Command {
+	var flags cli.ListFlags
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List services",
+		Example: "  wardenctl service ls\n  wardenctl service ls --filter zone=pci --format 'table {{.Name}}\\t{{.Replicas}}'",
+		Args:    opt.Takes(0, 0),
+		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			r, err := flags.Request(api.Kind_KIND_SERVICE)
+			if err != nil {
+				return err
+			}
+			services, err := d.Browse(ctx, r)
+			if err != nil {
+				return err
+			}
+			return flags.Print(c, ServiceListing(services, &flags, time.Now()))
+		}),
+	}
+	flags.Add(cmd, api.FilterKeys(api.Kind_KIND_SERVICE)...)
+	return cmd
+}
+
+// ServiceListing returns the table of services. If any listed service has outdated tasks, it adds
+// columns for the progress of updates.
+func ServiceListing(services *cli.Lines, flags *cli.ListFlags, now time.Time) ui.Listing {
+	l := ui.Listing{
+		Fields: []string{"ID", "Name", "Mode", "Replicas", "UpToDate", "Update", "Image", "Zone", "Ports", "Labels", "CreatedAt", "UpdatedAt"},
+		Shown:  []string{"ID", "Name", "Mode", "Replicas", "Image", "Zone", "Ports"},
+	}
+	if services.Outdated {
+		l.Shown = slices.Insert(l.Shown, 4, "UpToDate", "Update") // after the replicas
+	}
+	l.Rows = services.Rows(func(line *api.Line) ui.Row {
+		s, r := line.GetObject().GetService(), line.GetRollout()
+		spec, ports := s.GetSpec(), s.GetPorts()
+		if len(ports) == 0 && !spec.GetRun().GetStopped() {
+			ports = spec.GetPorts()
+		}
+		return ui.Row{
+			"ID": flags.ID(s.GetId()), "Name": spec.GetName(), "Mode": dockerview.ModeText(spec), "Replicas": dockerview.ReplicasText(s, r),
+			"UpToDate": fmt.Sprintf("%d/%d", r.GetUpdated(), r.GetTotal()), "Update": dockerview.UpdateState(s, r),
+			"Image": flags.Image(spec.GetTask().GetImage()), "Zone": spec.GetTask().GetZone(), "Ports": dockerview.PortsText(ports),
+			"Labels":    ui.LabelText(spec.GetLabels()),
+			"CreatedAt": ui.Ago(s.GetMeta().GetCreatedNs(), now), "UpdatedAt": ui.Ago(s.GetMeta().GetUpdatedNs(), now),
+		}
+	})
+	return l
+}
+
+func tasksCommand(c *cli.Run) *cobra.Command {
+	var flags cli.ListFlags
+	cmd := &cobra.Command{
+		Use:   "ps SERVICE...",
+		Short: "List the tasks of services",
+		Example: `  wardenctl service ps web
+  wardenctl service ps --filter desired-state=running --format '{{.Name}} {{.Node}} {{.Error}}' web`,
+		Args:              opt.Takes(1, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
+		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			r, err := flags.Request(api.Kind_KIND_TASK)
+			if err != nil {
+				return err
+			}
+			if err := c.Each(args, func(ref string) (string, error) {
+				s, err := d.Service(ctx, ref, flags.Local)
+				r.Services = append(r.Services, s.GetId())
+				SayPaused(c, s)
+				return "", err
+			}); err != nil {
+				return err
+			}
+			return tasks.Print(ctx, c, d, &flags, r)
+		}),
+	}
+	flags.AddForTasks(cmd)
+	return cmd
+}
+
+// SayPaused warns if the service's last update is paused or was rolled back.
+func SayPaused(c *cli.Run, s *api.Service) {
+	if st := s.GetUpdateStatus(); st.GetState().Paused() {
+		c.Warn("the update of service %s is paused: %s; continue it with `wardenctl service update %s`", s.GetSpec().GetName(), st.GetMessage(),
+			s.GetSpec().GetName())
+	} else if st.GetMessage() != "" {
+		c.Warn("the last update of service %s failed and was rolled back: %s", s.GetSpec().GetName(), st.GetMessage())
+	}
+}
+
+func inspectCommand(c *cli.Run) *cobra.Command {
+	var format string
+	cmd := &cobra.Command{
+		Use:   "inspect SERVICE...",
+		Short: "Show services as JSON or text",
+		Example: `  wardenctl service inspect --pretty web
+  wardenctl service inspect --format '{{.Spec.Mode.Replicated.Replicas}}' web`,
+		Args:              opt.Takes(1, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
+		RunE: c.Reading(c.Inspecting(&format, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
+			s, err := d.Service(ctx, ref, false)
+			if err != nil {
+				return nil, err
+			}
+			r, err := d.Rollout(ctx, s.GetId())
+			if err != nil {
+				return nil, err
+			}
+			return dockerview.Service(s, r), nil
+		}, ui.ServiceFacts...)),
+	}
+	ui.FormatFlag(cmd, &format)
+	ui.PrettyFlag(cmd, &format, "show what matters most as text")
+	return cmd
+}
+
+func scaleCommand(c *cli.Run) *cobra.Command {
+	var wait await.Flags
+	cmd := &cobra.Command{
+		Use:     "scale SERVICE=REPLICAS...",
+		Short:   "Set the number of tasks of services",
+		Example: "  wardenctl service scale web=5 worker=0",
+		Args:    opt.Takes(1, -1),
+		ValidArgsFunction: func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			words, _ := c.Names(api.Kind_KIND_SERVICE)(cmd, given, begun)
+			return opt.Keys(words)(cmd, given, begun)
+		},
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			counts := make(map[string]uint64, len(args))
+			refs := make([]string, len(args))
+			for i, arg := range args {
+				ref, number, _ := strings.Cut(arg, "=")
+				n, err := strconv.ParseUint(number, 10, 64)
+				if err != nil || ref == "" {
+					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%q is not SERVICE=REPLICAS", arg), `write it as "web=5"`)
+				}
+				if _, ok := counts[ref]; ok {
+					return warden.Errorf(warden.CodeUsage, "", "service %q is given twice", ref)
+				}
+				refs[i], counts[ref] = ref, n
+			}
+			var ids []string
+			err := c.Each(refs, func(ref string) (string, error) {
+				reply, err := d.Control.ScaleService(ctx, &api.ScaleServiceRequest{Reference: ref, Replicas: counts[ref]})
+				if err != nil {
+					return "", err
+				}
+				c.Changed(reply)
+				ids = append(ids, reply.GetId())
+				return fmt.Sprintf("%s scaled to %d", ref, counts[ref]), nil
+			})
+			if err != nil {
+				return err
+			}
+			for i, id := range ids {
+				if err := wait.Service(ctx, d, id, refs[i], "scaled"); err != nil {
+					return err
+				}
+			}
+			return nil
+		}),
+	}
+	wait.AddForService(c, cmd)
+	return cmd
+}
+
+func rollbackCommand(c *cli.Run) *cobra.Command {
+	var order string
+	var wait await.Flags
+	cmd := &cobra.Command{
+		Use:   "rollback SERVICE",
+		Short: "Undo the last update of a service",
+		Long: `Undo the last update of a service: its spec is again what worked before. The number of tasks stays. A secret or
+config that was rotated since is pinned to the version that the tasks had then; "service update --secret-add NAME" lets the
+service follow it again. The command warns if a node that was removed as compromised had that version.
+
+The --rollback flags of "service create" and "service update" say how tasks are replaced meanwhile.`,
+		Example:           "  wardenctl service rollback web",
+		Args:              opt.Takes(1, 1),
+		ValidArgsFunction: c.FirstName(api.Kind_KIND_SERVICE, opt.NoFiles),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			return rollBack(c, ctx, d, args[0], order, &wait)
+		}),
+	}
+	cmd.Flags().StringVar(&order, "order", "", "in a guarded zone, go back to the listed order with this `HASH`")
+	c.SignFlags(cmd)
+	wait.AddForService(c, cmd)
+	return cmd
+}
+
+func rollBack(c *cli.Run, ctx context.Context, d *cli.Daemon, ref, order string, wait *await.Flags) error {
+	if err := d.Needs(ctx, warden.ContainersVersion, "the rollback of services"); err != nil {
+		return err
+	}
+	e, s, err := editService(ctx, c, d, ref, order)
+	if err != nil {
+		return err
+	}
+	var reply *api.ChangeReply
+	if e != nil {
+		reply, err = rollBackOrder(ctx, c, d, e, ref, order, s)
+	} else {
+		reply, err = d.Control.RollBackService(ctx, &api.ReferenceRequest{Reference: ref})
+	}
+	if reply == nil {
+		return err
+	}
+	c.Changed(reply)
+	c.Println(ui.Clean(ref))
+	return wait.Service(ctx, d, reply.GetId(), ref, "rolled back")
+}
+
+func removeCommand(c *cli.Run) *cobra.Command {
+	return signing.Removal(c, api.Kind_KIND_SERVICE, api.ControlClient.RemoveService, &cobra.Command{
+		Use:               "rm SERVICE...",
+		Aliases:           []string{"remove"},
+		Short:             "Remove services and stop their tasks",
+		Example:           "  wardenctl service rm web",
+		Args:              opt.Takes(1, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
+	})
+}
+
+func rebalanceCommand(c *cli.Run) *cobra.Command {
+	var wait await.Flags
+	cmd := &cobra.Command{
+		Use:   "rebalance SERVICE",
+		Short: "Move tasks of a service to nodes that should have them",
+		Long: `Move tasks of a service to nodes that should have them: a node that is new or has come back gets what it would have
+if all tasks were placed today. Each task moves once at most, and one that is well placed stays.
+
+The --update flags of "service create" and "service update" say how many tasks move at a time, and whether the new task starts
+first.`,
+		Example:           "  wardenctl service rebalance web",
+		Args:              opt.Takes(1, 1),
+		ValidArgsFunction: c.FirstName(api.Kind_KIND_SERVICE, opt.NoFiles),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			if err := d.Needs(ctx, warden.ContainersVersion, "rebalancing"); err != nil {
+				return err
+			}
+			reply, err := d.Control.RebalanceService(ctx, &api.ReferenceRequest{Reference: args[0]})
+			if err != nil {
+				return err
+			}
+			c.Changed(reply)
+			c.Println(ui.Clean(args[0]))
+			return wait.Service(ctx, d, reply.GetId(), args[0], "rebalanced")
+		}),
+	}
+	wait.Add(c, cmd)
+	return cmd
+}

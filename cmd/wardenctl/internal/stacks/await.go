@@ -1,0 +1,192 @@
+package stacks
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/await"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/convergence"
+	"warden/stack"
+)
+
+// awaitStack waits until all services of a deploy have converged, or will not. It returns an error
+// for each service that has not. Its time limits are those of awaiting.service.
+func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string, watch *stack.Watch) error {
+	w := a.Begin(ctx, d)
+	if w == nil || len(watch.Services) == 0 {
+		return nil
+	}
+	ctx = w.Ctx
+	op, goesOn := "waiting for stack "+name,
+		"the stack was deployed, and Warden keeps trying to start its tasks: see `wardenctl stack ps "+name+"`"
+	shown := ui.Display{Out: w.Screen}
+	var over error // why the wait ended early
+	for started := time.Now(); over == nil; {
+		began := time.Now()
+		services, tasks, err := stackState(ctx, d, name, watch.Open())
+		if err != nil && ctx.Err() == nil && !api.Transient(err) {
+			return err
+		}
+		if err == nil {
+			watch.Look(services, tasks, time.Now())
+			shown.Show(stackProgress(watch, shown.Rows()))
+			if len(watch.Open()) == 0 || w.Attended && watch.Stuck(time.Now()) {
+				break
+			}
+		}
+		gained := watch.LastProgress()
+		if gained.IsZero() {
+			gained = started
+		}
+		over = w.Pause(max(await.PollPeriod, 4*time.Since(began)), gained, op, "", goesOn)
+	}
+	if _, interrupted := errors.AsType[cli.OngoingError](over); interrupted {
+		return over
+	}
+	var failed []error
+	for _, s := range watch.Services {
+		if s.Verdict != convergence.Converged {
+			why, hint := whyNotUp(ctx, d, s)
+			code := warden.CodeUnavailable
+			if over != nil && !s.Settled {
+				code = warden.CodeTimeout
+			}
+			failed = append(failed, warden.Hint(warden.Errorf(code, "waiting for service "+s.Name, "%s", why), hint))
+			continue
+		}
+		if s.Total == 0 && s.Service.GetSpec().GetMode().Global() {
+			a.C.Warn("no node fits service %s, so it has no tasks: see `wardenctl service explain %[1]s`", s.Name)
+		}
+		if len(s.Silent) > 0 {
+			a.C.Warn("service %s runs, but %s", s.Name, api.SilenceText(s.Silent))
+		}
+	}
+	if len(failed) == 0 {
+		return nil
+	}
+	sum := warden.Errorf(warden.CodeOf(failed[0]), op, "%d of %s did not come up", len(failed),
+		ui.Plural(len(watch.Services), "service", "services"))
+	return ui.Join(append(failed, warden.Hint(sum, "the stack remains in the cluster: see `wardenctl stack ps "+name+"`"))...)
+}
+
+// stackState returns the services of a stack, and the tasks of those with the IDs.
+func stackState(ctx context.Context, d *cli.Daemon, name string, ids []string) ([]*api.Service, []*api.Line, error) {
+	listing, cancel := ctx, func() {}
+	if d.Patience > 0 {
+		listing, cancel = context.WithTimeout(ctx, d.Patience)
+	}
+	defer cancel()
+	services, err := stack.Services(listing, d.Control, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	tasks, err := d.AllLines(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: ids})
+	return services, tasks, err
+}
+
+// whyNotUp says why a service has not converged, and what to do.
+func whyNotUp(ctx context.Context, d *cli.Daemon, s *stack.Watched) (why, hint string) {
+	ps, logs, message := "`wardenctl service ps "+s.Name+"`", "`wardenctl service logs "+s.Name+"`", s.Service.GetUpdateStatus().GetMessage()
+	switch verdict := cmp.Or(s.Verdict, s.Obstacle); {
+	case s.Service == nil && s.Settled:
+		return "somebody has removed it from the stack", "deploy the stack again"
+	case s.Service == nil:
+		return "no manager has answered", "see `wardenctl status`"
+	case verdict == convergence.Paused, verdict == convergence.RebalancePaused:
+		return "the update is paused: " + message, "the other tasks keep running: see " + ps + "; the next deploy continues the update"
+	case verdict == convergence.RolledBack:
+		return "the update failed and was rolled back: " + message, "the service runs the version that worked before: see " + ps
+	case verdict == convergence.Ended:
+		return s.Progress.String(), "its tasks have ended and are not restarted: see " + logs
+	case verdict == convergence.NotListening:
+		return s.Progress.String(), "see " + logs + "; if the program listens on another port, make that one the target in the file"
+	case verdict == convergence.Unplaced && ctx.Err() == nil:
+		return s.Progress.String(), await.Remedy(ctx, d, s.Service.GetSpec())
+	}
+	return s.Progress.String(), "see " + ps + " and " + logs
+}
+
+// stackProgress returns at most rows lines for a terminal. If not all services fit, it leaves out
+// those that are up. Pure.
+func stackProgress(w *stack.Watch, rows int) []string {
+	open := slices.DeleteFunc(slices.Clone(w.Services), func(s *stack.Watched) bool { return s.Verdict == convergence.Converged })
+	out := []string{fmt.Sprintf("overall progress: %d out of %s", len(w.Services)-len(open), ui.Plural(len(w.Services), "service", "services"))}
+	shown, width := w.Services, 0
+	if len(shown) >= rows {
+		shown = open[:min(len(open), rows-1)]
+	}
+	for _, s := range shown {
+		width = max(width, len(s.Name))
+	}
+	for _, s := range shown {
+		state := "starting"
+		trouble := slices.IndexFunc(s.Slots, func(slot convergence.Slot) bool { return !slot.Up && slot.Reason != "" })
+		switch {
+		case s.Settled:
+			state = string(s.Verdict)
+		case trouble >= 0:
+			state = s.Slots[trouble].State.Word() + ": " + s.Slots[trouble].Reason
+		case s.Verifying > 0:
+			state = fmt.Sprintf("waiting %d s to check that the tasks keep running", (s.Verifying+time.Second-1)/time.Second)
+		case s.ReplacesTasks:
+			state = "replacing tasks"
+		case s.Running >= s.Total:
+			state = "running"
+		}
+		out = append(out, ui.Clean(fmt.Sprintf("%-*s %d/%d %s", width+1, s.Name+":", s.Running, s.Total, state)))
+	}
+	return out
+}
+
+// awaitGone waits until the tasks of removed services have ended. It also waits for the tasks that
+// an earlier removal of the stacks has left stopping.
+func awaitGone(ctx context.Context, a *await.Flags, d *cli.Daemon, stacks, services []string) error {
+	w := a.Begin(ctx, d)
+	if w == nil {
+		return nil
+	}
+	for _, name := range stacks {
+		tasks, err := stackLines(w.Ctx, d, api.Kind_KIND_TASK, name, false)
+		if err != nil {
+			return err
+		}
+		// Only a task of a removed service has no verdict on whether it is current.
+		services = append(services, serviceIDs(slices.DeleteFunc(tasks, func(l *api.Line) bool { return l.Current != nil }))...)
+	}
+	shown := ui.Display{Out: w.Screen}
+	left, gained, state := -1, time.Now(), "no manager has answered"
+	for len(services) > 0 {
+		began := time.Now()
+		tasks, err := d.AllLines(w.Ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: services})
+		if err != nil && w.Ctx.Err() == nil && !api.Transient(err) {
+			return err
+		}
+		if err == nil {
+			tasks = slices.DeleteFunc(tasks, func(l *api.Line) bool { return l.GetObject().GetTask().GetStatus().GetState().Ended() })
+			if len(tasks) == 0 {
+				shown.Show([]string{"all tasks have stopped"})
+				break
+			}
+			if len(tasks) != left {
+				left, gained = len(tasks), time.Now()
+			}
+			state = fmt.Sprintf("%s still stopping, such as %s on node %s", ui.Plural(left, "task is", "tasks are"),
+				tasks[0].GetObject().GetTask().Name(), cmp.Or(tasks[0].GetHostname(), "none"))
+			shown.Show([]string{ui.Clean(state)})
+		}
+		if err := w.Pause(max(await.PollPeriod, 4*time.Since(began)), gained, "waiting for stack "+strings.Join(stacks, ", "), state,
+			"the stack was removed; a task stops within its grace period, unless its node is down: see `wardenctl node ls`"); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,144 @@
+package tasks
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"warden"
+	"warden/cmd/wardenctl/internal/ui"
+)
+
+// environment returns the variables as KEY=VALUE. A bare KEY takes its value from wardenctl's
+// environment, or is dropped with a warning if it is unset. Errors: CodeUsage. No error quotes a
+// value.
+func environment(c *ui.Console, flag string, given []string) ([]string, error) {
+	var env []string
+	for i, e := range given {
+		key, _, whole := strings.Cut(e, "=")
+		if key == "" {
+			return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --"+flag, "want KEY=VALUE"),
+				"KEY alone copies the value from the environment of wardenctl")
+		}
+		if strings.Contains(key, "\n") {
+			return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --"+flag, "the name of variable %d has several lines", i+1),
+				"write KEY=VALUE")
+		}
+		if !whole {
+			value, set := os.LookupEnv(key)
+			if !set {
+				c.Warn("--%s %s: ignored, because the environment of wardenctl has no such variable", flag, key)
+				continue
+			}
+			e = key + "=" + value
+		}
+		env = append(env, e)
+	}
+	return env, nil
+}
+
+// Variables returns the environment variables of a task or a command. Those from --env-file come
+// first, so that flags override them.
+func Variables(c *ui.Console, flag string, paths, given []string) ([]string, error) {
+	var ofFiles []string
+	for _, path := range paths {
+		env, err := readEnvFile(c, path)
+		if err != nil {
+			return nil, err
+		}
+		ofFiles = append(ofFiles, env...)
+	}
+	ofFlags, err := environment(c, flag, given)
+	return append(ofFiles, ofFlags...), err
+}
+
+const envFileForm = "write KEY=VALUE on one line; pass a value of several lines as a secret, or with `--env KEY` from the environment of wardenctl"
+
+// readEnvFile returns the variables of a file for --env-file as KEY=VALUE. Messages name a line by
+// its number and never quote any part of it: a line of a key can look like a variable's name. For
+// the same reason, readEnvFile itself refuses the lines that a manager would refuse by their name.
+// Errors: CodeUsage, CodeInvalid.
+func readEnvFile(c *ui.Console, path string) (env []string, err error) {
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return nil, warden.Recode(warden.CodeUsage, "reading --env-file", err)
+	}
+	whole := string(ui.DecodeText(raw))
+	text := strings.TrimLeftFunc(whole, ui.Invisible)
+	first := 1 + strings.Count(whole[:len(whole)-len(text)], "\n")
+	lines := strings.Split(strings.TrimRightFunc(text, ui.Invisible), "\n")
+	for i, line := range lines {
+		lines[i] = strings.TrimLeft(strings.TrimRight(line, "\r"), " \t")
+	}
+	continued := continuations(lines)
+	for i, line := range lines {
+		if line == "" || line[0] == '#' {
+			continue
+		}
+		where := fmt.Sprintf("--env-file %s, line %d", path, first+i)
+		refuse := func(code warden.Code, why string) error {
+			return warden.Hint(warden.Errorf(code, "parsing "+where, "%s", why), envFileForm)
+		}
+		key, _, hasValue := strings.Cut(line, "=")
+		if continued[i] {
+			c.Warn("%s: ignored, because a value cannot have several lines", where)
+			continue
+		}
+		if !hasValue {
+			value, set := os.LookupEnv(key)
+			if !set {
+				c.Warn(`%s: ignored, because the line has no "=" and names no variable in the environment of wardenctl`, where)
+				continue
+			}
+			line += "=" + value
+		}
+		switch {
+		case key == "":
+			return nil, refuse(warden.CodeUsage, "want KEY=VALUE")
+		case !utf8.ValidString(line):
+			return nil, refuse(warden.CodeInvalid, "the variable is not UTF-8 text")
+		case strings.ContainsRune(line, 0):
+			return nil, refuse(warden.CodeInvalid, "the variable has a zero byte")
+		case strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' }):
+			return nil, refuse(warden.CodeInvalid, "the name of a variable must be printable ASCII without spaces")
+		}
+		env = append(env, line)
+	}
+	return env, nil
+}
+
+var (
+	// base64Line matches a full line of wrapped base64, which may start a variable's value.
+	base64Line = regexp.MustCompile(`^([^=]+=["']?)?[A-Za-z0-9+/]{60,}$`)
+	// base64End matches the padded last line of base64.
+	base64End = regexp.MustCompile(`^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)["']?$`)
+)
+
+// continuations reports for each line whether it continues a PEM block or wrapped base64. Because
+// of its padding, the last line of base64 would otherwise become a variable, with a part of the key
+// as its name. Pure.
+func continuations(lines []string) []bool {
+	continued := make([]bool, len(lines))
+	for i := 0; i < len(lines); i++ {
+		line := lines[i]
+		if strings.Contains(line, "-----BEGIN ") && !strings.Contains(line, "-----END ") {
+			rest := lines[i+1:]
+			end := slices.IndexFunc(rest, func(l string) bool { return strings.Contains(l, "-----BEGIN ") || strings.Contains(l, "-----END ") })
+			if end >= 0 && strings.HasPrefix(rest[end], "-----END ") {
+				for range end + 1 {
+					i++
+					continued[i] = true
+				}
+				continue
+			}
+		}
+		// After KEY=VALUE, a line such as "ABC=" is more likely an empty variable.
+		if i > 0 && base64End.MatchString(line) && base64Line.MatchString(lines[i-1]) {
+			continued[i] = !strings.Contains(lines[i-1], "=") || strings.Contains(line, "==") || strings.ContainsAny(line, `+/"'`)
+		}
+	}
+	return continued
+}

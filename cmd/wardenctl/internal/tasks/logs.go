@@ -1,0 +1,214 @@
+package tasks
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
+)
+
+func LogsCommand(c *cli.Run) *cobra.Command {
+	request := &api.ControlLogsRequest{Tail: -1}
+	var show logFlags
+	cmd := &cobra.Command{
+		Use:   "logs SERVICE|TASK...",
+		Short: "Show the logs of services or tasks",
+		Long: `Show the logs of services or tasks on all nodes, in order of time. What a task wrote to standard error is printed
+to standard error; so are warnings about nodes whose logs cannot be read. A node keeps the last 5 to 10 MiB of output of each
+task, unless the service has --log-opt.
+
+With --follow the command prints new lines, including those of tasks that start later. It ends when the service is removed, or
+when its tasks have ended and are not restarted.`,
+		Example: `  wardenctl service logs --tail 100 web
+  wardenctl service logs -f --since 10m web
+  wardenctl service logs --raw report >report.csv`,
+		Args:              opt.Takes(1, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			wrap := c.With
+			if request.GetFollow() {
+				wrap = c.Streaming
+			}
+			return wrap(func(ctx context.Context, d *cli.Daemon, args []string) error {
+				request.References = args
+				return copyLogs(c, ctx, d, request, show)
+			})(cmd, args)
+		},
+	}
+	flags := cmd.Flags()
+	flags.BoolVarP(&request.Follow, "follow", "f", false, "keep printing new lines, also of new tasks, until Ctrl-C")
+	flags.VarP(&opt.Parsed[int64]{Value: &request.Tail, Kind: "N|all", Parse: opt.ParseTail}, "tail", "n",
+		"start with the last N lines of each task (default all)")
+	opt.Var(flags, &request.SinceNs, "since", "time", `show only lines since a time, such as "2026-01-31T13:23:37Z", or of the last "42m"`,
+		func(s string) (int64, error) { return opt.ParseSince(s, time.Now()) })
+	flags.BoolVarP(&show.timestamps, "timestamps", "t", false, "show the time of each line")
+	flags.BoolVar(&show.details, "details", false, "show the labels of the task that wrote a line (--container-label)")
+	flags.BoolVar(&show.raw, "raw", false, "print the output of the tasks unchanged, without task names")
+	flags.BoolVar(&show.noResolve, "no-resolve", false, "show the IDs of services and nodes, not their names")
+	flags.BoolVar(&show.noTaskIDs, "no-task-ids", false, "leave the IDs of tasks out of their names")
+	flags.BoolVar(&show.noTrunc, "no-trunc", false, "show IDs in full")
+	return cmd
+}
+
+// logFlags control how log lines are shown.
+type logFlags struct{ timestamps, details, raw, noResolve, noTrunc, noTaskIDs bool }
+
+// copyLogs prints lines until the stream ends.
+func copyLogs(c *cli.Run, ctx context.Context, d *cli.Daemon, request *api.ControlLogsRequest, show logFlags) error {
+	stream, err := d.Control.Logs(ctx, request)
+	if err != nil {
+		return err
+	}
+	p := logPrinter{logFlags: show, stdout: c.Stdout, stderr: c.Stderr, origin: (&origins{logFlags: show, d: d, known: map[string]origin{}}).of}
+	for {
+		chunk, err := stream.Recv()
+		if err != nil {
+			if errors.Is(err, io.EOF) {
+				err = nil
+			}
+			return cmp.Or(p.breakLine(), err)
+		}
+		switch {
+		case chunk.GetNotice():
+			if err := p.breakLine(); err != nil {
+				return err
+			}
+			c.Warn("%s", chunk.GetData())
+			continue
+		case chunk.GetTimeNs() < request.GetSinceNs(): // older managers ignore SinceNs
+			continue
+		case show.raw && chunk.GetEnd() == api.LineEnd_LINE_END_UNKNOWN && !p.unsure:
+			p.unsure = true
+			c.Warn("the output of task %s may have missing or extra newlines: "+
+				"the version of Warden or Docker Engine on its node does not record the end of the last line and of lines over %d KiB",
+				chunk.GetTaskId(), warden.LogLineMax>>10)
+		}
+		if err := p.print(ctx, chunk); err != nil {
+			return err
+		}
+	}
+}
+
+// logPrinter prints the lines of several tasks.
+type logPrinter struct {
+	logFlags
+	stdout, stderr io.Writer
+	origin         func(context.Context, *api.LogChunk) origin
+	unsure         bool // the user has been warned that line ends may be wrong
+
+	open   io.Writer // the stream with an unfinished last line, or nil
+	openOf string    // ID of the task that wrote the unfinished line
+}
+
+// breakLine ends an unfinished line, before other output or at the end of the logs. It does nothing
+// for raw output.
+func (p *logPrinter) breakLine() error {
+	if p.open == nil || p.raw {
+		return nil
+	}
+	_, err := io.WriteString(p.open, "\n")
+	p.open = nil
+	return ui.WriteFailed(err)
+}
+
+func (p *logPrinter) print(ctx context.Context, chunk *api.LogChunk) error {
+	out := p.stdout
+	if chunk.GetStderr() {
+		out = p.stderr
+	}
+	var line []byte
+	if p.open != out || p.openOf != chunk.GetTaskId() {
+		if err := p.breakLine(); err != nil {
+			return err
+		}
+		line = p.head(ctx, chunk)
+	}
+	line = append(line, chunk.GetData()...)
+	p.open, p.openOf = out, chunk.GetTaskId()
+	if chunk.GetEnd() != api.LineEnd_LINE_END_NONE {
+		line, p.open = append(line, '\n'), nil
+	}
+	_, err := out.Write(line)
+	return ui.WriteFailed(err)
+}
+
+// head returns the prefix of a line.
+func (p *logPrinter) head(ctx context.Context, chunk *api.LogChunk) (head []byte) {
+	if !p.raw {
+		head = append(head, p.origin(ctx, chunk).name+"    | "...)
+	}
+	if p.timestamps {
+		head = append(time.Unix(0, chunk.GetTimeNs()).UTC().AppendFormat(head, time.RFC3339Nano), ' ')
+	}
+	if p.details {
+		if labels := p.origin(ctx, chunk).labels; labels != "" {
+			head = append(head, labels+" "...)
+		}
+	}
+	return head
+}
+
+// origins names the tasks that write lines. Not safe for concurrent use.
+type origins struct {
+	logFlags
+	d     *cli.Daemon
+	known map[string]origin
+}
+
+type origin struct {
+	name   string // "service.slot.task@host"
+	labels string // of the task
+}
+
+// of returns the origin of a line. It looks up each task once and caches the result.
+func (o *origins) of(ctx context.Context, chunk *api.LogChunk) origin {
+	id := chunk.GetTaskId()
+	if known, ok := o.known[id]; ok {
+		return known
+	}
+	var task *api.Task
+	if tasks, err := cli.Listed(cli.Incidentally(ctx), o.d, api.Kind_KIND_TASK, true, (*api.Object).GetTask, id); err == nil &&
+		len(tasks) == 1 {
+		task = tasks[0]
+	}
+	hostname := ""
+	if nodes, err := cli.Listed(cli.Incidentally(ctx), o.d, api.Kind_KIND_NODE, true, (*api.Object).GetNode, chunk.GetNodeId()); err == nil &&
+		len(nodes) == 1 {
+		hostname = nodes[0].GetHostname()
+	}
+	o.known[id] = origin{ui.Clean(o.writer(chunk, task, hostname)), ui.Clean(ui.LabelText(task.GetSpec().GetLabels()))}
+	return o.known[id]
+}
+
+// writer names the task and the node of a line. task is nil and hostname empty where the record is
+// gone. Pure.
+func (f logFlags) writer(chunk *api.LogChunk, task *api.Task, hostname string) string {
+	id := ui.ShortID
+	if f.noTrunc {
+		id = func(whole string) string { return whole }
+	}
+	if f.noResolve || hostname == "" {
+		hostname = id(chunk.GetNodeId())
+	}
+	if task == nil { // Only its ID is left to name the task.
+		return id(chunk.GetTaskId()) + "@" + hostname
+	}
+	name := task.Name()
+	if f.noResolve {
+		name = fmt.Sprintf("%s.%d", id(task.GetServiceId()), task.GetSlot())
+	}
+	if !f.noTaskIDs {
+		name += "." + id(chunk.GetTaskId())
+	}
+	return name + "@" + hostname
+}

@@ -1,0 +1,165 @@
+package ui
+
+import (
+	"bytes"
+	"io"
+	"iter"
+	"strings"
+	"text/tabwriter"
+	"unicode"
+	"unicode/utf8"
+
+	"warden"
+)
+
+// Row holds the cells of one line, keyed by placeholder. Most cells are strings; a few are
+// booleans.
+type Row map[string]any
+
+// Listing is a list to print. fields names the placeholders that --format may use, and shown names
+// the columns of the default table. The rows arrive in pieces, and an error ends them.
+type Listing struct {
+	Fields []string
+	Shown  []string
+	Key    string // the placeholder that --quiet prints; "": ID
+	Rows   iter.Seq2[[]Row, error]
+}
+
+// RowsOf returns a sequence that yields all rows as one piece.
+func RowsOf(rows []Row) iter.Seq2[[]Row, error] {
+	return func(yield func([]Row, error) bool) { yield(rows, nil) }
+}
+
+// Write prints the rows by a template. It prints a table if format is empty or starts with "table",
+// and one JSON object per line if format is "json". An unknown placeholder is an error even if
+// there are no rows. Each piece is written as it arrives. Errors: CodeUsage, and those of the rows.
+func (l Listing) Write(w io.Writer, format string) error {
+	if format == "json" {
+		format = "{{json .}}"
+	}
+	columns, isTable := strings.CutPrefix(format, "table")
+	if format == "" || isTable && strings.TrimSpace(columns) == "" {
+		isTable = true
+		columns = "{{." + strings.Join(l.Shown, "}}\t{{.") + "}}"
+	}
+	tmpl, err := parseTemplate(unescape(strings.TrimSpace(columns)))
+	if err != nil {
+		return err
+	}
+	header := make(Row, len(l.Fields))
+	for _, f := range l.Fields {
+		header[f] = headerOf(f)
+	}
+	var out bytes.Buffer
+	if err := tmpl.Execute(&out, header); err != nil {
+		return l.badPlaceholder(err)
+	}
+	out.WriteByte('\n')
+	if !isTable {
+		out.Reset()
+	}
+	var widths []int // of the table's columns
+	for rows, err := range l.Rows {
+		if err != nil {
+			return err
+		}
+		for _, r := range rows {
+			safe := make(Row, len(r))
+			for k, v := range r {
+				if s, ok := v.(string); ok && format != "{{json .}}" {
+					v = Clean(s) // JSON output does its own escaping
+				}
+				safe[k] = v
+			}
+			if err := tmpl.Execute(&out, safe); err != nil {
+				return l.badPlaceholder(err)
+			}
+			out.WriteByte('\n')
+		}
+		switch {
+		case !isTable:
+			_, err = w.Write(out.Bytes())
+		case widths == nil:
+			widths = widthsOf(out.Bytes())
+			var table bytes.Buffer // buffered, because the table is written cell by cell
+			tw := tabwriter.NewWriter(&table, columnMin, 1, columnGap, ' ', 0)
+			tw.Write(out.Bytes())
+			tw.Flush()
+			_, err = w.Write(table.Bytes())
+		default:
+			_, err = w.Write(align(out.Bytes(), widths))
+		}
+		if err != nil {
+			return WriteFailed(err)
+		}
+		out.Reset()
+	}
+	return nil
+}
+
+// The minimum width of a table's column, and the minimum gap after its widest cell.
+const (
+	columnMin = 10
+	columnGap = 3
+)
+
+// widthsOf returns the column widths that a tabwriter would choose for the lines. Pure.
+func widthsOf(lines []byte) []int {
+	widths := []int{}
+	for line := range bytes.Lines(lines) {
+		cells := bytes.Split(line, []byte{'\t'})
+		for i, cell := range cells[:len(cells)-1] {
+			if i == len(widths) {
+				widths = append(widths, columnMin)
+			}
+			widths[i] = max(widths[i], utf8.RuneCount(cell)+columnGap)
+		}
+	}
+	return widths
+}
+
+// align pads further lines of a table to the given column widths. A wider cell shifts the rest of
+// its line to the right. Pure.
+func align(lines []byte, widths []int) []byte {
+	var out bytes.Buffer
+	for line := range bytes.Lines(lines) {
+		cells := bytes.Split(line, []byte{'\t'})
+		last := len(cells) - 1
+		for i, cell := range cells[:last] {
+			out.Write(cell)
+			room := 1
+			if i < len(widths) {
+				room = max(room, widths[i]-utf8.RuneCount(cell))
+			}
+			out.WriteString(strings.Repeat(" ", room))
+		}
+		out.Write(cells[last])
+	}
+	return out.Bytes()
+}
+
+func (l Listing) badPlaceholder(err error) error {
+	return warden.Hint(warden.Errorf(warden.CodeUsage, "executing --format", "%s", templateReason(err)),
+		"placeholders: ."+strings.Join(l.Fields, " ."))
+}
+
+func WriteFailed(err error) error {
+	if err != nil {
+		return warden.Errorf(warden.CodeInternal, "writing the output", "%w", err)
+	}
+	return nil
+}
+
+// headerOf returns the column header for a placeholder: "MANAGER STATUS" for "ManagerStatus", and
+// "CREATED" for "CreatedAt".
+func headerOf(field string) string {
+	var b strings.Builder
+	runes := []rune(field)
+	for i, r := range runes {
+		if i > 0 && unicode.IsUpper(r) && !unicode.IsUpper(runes[i-1]) {
+			b.WriteByte(' ')
+		}
+		b.WriteRune(unicode.ToUpper(r))
+	}
+	return strings.TrimSuffix(b.String(), " AT")
+}

@@ -1,0 +1,149 @@
+package ui
+
+import (
+	"fmt"
+	"io"
+	"sort"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"warden"
+)
+
+// shortIDLength is how many characters of an ID tables show, as Docker's do.
+const shortIDLength = 12
+
+func ShortID(id string) string {
+	if len(id) > shortIDLength {
+		return id[:shortIDLength]
+	}
+	return id
+}
+
+// Clean replaces what could drive a terminal or break a table (control and format characters,
+// invalid UTF-8) by escapes. Host names, versions and messages are reported by nodes, which are not
+// trusted. Pure.
+func Clean(s string) string {
+	if strings.IndexFunc(s, Unprintable) < 0 && utf8.ValidString(s) {
+		return s
+	}
+	var b strings.Builder
+	for i := 0; i < len(s); {
+		r, size := utf8.DecodeRuneInString(s[i:])
+		switch {
+		case r == utf8.RuneError && size == 1:
+			fmt.Fprintf(&b, `\x%02x`, s[i])
+		case r == '\n':
+			b.WriteString(`\n`)
+		case r == '\t':
+			b.WriteString(`\t`)
+		case Unprintable(r) && r < 0x100:
+			fmt.Fprintf(&b, `\x%02x`, r)
+		case Unprintable(r):
+			fmt.Fprintf(&b, `\u%04x`, r)
+		default:
+			b.WriteRune(r)
+		}
+		i += size
+	}
+	return b.String()
+}
+
+func Unprintable(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Cf, r) }
+
+// CleanLines is clean for text of several lines: newlines and tabs stay. Pure.
+func CleanLines(s string) string {
+	lines := strings.Split(s, "\n")
+	for i, line := range lines {
+		cells := strings.Split(line, "\t")
+		for j, cell := range cells {
+			cells[j] = Clean(cell)
+		}
+		lines[i] = strings.Join(cells, "\t")
+	}
+	return strings.Join(lines, "\n")
+}
+
+// Title returns s with an upper-case first letter.
+func Title(s string) string {
+	if s == "" {
+		return ""
+	}
+	r, size := utf8.DecodeRuneInString(s)
+	return string(unicode.ToUpper(r)) + s[size:]
+}
+
+// Ago returns the time since ns in Docker's words, or "" if ns is 0. A time in the future, from
+// another host's clock, counts as now. Pure.
+func Ago(ns int64, now time.Time) string {
+	if ns == 0 {
+		return ""
+	}
+	return Span(max(0, now.Sub(time.Unix(0, ns)))) + " ago"
+}
+
+// Span returns a rounded length of time in Docker's words. Pure.
+func Span(d time.Duration) string {
+	seconds, minutes, hours := int(d.Seconds()), int(d.Minutes()), int(d.Hours()+0.5)
+	switch {
+	case seconds < 1:
+		return "less than a second"
+	case seconds == 1:
+		return "1 second"
+	case seconds < 60:
+		return fmt.Sprintf("%d seconds", seconds)
+	case minutes == 1:
+		return "about a minute"
+	case minutes < 60:
+		return fmt.Sprintf("%d minutes", minutes)
+	case hours == 1:
+		return "about an hour"
+	case hours < 48:
+		return fmt.Sprintf("%d hours", hours)
+	case hours < 24*7*2:
+		return fmt.Sprintf("%d days", hours/24)
+	case hours < 24*30*2:
+		return fmt.Sprintf("%d weeks", hours/24/7)
+	case hours < 24*365*2:
+		return fmt.Sprintf("%d months", hours/24/30)
+	}
+	return fmt.Sprintf("%d years", hours/24/365)
+}
+
+// Moment returns a time for people: UTC, whole seconds; "" for 0. Pure.
+func Moment(ns int64) string {
+	if ns == 0 {
+		return ""
+	}
+	return warden.FormatTime(time.Unix(0, ns))
+}
+
+// LabelText returns labels as "k=v,k2=v2", sorted. Pure.
+func LabelText(labels map[string]string) string {
+	words := make([]string, 0, len(labels))
+	for k, v := range labels {
+		words = append(words, k+"="+v)
+	}
+	sort.Strings(words)
+	return strings.Join(words, ",")
+}
+
+func Plural(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
+// WriteLines prints a heading and the indented lines. It prints nothing if there are no lines.
+func WriteLines(w io.Writer, head string, lines []string) {
+	if len(lines) == 0 {
+		return
+	}
+	fmt.Fprintln(w, head)
+	for _, line := range lines {
+		fmt.Fprintf(w, "  %s\n", Clean(line))
+	}
+}

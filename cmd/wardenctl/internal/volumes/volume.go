@@ -1,0 +1,205 @@
+// Package volumes has the commands below "volume", and asks before a change loses a volume.
+package volumes
+
+import (
+	"context"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/dockerview"
+)
+
+func Command(c *cli.Run) *cobra.Command {
+	return opt.Group("volume", "Manage volumes, which keep the data of tasks on their nodes",
+		"  wardenctl service create --name db --mount source=data,target=/var/lib/postgresql/data postgres:17\n  wardenctl volume ls",
+		createCommand(c), confirmCommand(c), listCommand(c), inspectCommand(c), removeCommand(c))
+}
+
+func createCommand(c *cli.Run) *cobra.Command {
+	request, labels := &api.CreateVolumeRequest{}, opt.Pairs{}
+	cmd := &cobra.Command{
+		Use:   "create [flags] [NAME]",
+		Short: "Choose a node for a volume before a service needs it",
+		Long: `Choose the node of a volume before a service needs it: the first task that has a volume of this name goes there.
+Without this, the volume is on the node of its first task. Without NAME, the volume gets a random one.`,
+		Example: "  wardenctl volume create --node db1 data",
+		Args:    opt.Takes(0, 1),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			if err := d.Needs(ctx, warden.ContainersVersion, "volume create"); err != nil {
+				return err
+			}
+			if d.Remote != nil && request.Node == "" {
+				return d.NoOwnNode()
+			}
+			request.Name, request.Labels = warden.NewID(), labels
+			if len(args) > 0 {
+				request.Name = args[0]
+			}
+			reply, err := d.Control.CreateVolume(ctx, request)
+			if err != nil {
+				return err
+			}
+			c.Changed(reply)
+			c.Println(request.Name)
+			return nil
+		}),
+	}
+	flags := cmd.Flags()
+	flags.Var(labels, "label", "set a label (repeatable)")
+	flags.StringVar(&request.Node, "node", "", "`NODE` that is to have the volume (default: this one)")
+	return cmd
+}
+
+func listCommand(c *cli.Run) *cobra.Command {
+	var flags cli.ListFlags
+	var claims bool
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List volumes, and the services whose tasks have them",
+		Example: "  wardenctl volume ls\n  wardenctl volume ls --filter dangling=true --format '{{.Node}}/{{.Name}}'",
+		Args:    opt.Takes(0, 0),
+		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			r, err := flags.Request(api.Kind_KIND_VOLUME)
+			if err != nil {
+				return err
+			}
+			if err := d.Needs(ctx, warden.ContainersVersion, "volume ls"); err != nil {
+				return err
+			}
+			// Scripts pass the names on to commands that know only recorded volumes.
+			r.Claims = claims || !flags.Quiet && flags.Format == ""
+			found, err := d.Browse(ctx, r)
+			if err != nil {
+				return err
+			}
+			return flags.Print(c, volumeListing(found, time.Now()))
+		}),
+	}
+	flags.Add(cmd, api.FilterKeys(api.Kind_KIND_VOLUME)...)
+	cmd.Flags().Lookup("quiet").Usage = "print only names"
+	cmd.Flags().BoolVar(&claims, "claims", false,
+		"also list the volumes that nodes only claim to have (default unless --quiet or --format is given)")
+	return cmd
+}
+
+func volumeListing(volumes *cli.Lines, now time.Time) ui.Listing {
+	return ui.Listing{
+		Fields: []string{"Driver", "Name", "Node", "Services", "Status", "Labels", "Scope", "CreatedAt"},
+		Shown:  []string{"Driver", "Name", "Node", "Services", "Status"},
+		Key:    "Name",
+		Rows: volumes.Rows(func(line *api.Line) ui.Row {
+			v := line.GetObject().GetVolume()
+			return ui.Row{
+				"Driver": api.VolumeDriver, "Name": v.GetName(), "Node": line.GetHostname(), "Services": strings.Join(line.GetServices(), ","),
+				"Status": dockerview.VolumeStatus(line),
+				"Labels": ui.LabelText(v.GetLabels()), "Scope": api.VolumeDriver, "CreatedAt": ui.Ago(v.GetMeta().GetCreatedNs(), now),
+			}
+		}),
+	}
+}
+
+func inspectCommand(c *cli.Run) *cobra.Command {
+	var format, node string
+	cmd := &cobra.Command{
+		Use:               "inspect [flags] VOLUME...",
+		Short:             "Show volumes as JSON",
+		Long:              "Show volumes as JSON: all that nodes have of each name.",
+		Example:           "  wardenctl volume inspect data\n  wardenctl volume inspect --node db1 --format '{{.Services}}' data",
+		Args:              opt.Takes(1, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_VOLUME),
+		RunE: c.Reading(c.InspectingAll(&format, func(ctx context.Context, d *cli.Daemon, ref string) (views []dockerview.Object, err error) {
+			r := &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Filters: []*api.Filter{{Key: "name", Values: []string{ref}}}}
+			if node != "" {
+				r.Filters = append(r.Filters, &api.Filter{Key: "node", Values: []string{node}})
+			}
+			if err := d.Needs(ctx, warden.ContainersVersion, "volume inspect"); err != nil {
+				return nil, err
+			}
+			found, err := d.Browse(ctx, r)
+			if err != nil {
+				return nil, err
+			}
+			for line, err := range found.Each() {
+				if err != nil {
+					return nil, err
+				}
+				if line.GetObject().GetVolume().GetName() == ref {
+					views = append(views, dockerview.Volume(line))
+				}
+			}
+			if len(views) == 0 {
+				d.ReportMiss(ctx, api.Kind_KIND_VOLUME, path.Join(node, ref))
+				return nil, warden.Hint(cli.NoObject("volume", ref), "see `wardenctl volume ls`")
+			}
+			return views, nil
+		})),
+	}
+	ui.FormatFlag(cmd, &format)
+	cmd.Flags().StringVar(&node, "node", "", "show only the volume of `NODE`")
+	return cmd
+}
+
+func removeCommand(c *cli.Run) *cobra.Command {
+	request := &api.RemoveVolumeRequest{}
+	cmd := &cobra.Command{
+		Use:     "rm [flags] VOLUME...",
+		Aliases: []string{"remove"},
+		Short:   "Delete volumes and their data",
+		Long: `Delete volumes and their data. A volume that a task has cannot be removed.
+
+With --force, a volume also goes if a task waits to come back to it: the task then begins with an empty one. If the node of the volume does not
+answer, --force makes the cluster forget the volume; the data stays on that host.
+
+A guarded node deletes no volume for a manager. Run this command at the node's own socket.`,
+		Example:           "  wardenctl volume rm data\n  wardenctl volume rm --force --node db1 data",
+		Args:              opt.Takes(1, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_VOLUME),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			if info, err := d.Info(ctx); err != nil {
+				return err
+			} else if info.GetGuard() != nil {
+				return removeLocalVolumes(ctx, c, d, info, request.Node, args)
+			}
+			if err := d.Needs(ctx, warden.ContainersVersion, "volume rm"); err != nil {
+				return err
+			}
+			return c.Each(args, func(ref string) (string, error) {
+				request.Reference = ref
+				reply, err := d.Control.RemoveVolume(ctx, request)
+				if err != nil {
+					return "", err
+				}
+				c.Changed(reply)
+				return ref, nil
+			})
+		}),
+	}
+	flags := cmd.Flags()
+	flags.BoolVarP(&request.Force, "force", "f", false, "remove a volume also if a task waits for it, or its node does not answer")
+	flags.StringVar(&request.Node, "node", "", "`NODE` whose volume to remove, if several have one of the name")
+	return cmd
+}
+
+// removeLocalVolumes deletes volumes of the guarded host that info describes. node is the value of
+// --node.
+func removeLocalVolumes(ctx context.Context, c *cli.Run, d *cli.Daemon, info *api.InfoReply, node string, volumes []string) error {
+	if !slices.Contains([]string{"", "self", info.GetHostname(), info.GetNodeId(), ui.ShortID(info.GetNodeId())}, node) {
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "this socket belongs to the guarded host %s, which deletes only its own volumes",
+			info.GetHostname()),
+			"run the command on the host that has the volume")
+	}
+	return c.Each(volumes, func(name string) (string, error) {
+		_, err := d.Local.RemoveLocalVolume(ctx, &api.RemoveLocalVolumeRequest{Name: name})
+		return name, err
+	})
+}

@@ -1,0 +1,285 @@
+// Package zones has the commands below "zone". It leaves signing and the care of charters to
+// package signing.
+package zones
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/signing"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/dockerview"
+)
+
+func Command(c *cli.Run) *cobra.Command {
+	return opt.Group("zone", "Manage security zones", "  wardenctl zone create pci\n  wardenctl zone ls",
+		createCommand(c), updateCommand(c), listCommand(c), inspectCommand(c), removeCommand(c),
+		guardCommand(c), signing.CharterCommand(c), signing.SignCommand(c), signing.PushCommand(c), signing.PullCommand(c),
+		signing.TidyCommand(c), signing.VerifyCommand(c), signing.RotateKeyCommand(c))
+}
+
+func createCommand(c *cli.Run) *cobra.Command {
+	var (
+		forbid  bool
+		ports   []*api.HostPort
+		policy  api.TaskPolicy
+		offline time.Duration
+		noExec  *bool
+		readAPI *bool
+		wait    *bool
+	)
+	cmd := &cobra.Command{
+		Use:   "create [flags] NAME",
+		Short: "Create a zone",
+		Long: `Create a zone. Nodes, services, secrets and join tokens can only use zones that exist, so a mistyped name is refused.
+
+` + hostNetworkHelp + taskPolicyHelp + readAPIHelp + offlineHelp + lostVolumeHelp,
+		Example: `  wardenctl zone create pci
+  wardenctl zone create --host-network forbid --host-port 53/udp pci
+  wardenctl zone create --confinement strict --image registry.example/pci/* pci
+  wardenctl zone create --offline-limit 12h shops`,
+		Args: opt.Takes(1, 1),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+			if err := d.NeedsIf(ctx, forbid || len(ports) > 0, warden.NetworksVersion, "--host-network or --host-port"); err != nil {
+				return err
+			}
+			if policy.ExecForbidden = noExec != nil && *noExec; policy.ExecForbidden {
+				if err := d.Needs(ctx, warden.ExecVersion, "--exec"); err != nil {
+					return err
+				}
+			}
+			if policy.ReadApi = readAPI != nil && *readAPI; policy.ReadApi {
+				if err := d.Needs(ctx, warden.ReadAPIVersion, "--docker-api"); err != nil {
+					return err
+				}
+			}
+			if err := d.NeedsIf(ctx, len(policy.IdentityDns) > 0, warden.IdentityVersion, "--identity-dns"); err != nil {
+				return err
+			}
+			request := &api.CreateZoneRequest{Name: args[0], HostNetworkForbidden: forbid, HostPorts: ports}
+			if proto.Size(&policy) > 0 {
+				if err := d.Needs(ctx, warden.ContainersVersion, "a zone's choice of what may run there"); err != nil {
+					return err
+				}
+				request.TaskPolicy = &policy
+			}
+			if err := d.NeedsIf(ctx, policy.GetSetuidAllowed(), warden.PrivilegesVersion, "--setuid"); err != nil {
+				return err
+			}
+			if offline != 0 {
+				if err := d.Needs(ctx, warden.OfflineVersion, "--offline-limit"); err != nil {
+					return err
+				}
+				request.OfflineLimitNs = int64(offline)
+			}
+			if request.WaitForLostVolumes = wait != nil && *wait; request.WaitForLostVolumes {
+				if err := d.Needs(ctx, warden.LostVolumesVersion, "--lost-volume"); err != nil {
+					return err
+				}
+			}
+			reply, err := d.Control.CreateZone(ctx, request)
+			if err != nil {
+				return err
+			}
+			c.Changed(reply)
+			c.Println(args[0])
+			return nil
+		}),
+	}
+	newZoneFlags(cmd.Flags(), &forbid, &ports, &policy)
+	offlineFlag(cmd.Flags(), &offline)
+	lostVolumeFlag(cmd.Flags(), &wait, " (default empty)")
+	execFlag(cmd.Flags(), &noExec)
+	readAPIFlag(cmd.Flags(), &readAPI)
+	return cmd
+}
+
+func updateCommand(c *cli.Run) *cobra.Command {
+	var (
+		forbid  bool
+		setuid  bool
+		offline time.Duration
+		request api.UpdateZoneRequest
+		rules   rulesChange
+	)
+	cmd := &cobra.Command{
+		Use:   "update [flags] ZONE",
+		Short: "Change what may run in a zone, what tasks can reach on their nodes, and how long they run without a manager",
+		Long: `Change what may run in a zone, what its tasks can reach on their nodes, and how long they run without a manager.
+
+` + hostNetworkHelp + taskPolicyHelp + `
+
+Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` +
+			readAPIHelp + offlineHelp + lostVolumeHelp + rulesHelp,
+		Example: `  wardenctl zone update --host-network forbid pci
+  wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci
+  wardenctl zone update --cap-add NET_ADMIN default
+  wardenctl zone update --offline-limit 12h shops
+  wardenctl zone update --owner-add bob.pub --owner-rm spare.pub --owner-threshold 2 --deployer-add bob.pub --deployer-threshold 2 pci`,
+		Args: opt.Takes(1, 1), ValidArgsFunction: c.FirstName(api.Kind_KIND_ZONE, opt.NoFiles),
+	}
+	cmd.RunE = c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+		if cmd.Flags().Changed("host-network") {
+			request.HostNetworkForbidden = &forbid
+		}
+		if cmd.Flags().Changed("offline-limit") {
+			request.OfflineLimitNs = new(int64(offline))
+		}
+		if cmd.Flags().Changed("setuid") {
+			request.SetuidAllowed = &setuid
+			if err := d.Needs(ctx, warden.PrivilegesVersion, "--setuid"); err != nil {
+				return err
+			}
+		}
+		if proto.Size(&request) == 0 && rules.given() == "" {
+			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "`wardenctl zone update --help` lists the flags")
+		}
+		if done, err := rules.update(ctx, c, d, args[0], &request); done || err != nil {
+			return err
+		}
+		if err := cmp.Or(
+			d.NeedsIf(ctx, request.GetConfinement() != 0 ||
+				len(request.GetCapabilityAdd())+len(request.GetCapabilityDrop())+len(request.GetImagesAdd())+len(request.GetImagesRemove())+
+					len(request.GetBindMountsAdd())+len(request.GetBindMountsRemove()) > 0, warden.ContainersVersion,
+				"a zone's choice of what may run there"),
+			d.NeedsIf(ctx, request.OfflineLimitNs != nil, warden.OfflineVersion, "--offline-limit"),
+			d.NeedsIf(ctx, request.WaitForLostVolumes != nil, warden.LostVolumesVersion, "--lost-volume"),
+			d.NeedsIf(ctx, request.ExecForbidden != nil, warden.ExecVersion, "--exec"),
+			d.NeedsIf(ctx, request.ReadApi != nil, warden.ReadAPIVersion, "--docker-api"),
+			d.NeedsIf(ctx, len(request.IdentityDnsAdd)+len(request.IdentityDnsRemove) > 0, warden.IdentityVersion,
+				"--identity-dns-add or --identity-dns-rm"),
+		); err != nil {
+			return err
+		}
+		if err := d.Needs(ctx, warden.NetworksVersion, "zone update"); err != nil {
+			return err
+		}
+		request.Reference = args[0]
+		reply, err := d.Control.UpdateZone(ctx, &request)
+		if err != nil {
+			return err
+		}
+		c.Changed(reply)
+		c.Println(args[0])
+		return nil
+	})
+	opt.Var(cmd.Flags(), &forbid, "host-network", "allow|forbid", "whether tasks can use the host network", parseHostNetwork)
+	cmd.Flags().Var((*hostPorts)(&request.HostPortsAdd), "host-port-add",
+		"let each task call this port of its own node, such as 53/udp (repeatable)")
+	cmd.Flags().Var((*hostPorts)(&request.HostPortsRemove), "host-port-rm", "close this port of their own nodes to tasks (repeatable)")
+	taskPolicyFlags(cmd.Flags(), &request.Confinement, &request.CapabilityAdd, &request.CapabilityDrop)
+	opt.Var(cmd.Flags(), &setuid, "setuid", "allow|forbid", "whether set-uid programs such as sudo work in new tasks", parseAllowed)
+	cmd.Flags().StringArrayVar(&request.BindMountsAdd, "bind-mount-add", nil,
+		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable)")
+	cmd.Flags().StringArrayVar(&request.BindMountsRemove, "bind-mount-rm", nil, "remove `PATH` from those that tasks may mount (repeatable)")
+	cmd.Flags().StringArrayVar(&request.ImagesAdd, "image-add", nil, "allow `IMAGE` and others that are named so; '*' allows any (repeatable)")
+	cmd.Flags().StringArrayVar(&request.ImagesRemove, "image-rm", nil, "remove `IMAGE` from the images that the zone allows (repeatable)")
+	rules.addFlags(cmd)
+	c.SignFlags(cmd)
+	offlineFlag(cmd.Flags(), &offline)
+	lostVolumeFlag(cmd.Flags(), &request.WaitForLostVolumes, "")
+	execFlag(cmd.Flags(), &request.ExecForbidden)
+	readAPIFlag(cmd.Flags(), &request.ReadApi)
+	cmd.Flags().StringSliceVar(&request.IdentityDnsAdd, "identity-dns-add", nil,
+		"allow services to add the DNS name `NAME` to their certificates; '*.example.org' allows all names below example.org (repeatable)")
+	cmd.Flags().StringSliceVar(&request.IdentityDnsRemove, "identity-dns-rm", nil,
+		"remove `NAME` from the DNS names that the zone allows (repeatable)")
+	return cmd
+}
+
+func listCommand(c *cli.Run) *cobra.Command {
+	var flags cli.ListFlags
+	keys := []string{"id", "name"}
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List zones",
+		Example: "  wardenctl zone ls\n  wardenctl zone ls --format '{{.Name}}'",
+		Args:    opt.Takes(0, 0),
+		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+			f, err := opt.ParseFilters(flags.Filters, keys...)
+			if err != nil {
+				return err
+			}
+			zones, err := cli.Listed(ctx, d, api.Kind_KIND_ZONE, flags.Local, (*api.Object).GetZone)
+			if err != nil {
+				return err
+			}
+			c.CompareGuarded(zones)
+			return flags.Print(c, ZoneListing(zones, f, time.Now()))
+		}),
+	}
+	flags.Add(cmd, keys...)
+	return cmd
+}
+
+// ZoneListing returns the table of zones, sorted by name. Pure.
+func ZoneListing(zones []*api.Zone, f opt.Filters, now time.Time) ui.Listing {
+	l := ui.Listing{
+		Fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts",
+			"OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded", "LostVolume"},
+		Shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI", "Guarded"},
+	}
+	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	var rows []ui.Row
+	for _, z := range zones {
+		if f.Fits("id", opt.Prefix(z.GetId())) && f.Fits("name", opt.Prefix(z.GetName())) {
+			var ports []string
+			for _, p := range z.GetHostPorts() {
+				ports = append(ports, p.Text())
+			}
+			policy := z.GetTaskPolicy().Values()
+			rows = append(rows, ui.Row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z),
+				"HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z), "Setuid": dockerview.Setuid(z),
+				"DockerAPI": dockerview.DockerAPI(z), "IdentityDNS": strings.Join(policy.IdentityDNS, ","),
+				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","),
+				"Images": strings.Join(policy.AllowedImages(), ","), "BindMounts": strings.Join(policy.BindMounts, ","),
+				"OfflineLimit": dockerview.OfflineLimit(z), "CreatedAt": ui.Ago(z.GetMeta().GetCreatedNs(), now),
+				"Guarded": map[bool]string{true: "yes", false: "no"}[z.GetGuard() != nil], "LostVolume": dockerview.LostVolume(z)})
+		}
+	}
+	l.Rows = ui.RowsOf(rows)
+	return l
+}
+
+func inspectCommand(c *cli.Run) *cobra.Command {
+	var format string
+	cmd := &cobra.Command{
+		Use:               "inspect ZONE...",
+		Short:             "Show zones as JSON",
+		Example:           "  wardenctl zone inspect pci",
+		Args:              opt.Takes(1, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_ZONE),
+		RunE: c.Reading(c.Inspecting(&format, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
+			zone, err := cli.One(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, ref)
+			if err != nil {
+				return nil, err
+			}
+			return dockerview.Zone(zone), nil
+		})),
+	}
+	ui.FormatFlag(cmd, &format)
+	return cmd
+}
+
+func removeCommand(c *cli.Run) *cobra.Command {
+	return &cobra.Command{
+		Use:               "rm ZONE...",
+		Aliases:           []string{"remove"},
+		Short:             "Remove unused zones",
+		Example:           "  wardenctl zone rm pci",
+		Args:              opt.Takes(1, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_ZONE),
+		RunE:              c.With(c.Removal(api.ControlClient.RemoveZone)),
+	}
+}
