@@ -181,7 +181,7 @@ var may = map[string]string{
 		"internal/pasted internal/releases guard",
 	"cmd/wardenctl": ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
-		" internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
+		" internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
 		"internal/charterwarn internal/namelist internal/shellword",
 

@@ -3,11 +3,14 @@ package services
 import (
 	"cmp"
 	"context"
+	"slices"
+	"strings"
 
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/dockerspec"
+	"warden/internal/fieldrule"
 	"warden/policy"
 	"warden/servicespec"
 )
@@ -34,9 +37,6 @@ func (u *serviceChange) checkVersion(ctx context.Context, d *cli.Daemon) (uint32
 	if u.given("log-opt") && version < warden.ProgramsVersion {
 		return 0, cli.NotUpgraded("--log-opt")
 	}
-	if u.container.noNewPrivileges && version < warden.NoNewPrivilegesVersion {
-		return 0, cli.NotUpgraded("--no-new-privileges")
-	}
 	if flag := u.identifies(); flag != "" && version < warden.IdentityVersion {
 		return 0, cli.NotUpgraded("--" + flag)
 	}
@@ -44,9 +44,15 @@ func (u *serviceChange) checkVersion(ctx context.Context, d *cli.Daemon) (uint32
 }
 
 // complete returns spec with its defaults, and prints the warnings. An update asks the registry for
-// a digest only if --image is given.
+// a digest only if --image is given. It refuses a newly set field that the managers would ignore.
 func (u *serviceChange) complete(c *cli.Run, ctx context.Context, d *cli.Daemon, spec *api.ServiceSpec,
 	opt servicespec.Options) (*api.ServiceSpec, error) {
+	had := fieldrule.Newer(opt.Current, opt.ApplyVersion)
+	for _, f := range fieldrule.Newer(spec, opt.ApplyVersion) {
+		if !slices.Contains(had, f) {
+			return nil, cli.NotUpgraded("--" + strings.ReplaceAll(string(f.Name()), "_", "-"))
+		}
+	}
 	if err := u.chooseInit(spec.GetTask(), opt.Current.GetTask(), opt.ApplyVersion); err != nil {
 		return nil, err
 	}
