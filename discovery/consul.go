@@ -34,14 +34,33 @@ func newConsul(text string, secure bool, getenv func(string) string, t *timing) 
 
 // do makes one call of the API at any server. found is false if the status is 404.
 func (c *consul) do(ctx context.Context, method, path string, body []byte, reply any) (found bool, err error) {
-	token, err := c.secret(ctx, "CONSUL_HTTP_TOKEN")
+	request, err := c.request(ctx, method, path, body)
 	if err != nil {
 		return false, err
+	}
+	err = c.ask(ctx, func(ctx context.Context, server string) error {
+		err := c.send(ctx, server, request, reply)
+		if r, ok := errors.AsType[refused](err); ok && r.status == http.StatusNotFound {
+			return nil
+		}
+		found = err == nil
+		return c.explain(err)
+	})
+	return found, err
+}
+
+// request returns a call with the credentials.
+func (c *consul) request(ctx context.Context, method, path string, body []byte) (call, error) {
+	token, err := c.secret(ctx, "CONSUL_HTTP_TOKEN")
+	if err != nil {
+		return call{}, err
 	}
 	login := c.getenv("CONSUL_HTTP_AUTH")
 	basic := base64.StdEncoding.EncodeToString([]byte(login))
 	request := call{method: method, path: "/v1/" + path, header: http.Header{}, body: body, secrets: []string{token, login, basic}}
-	for name, value := range map[string]string{"X-Consul-Token": token, "X-Consul-Namespace": c.getenv("CONSUL_NAMESPACE"), "X-Consul-Partition": c.getenv("CONSUL_PARTITION")} {
+	for name, value := range map[string]string{
+		"X-Consul-Token": token, "X-Consul-Namespace": c.getenv("CONSUL_NAMESPACE"), "X-Consul-Partition": c.getenv("CONSUL_PARTITION"),
+	} {
 		if value != "" {
 			request.header.Set(name, value)
 		}
@@ -49,17 +68,15 @@ func (c *consul) do(ctx context.Context, method, path string, body []byte, reply
 	if login != "" {
 		request.header.Set("Authorization", "Basic "+basic)
 	}
-	err = c.ask(ctx, func(ctx context.Context, server string) error {
-		err := c.send(ctx, server, request, reply)
-		if r, ok := errors.AsType[refused](err); ok && r.status == http.StatusNotFound {
-			return nil
-		}
-		if found = err == nil; warden.CodeOf(err) == warden.CodeDenied {
-			return warden.Hint(err, "check CONSUL_HTTP_TOKEN, and its policy for sessions and for the key prefix "+c.folder[1:]+"/")
-		}
-		return err
-	})
-	return found, err
+	return request, nil
+}
+
+// explain gives a refusal its hint.
+func (c *consul) explain(err error) error {
+	if warden.CodeOf(err) == warden.CodeDenied {
+		return warden.Hint(err, "check CONSUL_HTTP_TOKEN, and its policy for sessions and for the key prefix "+c.folder[1:]+"/")
+	}
+	return err
 }
 
 type consulPair struct {
@@ -67,14 +84,42 @@ type consulPair struct {
 	Session string
 }
 
-func (c *consul) find(ctx context.Context) (entries []string, err error) {
-	var pairs []consulPair
+func (c *consul) find(ctx context.Context) ([]string, error) {
 	// A stale read works while Consul has no leader.
-	_, err = c.do(ctx, http.MethodGet, "kv"+c.folder+"/?recurse&stale", nil, &pairs)
-	for _, p := range pairs {
-		entries = append(entries, string(p.Value))
+	request, err := c.request(ctx, http.MethodGet, "kv"+c.folder+"/?recurse&stale", nil)
+	if err != nil {
+		return nil, err
 	}
-	return entries, err
+	return c.search(ctx, func(ctx context.Context, server string) (entries []string, err error) {
+		var pairs []consulPair
+		request.answered = http.Header{}
+		err = c.send(ctx, server, request, &pairs)
+		// Consul's answer for an empty list is 404 without a body.
+		if r, _ := errors.AsType[refused](err); err != nil && r != (refused{status: http.StatusNotFound}) {
+			return nil, c.explain(err)
+		}
+		if len(pairs) == 0 {
+			return nil, c.hidden(request)
+		}
+		for _, p := range pairs {
+			entries = append(entries, string(p.Value))
+		}
+		return entries, nil
+	})
+}
+
+// hidden returns an error if ACLs may be the reason for an empty answer. Consul does not refuse a
+// list, but leaves out the keys that the caller may not read. It says so in a header, since version
+// 1.11 and only to a caller with a token.
+func (c *consul) hidden(request call) error {
+	switch {
+	case request.answered.Get("X-Consul-Results-Filtered-By-ACLs") == "true":
+		return c.explain(warden.Errorf(warden.CodeDenied, "", "Consul's ACLs hide the managers from this token"))
+	case request.answered.Get("X-Consul-Default-ACL-Policy") == "deny" && request.header.Get("X-Consul-Token") == "":
+		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "no manager is registered, or Consul's ACLs hide the managers"),
+			"set CONSUL_HTTP_TOKEN to a token that may read the key prefix "+c.folder[1:]+"/")
+	}
+	return nil
 }
 
 func (c *consul) entry(name string) entry {

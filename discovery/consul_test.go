@@ -147,3 +147,40 @@ func TestConsul(t *testing.T) {
 		wantTLS(t, "consul+https://"+secure.Listener.Addr().String(), env{"CONSUL_HTTP_TOKEN": "good"}, "CONSUL_CACERT", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY", client)
 	})
 }
+
+// The headers are those of Consul's page "HTTP API Structure".
+func TestConsulWithoutEntries(t *testing.T) {
+	t.Parallel()
+	serve := func(status int, body string, header ...string) string {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			for i := 0; i < len(header); i += 2 {
+				w.Header().Set(header[i], header[i+1])
+			}
+			w.WriteHeader(status)
+			io.WriteString(w, body)
+		}))
+		t.Cleanup(s.Close)
+		return s.Listener.Addr().String()
+	}
+	const filter, policy = "X-Consul-Results-Filtered-By-ACLs", "X-Consul-Default-ACL-Policy"
+	empty, filtered := serve(404, "", policy, "deny"), serve(404, "", policy, "deny", filter, "true")
+	partial := serve(200, string(must(json.Marshal([]fakePair{{Value: []byte("192.0.2.1:1")}}))), filter, "true")
+	for name, c := range map[string]struct {
+		servers, token string
+		code           warden.Code
+		hint           string
+	}{
+		"empty":                  {empty, "t", warden.CodeNotFound, "--discovery"},
+		"empty without ACLs":     {serve(404, "", policy, "allow"), "", warden.CodeNotFound, "--discovery"},
+		"without a token":        {empty, "", warden.CodeNotFound, "CONSUL_HTTP_TOKEN"},
+		"filtered":               {filtered, "t", warden.CodeDenied, "CONSUL_HTTP_TOKEN"},
+		"filtered, then empty":   {filtered + "," + empty, "t", warden.CodeDenied, "CONSUL_HTTP_TOKEN"},
+		"empty, then an address": {empty + "," + partial, "t", "", ""},
+		"another program":        {serve(404, "404 page not found"), "t", warden.CodeUnavailable, "check the URL"},
+	} {
+		_, err := source(t, "consul://"+c.servers, env{"CONSUL_HTTP_TOKEN": c.token}).Find(t.Context())
+		if warden.CodeOf(err) != c.code || !strings.Contains(warden.HintOf(err), c.hint) {
+			t.Errorf("%s: Find = %v [%s] with the hint %q, want [%s] and %q", name, err, warden.CodeOf(err), warden.HintOf(err), c.code, c.hint)
+		}
+	}
+}

@@ -167,10 +167,7 @@ func (s *Source) Find(ctx context.Context) ([]string, error) {
 			found, seen[address] = append(found, address), true
 		}
 	}
-	switch {
-	case len(entries) == 0 && s.Registers():
-		return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, op, "no manager is registered"), "run the managers with the same URL in `warden run --discovery`")
-	case len(found) == 0:
+	if len(found) == 0 {
 		return nil, warden.Errorf(warden.CodeNotFound, op, "it has no address of the form HOST[:PORT]")
 	}
 	return sample(found), nil

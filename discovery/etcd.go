@@ -30,33 +30,49 @@ type object map[string]any
 
 // post makes one call of the API at any server.
 func (e *etcd) post(ctx context.Context, path string, request object, reply any) error {
+	return e.ask(ctx, func(ctx context.Context, server string) error { return e.postTo(ctx, server, path, request, reply) })
+}
+
+// postTo makes one call of the API at this server.
+func (e *etcd) postTo(ctx context.Context, server, path string, request object, reply any) error {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
-	return e.ask(ctx, func(ctx context.Context, server string) error {
-		with := func(token string) error {
-			c := call{method: http.MethodPost, path: "/v3/" + path, header: http.Header{}, body: body, secrets: []string{token}}
-			if token != "" {
-				c.header.Set("Authorization", token)
-			}
-			return e.send(ctx, server, c, reply)
+	with := func(token string) error {
+		c := call{method: http.MethodPost, path: "/v3/" + path, header: http.Header{}, body: body, secrets: []string{token}}
+		if token != "" {
+			c.header.Set("Authorization", token)
 		}
-		// Tokens expire, and versions of etcd differ in how they say so.
-		if token := e.token.Load(); token != nil {
-			if err := with(*token); !errors.As(err, new(refused)) {
-				return err
-			}
+		return e.send(ctx, server, c, reply)
+	}
+	// Tokens expire, and versions of etcd differ in how they say so.
+	if token := e.token.Load(); token != nil {
+		if err := with(*token); !errors.As(err, new(refused)) {
+			return err
 		}
-		token, err := e.authenticate(ctx, server)
-		if err == nil {
-			err = with(token)
-		}
-		if errors.As(err, new(refused)) {
-			return warden.Hint(err, "check ETCDCTL_USER and ETCDCTL_PASSWORD, and the user's permissions for the prefix "+e.folder+"/")
-		}
+	}
+	token, err := e.authenticate(ctx, server)
+	if err == nil {
+		err = with(token)
+	}
+	return e.explain(err)
+}
+
+// explain gives a refusal the hint that fits its cause.
+func (e *etcd) explain(err error) error {
+	switch r, ok := errors.AsType[refused](err); {
+	case !ok:
 		return err
-	})
+	case r.status == http.StatusNotFound && !strings.HasPrefix(r.text, "etcdserver:"):
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "etcd's JSON gateway is missing: %w", r),
+			"name etcd's client port in the URL, and run etcd with --enable-grpc-gateway (in its file: enable-grpc-gateway: true)")
+	case strings.Contains(r.text, "CommonName"):
+		return warden.Hint(err, "etcd's JSON gateway needs a certificate without a common name in ETCDCTL_CERT, and a user in ETCDCTL_USER")
+	case warden.CodeOf(err) == warden.CodeDenied || strings.HasSuffix(r.text, "user name is empty"):
+		return warden.Hint(err, "check ETCDCTL_USER and ETCDCTL_PASSWORD, and the user's permissions for the prefix "+e.folder+"/")
+	}
+	return warden.Hint(err, "check the health of etcd with `etcdctl endpoint status`")
 }
 
 // authenticate returns a new token, or "" if no user is set or the cluster has no authentication.
@@ -96,14 +112,17 @@ type etcdRange struct {
 	}
 }
 
-func (e *etcd) find(ctx context.Context) (entries []string, err error) {
-	var reply etcdRange
+func (e *etcd) find(ctx context.Context) ([]string, error) {
 	// "0" follows "/". A serializable read works without a majority of etcd's members.
-	err = e.post(ctx, "kv/range", object{"key": []byte(e.folder + "/"), "range_end": []byte(e.folder + "0"), "serializable": true}, &reply)
-	for _, kv := range reply.KVs {
-		entries = append(entries, string(kv.Value))
-	}
-	return entries, err
+	request := object{"key": []byte(e.folder + "/"), "range_end": []byte(e.folder + "0"), "serializable": true}
+	return e.search(ctx, func(ctx context.Context, server string) (entries []string, err error) {
+		var reply etcdRange
+		err = e.postTo(ctx, server, "kv/range", request, &reply)
+		for _, kv := range reply.KVs {
+			entries = append(entries, string(kv.Value))
+		}
+		return entries, err
+	})
 }
 
 func (e *etcd) entry(name string) entry {

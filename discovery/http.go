@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"maps"
 	"net/http"
 	"strings"
 
@@ -17,7 +18,8 @@ type call struct {
 	method, path string
 	header       http.Header
 	body         []byte
-	secrets      []string // texts that no error may repeat
+	secrets      []string    // texts that no error may repeat
+	answered     http.Header // if not nil, receives the header of the answer
 }
 
 // refused is an answer whose status is not 200.
@@ -54,6 +56,9 @@ func (a access) send(ctx context.Context, server string, c call, reply any) erro
 	response, err := http.ReadResponse(bufio.NewReader(limited), request)
 	if err == nil {
 		body, err = io.ReadAll(response.Body)
+		if c.answered != nil {
+			maps.Copy(c.answered, response.Header)
+		}
 	}
 	switch {
 	case limited.N == 0:

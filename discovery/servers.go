@@ -35,6 +35,26 @@ func (s *servers) parse(text, defaultPort string, t *timing) error {
 	return nil
 }
 
+// weight says which error gives its code and hint to the errors of several servers. A server that
+// has answered tells more than a server that is down.
+var weight = map[warden.Code]int{warden.CodeNotFound: 1, warden.CodeDenied: 2}
+
+// errEmpty is the error of a server that has no entries.
+var errEmpty = warden.Hint(warden.Errorf(warden.CodeNotFound, "", "no manager is registered"),
+	"run the managers with the same URL in `warden run --discovery`")
+
+// search returns the entries of the first server that has any. An empty server does not end the
+// search, because it may be new, or cut off from the others.
+func (s *servers) search(ctx context.Context, list func(ctx context.Context, server string) ([]string, error)) (entries []string, err error) {
+	err = s.ask(ctx, func(ctx context.Context, server string) (err error) {
+		if entries, err = list(ctx, server); err == nil && len(entries) == 0 {
+			return errEmpty
+		}
+		return err
+	})
+	return entries, err
+}
+
 // ask calls f with one server after the other, until f succeeds. The next call of ask begins with
 // the server that has answered, or with the first server that there was no time for.
 func (s *servers) ask(ctx context.Context, f func(ctx context.Context, server string) error) error {
@@ -55,7 +75,7 @@ func (s *servers) ask(ctx context.Context, f func(ctx context.Context, server st
 		if cancel(); err == nil {
 			return nil
 		}
-		if telling == nil || warden.CodeOf(err) == warden.CodeDenied {
+		if telling == nil || weight[warden.CodeOf(err)] > weight[warden.CodeOf(telling)] {
 			telling = err
 		}
 		texts = append(texts, s.addresses[i]+": "+err.Error())

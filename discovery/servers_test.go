@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"crypto/x509"
+	"fmt"
 	"net"
 	"os"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"warden"
 	"warden/test/backend"
 	"warden/test/testca"
 	"warden/test/testcluster"
@@ -77,6 +79,31 @@ func TestEtcd(t *testing.T) {
 		e.token.Store(new("expired.1"))
 		if err := e.keep(t.Context(), "192.0.2.1:1"); err != nil || e.lease != lease {
 			t.Errorf("keep = %v with the lease %s, want the lease %s", err, e.lease, lease)
+		}
+	})
+	t.Run("an empty server does not end the search", func(t *testing.T) {
+		empty := testcluster.Address(12379)
+		backend.Etcd(t, "http://"+empty)
+		s, path := b.fresh(t)
+		awaitAddresses(t, b.at(t, empty, path))
+		wantAddresses(t, b.at(t, testcluster.Address(1)+","+empty, path))
+		keep(t, s, "m", "192.0.2.1:1")
+		wantAddresses(t, b.at(t, empty+","+plain, path), "192.0.2.1:1")
+	})
+	t.Run("the hint names the cause", func(t *testing.T) {
+		bare := testcluster.Address(12379)
+		backend.Etcd(t, "http://"+bare, "--enable-grpc-gateway=false")
+		for _, c := range []struct {
+			server string
+			env    env
+			hint   string
+		}{{bare, nil, "grpc-gateway"}, {bare, b.env, "grpc-gateway"}, {plain, nil, "PASSWORD"}, {plain, b.stranger, "PASSWORD"}} {
+			testcluster.Await(t, time.Minute, func() error {
+				if _, err := source(t, "etcd://"+c.server, c.env).Find(t.Context()); !strings.Contains(warden.HintOf(err), c.hint) {
+					return fmt.Errorf("Find = %v with the hint %q, want %s in the hint", err, warden.HintOf(err), c.hint)
+				}
+				return nil
+			})
 		}
 	})
 	t.Run("TLS", func(t *testing.T) {

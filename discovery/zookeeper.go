@@ -31,18 +31,17 @@ func (z *zooKeeper) explain(err error) error {
 	return err
 }
 
-func (z *zooKeeper) find(ctx context.Context) (entries []string, err error) {
-	err = z.ask(ctx, func(ctx context.Context, server string) error {
+func (z *zooKeeper) find(ctx context.Context) ([]string, error) {
+	return z.search(ctx, func(ctx context.Context, server string) ([]string, error) {
 		s, err := z.open(ctx, server)
 		if err != nil {
-			return z.explain(err)
+			return nil, z.explain(err)
 		}
 		defer s.close()
 		defer s.abortWith(ctx)()
-		entries, err = s.values(z.folder)
-		return z.explain(err)
+		entries, err := s.values(z.folder)
+		return entries, z.explain(err)
 	})
-	return entries, err
 }
 
 // values returns the data of the folder's children.
