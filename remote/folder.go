@@ -37,19 +37,6 @@ const Default = "default"
 //	sockets/NAME.sock     the socket of `wardenctl docker serve`
 type Folder string
 
-// UserFolder returns WARDEN_CONFIG, or else the folder "warden" among the user's settings. It
-// returns the empty Folder for a user without a home.
-func UserFolder() Folder {
-	if dir := os.Getenv("WARDEN_CONFIG"); dir != "" {
-		return Folder(filepath.Clean(dir))
-	}
-	dir, err := os.UserConfigDir()
-	if err != nil {
-		return ""
-	}
-	return Folder(filepath.Join(dir, "warden"))
-}
-
 var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.@+-]{0,127}$`)
 
 // CheckName refuses a name that a stored context cannot have. Errors: CodeUsage.
@@ -70,8 +57,17 @@ func IsPath(reference string) bool {
 	return strings.ContainsAny(reference, `/\`) || strings.HasSuffix(reference, ".json")
 }
 
+// path returns the path of a context's file, or of a lock beside that file.
 func (f Folder) path(name, suffix string) string {
-	return filepath.Join(string(f), "contexts", name+suffix)
+	return strings.TrimSuffix(f.Locate("contexts", name+".json"), ".json") + suffix
+}
+
+// erase removes a file from the folder, and from the roaming profile.
+func (f Folder) erase(elements ...string) error {
+	if err := durable.RemoveAll(f.Locate(elements...)); err != nil || f.roaming() == f {
+		return err
+	}
+	return durable.RemoveAll(f.Locate(elements...))
 }
 
 // prepare creates a private folder inside f.
@@ -87,17 +83,19 @@ func (f Folder) Names() (names []string, err error) {
 	if f == "" {
 		return nil, nil
 	}
-	entries, err := os.ReadDir(filepath.Join(string(f), "contexts"))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fileError("listing the contexts", err)
-	}
-	for _, e := range entries {
-		if name, ok := strings.CutSuffix(e.Name(), ".json"); ok && CheckName(name) == nil {
-			names = append(names, name)
+	for _, folder := range slices.Compact([]Folder{f, f.roaming()}) {
+		entries, err := os.ReadDir(filepath.Join(string(folder), "contexts"))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, fileError("listing the contexts", err)
+		}
+		for _, e := range entries {
+			if name, ok := strings.CutSuffix(e.Name(), ".json"); ok && CheckName(name) == nil {
+				names = append(names, name)
+			}
 		}
 	}
 	slices.Sort(names)
-	return names, nil
+	return slices.Compact(names), nil
 }
 
 // Read returns the context with this name, or the exported context at this path. Errors:
@@ -183,12 +181,14 @@ func fileError(op string, err error) error {
 }
 
 // write stores a context. The caller holds the context's exclusive lock.
-func (f Folder) write(name string, c *Context) error {
+func (f Folder) write(name string, c *Context) error { return writeContext(f.path(name, ".json"), c) }
+
+func writeContext(path string, c *Context) error {
 	data, err := Format(c)
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(f.path(name, ".json"), data, 0o600)
+	return durable.WriteFile(path, data, 0o600)
 }
 
 // update changes a stored context under its exclusive lock. change reports whether there is
@@ -230,7 +230,12 @@ func (f Folder) add(ctx context.Context, name string, c *Context) error {
 	if old != nil { // A new login must not make wardenctl forget which zones are guarded.
 		c.GuardDir, c.SignKey = cmp.Or(old.GuardDir, c.GuardDir), cmp.Or(old.SignKey, c.SignKey)
 	}
-	return f.write(name, c)
+	// A new key never goes into the roaming profile.
+	former, path := f.path(name, ".json"), filepath.Join(string(f), "contexts", name+".json")
+	if err := writeContext(path, c); err != nil || former == path {
+		return err
+	}
+	return durable.RemoveAll(former)
 }
 
 // SetSigner changes GuardDir and SignKey of a stored context. A nil argument leaves its setting as
@@ -295,13 +300,13 @@ func (f Folder) Remove(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	return durable.RemoveAll(f.path(name, ".json"))
+	return f.erase("contexts", name+".json")
 }
 
 // Current returns the name of the current context. It returns Default if this user cannot enter the
 // folder, as after a change of the user that has kept HOME.
 func (f Folder) Current() (string, error) {
-	path := filepath.Join(string(f), "current")
+	path := f.Locate("current")
 	if _, err := os.Stat(path); f == "" || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR) {
 		return Default, nil
 	}
@@ -319,12 +324,11 @@ func (f Folder) Current() (string, error) {
 
 // Use makes a context the current one. Errors: those of Read.
 func (f Folder) Use(name string) error {
-	path := filepath.Join(string(f), "current")
 	if name == Default {
 		if f == "" {
 			return nil
 		}
-		return durable.RemoveAll(path)
+		return f.erase("current")
 	}
 	if err := CheckName(name); err != nil {
 		return err
@@ -332,13 +336,18 @@ func (f Folder) Use(name string) error {
 	if _, err := f.Read(name); err != nil {
 		return err
 	}
+	if f.roaming() != f { // The roaming profile may hold all contexts.
+		if err := f.prepare("contexts"); err != nil {
+			return err
+		}
+	}
 	// Without the lock, two commands could remove each other's temporary file.
 	unlock, err := lock(context.Background(), f.path("", ".lock"), exclusive)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	return durable.WriteFile(path, []byte(name+"\n"), 0o600)
+	return durable.WriteFile(filepath.Join(string(f), "current"), []byte(name+"\n"), 0o600)
 }
 
 // has reports whether the folder has a file for a context with this name.

@@ -50,7 +50,7 @@ func (f Folder) Login(ctx context.Context, name string, invitation tokens.Token,
 		return "", err
 	}
 	defer unlock()
-	pending := filepath.Join(string(f), "logins", invitation.ID)
+	pending := f.Locate("logins", invitation.ID)
 	if done := f.withKey(invitation.ID); done != "" {
 		name = done
 		_, err = f.update(ctx, name, invitation.ID, func(c *Context) bool { c.Addresses, c.Discovery = at.addresses, at.urls; return true })
