@@ -49,6 +49,9 @@ func (o options) newExecutor(ctx context.Context, dir string, logger *slog.Logge
 			if o.executor != "docker" {
 				options = append(options, docker.LateGate)
 			}
+			if auto && os.Getenv("DOCKER_HOST") == "" {
+				options = append(options, docker.Optional)
+			}
 			gate, _ := process.Self(logger)
 			// Without the helper, use the running binary, even if an upgrade has replaced its file.
 			if !strings.HasPrefix(gate, "/proc/self/") {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"warden"
@@ -56,6 +57,45 @@ func TestImagesAreTriedWhereTheyRun(t *testing.T) {
 		e.(imaged).store.Close()
 		if made, err := filepath.Glob(dir + "/.layer-*"); err != nil || len(made) > 0 != tries {
 			t.Errorf("with --executor %s the trial left %q, %v; want one: %t", chosen, made, err, tries)
+		}
+	}
+}
+
+// lines passes each line of a log on, while there is room.
+type lines chan string
+
+func (l lines) Write(b []byte) (int, error) {
+	select {
+	case l <- string(b):
+	default:
+	}
+	return len(b), nil
+}
+
+// The log calls a missing engine a fault only if the node needs the engine.
+func TestLogWithoutAnEngine(t *testing.T) {
+	testcluster.Root(t)
+	defer func(was string) { defaultEngine = was }(defaultEngine)
+	defaultEngine = "unix://" + filepath.Join(t.TempDir(), "docker.sock")
+	for _, c := range []struct{ chosen, variable, want string }{
+		{"auto", "", "runs images without one"}, {"auto", defaultEngine, "cannot run images"}, {"docker", "", "cannot run images"},
+	} {
+		t.Setenv("DOCKER_HOST", c.variable)
+		log := make(lines, 100)
+		ctx, cancel := context.WithCancel(t.Context())
+		e, err := options{executor: c.chosen}.newExecutor(ctx, filepath.Join(t.TempDir(), "tasks"), slog.New(slog.NewTextHandler(log, nil)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		line := <-log
+		for !strings.Contains(line, "images") {
+			line = <-log
+		}
+		if cancel(); !strings.Contains(line, c.want) {
+			t.Errorf("--executor %s with DOCKER_HOST=%s logs %s, want %q", c.chosen, c.variable, line, c.want)
+		}
+		if all, two := e.(both); two {
+			all.process.(imaged).store.Close()
 		}
 	}
 }

@@ -81,6 +81,7 @@ type Executor struct {
 	foreign   []confine.Range
 	logger    *slog.Logger
 	hasEngine atomic.Bool // see HasEngine
+	optional  bool        // see Optional
 
 	mu         sync.Mutex // guards the fields below; never held across a blocking call
 	tasks      map[string]*task
@@ -143,6 +144,10 @@ type Option func(*Executor)
 // LateGate is an Option that delays copying the gate binary until an engine responds. It is meant
 // for nodes that may never have an engine.
 func LateGate(e *Executor) { e.gate.late = true }
+
+// Optional is an Option for a node that runs images by itself until it gets an engine. Watch then
+// does not report a missing engine as a fault.
+func Optional(e *Executor) { e.optional = true }
 
 // Name returns "docker".
 func (e *Executor) Name() string { return "docker" }

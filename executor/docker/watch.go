@@ -140,10 +140,14 @@ func (e *Executor) Watch(ctx context.Context) {
 			return
 		}
 		if a, _ := e.Ability(warden.KindImage); a.Trouble != said {
-			if said = a.Trouble; said != "" {
-				e.logger.Info("cannot run images", "reason", said)
-			} else {
+			said = a.Trouble
+			switch _, absent := os.Stat(strings.TrimPrefix(e.engine.host, "unix://")); {
+			case said == "":
 				e.logger.Info("found the Docker Engine", "host", e.engine.host)
+			case e.optional && absent != nil && !e.HasEngine():
+				e.logger.Info("found no Docker Engine; this node runs images without one", "host", e.engine.host)
+			default:
+				e.logger.Info("cannot run images on the Docker Engine", "reason", said)
 			}
 		}
 		switch warden.CodeOf(err) {

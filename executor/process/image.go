@@ -71,7 +71,7 @@ func (e *Executor) tried() (blank string, err error) {
 		return t.blank, t.err
 	}
 	if blank, err = e.tryImages(); err != nil && (t.err == nil || !durable.IsFull(err)) {
-		e.logger.Warn("cannot run images", "error", err)
+		e.logger.Warn("cannot run images without a Docker Engine", "error", err)
 	}
 	if t.done = !durable.IsFull(err); !t.done {
 		err = errNoRoomForTrial
