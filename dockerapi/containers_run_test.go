@@ -387,3 +387,16 @@ func TestContainersNeedUpgradedManagers(t *testing.T) {
 		t.Errorf("CreateService with a Run = %v, want unsupported", err)
 	}
 }
+
+// A refusal asks for a grant in a zone that the viewer has, and not in the default zone.
+func TestViewerIsToldOfTheOwnZone(t *testing.T) {
+	c := newWorld(t, operatorRecord("vic", "viewer:pci")).operator("vic")
+	for call, body := range map[string]string{
+		"POST /containers/create": runBody("serve", ""),
+		"POST /services/create":   `{"Name":"a","TaskTemplate":{"ContainerSpec":{"Image":"127.0.0.1:5999/app"}}}`,
+		"POST /secrets/create":    `{"Name":"a","Data":"eA=="}`,
+		"POST /networks/create":   `{"Name":"a","Driver":"overlay"}`,
+	} {
+		c.fails(call, body, http.StatusForbidden, "deployer:pci")
+	}
+}

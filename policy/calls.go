@@ -88,11 +88,18 @@ func ZonesWith(grants []*api.Grant, right Right) (zones []string) {
 }
 
 // OwnZone returns the zone for a new object whose request names none. That is the only zone in
-// which the grants give the right. It returns "" if they give the right in all zones or in none, so
-// that the usual default applies. Errors: CodeInvalid if there are several such zones.
+// which the grants give the right. It returns "" if they give the right in all zones, so that the
+// usual default applies. If they give the right in no zone, it returns a zone that the operator
+// sees, so that the refusal names a grant that would help. Errors: CodeInvalid if there are several
+// such zones.
 func OwnZone(grants []*api.Grant, right Right) (string, error) {
 	switch zones := ZonesWith(grants, right); {
-	case Holds(grants, right, "") || len(zones) == 0:
+	case Holds(grants, right, ""):
+		return "", nil
+	case len(zones) == 0:
+		if seen := ZonesWith(grants, View); len(seen) > 0 && !Holds(grants, View, warden.DefaultZone) {
+			return seen[0], nil
+		}
 		return "", nil
 	case len(zones) == 1:
 		return zones[0], nil
