@@ -134,7 +134,8 @@ type Daemon struct {
 	portless outcome  // why a new manager could not open its port
 	killed   sync.Map // why the daemon has killed a task, by task ID
 
-	program programHealth
+	program  programHealth
+	evicting sync.WaitGroup // the calls of evict
 
 	dir       stateDir
 	addresses addresses
@@ -196,12 +197,12 @@ func Run(ctx context.Context, cfg Config) error {
 	err = d.load()
 	d.op.Unlock()
 	if err != nil {
+		d.shutDown()
 		return err
 	}
 	stopShowing, err := d.showOutside(ctx)
 	if err != nil {
-		d.halt()
-		d.endNetwork(false)
+		d.shutDown()
 		return err
 	}
 	defer stopShowing()
@@ -222,12 +223,22 @@ func Run(ctx context.Context, cfg Config) error {
 	stopDocker()
 	stopDiscovery()
 	stopAutoUnlock()
-	d.op.Lock()
-	defer d.op.Unlock()
-	d.halt()
-	d.endNetwork(false)
+	d.shutDown()
 	d.logger.Info("stopped")
 	return err
+}
+
+// shutDown stops all parts of the daemon. It lets a leave or an eviction finish, so that a node
+// without a cluster has no network left on its host.
+func (d *Daemon) shutDown() {
+	d.op.Lock()
+	d.halt() // After this, the agent reports no eviction.
+	d.op.Unlock()
+	d.evicting.Wait()
+	d.op.Lock()
+	defer d.op.Unlock()
+	d.halt() // A call that waited for op may have started the node.
+	d.endNetwork(false)
 }
 
 // load reads the state directory, and starts the node in the state that it finds there.
@@ -538,7 +549,7 @@ func (d *Daemon) follow(i *identity) {
 
 // evicted is called by the agent after an eviction order, once the agent has stopped and wiped
 // every task.
-func (d *Daemon) evicted(r *api.EvictRequest) { go d.evict(r) }
+func (d *Daemon) evicted(r *api.EvictRequest) { d.evicting.Go(func() { d.evict(r) }) }
 
 func (d *Daemon) evict(r *api.EvictRequest) {
 	d.op.Lock()

@@ -154,9 +154,15 @@ func (d *Daemon) leave(ctx context.Context, r *api.LeaveRequest) (*api.LeaveRepl
 		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, op, "this node is a manager"),
 			"demote it first with `wardenctl node demote`. With --force, the remaining managers still count it for their majority")
 	}
+	if d.ctx.Err() != nil {
+		return nil, warden.Errorf(warden.CodeUnavailable, op, "the daemon is stopping")
+	}
 	if err := d.dir.markJoined(); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
+	// Once tasks are being stopped, the leave goes on even if the caller or the daemon ends.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTime)
+	defer cancel()
 	told := false
 	if a != nil {
 		var err error
@@ -271,7 +277,7 @@ func (d *Daemon) info() *api.InfoReply {
 		r.ClusterId, r.NodeId, r.UnlockKeyId, r.Role = d.locked.ClusterID, d.locked.NodeID, d.locked.KeyID, api.Role_ROLE_MANAGER
 		r.UnlockInbox, r.UnlockRecipient = d.inbox.Public(), d.locked.Recipient()[:]
 		r.UnlockShares, r.UnlockProgress = d.shares.record(), d.shares.progress()
-		r.Message = "its state stays encrypted until `wardenctl swarm unlock` gets unlock key " + d.locked.KeyID
+		r.Message = "its state stays encrypted until `wardenctl swarm unlock` gets the unlock key whose ID is " + d.locked.KeyID
 	case d.identity != nil:
 		id, leaf := d.identity.now()
 		r.ClusterId, r.NodeId, r.Zone, r.Role = id.ClusterID, id.NodeID, leaf.Zone, api.Role_ROLE_WORKER

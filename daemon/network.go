@@ -30,8 +30,12 @@ func (d *Daemon) startNetwork() {
 	if start == nil || there {
 		return
 	}
-	ctx, cancel := context.WithCancel(d.ctx)
+	// The end of the daemon interrupts the start. After that only endNetwork stops the client,
+	// because a leave or an eviction may still need the client while the daemon stops.
+	ctx, cancel := context.WithCancel(context.WithoutCancel(d.ctx))
+	started := context.AfterFunc(d.ctx, cancel)
 	n, err := start(ctx)
+	started()
 	if err != nil {
 		cancel()
 		d.logger.Error("cannot connect tasks to networks", "error", err)

@@ -108,3 +108,49 @@ func TestNetworkOfALockedManager(t *testing.T) {
 	}
 	await(t, "the network goes with the leave", func() bool { return w.all() == "start end start remove end" })
 }
+
+// stopping is a network whose removal meets the end of the daemon. Like the real network, it can
+// then be removed only if its client still runs.
+type stopping struct {
+	wires
+	client context.Context
+	at     *place
+	ended  chan error
+}
+
+func (s *stopping) start(ctx context.Context) (Network, error) {
+	s.client = ctx
+	return s, nil
+}
+
+func (s *stopping) Remove(ctx context.Context) error {
+	go func() { s.ended <- s.at.stop() }()
+	for {
+		if _, err := s.at.local.Info(ctx, &api.InfoRequest{}); err != nil {
+			break
+		}
+	}
+	if err := s.client.Err(); err != nil {
+		return err
+	}
+	return s.wires.Remove(ctx)
+}
+
+func TestNetworkGoesWhileTheDaemonStops(t *testing.T) {
+	first, worker := newPlace(t), newPlace(t)
+	own, its := &stopping{at: first, ended: make(chan error)}, &stopping{at: worker, ended: make(chan error)}
+	first.cfg.Network, worker.cfg.Network = own.start, its.start
+	first.start()
+	must[*api.InitReply](t)(first.local.Init(t.Context(), &api.InitRequest{Advertise: first.cfg.Listen}))
+	worker.start()
+	joined := worker.join(first, api.Role_ROLE_WORKER)
+	must[*api.RemoveNodeReply](t)(first.ctl.RemoveNode(t.Context(), &api.RemoveNodeRequest{Reference: joined.NodeId, Force: true}))
+	if err := <-its.ended; err != nil || its.all() != "remove" || exists(worker.path(keyFile)) {
+		t.Errorf("the evicted daemon ended with %v after %q, want no network and no key", err, its.all())
+	}
+	// The daemon ends before it answers.
+	first.local.Leave(t.Context(), &api.LeaveRequest{Force: true})
+	if err := <-own.ended; err != nil || own.all() != "remove" || exists(first.path(keyFile)) {
+		t.Errorf("the leaving daemon ended with %v after %q, want no network and no key", err, own.all())
+	}
+}
