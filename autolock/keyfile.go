@@ -129,7 +129,7 @@ func (f *KeyFile) Recipient() *Recipient {
 // keys, so wiping one result wipes all. Errors: CodeLocked.
 func (f *KeyFile) Identity() (Identity, error) {
 	if f.Locked {
-		return Identity{}, warden.Hint(warden.Errorf(warden.CodeLocked, "reading the keys of node "+f.NodeID, "they are locked with unlock key %s", f.KeyID), unlockHint)
+		return Identity{}, warden.Hint(warden.Errorf(warden.CodeLocked, "reading the keys of node "+f.NodeID, "they are locked with the unlock key whose ID is %s", f.KeyID), unlockHint)
 	}
 	return f.identity, nil
 }
@@ -145,8 +145,8 @@ func (f *KeyFile) Unlock(key UnlockKey) (Identity, error) {
 		return Identity{}, warden.Errorf(warden.CodeInvalid, op, "it is not locked")
 	}
 	if key.recipient != f.recipient {
-		return Identity{}, warden.Hint(warden.Errorf(warden.CodeWrongUnlock, op, "unlock key %s does not match", key.recipient.KeyID()),
-			"this manager needs unlock key "+f.KeyID+", which was current when it last wrote its key file")
+		return Identity{}, warden.Hint(warden.Errorf(warden.CodeWrongUnlock, op, "the given key, whose ID is %s, does not match", key.recipient.KeyID()),
+			"this manager needs the unlock key whose ID is "+f.KeyID+". That key was current when the manager last wrote its key file")
 	}
 	id, err := f.open(f.box, key)
 	switch warden.CodeOf(err) {

@@ -98,9 +98,9 @@ func notRunning(info *api.InfoReply) (code warden.Code, text, hint string) {
 	case "locked":
 		hint = "unlock it with `wardenctl swarm unlock`"
 		if id, threshold := info.GetUnlockKeyId(), info.GetUnlockProgress().GetThreshold(); threshold > 0 {
-			hint += fmt.Sprintf(" and %d shares of the key %s", threshold, id)
+			hint += fmt.Sprintf(", which asks for %d shares of the unlock key whose ID is %s", threshold, id)
 		} else if id != "" {
-			hint += " and the key " + id
+			hint += ", which asks for the unlock key whose ID is " + id
 		}
 		return warden.CodeLocked, "this manager is locked", hint
 	case "uninitialized":

@@ -28,7 +28,7 @@ func TestJudge(t *testing.T) {
 		{info: &api.InfoReply{State: "running", Role: worker, SessionManager: "m1", LeafNotBeforeNs: now.UnixNano(), LeafNotAfterNs: now.UnixNano()}},
 		{info: &api.InfoReply{State: "running", Role: manager}, cluster: &api.StatusReply{Notes: []string{"autolock is off"}}},
 		{info: &api.InfoReply{State: "locked", UnlockKeyId: "key1", Troubles: troubles[:1]},
-			classes: "state trouble", code: warden.CodeLocked, text: "this manager is locked", hint: "and the key key1"},
+			classes: "state trouble", code: warden.CodeLocked, text: "this manager is locked", hint: "the unlock key whose ID is key1"},
 		{info: &api.InfoReply{State: "uninitialized"}, classes: "state", code: warden.CodeUninitialized, text: "not in a cluster", hint: "swarm init"},
 		{info: &api.InfoReply{State: "evicted", Role: worker, Message: "by root"}, classes: "state", code: warden.CodeEvicted, text: "its cluster: by root", hint: "as a new node"},
 		{info: &api.InfoReply{State: "starting", Troubles: troubles[:1]}, classes: "state trouble", code: warden.CodeUnavailable, text: "the daemon is starting"},

@@ -58,7 +58,7 @@ does not show them. Otherwise it reads the key or all shares from standard input
 			done, err := daemon.Recover(cmd.Context(), daemon.Recovery{
 				StateDir: dir, DryRun: dryRun, WaitForLostVolumes: lostVolume == "wait", Logger: slog.New(slog.DiscardHandler),
 				UnlockKey: func(ctx context.Context, keyID string) (sensitive.Bytes, error) {
-					fmt.Fprintf(cmd.ErrOrStderr(), "This manager is locked and needs unlock key %s.\n", keyID)
+					fmt.Fprintf(cmd.ErrOrStderr(), "This manager is locked and needs the unlock key whose ID is %s.\n", keyID)
 					key, err := keyio.Input{Files: []string{keyFile}, Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr()}.Key(ctx, keyio.Unlock, keyID)
 					if code := warden.CodeOf(err); code == warden.CodeUsage || code == warden.CodeNotFound {
 						// Scripts rely on this code for an empty or missing file.

@@ -99,7 +99,7 @@ func checkUnlockKey(text []byte, keyID string) error {
 	}
 	key.Wipe()
 	if id := key.Recipient().KeyID(); keyID != "" && id != keyID {
-		return warden.Errorf(warden.CodeWrongUnlock, "", "the input has unlock key %s, but key %s is needed", id, keyID)
+		return warden.Errorf(warden.CodeWrongUnlock, "", "the input has the unlock key with ID %s, but the key with ID %s is needed", id, keyID)
 	}
 	return nil
 }

@@ -155,7 +155,7 @@ func TestTheNeededKeyAmongOthers(t *testing.T) {
 		old + "\n" + key:      key,
 		key + "\n" + share:    key,
 		share + key:           key,
-		old + "\n" + older:    "but key " + needed.ID + " is needed",
+		old + "\n" + older:    "but the key with ID " + needed.ID + " is needed",
 		old + "\n" + key[:60]: "60 characters",
 	} {
 		text, err := keyio.Input{Stdin: strings.NewReader(input), Stderr: io.Discard}.Key(t.Context(), keyio.Unlock, needed.ID)
