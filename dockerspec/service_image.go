@@ -23,7 +23,8 @@ func (p *serviceParser) image(image string) {
 		p.refuse(path, "the service has no image", "name the image that its tasks run")
 	case name == warden.HostImage+":latest":
 		p.refuse(path, `Docker's clients send the image "host" as "host:latest", which is an image of Docker Hub and not a program of the node`,
-			"create a service that runs a program of the node with `wardenctl service create host PROGRAM`")
+			"create a service that runs a program of the node with `wardenctl service create host PROGRAM`, "+
+				"or add `x-warden: {host_program: true}` to the service in a file for `wardenctl stack deploy`")
 	default:
 		p.check(path, &api.TaskSpec{Image: image})
 	}

@@ -1,80 +1,139 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"io"
-	"net"
+	"net/netip"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
+	"runtime"
+	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
+	"github.com/spf13/pflag"
 
 	"warden"
 	"warden/api"
+	"warden/cmd/warden/internal/devnet"
 )
 
+// devOptions holds the flags of `warden dev`.
+type devOptions struct {
+	managers, workers int
+	dir               string
+	loopback          bool
+}
+
+func (o *devOptions) add(f *pflag.FlagSet) {
+	f.IntVar(&o.managers, "managers", 1, "number of managers")
+	f.IntVar(&o.workers, "workers", 2, "number of workers")
+	f.StringVar(&o.dir, "dir", "", "directory for state, sockets and logs (default: a temporary one, removed at the end)")
+	f.BoolVar(&o.loopback, "loopback", false, "run all nodes in this host's network, on addresses of 127.0.0.0/8; "+
+		"tasks then get no networks and no published ports")
+}
+
 func devCommand() *cobra.Command {
-	var managers, workers int
-	var dir string
+	var o devOptions
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a whole cluster of separate daemons on this host's loopback",
-		Long: `Run a whole cluster of separate daemons on this host's loopback, until Ctrl-C.
+		Short: "Run a whole cluster of separate daemons on this host",
+		Long: `Run a whole cluster of separate daemons on this host, until Ctrl-C. It needs root, as each daemon does.
 
-Each daemon is a separate process with its own state directory, socket and 127.0.0.0/8 address. On Ctrl-C all of them
-leave the cluster, which ends their tasks. A temporary directory is then removed.`,
+Each daemon is a separate process with its own state directory, socket, network namespace and address. This host reaches a
+published port at the address of any node. Nodes and tasks reach other hosts over TCP, and this host's name servers and proxy.
+For other programs on this host's 127.0.0.1, such as a registry, use --loopback.
+
+On Ctrl-C, or if this command is killed, all nodes leave the cluster, which ends their tasks. A temporary directory is then removed.`,
 		Example: `  warden dev
   warden dev --managers 3 --workers 3 --dir /tmp/dev`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if managers < 1 || managers > 7 || workers < 0 || workers > 50 {
+			if o.managers < 1 || o.managers > 7 || o.workers < 0 || o.workers > 50 {
 				return warden.Errorf(warden.CodeUsage, "reading the flags", "--managers takes 1 to 7, --workers 0 to 50")
 			}
-			return dev(cmd.Context(), managers, workers, dir, cmd.OutOrStdout())
+			return runDevKeeper(cmd)
 		},
 	}
-	cmd.Flags().IntVar(&managers, "managers", 1, "number of managers")
-	cmd.Flags().IntVar(&workers, "workers", 2, "number of workers")
-	cmd.Flags().StringVar(&dir, "dir", "", "directory for state, sockets and logs (default: a temporary one, removed at the end)")
+	o.add(cmd.Flags())
 	return cmd
 }
 
-// devNode is one daemon of the cluster.
-type devNode struct {
-	name, address, socket, log string
-	cmd                        *exec.Cmd
-	exited                     chan struct{}
-	conn                       *grpc.ClientConn
+// devKeeper is the hidden command that does the work of `warden dev`. It is a second process, so
+// that it can take the cluster down after `warden dev` was killed.
+const devKeeper = "internal-dev"
+
+func devKeeperCommand() *cobra.Command {
+	var o devOptions
+	cmd := &cobra.Command{Use: devKeeper, Hidden: true, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
+		// The reader of the output may end first.
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+		return o.run(cmd.Context(), cmd.OutOrStdout())
+	}}
+	o.add(cmd.Flags())
+	return cmd
 }
 
-func dev(ctx context.Context, managers, workers int, dir string, out io.Writer) (err error) {
-	if dir == "" {
-		if dir, err = os.MkdirTemp("", "warden-dev-"); err != nil {
+// exitCode is the error of a child process that has printed its own error.
+type exitCode int
+
+func (c exitCode) Error() string { return fmt.Sprint("exit code ", int(c)) }
+
+// runDevKeeper runs the keeper with the flags of cmd. The keeper gets SIGTERM when the context or
+// this process ends.
+func runDevKeeper(cmd *cobra.Command) error {
+	const op = "running the cluster"
+	self, err := os.Executable()
+	if err != nil {
+		return warden.Recode(warden.CodeInternal, op, err)
+	}
+	keeper := exec.CommandContext(cmd.Context(), self, devKeeper)
+	cmd.Flags().Visit(func(f *pflag.Flag) { keeper.Args = append(keeper.Args, "--"+f.Name+"="+f.Value.String()) })
+	keeper.Stdout, keeper.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
+	keeper.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGTERM}
+	keeper.Cancel = func() error { return keeper.Process.Signal(syscall.SIGTERM) }
+	runtime.LockOSThread() // The kernel sends Pdeathsig when the starting thread ends.
+	defer runtime.UnlockOSThread()
+	err = keeper.Run()
+	switch code := keeper.ProcessState.ExitCode(); {
+	case code == 0:
+		return nil
+	case code > 0:
+		return exitCode(code)
+	}
+	return warden.Recode(warden.CodeInternal, op, err)
+}
+
+// run runs the cluster until ctx ends.
+func (o devOptions) run(ctx context.Context, out io.Writer) (err error) {
+	if o.dir == "" {
+		if o.dir, err = os.MkdirTemp("", "warden-dev-"); err != nil {
 			return warden.Recode(warden.CodeInternal, "creating the directory", err)
 		}
-		defer os.RemoveAll(dir)
-	} else if dir, err = filepath.Abs(dir); err != nil {
+		defer os.RemoveAll(o.dir)
+	} else if o.dir, err = filepath.Abs(o.dir); err != nil {
 		return warden.Recode(warden.CodeInvalid, "reading --dir", err)
+	}
+	network := o.network(out)
+	if network != nil {
+		defer network.Close()
 	}
 	var nodes []*devNode
 	defer func() {
 		fmt.Fprintln(out, "stopping")
-		stopAll(nodes)
-	}()
-	for i := range managers + workers {
-		n := &devNode{name: fmt.Sprintf("manager-%d", i+1), address: fmt.Sprintf("127.0.0.%d:2377", 11+i), exited: make(chan struct{})}
-		if i >= managers {
-			n.name = fmt.Sprintf("worker-%d", i-managers+1)
+		var stopping sync.WaitGroup
+		for _, n := range nodes {
+			stopping.Go(n.stop)
 		}
-		if err := n.start(dir); err != nil {
+		stopping.Wait()
+	}()
+	for i := range o.managers + o.workers {
+		n := o.node(i, network)
+		if err := n.start(); err != nil {
 			return err
 		}
 		nodes = append(nodes, n)
@@ -84,80 +143,60 @@ func dev(ctx context.Context, managers, workers int, dir string, out io.Writer) 
 			return err
 		}
 	}
-	first := api.NewLocalClient(nodes[0].conn)
-	if _, err := first.Init(ctx, &api.InitRequest{}); err != nil {
+	if _, err := api.NewLocalClient(nodes[0].conn).Init(ctx, &api.InitRequest{}); err != nil {
 		return api.FromError(err)
 	}
-	if err := joinAll(ctx, nodes, managers); err != nil {
+	if err := joinAll(ctx, nodes, o.managers); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "cluster of %d managers and %d workers is up; talk to it with\n\n  export WARDEN_HOST=unix://%s\n  wardenctl status\n\n", managers, workers, nodes[0].socket)
+	fmt.Fprintf(out, "cluster of %d managers and %d workers is up; talk to it with\n\n", o.managers, o.workers)
+	fmt.Fprintf(out, "  export WARDEN_HOST=unix://%s\n  wardenctl status\n\n", nodes[0].socket)
 	for _, n := range nodes {
-		fmt.Fprintf(out, "%-10s  pid %-7d  %s  log %s\n", n.name, n.cmd.Process.Pid, n.socket, n.log)
+		fmt.Fprintf(out, "%-10s  pid %-7d  %s  log %s  address %s\n", n.name, n.cmd.Process.Pid, n.socket, n.log, n.address.Addr())
+	}
+	if network != nil {
+		fmt.Fprintf(out, "\nPublished ports answer at the address of each node, not at localhost. For port 80:\n\n  curl http://%s:80\n",
+			nodes[0].address.Addr())
 	}
 	fmt.Fprintln(out, "\nCtrl-C ends it.")
 	<-ctx.Done()
 	return nil
 }
 
-// start runs one daemon as a child process. The child gets its own session (setsid), so that Ctrl-C
-// reaches only this program.
-func (n *devNode) start(dir string) error {
-	op := "starting " + n.name
-	base := filepath.Join(dir, n.name)
-	if err := os.MkdirAll(base, 0o700); err != nil {
-		return warden.Recode(warden.CodeInternal, op, err)
+// network returns the namespaces of the nodes, or nil if the nodes share the host's loopback.
+func (o devOptions) network(out io.Writer) *devnet.Network {
+	if o.loopback || os.Geteuid() != 0 { // Without root, the daemons say what they lack.
+		return nil
 	}
-	n.socket, n.log = filepath.Join(base, "warden.sock"), filepath.Join(base, "log")
-	log, err := os.Create(n.log)
+	// Without the file, nodes have no name servers.
+	resolvConf, _ := os.ReadFile("/etc/resolv.conf")
+	var settings []string
+	for _, name := range []string{"HTTPS_PROXY", "HTTP_PROXY", "WARDEN_REGISTRY_MIRROR"} {
+		settings = append(settings, os.Getenv(name), os.Getenv(strings.ToLower(name)))
+	}
+	network, err := devnet.New(o.managers+o.workers, devnet.NameServers(string(resolvConf)), devnet.LoopbackPorts(settings...))
 	if err != nil {
-		return warden.Recode(warden.CodeInternal, op, err)
+		fmt.Fprintf(out, "warning: the nodes share this host's loopback, so tasks get no networks and no published ports: %v\n", err)
 	}
-	defer log.Close()
-	self, err := os.Executable()
-	if err != nil {
-		return warden.Recode(warden.CodeInternal, op, err)
-	}
-	n.cmd = exec.Command(self, "run", "--state-dir", filepath.Join(base, "state"), "--socket", n.socket, "--listen", n.address, "--hostname", n.name,
-		"--executor", "process")
-	n.cmd.Stdout, n.cmd.Stderr = log, log
-	n.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := n.cmd.Start(); err != nil {
-		return warden.Recode(warden.CodeInternal, op, err)
-	}
-	go func() { _ = n.cmd.Wait(); close(n.exited) }()
-	n.conn, err = grpc.NewClient("unix://"+n.socket, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	return err
+	return network
 }
 
-func (n *devNode) awaitSocket(ctx context.Context) error {
-	deadline := time.After(20 * time.Second)
-	for {
-		if c, err := net.Dial("unix", n.socket); err == nil {
-			return c.Close()
-		}
-		select {
-		case <-n.exited:
-			return warden.Errorf(warden.CodeUnavailable, "starting "+n.name, "the daemon exited: %s", lastLine(n.log))
-		case <-deadline:
-			return warden.Errorf(warden.CodeTimeout, "starting "+n.name, "the daemon did not open its socket; see its log %s", n.log)
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(20 * time.Millisecond):
-		}
+// node describes the node with this number. The managers come first.
+func (o devOptions) node(i int, network *devnet.Network) *devNode {
+	name := fmt.Sprint("manager-", i+1)
+	if i >= o.managers {
+		name = fmt.Sprint("worker-", i-o.managers+1)
 	}
-}
-
-func lastLine(path string) (last string) {
-	f, err := os.Open(path)
-	if err != nil {
-		return err.Error()
+	dir, onLoopback := filepath.Join(o.dir, name), netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, byte(11 + i)}), 2377)
+	n := &devNode{name: name, dir: dir, socket: filepath.Join(dir, "warden.sock"), log: filepath.Join(dir, "log"),
+		address: onLoopback, inNetwork: func(f func() error) error { return f() }}
+	if network != nil {
+		n.address = netip.AddrPortFrom(network.Address(i), onLoopback.Port())
+		n.inNetwork = func(f func() error) error { return network.Do(i, f) }
+		// Scripts may dial a manager on the loopback. If the port is taken, only they lose.
+		_ = network.Forward(onLoopback, n.address)
 	}
-	defer f.Close()
-	for s := bufio.NewScanner(f); s.Scan(); {
-		last = s.Text()
-	}
-	return last
+	return n
 }
 
 // joinAll joins the remaining managers and then the workers, one node at a time. It creates one
@@ -165,7 +204,7 @@ func lastLine(path string) (last string) {
 func joinAll(ctx context.Context, nodes []*devNode, managers int) error {
 	control := api.NewControlClient(nodes[0].conn)
 	join := func(n *devNode, token string) error {
-		_, err := api.NewLocalClient(n.conn).Join(ctx, &api.LocalJoinRequest{Token: token, Addresses: []string{nodes[0].address}})
+		_, err := api.NewLocalClient(n.conn).Join(ctx, &api.LocalJoinRequest{Token: token, Addresses: []string{nodes[0].address.String()}})
 		return warden.Wrap("joining "+n.name, api.FromError(err))
 	}
 	for _, role := range []struct {
@@ -186,27 +225,4 @@ func joinAll(ctx context.Context, nodes []*devNode, managers int) error {
 		}
 	}
 	return nil
-}
-
-// stopAll makes all nodes leave the cluster in parallel, which ends their tasks, and stops their
-// daemons.
-func stopAll(nodes []*devNode) {
-	var wg sync.WaitGroup
-	for i := len(nodes) - 1; i >= 0; i-- {
-		n := nodes[i]
-		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-			defer cancel()
-			// The daemon is stopped even if it cannot leave.
-			_, _ = api.NewLocalClient(n.conn).Leave(ctx, &api.LeaveRequest{Force: true})
-			_ = n.cmd.Process.Signal(syscall.SIGTERM)
-			select {
-			case <-n.exited:
-			case <-ctx.Done():
-				_ = n.cmd.Process.Kill()
-			}
-			n.conn.Close()
-		})
-	}
-	wg.Wait()
 }

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -55,14 +56,19 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetErr(stderr)
 	root.SetArgs(args)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return warden.Recode(warden.CodeUsage, "", err) })
-	root.AddCommand(runCommand(), devCommand(), backupCommand(), recoverCommand(), restoreCommand(), disconnectCommand(),
+	root.AddCommand(runCommand(), devCommand(), devKeeperCommand(), backupCommand(), recoverCommand(), restoreCommand(), disconnectCommand(),
 		stopTasksCommand(), forgetEngineCommand(), releasePortCommand(), manpage.Command("warden", version), &cobra.Command{
 			Use: "version", Short: "Print the version", Args: cobra.NoArgs,
-			Run: func(cmd *cobra.Command, _ []string) { fmt.Fprintln(cmd.OutOrStdout(), "warden", version, "release", releases.Number) },
+			Run: func(cmd *cobra.Command, _ []string) {
+				fmt.Fprintln(cmd.OutOrStdout(), "warden", version, "release", releases.Number)
+			},
 		})
 	err := root.ExecuteContext(ctx)
 	if err == nil {
 		return 0
+	}
+	if code, ok := errors.AsType[exitCode](err); ok {
+		return int(code)
 	}
 	code := warden.CodeOf(err)
 	if code == warden.CodeInternal && (strings.HasPrefix(err.Error(), "unknown command") || strings.Contains(err.Error(), "arg(s)")) {

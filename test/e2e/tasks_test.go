@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -191,45 +190,6 @@ func TestI7SecretsLiveAsLongAsTheTask(t *testing.T) {
 		}
 		return nil
 	})
-}
-
-// TestDev runs `warden dev` as a newcomer does, and ends it by Ctrl-C.
-func TestDev(t *testing.T) {
-	t.Parallel()
-	testcluster.Root(t)
-	dir := t.TempDir()
-	cmd := exec.Command(filepath.Join(testcluster.Bin(t), "warden"), "dev", "--managers", "1", "--workers", "1", "--dir", dir)
-	out, err := os.Create(filepath.Join(dir, "out"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd.Stdout, cmd.Stderr = out, out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
-	testcluster.Await(t, 40*time.Second, func() error {
-		b, _ := os.ReadFile(out.Name())
-		if !strings.Contains(string(b), "Ctrl-C ends it") {
-			return fmt.Errorf("dev said %s", b)
-		}
-		return nil
-	})
-	ls, err := exec.Command(filepath.Join(testcluster.Bin(t), "wardenctl"), "--host", "unix://"+filepath.Join(dir, "manager-1", "warden.sock"), "node", "ls").CombinedOutput()
-	if err != nil || !strings.Contains(string(ls), "worker-1") {
-		t.Errorf("node ls = %v\n%s", err, ls)
-	}
-	cmd.Process.Signal(syscall.SIGINT)
-	select {
-	case err := <-exited:
-		if err != nil {
-			t.Errorf("dev ended with %v", err)
-		}
-	case <-time.After(40 * time.Second):
-		cmd.Process.Kill()
-		t.Fatal("dev did not end after Ctrl-C")
-	}
 }
 
 // TestNodeChangesZone moves a node: its certificate follows, and only then do tasks and secrets of

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"warden"
+	"warden/api"
+)
+
+// devNode is one daemon of `warden dev`.
+type devNode struct {
+	name, dir, socket, log string
+	address                netip.AddrPort
+	inNetwork              func(f func() error) error // calls f in the node's network namespace
+
+	cmd    *exec.Cmd
+	exited chan struct{}
+	conn   *grpc.ClientConn
+}
+
+// start runs the daemon as a child process, in a session of its own.
+func (n *devNode) start() error {
+	op := "starting " + n.name
+	if err := os.MkdirAll(n.dir, 0o700); err != nil {
+		return warden.Recode(warden.CodeInternal, op, err)
+	}
+	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
+	if n.cmd == nil {
+		flags |= os.O_TRUNC
+	}
+	log, err := os.OpenFile(n.log, flags, 0o666)
+	if err != nil {
+		return warden.Recode(warden.CodeInternal, op, err)
+	}
+	defer log.Close()
+	self, err := os.Executable()
+	if err != nil {
+		return warden.Recode(warden.CodeInternal, op, err)
+	}
+	cmd, exited := exec.Command(self, "run", "--state-dir", filepath.Join(n.dir, "state"), "--socket", n.socket,
+		"--listen", n.address.String(), "--hostname", n.name, "--executor", "process"), make(chan struct{})
+	cmd.Stdout, cmd.Stderr = log, log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := n.inNetwork(cmd.Start); err != nil {
+		return warden.Recode(warden.CodeInternal, op, err)
+	}
+	go func() { _ = cmd.Wait(); close(exited) }()
+	n.cmd, n.exited = cmd, exited
+	if n.conn == nil {
+		n.conn, err = grpc.NewClient("unix://"+n.socket, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	}
+	return err
+}
+
+func (n *devNode) awaitSocket(ctx context.Context) error {
+	deadline := time.After(20 * time.Second)
+	for {
+		if c, err := net.Dial("unix", n.socket); err == nil {
+			return c.Close()
+		}
+		select {
+		case <-n.exited:
+			return warden.Errorf(warden.CodeUnavailable, "starting "+n.name, "the daemon exited: %s", lastLine(n.log))
+		case <-deadline:
+			return warden.Errorf(warden.CodeTimeout, "starting "+n.name, "the daemon did not open its socket; see its log %s", n.log)
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+}
+
+func lastLine(path string) (last string) {
+	f, err := os.Open(path)
+	if err != nil {
+		return err.Error()
+	}
+	defer f.Close()
+	for s := bufio.NewScanner(f); s.Scan(); {
+		last = s.Text()
+	}
+	return last
+}
+
+// stop makes the node leave the cluster, which ends its tasks and its network, and stops the
+// daemon. A user may have killed or paused the daemon, to see what the cluster does then.
+func (n *devNode) stop() {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if n.cmd.Process.Signal(syscall.SIGCONT) != nil {
+		_ = n.start()
+	}
+	if n.awaitSocket(ctx) == nil { // The daemon is stopped even if it cannot leave.
+		_, _ = api.NewLocalClient(n.conn).Leave(ctx, &api.LeaveRequest{Force: true}, grpc.WaitForReady(true))
+	}
+	_ = n.cmd.Process.Signal(syscall.SIGTERM)
+	select {
+	case <-n.exited:
+	case <-ctx.Done():
+		_ = n.cmd.Process.Kill()
+	}
+	n.conn.Close()
+}
