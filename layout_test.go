@@ -36,6 +36,7 @@ var may = map[string]string{
 	"internal/manpage":   ".",
 	"internal/shellword": "",
 	"internal/releases":  "",
+	"internal/browse":    ". api",
 	"internal/namelist":  "",
 	"internal/thread":    "",
 	"internal/netdump":   "",
@@ -51,7 +52,7 @@ var may = map[string]string{
 	"dockerapi": ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive internal/pasted" +
 		" internal/safejson shares",
 	"stack/compose":       ". api dockerspec taskspec secrets/recipe",
-	"stack":               ". internal/fieldrule api convergence dockerspec policy servicespec taskspec stack/compose guard guard/deploy internal/namelist",
+	"stack":               ". internal/fieldrule api convergence dockerspec policy servicespec taskspec stack/compose guard guard/deploy internal/namelist internal/browse",
 	"autolock":            ". internal/sensitive internal/durable internal/keyset",
 	"secrets/recipe":      ". api",
 	"secrets":             ". internal/sensitive internal/keyset",
@@ -184,7 +185,7 @@ var may = map[string]string{
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
-		"internal/charterwarn internal/namelist internal/shellword",
+		"internal/charterwarn internal/namelist internal/shellword internal/browse",
 
 	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain",
 	"executor/process/helper":   "executor/process executor/internal/gate",

@@ -3,13 +3,13 @@ package stack
 import (
 	"cmp"
 	"context"
-	"io"
 	"maps"
 	"slices"
 
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/internal/browse"
 )
 
 // Filter returns the filter that selects the services, tasks, secrets or configs of a stack.
@@ -27,7 +27,7 @@ type Summary struct {
 // List returns the stacks that have services, sorted by name. With local, the manager answers from
 // its own replica.
 func List(ctx context.Context, c api.ControlClient, local bool) ([]*Summary, error) {
-	services, err := browse(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Local: local, Filters: []*api.Filter{{Key: "label", Values: []string{dockerspec.StackLabel}}}})
+	services, err := records(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Local: local, Filters: []*api.Filter{{Key: "label", Values: []string{dockerspec.StackLabel}}}})
 	byName := map[string]*Summary{}
 	for _, o := range services {
 		spec := o.GetService().GetSpec()
@@ -49,7 +49,7 @@ func withZone(zones []string, zone string) []string {
 
 // Services returns the whole records of a stack's services.
 func Services(ctx context.Context, c api.ControlClient, name string) ([]*api.Service, error) {
-	objects, err := browse(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Whole: true, Filters: []*api.Filter{Filter(name)}})
+	objects, err := records(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Whole: true, Filters: []*api.Filter{Filter(name)}})
 	services := make([]*api.Service, len(objects))
 	for i, o := range objects {
 		services[i] = o.GetService()
@@ -57,29 +57,11 @@ func Services(ctx context.Context, c api.ControlClient, name string) ([]*api.Ser
 	return services, err
 }
 
-// browse returns the records that match the request's filters, from managers of any release.
-func browse(ctx context.Context, c api.ControlClient, r *api.BrowseRequest) (objects []*api.Object, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := c.Browse(ctx, r)
-	whole := true
-	for err == nil {
-		var reply *api.BrowseReply
-		if reply, err = stream.Recv(); err == nil {
-			whole = reply.Whole
-		}
-		for _, line := range reply.GetLines() {
-			objects = append(objects, line.GetObject())
-		}
-	}
-	switch {
-	case codeOf(err) == warden.CodeUnsupported:
-		reply, err := c.List(ctx, &api.ListRequest{Kind: r.Kind, Local: r.Local})
-		return slices.DeleteFunc(slices.Clone(reply.GetObjects()), func(o *api.Object) bool { return !(&api.Line{Object: o}).Fits(r.Kind, r.Filters) }), err
-	case err != io.EOF:
-		return nil, err
-	case whole || !r.Whole:
-		return objects, nil
+// records returns the records that match the request's filters, from managers of any release.
+func records(ctx context.Context, c api.ControlClient, r *api.BrowseRequest) ([]*api.Object, error) {
+	objects, whole, err := browse.Records(ctx, c, r)
+	if err != nil || whole || !r.Whole {
+		return objects, err
 	}
 	// An older manager has sent only parts of the services.
 	var jobs []func() error
@@ -159,7 +141,7 @@ func read(ctx context.Context, c api.ControlClient, stack string, names map[api.
 	}}
 	for i, r := range requests {
 		jobs = append(jobs, func() (err error) {
-			found[i], err = browse(ctx, c, r)
+			found[i], err = records(ctx, c, r)
 			return err
 		})
 	}

@@ -8,8 +8,8 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/clitest"
+	"warden/internal/browse"
 )
 
 func (f *fake) CreateNetwork(_ context.Context, r *api.CreateNetworkRequest) (*api.ChangeReply, error) {
@@ -19,7 +19,8 @@ func (f *fake) CreateNetwork(_ context.Context, r *api.CreateNetworkRequest) (*a
 		return nil, api.Error(err)
 	}
 	id := f.newID("n")
-	f.add(&api.Object{Of: &api.Object_Network{Network: &api.Network{Id: id, Meta: clitest.Meta(time.Now().UnixNano()), Name: r.GetName(), Labels: r.GetLabels(), Zones: r.GetZones(),
+	f.add(&api.Object{Of: &api.Object_Network{Network: &api.Network{Id: id, Meta: clitest.Meta(time.Now().UnixNano()), Name: r.GetName(),
+		Labels: r.GetLabels(), Zones: r.GetZones(),
 		Internal: r.GetInternal(), Subnet: r.GetSubnet(), Attachable: r.GetAttachable()}}})
 	f.add(&api.Object{Of: &api.Object_AddressBlock{AddressBlock: &api.AddressBlock{Id: id, Prefix: "10.200.0.0/26", NetworkId: id}}})
 	return f.change(id), nil
@@ -56,7 +57,9 @@ func (f *fake) UpdateZone(_ context.Context, r *api.UpdateZoneRequest) (*api.Cha
 		p.Confinement = r.GetConfinement()
 	}
 	p.CapabilityAdd, p.CapabilityDrop = append(p.CapabilityAdd, r.GetCapabilityAdd()...), append(p.CapabilityDrop, r.GetCapabilityDrop()...)
-	p.Images = slices.DeleteFunc(append(p.Images, r.GetImagesAdd()...), func(image string) bool { return slices.Contains(r.GetImagesRemove(), image) })
+	p.Images = slices.DeleteFunc(append(p.Images, r.GetImagesAdd()...), func(image string) bool {
+		return slices.Contains(r.GetImagesRemove(), image)
+	})
 	if r.SetuidAllowed != nil {
 		p.SetuidAllowed = r.GetSetuidAllowed()
 	}
@@ -73,12 +76,13 @@ func (f *fake) UpdateZone(_ context.Context, r *api.UpdateZoneRequest) (*api.Cha
 
 // networkUses says which services are in the networks of a reply. Their virtual IPs are invented.
 func (f *fake) networkUses(reply *api.ListReply) (uses []*api.NetworkUse) {
-	for _, n := range cli.Pick(reply, (*api.Object).GetNetwork) {
+	for _, n := range browse.Pick(reply, (*api.Object).GetNetwork) {
 		use := &api.NetworkUse{NetworkId: n.GetId()}
 		for _, o := range f.objects {
 			for _, a := range o.GetService().GetSpec().GetTask().GetNetwork().GetNetworks() {
 				if a.GetNetworkName() == n.GetName() {
-					use.Services = append(use.Services, &api.NetworkMember{ServiceId: o.GetService().GetId(), ServiceName: o.GetService().GetSpec().GetName(), VirtualIp: "10.200.0.2", Aliases: a.GetAliases()})
+					use.Services = append(use.Services, &api.NetworkMember{ServiceId: o.GetService().GetId(),
+						ServiceName: o.GetService().GetSpec().GetName(), VirtualIp: "10.200.0.2", Aliases: a.GetAliases()})
 				}
 			}
 		}
@@ -92,8 +96,11 @@ func (f *fake) DiagnoseNetwork(_ context.Context, r *api.DiagnoseNetworkRequest)
 	reply := &api.DiagnoseNetworkReply{Nodes: 1}
 	for _, name := range r.GetServices() {
 		if strings.HasPrefix(name, "lost") {
-			reply.Findings = append(reply.Findings, &api.NodeFinding{Finding: &api.NetworkFinding{Class: "no-task", Text: "service " + name + " has no ready task", Hint: "see `wardenctl service ps " + name + "`"}},
-				&api.NodeFinding{NodeId: "w1bbbbbbbbbbbbbbbbbbbbbbb", Hostname: "w1\x1b[31m", Finding: &api.NetworkFinding{Class: "firewall", Text: "the host's firewall drops UDP port 51820"}})
+			reply.Findings = append(reply.Findings,
+				&api.NodeFinding{Finding: &api.NetworkFinding{Class: "no-task", Text: "service " + name + " has no ready task",
+					Hint: "see `wardenctl service ps " + name + "`"}},
+				&api.NodeFinding{NodeId: "w1bbbbbbbbbbbbbbbbbbbbbbb", Hostname: "w1\x1b[31m",
+					Finding: &api.NetworkFinding{Class: "firewall", Text: "the host's firewall drops UDP port 51820"}})
 		}
 	}
 	return reply, nil

@@ -16,8 +16,8 @@ import (
 	"warden"
 	"warden/api"
 	"warden/autolock"
-	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/clitest"
+	"warden/internal/browse"
 	"warden/internal/courier"
 )
 
@@ -69,20 +69,29 @@ func (f *fake) serve(socket string) (stop func(), err error) {
 func newFakeManager(created time.Time) *fake {
 	ns := created.UnixNano()
 	f := &fake{
-		info: &api.InfoReply{State: "running", ClusterId: "cluster00000000000000000", NodeId: "m1aaaaaaaaaaaaaaaaaaaaaaa", Role: api.Role_ROLE_MANAGER, Zone: "default",
-			Hostname: "m1", Version: "1.0.0", StateDir: "/var/lib/warden", Executor: "process", Address: "192.0.2.1:2377", SessionManager: "m1aaaaaaaaaaaaaaaaaaaaaaa"},
-		status: &api.StatusReply{LeaderId: "m1aaaaaaaaaaaaaaaaaaaaaaa", LeaderHostname: "m1", Managers: 1, ManagersReachable: 1, Workers: 1, WorkersReady: 1, AppliedIndex: 9, CommitIndex: 9},
+		info: &api.InfoReply{State: "running", ClusterId: "cluster00000000000000000", NodeId: "m1aaaaaaaaaaaaaaaaaaaaaaa",
+			Role: api.Role_ROLE_MANAGER, Zone: "default",
+			Hostname: "m1", Version: "1.0.0", StateDir: "/var/lib/warden", Executor: "process", Address: "192.0.2.1:2377",
+			SessionManager: "m1aaaaaaaaaaaaaaaaaaaaaaa"},
+		status: &api.StatusReply{LeaderId: "m1aaaaaaaaaaaaaaaaaaaaaaa", LeaderHostname: "m1", Managers: 1, ManagersReachable: 1, Workers: 1,
+			WorkersReady: 1, AppliedIndex: 9, CommitIndex: 9},
 		states: []*api.NodeState{
-			{NodeId: "m1aaaaaaaaaaaaaaaaaaaaaaa", Liveness: api.Liveness_LIVENESS_READY, Leader: true, Reachable: true, Raft: "voter", LockState: "sealed"},
+			{NodeId: "m1aaaaaaaaaaaaaaaaaaaaaaa", Liveness: api.Liveness_LIVENESS_READY, Leader: true, Reachable: true, Raft: "voter",
+				LockState: "sealed"},
 			{NodeId: "w1bbbbbbbbbbbbbbbbbbbbbbb", Liveness: api.Liveness_LIVENESS_READY, SessionManager: "m1aaaaaaaaaaaaaaaaaaaaaaa"},
 		},
 	}
-	f.add(&api.Object{Of: &api.Object_Node{Node: &api.Node{Id: "m1aaaaaaaaaaaaaaaaaaaaaaa", Meta: clitest.Meta(ns), Hostname: "m1", Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER,
-		Zone: "default", Availability: api.Availability_AVAILABILITY_DRAIN, Address: "192.0.2.1:2377", Description: &api.NodeDescription{Version: "1.0.0"}}}})
-	f.add(&api.Object{Of: &api.Object_Node{Node: &api.Node{Id: "w1bbbbbbbbbbbbbbbbbbbbbbb", Meta: clitest.Meta(ns), Hostname: "w1", Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER,
-		Zone: "pci", Availability: api.Availability_AVAILABILITY_ACTIVE, Ip: "192.0.2.2", Labels: map[string]string{"disk": "ssd"}, Description: &api.NodeDescription{Version: "1.0.0"}}}})
+	f.add(&api.Object{Of: &api.Object_Node{Node: &api.Node{Id: "m1aaaaaaaaaaaaaaaaaaaaaaa", Meta: clitest.Meta(ns), Hostname: "m1",
+		Role: api.Role_ROLE_MANAGER, DesiredRole: api.Role_ROLE_MANAGER,
+		Zone: "default", Availability: api.Availability_AVAILABILITY_DRAIN, Address: "192.0.2.1:2377",
+		Description: &api.NodeDescription{Version: "1.0.0"}}}})
+	f.add(&api.Object{Of: &api.Object_Node{Node: &api.Node{Id: "w1bbbbbbbbbbbbbbbbbbbbbbb", Meta: clitest.Meta(ns), Hostname: "w1",
+		Role: api.Role_ROLE_WORKER, DesiredRole: api.Role_ROLE_WORKER,
+		Zone: "pci", Availability: api.Availability_AVAILABILITY_ACTIVE, Ip: "192.0.2.2", Labels: map[string]string{"disk": "ssd"},
+		Description: &api.NodeDescription{Version: "1.0.0"}}}})
 	f.status.Nodes = f.states
-	f.add(&api.Object{Of: &api.Object_Cluster{Cluster: &api.Cluster{Id: "cluster00000000000000000", Meta: clitest.Meta(ns), RootCert: []byte("DER of the root"), IssuingGeneration: 1,
+	f.add(&api.Object{Of: &api.Object_Cluster{Cluster: &api.Cluster{Id: "cluster00000000000000000", Meta: clitest.Meta(ns),
+		RootCert: []byte("DER of the root"), IssuingGeneration: 1,
 		LockGeneration: 1, DekGeneration: 1, ApplyVersion: warden.ContainersVersion}}})
 	f.add(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: "z1ccccccccccccccccccccccc", Meta: clitest.Meta(ns), Name: "default"}}})
 	return f
@@ -163,7 +172,7 @@ func (f *fake) List(_ context.Context, r *api.ListRequest) (*api.ListReply, erro
 		reply.Nodes = f.states
 	}
 	reply.Networks = f.networkUses(reply)
-	for _, s := range cli.Pick(reply, (*api.Object).GetSecret) {
+	for _, s := range browse.Pick(reply, (*api.Object).GetSecret) {
 		for _, u := range f.uses {
 			if u.GetSecretId() == s.GetId() {
 				reply.Uses = append(reply.Uses, u)
@@ -199,7 +208,8 @@ func (f *fake) CreateZone(ctx context.Context, r *api.CreateZoneRequest) (*api.C
 	}
 	id := f.newID("z")
 	f.add(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: id, Meta: clitest.Meta(time.Now().UnixNano()), Name: r.GetName(),
-		HostNetworkForbidden: r.GetHostNetworkForbidden(), HostPorts: r.GetHostPorts(), TaskPolicy: r.GetTaskPolicy(), OfflineLimitNs: r.GetOfflineLimitNs()}}})
+		HostNetworkForbidden: r.GetHostNetworkForbidden(), HostPorts: r.GetHostPorts(), TaskPolicy: r.GetTaskPolicy(),
+		OfflineLimitNs: r.GetOfflineLimitNs()}}})
 	return f.change(id), nil
 }
 
@@ -214,15 +224,19 @@ func (f *fake) CreateSecret(_ context.Context, r *api.CreateSecretRequest) (*api
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	id := f.newID("s")
-	f.add(&api.Object{Of: &api.Object_Secret{Secret: &api.Secret{Id: id, Meta: clitest.Meta(time.Now().UnixNano()), Name: r.GetName(), Labels: r.GetLabels(), Zones: r.GetZones(), CurrentVersion: 1}}})
-	f.uses = append(f.uses, &api.SecretUse{SecretId: id, Version: 1, SizeBytes: uint64(len(r.GetData())), Current: true, CreatedNs: time.Now().UnixNano()})
+	f.add(&api.Object{Of: &api.Object_Secret{Secret: &api.Secret{Id: id, Meta: clitest.Meta(time.Now().UnixNano()), Name: r.GetName(),
+		Labels: r.GetLabels(), Zones: r.GetZones(), CurrentVersion: 1}}})
+	f.uses = append(f.uses,
+		&api.SecretUse{SecretId: id, Version: 1, SizeBytes: uint64(len(r.GetData())), Current: true, CreatedNs: time.Now().UnixNano()})
 	return f.change(id), nil
 }
 
 // followers returns the names of services that have the secret without a version.
 func (f *fake) followers(name string) (names []string) {
 	for _, o := range f.objects {
-		if slices.ContainsFunc(o.GetService().GetSpec().GetTask().GetSecrets(), func(r *api.SecretReference) bool { return r.GetSecretName() == name && r.GetVersion() == 0 }) {
+		if slices.ContainsFunc(o.GetService().GetSpec().GetTask().GetSecrets(), func(r *api.SecretReference) bool {
+			return r.GetSecretName() == name && r.GetVersion() == 0
+		}) {
 			names = append(names, o.GetService().GetSpec().GetName())
 		}
 	}
@@ -238,7 +252,8 @@ func (f *fake) RotateSecret(_ context.Context, r *api.RotateSecretRequest) (*api
 	}
 	s := api.Clone(f.objects[i].GetSecret())
 	if s.GetName() == "stuck" {
-		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeTooLarge, "rotating secret "+s.GetName(), "it has 100 versions"), "remove some"))
+		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeTooLarge, "rotating secret "+s.GetName(),
+			"it has 100 versions"), "remove some"))
 	}
 	s.CurrentVersion++
 	f.objects[i] = &api.Object{Of: &api.Object_Secret{Secret: s}}
@@ -248,7 +263,8 @@ func (f *fake) RotateSecret(_ context.Context, r *api.RotateSecretRequest) (*api
 			u.Current = false
 		}
 	}
-	f.uses = append(f.uses, &api.SecretUse{SecretId: s.GetId(), Version: s.GetCurrentVersion(), SizeBytes: uint64(len(r.GetData())), Current: true, Services: f.followers(s.GetName())})
+	f.uses = append(f.uses, &api.SecretUse{SecretId: s.GetId(), Version: s.GetCurrentVersion(), SizeBytes: uint64(len(r.GetData())),
+		Current: true, Services: f.followers(s.GetName())})
 	return &api.RotateSecretReply{Id: s.GetId(), Version: s.GetCurrentVersion(), Services: f.followers(s.GetName())}, nil
 }
 
@@ -270,14 +286,16 @@ func (f *fake) CreateService(_ context.Context, r *api.CreateServiceRequest) (*a
 	}
 	f.add(&api.Object{Of: &api.Object_Service{Service: &api.Service{Id: id, Meta: clitest.Meta(now), Spec: spec}}})
 	for slot := uint64(1); slot <= spec.GetReplicas(); slot++ {
-		task := &api.Task{Id: f.newID("t"), Meta: clitest.Meta(now), ServiceId: id, ServiceName: spec.GetName(), Slot: slot, DesiredState: api.TaskState_TASK_RUNNING, Spec: spec.GetTask(),
+		task := &api.Task{Id: f.newID("t"), Meta: clitest.Meta(now), ServiceId: id, ServiceName: spec.GetName(), Slot: slot,
+			DesiredState: api.TaskState_TASK_RUNNING, Spec: spec.GetTask(),
 			NodeId: "w1bbbbbbbbbbbbbbbbbbbbbbb", Status: &api.TaskStatus{State: api.TaskState_TASK_RUNNING, TimeNs: now}}
 		if spec.GetTask().GetNetwork().GetMode() == api.NetworkMode_NETWORK_MODE_OWN {
 			task.Address = fmt.Sprintf("10.192.0.%d", slot+1)
 		}
 		if zone := spec.GetTask().GetZone(); zone != "pci" {
 			task.NodeId = ""
-			task.Status = &api.TaskStatus{State: api.TaskState_TASK_PENDING, TimeNs: now, Message: `no suitable node (1 node not in zone "` + zone + `")`}
+			task.Status = &api.TaskStatus{State: api.TaskState_TASK_PENDING, TimeNs: now,
+				Message: `no suitable node (1 node not in zone "` + zone + `")`}
 		}
 		f.add(&api.Object{Of: &api.Object_Task{Task: task}})
 	}
@@ -304,10 +322,12 @@ func (f *fake) UpdateService(ctx context.Context, r *api.UpdateServiceRequest) (
 	}
 	if s.GetMeta().GetVersion() != r.GetVersion() {
 		f.spent = id
-		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeConflict, "updating service "+r.GetReference(), "it was changed meanwhile"), "read it again"))
+		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeConflict, "updating service "+r.GetReference(), "it was changed meanwhile"),
+			"read it again"))
 	}
 	if r.GetSpec().GetTask().GetZone() == "dmz" {
-		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeNotFound, "updating service "+r.GetReference(), `no zone is named "dmz"`), "declare it first"))
+		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeNotFound, "updating service "+r.GetReference(), `no zone is named "dmz"`),
+			"declare it first"))
 	}
 	if !proto.Equal(s.GetSpec(), r.GetSpec()) {
 		s.Meta.Version++
@@ -410,7 +430,8 @@ func (f *fake) UpdateNode(_ context.Context, r *api.UpdateNodeRequest) (*api.Cha
 
 func (f *fake) RemoveNode(_ context.Context, r *api.RemoveNodeRequest) (*api.RemoveNodeReply, error) {
 	if !r.GetForce() {
-		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeInUse, "removing node "+r.GetReference(), "it is not down"), "stop it, or use --force"))
+		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeInUse, "removing node "+r.GetReference(), "it is not down"),
+			"stop it, or use --force"))
 	}
 	change, err := f.remove(api.Kind_KIND_NODE, r.GetReference())
 	if err != nil {
@@ -427,7 +448,8 @@ func (f *fake) RemoveNode(_ context.Context, r *api.RemoveNodeRequest) (*api.Rem
 			}
 			name := f.objects[i].GetSecret().GetName()
 			if name == "old" && u.GetVersion() == 1 || name != "old" && name != "elsewhere" && u.GetCurrent() {
-				reply.Exposures = append(reply.Exposures, &api.Exposure{SecretId: u.GetSecretId(), SecretName: name, Version: u.GetVersion(), FirstNs: at, LastNs: at})
+				reply.Exposures = append(reply.Exposures,
+					&api.Exposure{SecretId: u.GetSecretId(), SecretName: name, Version: u.GetVersion(), FirstNs: at, LastNs: at})
 			}
 		}
 		reply.Done, reply.Todo = []string{"its connections were cut"}, []string{"give secret db-password a new value"}
@@ -438,7 +460,8 @@ func (f *fake) RemoveNode(_ context.Context, r *api.RemoveNodeRequest) (*api.Rem
 
 func (f *fake) UpdateCluster(_ context.Context, r *api.UpdateClusterRequest) (*api.ChangeReply, error) {
 	if r.GetLeafTtlNs() > int64(warden.LeafTTLMax) {
-		return nil, api.Error(warden.Errorf(warden.CodeInvalid, "changing the cluster", "the life of certificates is over %s", warden.LeafTTLMax))
+		return nil, api.Error(warden.Errorf(warden.CodeInvalid, "changing the cluster", "the life of certificates is over %s",
+			warden.LeafTTLMax))
 	}
 	if r.GetTrustDomain() != "" {
 		f.mu.Lock()
@@ -537,9 +560,11 @@ func (f *fake) CreateToken(_ context.Context, r *api.CreateTokenRequest) (*api.C
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	expires := time.Now().Add(time.Hour).UnixNano()
-	f.add(&api.Object{Of: &api.Object_Token{Token: &api.Token{Id: "tok000000001", Meta: clitest.Meta(time.Now().UnixNano()), Role: r.GetRole(), Zone: r.GetZone(), Hostname: r.GetHostname(),
+	f.add(&api.Object{Of: &api.Object_Token{Token: &api.Token{Id: "tok000000001", Meta: clitest.Meta(time.Now().UnixNano()), Role: r.GetRole(),
+		Zone: r.GetZone(), Hostname: r.GetHostname(),
 		Cidr: r.GetCidr(), ExpiresNs: expires, UsesMax: r.GetUsesMax(), Key: []byte("CANARY")}}})
-	return &api.CreateTokenReply{Id: "tok000000001", Token: clitest.Token, ExpiresNs: expires, Revoked: 2, Addresses: []string{"192.0.2.1:2377"}}, nil
+	return &api.CreateTokenReply{Id: "tok000000001", Token: clitest.Token, ExpiresNs: expires, Revoked: 2,
+		Addresses: []string{"192.0.2.1:2377"}}, nil
 }
 
 func (f *fake) RevokeToken(_ context.Context, r *api.ReferenceRequest) (*api.ChangeReply, error) {
@@ -583,7 +608,8 @@ func (f *fake) Events(r *api.EventsRequest, stream grpc.ServerStreamingServer[ap
 
 func (f *fake) Init(_ context.Context, r *api.InitRequest) (*api.InitReply, error) {
 	if f.info.GetState() != "uninitialized" {
-		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeInitialized, "starting a cluster", "this daemon belongs to one already"), "leave it first"))
+		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeInitialized, "starting a cluster", "this daemon belongs to one already"),
+			"leave it first"))
 	}
 	if r.GetAutolock() && (r.GetLeafTtlNs() != int64(90*24*time.Hour) || r.GetAvailability() != api.Availability_AVAILABILITY_ACTIVE) {
 		return nil, api.Error(warden.Errorf(warden.CodeInvalid, "starting a cluster", "the story asks for other settings"))
@@ -591,7 +617,8 @@ func (f *fake) Init(_ context.Context, r *api.InitRequest) (*api.InitReply, erro
 	reply := &api.InitReply{ClusterId: "cluster", NodeId: "m1aaaaaaaaaaaaaaaaaaaaaaa"}
 	if r.GetAutolock() {
 		if len(r.GetUnlockRecipient()) != 32 {
-			return nil, api.Error(warden.Errorf(warden.CodeInvalid, "starting a cluster", "the unlock recipient has %d bytes", len(r.GetUnlockRecipient())))
+			return nil, api.Error(warden.Errorf(warden.CodeInvalid, "starting a cluster", "the unlock recipient has %d bytes",
+				len(r.GetUnlockRecipient())))
 		}
 		reply.UnlockKeyId = "key0000001"
 	}
@@ -635,7 +662,8 @@ func (f *fake) Unlock(_ context.Context, r *api.UnlockRequest) (*api.UnlockReply
 		_ = key.Use(func(b []byte) error { right = string(b) == clitest.UnlockKey; return nil })
 	}
 	if !right {
-		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "unlocking", "this key does not open this manager"), "it needs key0000001"))
+		return nil, api.Error(warden.Hint(warden.Errorf(warden.CodeWrongUnlock, "unlocking", "this key does not open this manager"),
+			"it needs key0000001"))
 	}
 	return &api.UnlockReply{NodeId: "m1aaaaaaaaaaaaaaaaaaaaaaa"}, nil
 }

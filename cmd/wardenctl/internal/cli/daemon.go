@@ -156,10 +156,10 @@ const (
 // errors.
 func (c *Run) With(f action) func(*cobra.Command, []string) error { return c.call(f, wholeCall) }
 
-// Reading is like with, but --timeout applies to each reply. Lists and inspect use it.
+// Reading is like With, but --timeout applies to each reply. Lists and inspect use it.
 func (c *Run) Reading(f action) func(*cobra.Command, []string) error { return c.call(f, eachAnswer) }
 
-// Streaming is like with, for actions that run until they are interrupted. --timeout applies only
+// Streaming is like With, for actions that run until they are interrupted. --timeout applies only
 // if it was given. Neither an interrupt nor the timeout is an error.
 func (c *Run) Streaming(f action) func(*cobra.Command, []string) error { return c.call(f, nothing) }
 

@@ -45,7 +45,7 @@ func (c *Run) Inspecting(format *string, view func(ctx context.Context, d *Daemo
 	}, facts...)
 }
 
-// InspectingAll is like inspecting, for references that can name several objects.
+// InspectingAll is like Inspecting, for references that can name several objects.
 func (c *Run) InspectingAll(format *string, view func(ctx context.Context, d *Daemon, reference string) ([]dockerview.Object, error),
 	facts ...ui.Fact) action {
 	return func(ctx context.Context, d *Daemon, args []string) error {

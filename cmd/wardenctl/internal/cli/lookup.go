@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
+	"warden/internal/browse"
 	"warden/policy"
 )
 
@@ -19,24 +20,13 @@ func (d *Daemon) List(ctx context.Context, kind api.Kind, local bool, references
 	return d.Control.List(ctx, &api.ListRequest{Kind: kind, Local: local, References: references, Purpose: purposeOf(ctx)})
 }
 
-// Pick takes the records of one kind out of a reply.
-func Pick[T any](reply *api.ListReply, get func(*api.Object) *T) []*T {
-	var out []*T
-	for _, o := range reply.GetObjects() {
-		if v := get(o); v != nil {
-			out = append(out, v)
-		}
-	}
-	return out
-}
-
 // Listed lists one kind and picks its records.
 func Listed[T any](ctx context.Context, d *Daemon, kind api.Kind, local bool, get func(*api.Object) *T, references ...string) ([]*T, error) {
 	reply, err := d.List(ctx, kind, local, references...)
 	if err != nil {
 		return nil, err
 	}
-	return Pick(reply, get), nil
+	return browse.Pick(reply, get), nil
 }
 
 func NoObject(kind, ref string) error {
@@ -79,19 +69,11 @@ func (d *Daemon) Node(ctx context.Context, ref string, local bool) (*api.Node, *
 	if err != nil {
 		return nil, nil, err
 	}
-	nodes := Pick(reply, (*api.Object).GetNode)
+	nodes := browse.Pick(reply, (*api.Object).GetNode)
 	if len(nodes) != 1 {
 		return nil, nil, NoObject("node", ref)
 	}
-	return nodes[0], StatesByID(reply.GetNodes())[nodes[0].GetId()], nil
-}
-
-func StatesByID(states []*api.NodeState) map[string]*api.NodeState {
-	byID := make(map[string]*api.NodeState, len(states))
-	for _, st := range states {
-		byID[st.GetNodeId()] = st
-	}
-	return byID
+	return nodes[0], browse.StatesByID(reply.GetNodes())[nodes[0].GetId()], nil
 }
 
 // Service looks one service up.
@@ -134,7 +116,7 @@ func (d *Daemon) Cluster(ctx context.Context) (*api.Cluster, error) {
 	return c, err
 }
 
-// ClusterBasics is like cluster, but an operator who is limited to zones gets only a few fields,
+// ClusterBasics is like Cluster, but an operator who is limited to zones gets only a few fields,
 // such as the apply version.
 func (d *Daemon) ClusterBasics(ctx context.Context) (*api.Cluster, error) {
 	return d.ClusterRecord(ctx, false)
@@ -162,7 +144,7 @@ func (d *Daemon) Needs(ctx context.Context, version uint32, feature string) erro
 	return NotUpgraded(feature)
 }
 
-// NeedsIf is like needs, for a feature that the command may not use.
+// NeedsIf is like Needs, for a feature that the command may not use.
 func (d *Daemon) NeedsIf(ctx context.Context, used bool, version uint32, feature string) error {
 	if !used {
 		return nil

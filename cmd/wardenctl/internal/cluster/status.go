@@ -24,6 +24,7 @@ import (
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/browse"
 )
 
 func StatusCommand(c *cli.Run) *cobra.Command {
@@ -96,7 +97,7 @@ func readHealth(ctx context.Context, d *cli.Daemon) (*health, error) {
 		h.cluster, h.clusterErr = nil, d.Explain(ctx, err)
 		return h, nil
 	}
-	h.nodes, h.more = nodesToShow(ctx, d, cli.StatesByID(h.cluster.GetNodes()))
+	h.nodes, h.more = nodesToShow(ctx, d, browse.StatesByID(h.cluster.GetNodes()))
 	return h, nil
 }
 

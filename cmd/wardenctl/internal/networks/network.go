@@ -18,6 +18,7 @@ import (
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/browse"
 )
 
 func Command(c *cli.Run) *cobra.Command {
@@ -123,7 +124,7 @@ func networkListing(reply *api.ListReply, flags *cli.ListFlags, f opt.Filters, n
 	for _, u := range reply.GetNetworks() {
 		uses[u.GetNetworkId()] = u
 	}
-	networks := slices.SortedFunc(slices.Values(cli.Pick(reply, (*api.Object).GetNetwork)), func(a, b *api.Network) int {
+	networks := slices.SortedFunc(slices.Values(browse.Pick(reply, (*api.Object).GetNetwork)), func(a, b *api.Network) int {
 		return cmp.Compare(a.GetName(), b.GetName())
 	})
 	var rows []ui.Row
@@ -161,7 +162,7 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 			if err != nil {
 				return nil, err
 			}
-			networks := cli.Pick(reply, (*api.Object).GetNetwork)
+			networks := browse.Pick(reply, (*api.Object).GetNetwork)
 			if len(networks) != 1 || len(reply.GetNetworks()) != 1 {
 				return nil, cli.NoObject("network", ref)
 			}

@@ -14,6 +14,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/browse"
 )
 
 func ConfigCommand(c *cli.Run) *cobra.Command {
@@ -75,7 +76,7 @@ versions; and the services and the number of tasks that use each version. --pret
 		if err != nil {
 			return nil, nil, nil, err
 		}
-		configs := cli.Pick(reply, (*api.Object).GetConfig)
+		configs := browse.Pick(reply, (*api.Object).GetConfig)
 		if len(configs) != 1 {
 			return nil, nil, nil, cli.NoObject("config", ref)
 		}
@@ -124,7 +125,7 @@ func configVersion(c *cli.Run, ctx context.Context, d *cli.Daemon, ref, format s
 	if err != nil {
 		return nil, err
 	}
-	versions := cli.Pick(reply, (*api.Object).GetConfigVersion)
+	versions := browse.Pick(reply, (*api.Object).GetConfigVersion)
 	if len(versions) != 1 {
 		return nil, cli.NoObject("config", ref)
 	}

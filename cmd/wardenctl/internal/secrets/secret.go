@@ -17,6 +17,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/browse"
 	"warden/internal/namelist"
 	"warden/secrets/recipe"
 )
@@ -142,7 +143,7 @@ Values are never shown.`,
 			if err != nil {
 				return nil, err
 			}
-			secrets := cli.Pick(reply, (*api.Object).GetSecret)
+			secrets := browse.Pick(reply, (*api.Object).GetSecret)
 			if len(secrets) != 1 {
 				return nil, cli.NoObject("secret", ref)
 			}

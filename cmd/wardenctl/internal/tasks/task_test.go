@@ -9,6 +9,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/browse"
 )
 
 // Tables, filters and inspect agree that a task which has ended for good is not desired to run.
@@ -29,7 +30,8 @@ func TestDesiredStateOfEndedTasks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		found := cli.LinesOf(api.Kind_KIND_TASK, []*api.Line{{Object: &api.Object{Of: &api.Object_Task{Task: task}}}}, request.GetFilters())
+		found := (*cli.Lines)(browse.Of(api.Kind_KIND_TASK, []*api.Line{{Object: &api.Object{Of: &api.Object_Task{Task: task}}}},
+			request.GetFilters()))
 		var table strings.Builder
 		if err := TaskListing(found, flags, time.Now()).Write(&table, "{{.DesiredState}}"); err != nil ||
 			table.String() != ui.Title(c.want)+"\n" {
