@@ -11,9 +11,7 @@ import (
 // TestNamesCutShort: the names can be fetched again, so their loss must not keep images from
 // running.
 func TestNamesCutShort(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: layers have trusted attributes")
-	}
+	needRoot(t)
 	dir := filepath.Join(t.TempDir(), "images")
 	for range 2 {
 		s, err := image.Open(dir)

@@ -161,6 +161,14 @@ func (s *server) auth() []remote.Option {
 	return []remote.Option{remote.WithAuth(&authn.Basic{Username: user, Password: password}), remote.WithTransport(tr)}
 }
 
+// needRoot skips a test that opens a store, unless it runs as root.
+func needRoot(t testing.TB) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: layers have trusted attributes")
+	}
+}
+
 // open opens a store of its own.
 func open(t testing.TB) *image.Store {
 	t.Helper()
@@ -169,6 +177,7 @@ func open(t testing.TB) *image.Store {
 
 func reopen(t testing.TB, dir string) *image.Store {
 	t.Helper()
+	needRoot(t)
 	s, err := image.Open(dir)
 	if err != nil {
 		t.Fatal(err)

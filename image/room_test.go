@@ -56,6 +56,7 @@ func childRoom() {
 
 // If a new image does not fit, the store removes unused images, the least recently used first.
 func TestUnusedImagesMakeRoom(t *testing.T) {
+	needRoot(t)
 	t.Parallel()
 	refs := map[string]string{}
 	for _, size := range []int{0, 4, 5, 6, 9, 60} {

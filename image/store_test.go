@@ -75,6 +75,7 @@ func leftover(t *testing.T, dir string) (left []string) {
 // Whenever the daemon is killed, the next one finds whole layers and images or none, and clears the
 // rest away.
 func TestKilledAtAnyMoment(t *testing.T) {
+	needRoot(t)
 	var layers []v1.Layer
 	want := map[string]map[string]string{}
 	for i := range 4 {
@@ -271,6 +272,7 @@ func TestCancel(t *testing.T) {
 }
 
 func TestOpenIsPrivate(t *testing.T) {
+	needRoot(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "images")
 	reopen(t, dir)
@@ -308,6 +310,7 @@ func childFull() {
 
 // A disk that is too small is not filled up: the image is refused, and what was written is gone.
 func TestFullDisk(t *testing.T) {
+	needRoot(t)
 	var large, many []fileHeader
 	for i := range 40 {
 		large = append(large, file(fmt.Sprint(i), strings.Repeat("x", 1<<20)))
