@@ -35,13 +35,15 @@ type report struct {
 	output     map[string][]string // of the running tests and packages, by id
 	ended      map[string]event    // the results of tests, without subtests, by id
 	began      map[string]time.Time
-	hasCrashed bool // whether a test binary exited in the middle of a test
+	hasFailed  map[string]bool // by package
+	hasCrashed bool            // whether a test binary exited in the middle of a test
 }
 
 // read prints the report. It returns true if at least one test passed, none failed, every planned
 // test ran, and every skip is allowed.
 func (r *report) read(in io.Reader) bool {
-	r.leftOut, r.output, r.ended, r.began = map[string]int{}, map[string][]string{}, map[string]event{}, map[string]time.Time{}
+	r.leftOut, r.output, r.hasFailed = map[string]int{}, map[string][]string{}, map[string]bool{}
+	r.began, r.ended = map[string]time.Time{}, map[string]event{}
 	began := time.Now()
 	s := bufio.NewScanner(in)
 	s.Buffer(nil, 16<<20)
@@ -71,17 +73,24 @@ func (r *report) read(in io.Reader) bool {
 	if err := s.Err(); err != nil {
 		r.fails = append(r.fails, "reading the output of the tests: "+err.Error())
 	}
-	// After a failure, the tests that it kept from running say nothing new.
-	if len(r.fails) == 0 {
-		for _, t := range r.planned {
-			if _, ok := r.ended[t.id()]; !ok {
-				r.fails = append(r.fails, t.id()+" did not run")
-			}
-		}
-	}
+	r.failMissing()
 	r.printTimes(time.Since(began))
 	r.printResults()
 	return len(r.fails) == 0 && r.passed > 0
+}
+
+// failMissing adds a failure for each package with planned tests that have no result.
+func (r *report) failMissing() {
+	missing := map[string][]string{}
+	for _, t := range r.planned {
+		// A package that has failed, for example in its build, is already reported.
+		if _, ok := r.ended[t.id()]; !ok && !r.hasFailed[t.pkg] {
+			missing[t.pkg] = append(missing[t.pkg], t.name)
+		}
+	}
+	for _, pkg := range slices.Sorted(maps.Keys(missing)) {
+		r.fails = append(r.fails, cut(pkg+" did not run "+strings.Join(missing[pkg], " ")))
+	}
 }
 
 func (r *report) endPackage(e event) {
@@ -91,6 +100,7 @@ func (r *report) endPackage(e event) {
 	if e.Action != "fail" {
 		return
 	}
+	r.hasFailed[e.Package] = true
 	r.fails = append(r.fails, e.id()+said(r.output[e.id()]))
 	fmt.Fprint(r.out, strings.Join(r.output[e.id()], ""))
 	// Report the tests that were still running when the test binary exited. Their output holds the

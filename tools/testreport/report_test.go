@@ -82,7 +82,7 @@ func TestTiersAreTimed(t *testing.T) {
 	if r.read(strings.NewReader(events.String())) {
 		t.Error("read() = true, want false, because p C did not run")
 	}
-	wantIn(t, out.String(), "fail  p C did not run\n",
+	wantIn(t, out.String(), "fail  p did not run C\n",
 		"time  tier test  2s\n      p (units)  2s\ntime  tier engine  28s\n      q (units)  20s\n      p (units)  7s\n")
 }
 
