@@ -53,6 +53,13 @@ func TestWindowsKeepsKeysOutOfTheRoamingProfile(t *testing.T) {
 	}
 	wantFiles("after a renewal", "roaming/a.json")
 
+	check(os.Mkdir(filepath.Join(string(old), "sealed"), 0o700))
+	for name, want := range map[string]Folder{"sealed": old, "audit": f} {
+		if got := f.Locate(name); got != filepath.Join(string(want), name) {
+			t.Errorf("Locate(%s) = %s, want it in %s", name, got, want)
+		}
+	}
+
 	check(f.add(t.Context(), "b", must(f.Read("a"))))
 	wantFiles("after a login", "local/b.json", "roaming/a.json")
 	if got := must(f.Names()); !slices.Equal(got, []string{"a", "b"}) {

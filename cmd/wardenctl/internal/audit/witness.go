@@ -36,7 +36,7 @@ func openWitness(cluster string) (witness, error) {
 	if cluster == "" || strings.Trim(cluster, "0123456789abcdefghijklmnopqrstuvwxyz") != "" {
 		return witness{}, warden.Errorf(warden.CodeInvalid, op, "the manager sent a malformed cluster ID")
 	}
-	w := witness{path: filepath.Join(string(folder), "audit", cluster+".json")}
+	w := witness{path: folder.Locate("audit", cluster+".json")}
 	raw, err := ui.ReadFile(op, w.path, witnessMax)
 	if warden.CodeOf(err) == warden.CodeNotFound {
 		return w, nil

@@ -224,7 +224,7 @@ func (h *health) write(w io.Writer, now time.Time) error {
 		line("Tasks here", "%d", len(info.GetTasks()))
 	}
 	if info.GetState() == "locked" {
-		line("Lock", "locked with unlock key %s: run `wardenctl swarm unlock`", info.GetUnlockKeyId())
+		line("Lock", "locked with the unlock key whose ID is %s: run `wardenctl swarm unlock`", info.GetUnlockKeyId())
 		if p := info.GetUnlockProgress(); p.GetThreshold() > 0 {
 			line("Shares", "%s", describeProgress(p))
 		}

@@ -6,7 +6,6 @@ package signing
 
 import (
 	"context"
-	"path/filepath"
 	"slices"
 
 	"warden"
@@ -44,7 +43,7 @@ func EditIn(ctx context.Context, c *cli.Run, d *cli.Daemon, zones ...string) (*E
 // userMemory returns the folder with the digests of the secrets that this user has sealed.
 func userMemory() deploy.Memory {
 	if dir := remote.UserFolder(); dir != "" {
-		return deploy.Memory(filepath.Join(string(dir), "sealed"))
+		return deploy.Memory(dir.Locate("sealed"))
 	}
 	return ""
 }

@@ -162,7 +162,7 @@ const (
 
 // rememberRotation notes that the key file at path has a newer key than its zone.
 func rememberRotation(c *cli.Run, keys *guard.Keys, path string) error {
-	settings := string(remote.UserFolder())
+	settings := remote.UserFolder()
 	if settings == "" {
 		return warden.Errorf(warden.CodeNotFound, "", "this user has no folder for settings")
 	}
@@ -177,7 +177,7 @@ func rememberRotation(c *cli.Run, keys *guard.Keys, path string) error {
 	} else if len(outdated) == 0 {
 		return err
 	}
-	dir := filepath.Join(settings, rotatedKeysDir)
+	dir := settings.Locate(rotatedKeysDir)
 	if err := durable.MkdirPrivate(dir); err != nil {
 		return err
 	}
@@ -206,11 +206,11 @@ func signedKey(c *cli.Run, zone string) (string, error) {
 // rotatedKeyFile returns the path of the file to which this user has added a successor of the key,
 // or "".
 func rotatedKeyFile(key *api.ZonePublicKey) string {
-	settings := string(remote.UserFolder())
+	settings := remote.UserFolder()
 	if settings == "" {
 		return ""
 	}
 	// Most keys have no note.
-	path, _ := durable.ReadPrivate(filepath.Join(settings, rotatedKeysDir, guard.KeyID(key)), rotatedNoteMax)
+	path, _ := durable.ReadPrivate(settings.Locate(rotatedKeysDir, guard.KeyID(key)), rotatedNoteMax)
 	return string(path)
 }
