@@ -423,10 +423,22 @@ func (w *watcher) add(t *task) {
 }
 
 // poke wakes the stream, which then sends the pending updates.
-func (w *watcher) poke() {
+func (w *watcher) poke() { notify(w.wake) }
+
+// notify puts a value into c, unless c is full.
+func notify(c chan<- struct{}) {
 	select {
-	case w.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
 }
 

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -61,9 +62,7 @@ func (a *Assignment) plus(set *api.AssignmentSet) (*Assignment, error) {
 	}
 	next := &Assignment{NodeID: a.NodeID, OwnZone: a.OwnZone, Sequence: set.GetSequence(), Complete: a.Complete || set.GetComplete(), Zone: set.GetZone(),
 		Tasks: map[string]*api.Task{}, Secrets: map[string]bool{}}
-	for id, task := range a.Tasks {
-		next.Tasks[id] = task
-	}
+	maps.Copy(next.Tasks, a.Tasks)
 	for id := range a.Secrets {
 		next.Secrets[id] = true
 	}

@@ -43,13 +43,8 @@ func (in *onlyInput) killIfCutOff(life context.Context) {
 	// A daemon that is stopping still sends the signal.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(life), cutOffFor)
 	defer cancel()
-	if executor.Await(ctx, t.begun) != nil || t.exec == nil {
+	if executor.Await(ctx, t.begun) != nil || t.exec == nil || isClosed(t.exited) {
 		return
-	}
-	select {
-	case <-t.exited:
-		return
-	default:
 	}
 	t.a.mu.Lock()
 	t.signals.cutOff = true

@@ -11,9 +11,7 @@ import (
 
 // healthOf returns the last known health of a task, without waiting for a check.
 func healthOf(e executor.Task) (known executor.Health) {
-	ended, cancel := context.WithCancel(context.Background())
-	cancel()
-	_ = e.Health(ended, func(h executor.Health) { known = h }) // task.check retries after an error
+	_ = e.Health(atOnce, func(h executor.Health) { known = h }) // task.check retries after an error
 	return known
 }
 

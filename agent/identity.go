@@ -88,7 +88,7 @@ func (t *task) awaitIdentity(ctx context.Context) bool {
 		select {
 		case <-id.News():
 		case <-t.stop:
-			t.set(api.TaskState_TASK_SHUTDOWN, "stopped before it was started", "")
+			t.stoppedUnstarted()
 			return false
 		case <-ctx.Done():
 			return false

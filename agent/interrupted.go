@@ -28,3 +28,7 @@ func (t *task) runsOnce() bool {
 	defer t.a.mu.Unlock()
 	return t.record.GetOfRun() && t.record.GetSpec().GetRestart() == api.RestartCondition_RESTART_NONE
 }
+
+func (t *task) stoppedUnstarted() {
+	t.set(api.TaskState_TASK_SHUTDOWN, "stopped before it was started", "")
+}

@@ -86,10 +86,8 @@ func (s *session) Network(stream grpc.BidiStreamingServer[api.NetworkSet, api.Ne
 		s.a.cfg.Logger.Error("refused network state", "manager_id", s.manager, "error", refused)
 		return warden.Wrap(op, refused)
 	}
-	select {
-	case <-s.over:
+	if isClosed(s.over) {
 		return nil
-	default:
 	}
 	return warden.Wrap(op, err)
 }
@@ -157,12 +155,10 @@ func (c *checkedSets) Recv() (*api.NetworkSet, error) {
 
 // refusal returns why a set was refused, or nil if no set was refused.
 func (c *checkedSets) refusal() error {
-	select {
-	case <-c.done:
+	if isClosed(c.done) {
 		return c.refused
-	default:
-		return nil
 	}
+	return nil
 }
 
 // CheckNetwork looks for problems of the node's network, in general or on the path from one of its

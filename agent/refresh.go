@@ -18,10 +18,7 @@ func (t *task) poke() {
 		t.startFollow = nil
 		start()
 	}
-	select {
-	case t.news <- struct{}{}:
-	default:
-	}
+	notify(t.news)
 }
 
 // followLater runs follow in wg once the task's record asks for a refresh. After cancel, follow is

@@ -83,14 +83,7 @@ func (s *session) endedWell() bool { return s.endedHere() || time.Since(s.since)
 
 // endedHere reports whether this node has ended or renewed the session.
 func (s *session) endedHere() bool {
-	for _, c := range []chan struct{}{s.renewed, s.over} {
-		select {
-		case <-c:
-			return true
-		default:
-		}
-	}
-	return false
+	return isClosed(s.renewed) || isClosed(s.over)
 }
 
 // enter makes s the current session. If there already is one, s becomes its successor and takes
@@ -445,10 +438,7 @@ func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.Wa
 			}
 			if req.GetTimeNs() != 0 {
 				s.redial.Store(&redial{time.Now(), time.Duration(req.GetRedialSpreadNs())})
-				select {
-				case asked <- struct{}{}:
-				default:
-				}
+				notify(asked)
 			}
 		}
 	}()
@@ -518,10 +508,8 @@ func report(pending map[string]*api.TaskStatus, stream grpc.BidiStreamingServer[
 // leaf. Otherwise a manager that missed the answer to Install would replace that leaf's key in the
 // node's record, and the node has no older leaf to fall back on.
 func (s *session) Renew(_ context.Context, req *api.RenewRequest) (*api.RenewReply, error) {
-	select {
-	case <-s.renewed:
+	if isClosed(s.renewed) {
 		return nil, warden.Errorf(warden.CodeConflict, "creating a key for the next leaf", "this session has already delivered a certificate")
-	default:
 	}
 	csr, err := s.a.cfg.Renew()
 	if err != nil {
@@ -557,13 +545,7 @@ func (s *session) Logs(req *api.LogsRequest, stream grpc.ServerStreamingServer[a
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	go func() { // ends with ctx
-		select {
-		case <-s.over:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
+	onClose(ctx, s.over, cancel)
 	options := executor.LogOptions{Follow: req.GetFollow(), Tail: req.GetTail()}
 	if ns := req.GetSinceNs(); ns != 0 {
 		options.Since = time.Unix(0, ns)
@@ -571,12 +553,9 @@ func (s *session) Logs(req *api.LogsRequest, stream grpc.ServerStreamingServer[a
 	err := exec.Logs(ctx, options, func(l executor.Line) error {
 		return stream.Send(&api.LogChunk{TaskId: req.GetTaskId(), NodeId: s.a.cfg.NodeID, TimeNs: l.Time.UnixNano(), Stderr: l.Stderr, Data: l.Data, End: api.LineEnd(l.End)})
 	})
-	select {
-	case <-s.over:
-		if err != nil { // the log is not finished, and can be resumed in the next session
-			return warden.Errorf(warden.CodeUnavailable, "", "the session has ended")
-		}
-	default:
+	// the log is not finished, and can be resumed in the next session
+	if isClosed(s.over) && err != nil {
+		return warden.Errorf(warden.CodeUnavailable, "", "the session has ended")
 	}
 	return err
 }
@@ -599,10 +578,8 @@ func (s *session) Evict(ctx context.Context, req *api.EvictRequest) (*api.EvictR
 		return nil, ctx.Err()
 	}
 	// An eviction also ends the session, so both channels may be closed.
-	select {
-	case <-s.evicted:
+	if isClosed(s.evicted) {
 		return &api.EvictReply{}, nil
-	default:
-		return nil, warden.Errorf(warden.CodeUnavailable, "evicting", "the session has ended")
 	}
+	return nil, warden.Errorf(warden.CodeUnavailable, "evicting", "the session has ended")
 }

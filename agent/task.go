@@ -98,14 +98,7 @@ func (t *task) order(drop bool) {
 }
 
 // told reports whether the task has been told to stop.
-func (t *task) told() bool {
-	select {
-	case <-t.stop:
-		return true
-	default:
-		return false
-	}
-}
+func (t *task) told() bool { return isClosed(t.stop) }
 
 // live drives the task from its current state to its end, and wipes it once it is dropped. It
 // returns when the task is removed or ctx ends. If ctx ends, the task stays as it is (invariant
@@ -144,12 +137,12 @@ func (t *task) live(ctx context.Context) {
 // begin starts the task, unless it is told to stop first.
 func (t *task) begin(ctx context.Context) {
 	if t.told() {
-		t.set(api.TaskState_TASK_SHUTDOWN, "stopped before it was started", "")
+		t.stoppedUnstarted()
 		return
 	}
 	if !t.awaitVolumes(ctx) {
 		if t.told() {
-			t.set(api.TaskState_TASK_SHUTDOWN, "stopped before it was started", "")
+			t.stoppedUnstarted()
 		}
 		return
 	}
@@ -160,7 +153,7 @@ func (t *task) begin(ctx context.Context) {
 	select {
 	case t.a.starts <- struct{}{}:
 	case <-t.stop:
-		t.set(api.TaskState_TASK_SHUTDOWN, "stopped before it was started", "")
+		t.stoppedUnstarted()
 		return
 	case <-ctx.Done():
 		return
