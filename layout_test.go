@@ -93,7 +93,7 @@ var may = map[string]string{
 	"network/feed":         ". api network store taskspec",
 	"zoneview":             ". internal/fieldrule api",
 	"zoneview/feed":        ". api store zoneview",
-	"readapi":              ". api dockerapi executor zoneview internal/durable",
+	"readapi":              ". api dockerapi executor zoneview internal/durable internal/unixsocket",
 	"network/rules":        ". api network internal/netdump internal/thread",
 	"network/tunnel":       ". api network internal/cgroups internal/systemd",
 	"network/names":        ". api network internal/fairshare internal/netns internal/servicehost",
@@ -107,7 +107,7 @@ var may = map[string]string{
 	"tmpfsmount":       ". taskspec internal/sensitive internal/thread",
 	"executor":         ". taskspec internal/sensitive",
 	"executor/confine": "",
-	"executor/health":  ". executor executor/confine taskspec internal/drain",
+	"executor/health":  ". executor executor/confine taskspec internal/drain internal/unixsocket",
 	"executor/mounts":  ". executor/confine taskspec internal/durable internal/thread internal/shellword",
 	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/sensitive internal/thread",
 	"executor/process": ". executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
@@ -115,8 +115,8 @@ var may = map[string]string{
 		"internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",
 	"executor/docker": ". executor executor/internal/etcfile executor/internal/gate executor/confine executor/health " +
 		"executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns " +
-		"internal/sensitive internal/thread internal/cpulevel image internal/backoff internal/host",
-	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel",
+		"internal/sensitive internal/thread internal/cpulevel image internal/backoff internal/host internal/unixsocket",
+	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel internal/unixsocket",
 	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
 	"internal/backoff":     ".",
 	"agent":                ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger internal/host",
@@ -187,7 +187,7 @@ var may = map[string]string{
 		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
 		"internal/charterwarn internal/namelist internal/shellword internal/browse",
 
-	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain",
+	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain internal/unixsocket",
 	"executor/process/helper":   "executor/process executor/internal/gate",
 	"executor/internal/etcfile": "executor taskspec",
 	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner internal/hosttasks",

@@ -15,7 +15,6 @@ package readapi
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
@@ -27,6 +26,7 @@ import (
 	"warden/api"
 	"warden/dockerapi"
 	"warden/executor"
+	"warden/internal/unixsocket"
 	"warden/zoneview"
 )
 
@@ -97,18 +97,10 @@ func listen(dir string) (l *net.UnixListener, name string, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, "", err
 	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return nil, "", err
-	}
-	defer d.Close()
 	name = warden.NewID() + ".sock"
-	// The path leads through /proc/self/fd, because the address of a socket is limited to 107
-	// bytes.
-	if l, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), name)}); err != nil {
+	if l, err = unixsocket.ListenWithin("unix", dir, name); err != nil {
 		return nil, "", err
 	}
-	l.SetUnlinkOnClose(false)
 	if err := os.Chmod(filepath.Join(dir, name), 0o666); err != nil {
 		l.Close()
 		return nil, "", err

@@ -200,16 +200,10 @@ func Replace(pidfd int, target string, p Plan) error {
 		return err
 	}
 	defer mount.Close()
-	return fail("replacing the tmpfs at "+target, thread.Run(func() error { return replace(pidfd, int(mount.Fd()), target) }))
+	return fail("replacing the tmpfs at "+target, thread.Inside(pidfd, func() error { return replace(int(mount.Fd()), target) }))
 }
 
-func replace(pidfd, fd int, target string) error {
-	if err := unix.Unshare(unix.CLONE_FS); err != nil {
-		return err
-	}
-	if err := unix.Setns(pidfd, unix.CLONE_NEWNS); err != nil {
-		return err
-	}
+func replace(fd int, target string) error {
 	dir, err := unix.Openat2(unix.AT_FDCWD, target, &unix.OpenHow{Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
 	if err != nil {
 		return err

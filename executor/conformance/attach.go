@@ -19,20 +19,12 @@ import (
 // RunAttach runs the cases for executor.Attacher and executor.Signaller, in parallel. If h.OwnFiles
 // is true, the tasks have ordinary confinement.
 func RunAttach(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
-	for _, c := range []struct {
-		name string
-		test func(*testing.T, suite)
-	}{
+	runCases(t, open, h, []testCase{
 		{"Filter", testFilter}, {"SlowClient", testSlowClient}, {"StalledTerminal", testStalledTerminal},
 		{"Clients", testClients}, {"DetachEndsInput", testDetachEndsInput}, {"StartFails", testAttachedStartFails},
 		{"Terminal", func(t *testing.T, s suite) { testAttachedTerminal(t, s, taskspec.InitAlways) }},
 		{"TerminalOfFirst", func(t *testing.T, s suite) { testAttachedTerminal(t, s, taskspec.InitNever) }},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
-			c.test(t, suite{Host: h, e: open(t)})
-		})
-	}
+	})
 }
 
 // as returns the task as one of the optional interfaces of package executor.
@@ -195,9 +187,7 @@ func testClients(t *testing.T, s suite) {
 	spec.Command = []string{"perl", "-e", `$| = 1; $SIG{$_} = sub { print "$_[0]\n" } for qw(HUP PIPE RTMIN); print "ready\n";
 		while (1) { $n = sysread STDIN, $_, 99; defined $n or next; $n or exit 1; /flood/ ? print STDERR "x" x (4 << 20) : print }`}
 	spec.Container.Stdin = taskspec.StdinOpen
-	task := s.start(t, spec)
-	line, _ := follow(t, task, -1)
-	line()
+	task := s.startReady(t, spec)
 	a := attach(t, as[executor.Attacher](t, task), executor.Streams{})
 	a.write("a\n")
 	// The engine may pass on the first line to a client that attaches just after the log got it.
@@ -208,11 +198,8 @@ func testClients(t *testing.T, s suite) {
 	}
 	a.input.Close() // ends neither the input nor the client's output
 
-	tasks, err := adopt(t, s.Reopen(t, s.e))
-	if err != nil || len(tasks) != 1 {
-		t.Fatalf("Adopt() = %d tasks, %v", len(tasks), err)
-	}
-	adopted, signaller := as[executor.Attacher](t, tasks[0]), as[executor.Signaller](t, tasks[0])
+	only := s.adoptOnly(t)
+	adopted, signaller := as[executor.Attacher](t, only), as[executor.Signaller](t, only)
 	b := attach(t, adopted, executor.Streams{})
 	both := func(want string) {
 		t.Helper()
@@ -279,9 +266,7 @@ func testAttachedStartFails(t *testing.T, s suite) {
 	if got, err := c.rest(); got != "" || err == nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the client of a failed start got %q, %v", got, err)
 	}
-	if left := s.Residue(t, s.e, spec.TaskID); len(left) > 0 {
-		t.Errorf("Start() left %q", left)
-	}
+	s.leftNothing(t, "Start()", spec.TaskID)
 }
 
 // testAttachedTerminal checks a task as `docker run -it` makes it. The input of a terminal never

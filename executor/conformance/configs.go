@@ -20,8 +20,7 @@ func config(target, value string) executor.SecretFile {
 func testConfigs(t *testing.T, s suite) {
 	spec := s.spec("")
 	spec.Command, spec.Configs = []string{"/bin/cat", "/etc/first.conf"}, []executor.SecretFile{config("/etc/first.conf", "first\n")}
-	task := s.start(t, spec)
-	wait(t, task)
+	task := s.finish(t, spec)
 	if out, errs := output(t, task); out != "first\n" {
 		t.Errorf("config = %q, %q", out, errs)
 	}

@@ -21,8 +21,7 @@ import (
 
 func testLogs(t *testing.T, s suite) {
 	long := warden.LogLineMax + 10
-	task := s.start(t, s.spec(fmt.Sprintf("echo one; echo; echo two >&2; printf 'a\\000b\\n'; head -c %d /dev/zero | tr '\\0' x; echo; printf tail", long)))
-	wait(t, task)
+	task := s.finish(t, s.spec(fmt.Sprintf("echo one; echo; echo two >&2; printf 'a\\000b\\n'; head -c %d /dev/zero | tr '\\0' x; echo; printf tail", long)))
 	stdout, stderr := output(t, task)
 	want := "one\n\na\x00b\n" + strings.Repeat("x", warden.LogLineMax) + "\n" + strings.Repeat("x", 10) + "\ntail\n"
 	if stdout != want || stderr != "two\n" {
@@ -68,8 +67,7 @@ func testLogsByPath(t *testing.T, s suite) {
 // line that arrives in several pieces may have an unknown line ending.
 func testLogsExact(t *testing.T, s suite) {
 	const out = "seq 2000; head -c 100000 /dev/zero | tr '\\0' x; printf '\\n\\r\\n\\n \\377\\000\\t\\n'; head -c 16384 /dev/zero | tr '\\0' y; echo; printf end"
-	task := s.start(t, s.spec(out+"; "+"(echo; printf 'errors, too') >&2"))
-	wait(t, task)
+	task := s.finish(t, s.spec(out+"; "+"(echo; printf 'errors, too') >&2"))
 	var got [2]strings.Builder
 	// goesOn records for each stream whether its line is unfinished, because lines of the other
 	// stream may arrive between two pieces.
@@ -151,9 +149,7 @@ func testLogsFollow(t *testing.T, s suite) {
 	if got := last(); got != "two" {
 		t.Errorf("Logs(Follow, Tail: 1) = %q", got)
 	}
-	if err := task.Stop(t.Context(), patience); err != nil {
-		t.Fatal(err)
-	}
+	must(t, task.Stop(t.Context(), patience))
 	for _, next := range []func() string{line, last} {
 		if got := next(); got != "three" {
 			t.Errorf("Logs(Follow) after Stop = %q", got)
@@ -175,17 +171,14 @@ func testLogsFollow(t *testing.T, s suite) {
 	if now, _ := follow(t, ticks, 0); now() != "tick" {
 		t.Error("Logs(Follow, Tail: 0) begins with what was there before")
 	}
-	if err := ticks.Stop(t.Context(), 0); err != nil {
-		t.Fatal(err)
-	}
+	must(t, ticks.Stop(t.Context(), 0))
 }
 
 // testLogsBounded checks that the newest lines are kept, without a gap, when a task writes more
 // than the log holds.
 func testLogsBounded(t *testing.T, s suite) {
 	const lines, width = 16_000, 1000 // 16 MB
-	task := s.start(t, s.spec(fmt.Sprintf("seq -f '%%0%d.0f' %d", width, lines)))
-	wait(t, task)
+	task := s.finish(t, s.spec(fmt.Sprintf("seq -f '%%0%d.0f' %d", width, lines)))
 	var first, last, size int
 	err := task.Logs(t.Context(), executor.LogOptions{Tail: -1}, func(l executor.Line) error {
 		n, err := strconv.Atoi(strings.TrimLeft(string(l.Data), "0"))
@@ -208,8 +201,7 @@ func testSecrets(t *testing.T, s suite) {
 	spec := s.spec("")
 	// the program reads the secret first
 	spec.Command, spec.Secrets = []string{"/bin/cat", "/run/secrets/password"}, []executor.SecretFile{file}
-	task := s.start(t, spec)
-	wait(t, task)
+	task := s.finish(t, spec)
 	if out, errs := output(t, task); out != canary+"\n" {
 		t.Errorf("secret = %q, %q", out, errs)
 	}
@@ -262,8 +254,7 @@ func testSecretsNowhereElse(t *testing.T, s suite) {
 	spec := s.spec("trap 'exit 0' TERM; cat /run/secrets/password > /dev/null && echo ready; " + Idle)
 	spec.Secrets = []executor.SecretFile{file}
 	mountsBefore := hostMounts(t)
-	task := s.start(t, spec)
-	line, _ := follow(t, task, -1)
+	task, line := s.startFollowed(t, spec)
 	if got := line(); got != "ready" {
 		t.Fatalf("first line = %q", got)
 	}
@@ -289,9 +280,7 @@ func testSecretsNowhereElse(t *testing.T, s suite) {
 				}
 			}
 		}
-		if err := task.Stop(t.Context(), warden.StopGraceDefault); err != nil {
-			t.Fatal(err)
-		}
+		must(t, task.Stop(t.Context(), warden.StopGraceDefault))
 	}
 }
 
@@ -300,9 +289,7 @@ func testSecretsNowhereElse(t *testing.T, s suite) {
 func hostMounts(t *testing.T) map[string]string {
 	t.Helper()
 	b, err := os.ReadFile("/proc/self/mountinfo")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	tmpfs := map[string]string{}
 	for line := range strings.Lines(string(b)) {
 		if strings.Contains(line, " - tmpfs ") {
@@ -326,9 +313,7 @@ func testSecretsOfOthers(t *testing.T, s suite) {
 
 func testIsolation(t *testing.T, s suite) {
 	hidden := filepath.Join(t.TempDir(), "host-file")
-	if err := os.WriteFile(hidden, nil, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(hidden, nil, 0o644))
 	s.sh(t, fmt.Sprintf(`hostfiles=%t; fail() { echo "$*" >&2; bad=1; }
 		status() { grep "^$1:" /proc/self/status | tr -d ' \t' | cut -d: -f2; }
 		for c in CapInh CapPrm CapEff CapBnd CapAmb; do test "$(status $c)" = 0000000000000000 || fail "$c $(status $c)"; done
@@ -394,11 +379,7 @@ func testSystemCalls(t *testing.T, s suite) {
 	}
 	spec := s.spec("")
 	spec.Command = []string{"/usr/bin/perl", "-e", script + "exit $bad;"}
-	task := s.start(t, spec)
-	if exit := wait(t, task); exit.Code != 0 {
-		out, errs := output(t, task)
-		t.Errorf("ended with %+v\n%s%s", exit, out, errs)
-	}
+	s.succeeds(t, spec)
 	if unix.SYS_GETPID != 39 {
 		return // only amd64 has the x32 ABI
 	}
@@ -424,12 +405,8 @@ func testMemoryLimit(t *testing.T, s suite) {
 	// after Start has returned, so the script starts the child when Stop sends SIGTERM.
 	spec = s.spec(`grow() { perl -e 'my $x = "x" x (256 << 20)'; echo $?; exit 3; }; trap grow TERM; echo ready; ` + Idle)
 	spec.LimitMemoryBytes = 64 << 20
-	task = s.start(t, spec)
-	line, _ := follow(t, task, -1)
-	line()
-	if err := task.Stop(t.Context(), patience); err != nil {
-		t.Fatal(err)
-	}
+	task = s.startReady(t, spec)
+	must(t, task.Stop(t.Context(), patience))
 	exit := wait(t, task)
 	if out, _ := output(t, task); exit.Code != 3 || !exit.OutOfMemory || out != "ready\n137\n" {
 		t.Errorf("a task whose child was over the memory limit ended with %+v, output %q", exit, out)
@@ -449,8 +426,7 @@ func testPidsLimit(t *testing.T, s suite) {
 	spec := s.spec("")
 	spec.Command = []string{"/usr/bin/perl", "-e",
 		"my $n = 0; while ($n < 2000) { my $p = fork; last unless defined $p; if (!$p) { sleep 1000; exit } $n++ } print \"$n\\n\"; exit 0"}
-	task := s.start(t, spec)
-	wait(t, task)
+	task := s.finish(t, spec)
 	out, _ := output(t, task)
 	if n, err := strconv.Atoi(strings.TrimSpace(out)); err != nil || n < s.Pids/2 || n > s.Pids {
 		t.Errorf("a task started %q processes, want at most %d", out, s.Pids)

@@ -12,6 +12,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -54,13 +55,8 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 		t.Skip("executors need root")
 	}
 	// Parallel tests cannot use t.Setenv, so the variable stays set until the process ends.
-	if err := os.Setenv(daemonVar, "of the daemon"); err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		name string
-		test func(*testing.T, suite)
-	}{
+	must(t, os.Setenv(daemonVar, "of the daemon"))
+	runCases(t, open, h, []testCase{
 		{"Exit", testExit}, {"Refusals", testRefusals}, {"Wait", testWait}, {"Stop", testStop}, {"StopKillsAll", testStopKillsAll},
 		{"StopSooner", testStopSooner}, {"OwnGrace", testOwnGrace}, {"Reaps", testReaps}, {"Environment", testEnvironment}, {"Logs", testLogs}, {"LogsByPath", testLogsByPath}, {"LogsExact", testLogsExact}, {"LogsSince", testLogsSince}, {"LogsFollow", testLogsFollow},
 		{"LogLimits", testLogLimits},
@@ -72,11 +68,30 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 		{"Volumes", testVolumes}, {"MountOverSecrets", testMountOverSecrets}, {"VolumeFill", testVolumeFill}, {"VolumeOwners", testVolumeOwners}, {"BindMounts", testBindMounts}, {"Socket", testSocket}, {"Tmpfs", testTmpfs}, {"Isolation", testIsolation}, {"SystemCalls", testSystemCalls},
 		{"LimitsVisible", testLimitsVisible}, {"MemoryLimit", testMemoryLimit}, {"PidsLimit", testPidsLimit}, {"Adopt", testAdopt}, {"Remove", testRemove}, {"Many", testMany},
 		{"NetworkHost", testNetworkHost}, {"NetworkNone", testNetworkNone}, {"NetworkOwn", testNetworkOwn}, {"NetworkFails", testNetworkFails},
-	} {
+	})
+}
+
+// testCase is a case of the suite, with the name of its subtest.
+type testCase struct {
+	name string
+	test func(*testing.T, suite)
+}
+
+// runCases runs the cases in parallel, each with an executor of its own.
+func runCases(t *testing.T, open func(t *testing.T) executor.Executor, h Host, cases []testCase) {
+	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			c.test(t, suite{Host: h, e: open(t)})
 		})
+	}
+}
+
+// must ends the test if err is not nil.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -122,11 +137,81 @@ func (s suite) start(t *testing.T, spec executor.Spec) executor.Task {
 		if err := task.Remove(context.Background()); err != nil {
 			t.Errorf("Remove() = %v", err)
 		}
-		if left := s.Residue(t, s.e, task.ID()); len(left) > 0 {
-			t.Errorf("Remove() left %q", left)
-		}
+		s.leftNothing(t, "Remove()", task.ID())
 	})
 	return task
+}
+
+// startFollowed starts a task. line returns the next line of its log.
+func (s suite) startFollowed(t *testing.T, spec executor.Spec) (task executor.Task, line func() string) {
+	t.Helper()
+	task = s.start(t, spec)
+	line, _ = follow(t, task, -1)
+	return task, line
+}
+
+// startReady starts a task and waits for its first line.
+func (s suite) startReady(t *testing.T, spec executor.Spec) executor.Task {
+	t.Helper()
+	task, line := s.startFollowed(t, spec)
+	line()
+	return task
+}
+
+// succeeds runs a task to its end and expects exit code 0.
+func (s suite) succeeds(t *testing.T, spec executor.Spec) executor.Task {
+	t.Helper()
+	task := s.start(t, spec)
+	if exit := wait(t, task); exit.Code != 0 {
+		out, errs := output(t, task)
+		t.Errorf("ended with %+v\n%s%s", exit, out, errs)
+	}
+	return task
+}
+
+// finish runs a task to its end.
+func (s suite) finish(t *testing.T, spec executor.Spec) executor.Task {
+	t.Helper()
+	task := s.start(t, spec)
+	wait(t, task)
+	return task
+}
+
+// refuses expects that Start fails with the code.
+func (s suite) refuses(t *testing.T, what string, spec executor.Spec, code warden.Code) {
+	t.Helper()
+	if _, err := s.e.Start(t.Context(), spec); warden.CodeOf(err) != code {
+		t.Errorf("Start(%s) = %v, want code %s", what, err, code)
+	}
+}
+
+// leftNothing expects that a call has left nothing of the task on this host.
+func (s suite) leftNothing(t *testing.T, call, taskID string) {
+	t.Helper()
+	if left := s.Residue(t, s.e, taskID); len(left) > 0 {
+		t.Errorf("%s left %q", call, left)
+	}
+}
+
+// adoptOnly returns the executor's only task as a restarted daemon has it.
+func (s suite) adoptOnly(t *testing.T) executor.Task {
+	t.Helper()
+	tasks, err := adopt(t, s.Reopen(t, s.e))
+	if err != nil || len(tasks) != 1 {
+		t.Fatalf("Adopt() = %d tasks, %v", len(tasks), err)
+	}
+	return tasks[0]
+}
+
+// readopt returns the task as a restarted daemon has it.
+func (s suite) readopt(t *testing.T, task executor.Task) executor.Task {
+	t.Helper()
+	tasks, err := adopt(t, s.Reopen(t, s.e))
+	i := slices.IndexFunc(tasks, func(adopted executor.Task) bool { return adopted.ID() == task.ID() })
+	if i < 0 {
+		t.Fatalf("Adopt() = %d other tasks, %v", len(tasks), err)
+	}
+	return tasks[i]
 }
 
 // adopt returns the tasks that a reopened executor adopts, and stops them at the end of the test.

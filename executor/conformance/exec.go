@@ -18,21 +18,13 @@ import (
 // RunProcesses runs the cases for process 1 and for executor.Execer, in parallel. If h.OwnFiles is
 // true, the tasks have ordinary confinement. This machine must have Debian's tini and dumb-init.
 func RunProcesses(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
-	for _, c := range []struct {
-		name string
-		test func(*testing.T, suite)
-	}{
+	runCases(t, open, h, []testCase{
 		{"Exec", func(t *testing.T, s suite) { testExec(t, s, taskspec.InitAlways) }},
 		{"ExecBesideFirst", func(t *testing.T, s suite) { testExec(t, s, taskspec.InitNever) }},
 		{"ExecAtTheLimit", testExecAtTheLimit}, {"First", testFirst}, {"FirstEnds", testFirstEnds}, {"Inits", testInits},
 		{"FirstKillsAll", testFirstKillsAll}, {"OutputOfInit", testOutputOfInit}, {"ControllingTerminal", testControllingTerminal},
 		{"StopWithSIGPIPE", testStopWithSIGPIPE},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
-			c.test(t, suite{Host: h, e: open(t)})
-		})
-	}
+	})
 }
 
 // under returns a spec that runs a script with the given choice of process 1.
@@ -115,8 +107,7 @@ func testExec(t *testing.T, s suite, init string) {
 	}
 	file, canary := secret("password")
 	spec.Secrets = []executor.SecretFile{file}
-	task := s.start(t, spec)
-	line, _ := follow(t, task, -1)
+	task, line := s.startFollowed(t, spec)
 	want := line() + "\n"
 	if _, got, errs := execute(t, task, script(rights)); got != want {
 		t.Errorf("a command has the surroundings\n%s%swant those of the program:\n%s", got, errs, want)
@@ -177,11 +168,8 @@ func testExec(t *testing.T, s suite, init string) {
 		t.Errorf("Exec() with a canceled context = %v", err)
 	}
 
-	tasks, err := adopt(t, s.Reopen(t, s.e))
-	if err != nil || len(tasks) != 1 {
-		t.Fatalf("Adopt() = %d tasks, %v", len(tasks), err)
-	}
-	last := converse(t, tasks[0], script("for p in "+pids+"; do while grep -qs sleeping /proc/$p/status; do sleep 0.05; done; done; echo killed; exec sleep 1000"))
+	adopted := s.adoptOnly(t)
+	last := converse(t, adopted, script("for p in "+pids+"; do while grep -qs sleeping /proc/$p/status; do sleep 0.05; done; done; echo killed; exec sleep 1000"))
 	if got := last.line(); got != "killed" {
 		t.Errorf("the processes of a canceled command live on: %q", got)
 	}
@@ -206,9 +194,7 @@ func testExecAtTheLimit(t *testing.T, s suite) {
 		spec := s.under(init, "")
 		spec.LimitPids = 48
 		spec.Command = []string{"perl", "-e", `$| = 1; $SIG{TERM} = sub { exit 3 }; while (defined($p = fork)) { $p or sleep 1000, exit } print "full\n"; sleep 1000`}
-		task := s.start(t, spec)
-		line, _ := follow(t, task, -1)
-		line()
+		task := s.startReady(t, spec)
 		for range 10 {
 			if exit, _, _ := execute(t, task, script("true")); exit.Code != 126 || !strings.Contains(exit.Error, "limit on processes") {
 				t.Fatalf("init %s: Exec() in a full task = %+v", init, exit)

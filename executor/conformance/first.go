@@ -25,26 +25,20 @@ func testFirst(t *testing.T, s suite) {
 	spec.Health = shell(`test -e /tmp/stray && grep -qs sleeping /proc/$(cat /tmp/stray)/status && exit 9
 		setsid sleep 1000 & echo $! >/tmp/stray; grep -q well /run/secrets/key`)
 	spec.Health.Timeout = patience
-	task := s.start(t, spec)
-	line, _ := follow(t, task, -1)
+	task, line := s.startFollowed(t, spec)
 	if got := line(); got != "1 well sh" {
 		t.Fatalf("the program said %q", got)
 	}
 	health(t, task, executor.HealthHealthy)
-	tasks, err := adopt(t, s.Reopen(t, s.e))
-	if err != nil || len(tasks) != 1 {
-		t.Fatalf("Adopt() = %d tasks, %v", len(tasks), err)
-	}
-	if err := tasks[0].Refresh(t.Context(), value("ill"), nil); err != nil {
-		t.Fatal(err)
-	}
+	adopted := s.adoptOnly(t)
+	must(t, adopted.Refresh(t.Context(), value("ill"), nil))
 	if got := line(); got != "hup ill" {
 		t.Errorf("after a refresh, the program said %q", got)
 	}
-	if all := health(t, tasks[0], executor.HealthUnhealthy); !strings.HasSuffix(all[len(all)-1].Failure, "code 1") {
+	if all := health(t, adopted, executor.HealthUnhealthy); !strings.HasSuffix(all[len(all)-1].Failure, "code 1") {
 		t.Errorf("Health() told %v", all)
 	}
-	if err := tasks[0].Stop(t.Context(), patience); err != nil || wait(t, task).Code != 7 {
+	if err := adopted.Stop(t.Context(), patience); err != nil || wait(t, task).Code != 7 {
 		t.Errorf("Stop() = %v, and the program ended with %+v", err, wait(t, task))
 	}
 }
@@ -54,12 +48,8 @@ func testFirst(t *testing.T, s suite) {
 func testFirstEnds(t *testing.T, s suite) {
 	spec := s.under(taskspec.InitNever, "")
 	spec.Command = []string{"warden-no-such-command"}
-	if _, err := s.e.Start(t.Context(), spec); warden.CodeOf(err) != warden.CodeInvalid {
-		t.Errorf("Start(a missing program) = %v, want code %s", err, warden.CodeInvalid)
-	}
-	if left := s.Residue(t, s.e, spec.TaskID); len(left) > 0 {
-		t.Errorf("Start() left %q", left)
-	}
+	s.refuses(t, "a missing program", spec, warden.CodeInvalid)
+	s.leftNothing(t, "Start()", spec.TaskID)
 	if !s.Memory {
 		return
 	}
@@ -83,8 +73,7 @@ func testInits(t *testing.T, s suite) {
 			spec = mounting(spec, bind(c.program, c.program, c.program))
 		}
 		spec.Secrets = []executor.SecretFile{{Target: "key", Mode: 0o400, Data: sensitive.New([]byte("old")), Signal: "SIGHUP"}}
-		task := s.start(t, spec)
-		line, _ := follow(t, task, -1)
+		task, line := s.startFollowed(t, spec)
 		name := path.Base(c.program)
 		if got := line(); got != c.want {
 			t.Errorf("%s in edition %d: its child said %q, want %q", name, c.edition, got, c.want)
@@ -110,9 +99,7 @@ func testInits(t *testing.T, s suite) {
 func testFirstKillsAll(t *testing.T, s suite) {
 	spec := s.under(taskspec.InitNever, "")
 	spec.Command = []string{"perl", "-e", `$| = 1; $$ == 1 or die; $SIG{TERM} = sub { kill KILL => -1; 1 while wait > 0; exit 5 }; kill $_ => -1 for qw(TERM HUP QUIT); print "told\n"; sleep 1 while 1`}
-	task := s.start(t, spec)
-	line, _ := follow(t, task, -1)
-	line()
+	task := s.startReady(t, spec)
 	if exit, out, _ := execute(t, task, script("echo here")); exit.Code != 0 || out != "here\n" {
 		t.Errorf("Exec() = %+v, output %q", exit, out)
 	}
@@ -160,9 +147,7 @@ func testStopWithSIGPIPE(t *testing.T, s suite) {
 	for _, init := range []string{taskspec.InitAlways, taskspec.InitNever} {
 		spec := s.under(init, `trap 'exit 7' PIPE; trap 'exit 1' TERM; echo ready; `+Idle)
 		spec.Container.StopSignal = "SIGPIPE"
-		task := s.start(t, spec)
-		line, _ := follow(t, task, -1)
-		line()
+		task := s.startReady(t, spec)
 		if err := task.Stop(t.Context(), patience); err != nil || wait(t, task).Code != 7 {
 			t.Errorf("init %s: Stop() = %v, and the program ended with %+v", init, err, wait(t, task))
 		}

@@ -171,9 +171,7 @@ func testHealthAdopt(t *testing.T, s suite) {
 		if len(known) != 1 || known[0].State != executor.HealthHealthy {
 			t.Errorf("an adopted task was known as %v, want healthy", known)
 		}
-		if err := task.Refresh(t.Context(), state("ill"), nil); err != nil {
-			t.Fatal(err)
-		}
+		must(t, task.Refresh(t.Context(), state("ill"), nil))
 		health(t, task, executor.HealthUnhealthy)
 	}
 }

@@ -22,9 +22,7 @@ func RunHidden(t *testing.T, open func(hidden []string) executor.Executor, h Hos
 	for _, name := range []string{"warden/pins/hsm", "token", "hostname"} {
 		err = errors.Join(err, os.WriteFile(at(name), []byte(name+"\n"), 0o644))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := suite{Host: h, e: open([]string{at("warden"), at("warden/pins"), at("link"), at("missing"), at("foreign/token")})}
 	s.needsMounts(t)
 	readOnly, allowed := bind(dir, dir, "/ro"), bind(dir, dir, "/allowed")
@@ -37,8 +35,6 @@ func RunHidden(t *testing.T, open func(hidden []string) executor.Executor, h Hos
 		ordinary := spec()
 		ordinary.Container.Confinement = taskspec.ConfinementOrdinary
 		s.want(t, ordinary, want)
-	}
-	if h.OwnFiles {
 		s.hiddenBelowAForeignFolder(t, dir)
 	}
 	for _, path := range []string{"warden", "warden/pins/hsm", "token", "link"} {
@@ -55,9 +51,7 @@ func (s suite) hiddenBelowAForeignFolder(t *testing.T, dir string) {
 	const owner, group = 1_000_000, 4321
 	folder := filepath.Join(dir, "foreign")
 	err := errors.Join(os.Mkdir(folder, 0o750), os.WriteFile(folder+"/token", []byte("token\n"), 0o644), os.Chown(folder, owner, group))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	spec := mounting(s.spec("cat /x/foreign/token 2>/dev/null; cat /x/hostname"), bind(dir, dir, "/x"))
 	spec.Container.Confinement, spec.Container.Groups = taskspec.ConfinementOrdinary, []string{strconv.Itoa(group)}
 	s.want(t, spec, "hostname\n")

@@ -41,9 +41,7 @@ func identify(t testing.TB, spec executor.Spec) executor.Spec {
 func greet(t testing.TB, socket *os.File, text string) {
 	defer socket.Close()
 	l, err := net.FileListener(socket)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	answer(t, l, text)
 }
 
@@ -66,17 +64,6 @@ func (s suite) needsIdentities(t *testing.T) {
 	if s.e.SecretMounts() == "bind" {
 		t.Skip("a kernel without detached mounts refuses all mounts")
 	}
-}
-
-// readopt returns the task as a restarted daemon has it.
-func (s suite) readopt(t *testing.T, task executor.Task) executor.Identified {
-	t.Helper()
-	tasks, err := adopt(t, s.Reopen(t, s.e))
-	i := slices.IndexFunc(tasks, func(adopted executor.Task) bool { return adopted.ID() == task.ID() })
-	if i < 0 {
-		t.Fatalf("Adopt() = %d other tasks, %v", len(tasks), err)
-	}
-	return as[executor.Identified](t, tasks[i])
 }
 
 func renew(t *testing.T, task executor.Identified, n int, signal string) {
@@ -117,8 +104,7 @@ func (s suite) checkIdentity(t *testing.T, spec executor.Spec, owner string) {
 	spec.Command = []string{"sh", "-c", "show() { echo $(" + showFiles + showSocket + "); }; trap show HUP; show; " + Idle}
 	spec.Health = shell(showFiles)
 	spec.Health.Timeout = patience
-	task := s.start(t, spec)
-	line, _ := follow(t, task, -1)
+	task, line := s.startFollowed(t, spec)
 	check := func(want string) {
 		t.Helper()
 		if got := line(); got != want {
@@ -134,7 +120,7 @@ func (s suite) checkIdentity(t *testing.T, spec executor.Spec, owner string) {
 	check("s0 k0 b0 first")
 	health(t, task, executor.HealthHealthy)
 
-	adopted := s.readopt(t, task)
+	adopted := as[executor.Identified](t, s.readopt(t, task))
 	files, socket, err := adopted.ResumeIdentity(t.Context())
 	if err != nil {
 		t.Fatalf("ResumeIdentity() = %v", err)
@@ -171,7 +157,7 @@ func testIdentityRenewals(t *testing.T, s suite) {
 		t.Fatalf("RenewIdentity(a program that handles no signal) = %v, want %s", err, warden.CodeTimeout)
 	}
 	says(t, task, showFiles+"touch /tmp/go", "s1 k1 b1")
-	second := s.readopt(t, task)
+	second := as[executor.Identified](t, s.readopt(t, task))
 	renew(t, second, 1, "")
 	if got := line(); got != "s1 k1 b1" {
 		t.Fatalf("the program says %q, want its new files", got)

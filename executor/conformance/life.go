@@ -76,31 +76,23 @@ func testRefusals(t *testing.T, s suite) {
 				t.Errorf("Start(%s) = %v with the exit code %d, want %d", name, err, got, want)
 			}
 			if warden.ValidID(spec.TaskID) {
-				if left := s.Residue(t, s.e, spec.TaskID); len(left) > 0 {
-					t.Errorf("Start(%s) left %q", name, left)
-				}
+				s.leftNothing(t, "Start("+name+")", spec.TaskID)
 			}
 		})
 	}
 	spec := with(target("a"))
 	spec.Secrets[0].Data = sensitive.New(make([]byte, warden.SecretBytesMax+1))
-	if _, err := s.e.Start(t.Context(), spec); warden.CodeOf(err) != warden.CodeTooLarge {
-		t.Errorf("Start(secret over the bound) = %v, want code %s", err, warden.CodeTooLarge)
-	}
+	s.refuses(t, "secret over the bound", spec, warden.CodeTooLarge)
 	spec = s.spec("sleep 60")
 	s.start(t, spec)
-	if _, err := s.e.Start(t.Context(), spec); warden.CodeOf(err) != warden.CodeExists {
-		t.Errorf("Start(same ID) = %v, want code %s", err, warden.CodeExists)
-	}
+	s.refuses(t, "same ID", spec, warden.CodeExists)
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	spec = s.spec("sleep 60")
 	if _, err := s.e.Start(cancelled, spec); !errors.Is(err, context.Canceled) {
 		t.Errorf("Start(cancelled) = %v, want %v", err, context.Canceled)
 	}
-	if left := s.Residue(t, s.e, spec.TaskID); len(left) > 0 {
-		t.Errorf("Start(cancelled) left %q", left)
-	}
+	s.leftNothing(t, "Start(cancelled)", spec.TaskID)
 }
 
 func testWait(t *testing.T, s suite) {
@@ -136,8 +128,7 @@ func testStop(t *testing.T, s suite) {
 		{"deaf", "trap '' TERM; echo ready; " + Idle, 50 * time.Millisecond, 137, "SIGKILL"},
 		{"no grace", "trap 'exit 5' TERM; echo ready; " + Idle, 0, 137, "SIGKILL"},
 	} {
-		task := s.start(t, s.spec(c.script))
-		line, _ := follow(t, task, -1)
+		task, line := s.startFollowed(t, s.spec(c.script))
 		if got := line(); got != "ready" {
 			t.Fatalf("%s: first line = %q", c.name, got)
 		}
@@ -172,8 +163,7 @@ func testStopKillsAll(t *testing.T, s suite) {
 // testStopSooner checks that a stop continues after its caller has given up, and that a second Stop
 // can shorten the grace period.
 func testStopSooner(t *testing.T, s suite) {
-	task := s.start(t, s.spec("trap 'echo asked' TERM; echo ready; "+Idle))
-	line, _ := follow(t, task, -1)
+	task, line := s.startFollowed(t, s.spec("trap 'echo asked' TERM; echo ready; "+Idle))
 	line()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
@@ -200,13 +190,9 @@ func testOwnGrace(t *testing.T, s suite) {
 	seconds := int(warden.StopGraceDefault/time.Second) - 1
 	spec := s.spec(fmt.Sprintf("trap 'sleep %d; exit 5' TERM; echo ready; %s", seconds, Idle))
 	spec.StopGrace = 50 * time.Millisecond
-	started := s.start(t, spec)
-	line, _ := follow(t, started, -1)
-	line()
+	started := s.startReady(t, spec)
 	tasks, err := adopt(t, s.Reopen(t, s.e))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, task := range tasks {
 		if task.ID() != started.ID() {
 			continue
@@ -241,8 +227,7 @@ func testEnvironment(t *testing.T, s suite) {
 	}
 	spec = s.spec("")
 	spec.Command = []string{"printf", "%s|", "a b", "", "$HOME"}
-	task = s.start(t, spec)
-	wait(t, task)
+	task = s.finish(t, spec)
 	if got, _ := output(t, task); got != "a b||$HOME|\n" {
 		t.Errorf("arguments came as %q", got)
 	}
@@ -305,9 +290,7 @@ func testAdopt(t *testing.T, s suite) {
 		if err := task.Remove(t.Context()); err != nil {
 			t.Errorf("Remove() of an adopted task = %v", err)
 		}
-		if left := s.Residue(t, s.e, task.ID()); len(left) > 0 {
-			t.Errorf("Remove() of an adopted task left %q", left)
-		}
+		s.leftNothing(t, "Remove() of an adopted task", task.ID())
 	}
 	if tasks, err := adopt(t, s.Reopen(t, s.e)); err != nil || len(tasks) != 0 {
 		t.Errorf("Adopt() when all are removed = %d tasks, %v", len(tasks), err)
@@ -315,9 +298,7 @@ func testAdopt(t *testing.T, s suite) {
 }
 
 func testRemove(t *testing.T, s suite) {
-	task := s.start(t, s.spec("trap '' TERM; echo ready; "+Idle))
-	line, _ := follow(t, task, -1)
-	line()
+	task := s.startReady(t, s.spec("trap '' TERM; echo ready; "+Idle))
 	for range 2 {
 		if err := task.Remove(t.Context()); err != nil {
 			t.Fatalf("Remove() = %v", err)
@@ -329,9 +310,7 @@ func testRemove(t *testing.T, s suite) {
 	if out, _ := output(t, task); out != "" {
 		t.Errorf("Logs() of a removed task = %q", out)
 	}
-	if left := s.Residue(t, s.e, task.ID()); len(left) > 0 {
-		t.Errorf("Remove() left %q", left)
-	}
+	s.leftNothing(t, "Remove()", task.ID())
 }
 
 // testMany checks that tasks that start at the same time do not interfere with each other.

@@ -15,8 +15,7 @@ func testLogLimits(t *testing.T, s suite) {
 	for _, files := range []int{1, 5} {
 		spec := s.spec(fmt.Sprintf("seq -f '%%0%d.0f' %d", width, lines))
 		spec.Logs = taskspec.LogLimits{FileBytes: fileBytes, Files: uint32(files)}
-		task := s.start(t, spec)
-		wait(t, task)
+		task := s.finish(t, spec)
 		kept, last := 0, 0
 		err := task.Logs(t.Context(), executor.LogOptions{Tail: -1}, func(l executor.Line) error {
 			n, err := strconv.Atoi(string(l.Data))

@@ -61,9 +61,7 @@ func (s suite) want(t *testing.T, spec executor.Spec, want string) {
 	if out, errs := output(t, task); out != want || exit.Code != 0 {
 		t.Errorf("%q printed %q, %q (%+v), want %q", spec.Command, out, errs, exit, want)
 	}
-	if err := task.Remove(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, task.Remove(t.Context()))
 }
 
 // testVolumes checks that a volume keeps its files and their owners across tasks and daemon
@@ -92,8 +90,7 @@ func testVolumes(t *testing.T, s suite) {
 	}
 
 	// A task that has ended and is kept only for its log does not prevent the removal of a volume.
-	task := s.start(t, mounting(s.spec("true"), volume(name, "/data")))
-	wait(t, task)
+	s.finish(t, mounting(s.spec("true"), volume(name, "/data")))
 	if err := s.e.(executor.Volumes).RemoveVolume(t.Context(), name); err != nil {
 		t.Error(err)
 	}
@@ -149,9 +146,7 @@ func testBindMounts(t *testing.T, s suite) {
 	for _, err := range []error{os.Mkdir(shared, 0o755), os.Mkdir(below, 0o755), os.WriteFile(filepath.Join(shared, "file"), []byte("hello\n"), 0o644), os.WriteFile(filepath.Join(dir, "secret"), []byte("secret\n"), 0o644),
 		os.Symlink("../secret", filepath.Join(shared, "out")), os.Symlink("/etc", filepath.Join(shared, "etc")), os.Symlink(filepath.Join(shared, "file"), filepath.Join(shared, "in")),
 		unix.Mount("test", below, "tmpfs", 0, "size=1m,mode=1777")} {
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(below, unix.MNT_DETACH) })
 	readOnly := bind(shared, shared, "/ro")
@@ -171,9 +166,7 @@ func testBindMounts(t *testing.T, s suite) {
 		if warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("Start(a mount of %s) = %v, want code %s and %q", path, err, warden.CodeInvalid, want)
 		}
-		if left := s.Residue(t, s.e, spec.TaskID); len(left) > 0 {
-			t.Errorf("Start(a mount of %s) left %q", path, left)
-		}
+		s.leftNothing(t, "Start(a mount of "+path+")", spec.TaskID)
 	}
 	if _, err := s.e.Start(t.Context(), mounting(s.spec("true"), bind(shared, filepath.Join(shared, "file"), "/tmp"))); warden.CodeOf(err) != warden.CodeInvalid {
 		t.Errorf("Start(a file mounted on a folder) = %v, want %s", err, warden.CodeInvalid)

@@ -53,9 +53,7 @@ func NewNeighbour(t *testing.T) *Neighbour {
 		home.Close()
 	}
 	runtime.UnlockOSThread()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	go func() { // ends when the listener is closed
 		for {
 			c, err := n.listen.Accept()
@@ -142,9 +140,7 @@ func (s suite) netTask(t *testing.T, network string, connect func(context.Contex
 	// product's.
 	name := "conformance-" + warden.NewID()
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", "@"+name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { l.Close() })
 	spec := s.spec("")
 	spec.Command = []string{"/usr/bin/perl", "-e", netScript + `print "end\n"; sleep 600`}
@@ -153,8 +149,7 @@ func (s suite) netTask(t *testing.T, network string, connect func(context.Contex
 		spec.Env = append(spec.Env, "NEIGHBOUR=1")
 	}
 	spec.Network, spec.Connect = network, connect
-	task := s.start(t, spec)
-	line, _ := follow(t, task, -1)
+	task, line := s.startFollowed(t, spec)
 	said := map[string]string{}
 	for l := line(); l != "end"; l = line() {
 		if l == "" {
@@ -176,9 +171,7 @@ func sameNetns(t *testing.T, a, b string) bool {
 	t.Helper()
 	one, err := os.Stat(a)
 	other, otherErr := os.Stat(b)
-	if err := errors.Join(err, otherErr); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, otherErr))
 	return os.SameFile(one, other)
 }
 
@@ -193,9 +186,7 @@ func testNetworkHost(t *testing.T, s suite) {
 		if network == "" && s.Bridgeless {
 			spec := s.spec("exit 0")
 			spec.Network = ""
-			if _, err := s.e.Start(t.Context(), spec); warden.CodeOf(err) != warden.CodeInvalid {
-				t.Errorf("Start(no network) = %v, want code %s", err, warden.CodeInvalid)
-			}
+			s.refuses(t, "no network", spec, warden.CodeInvalid)
 			continue
 		}
 		task, said := s.netTask(t, network, nil)
@@ -261,23 +252,15 @@ func testNetworkOwn(t *testing.T, s suite) {
 		t.Fatalf("Netns() = %q", path)
 	}
 	ns, err := netns.GetFromPath(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer ns.Close()
-	tasks, err := adopt(t, s.Reopen(t, s.e))
-	if err != nil || len(tasks) != 1 {
-		t.Fatalf("Adopt() = %d tasks, %v", len(tasks), err)
-	}
-	adopted := tasks[0]
+	adopted := s.adoptOnly(t)
 	if again, err := netns.GetFromPath(adopted.Netns()); err != nil || !again.Equal(ns) {
 		t.Errorf("Netns() of an adopted task = %q, %v", adopted.Netns(), err)
 	} else {
 		again.Close()
 	}
-	if err := adopted.Stop(t.Context(), 0); err != nil {
-		t.Fatal(err)
-	}
+	must(t, adopted.Stop(t.Context(), 0))
 	wait(t, task)
 	for _, ended := range []executor.Task{task, adopted} {
 		if got := ended.Netns(); got != "" {
@@ -316,9 +299,7 @@ func testNetworkFails(t *testing.T, s suite) {
 		if err == nil || c.want != nil && !errors.Is(err, c.want) || c.code != "" && warden.CodeOf(err) != c.code {
 			t.Errorf("%s: Start() = %v", name, err)
 		}
-		if left := s.Residue(t, s.e, spec.TaskID); len(left) > 0 {
-			t.Errorf("%s: Start() left %q", name, left)
-		}
+		s.leftNothing(t, name+": Start()", spec.TaskID)
 		if _, err := os.Stat(path); path == "" || !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ESRCH) {
 			t.Errorf("%s: the namespace at %q outlives the start: %v", name, path, err)
 		}

@@ -17,17 +17,9 @@ import (
 // RunOrdinary runs the cases for images with ordinary confinement, in parallel. The executor must
 // have the image "debian" of Images.
 func RunOrdinary(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
-	for _, c := range []struct {
-		name string
-		test func(*testing.T, suite)
-	}{
+	runCases(t, open, h, []testCase{
 		{"Rights", testRights}, {"Container", testContainer}, {"ContainerRefusals", testContainerRefusals}, {"StopSignal", testStopSignal}, {"AdoptImage", testAdoptImage}, {"Health", testHealthOrdinary},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
-			c.test(t, suite{Host: h, e: open(t)})
-		})
-	}
+	})
 }
 
 // ordinary returns a spec of an image with ordinary confinement.
@@ -58,12 +50,7 @@ func testRights(t *testing.T, s suite) {
 		test -s /proc/kcore && fail 'sees the memory of the kernel'
 		grep -q $(hostname) /etc/hosts || fail 'does not know its own name'
 		test -z "$bad"`)
-	task := s.start(t, spec)
-	if exit := wait(t, task); exit.Code != 0 {
-		out, errs := output(t, task)
-		t.Errorf("ended with %+v\n%s%s", exit, out, errs)
-	}
-	if out, _ := output(t, task); out != "to stdout\nfirst\n" {
+	if out, _ := output(t, s.succeeds(t, spec)); out != "to stdout\nfirst\n" {
 		t.Errorf("output = %q", out)
 	}
 }
@@ -105,8 +92,7 @@ func testContainer(t *testing.T, s suite) {
 		t.Run(name, func(t *testing.T) {
 			spec := s.ordinary(s.Image, "/bin/sh", "-c", c.script)
 			c.change(&spec)
-			task := s.start(t, spec)
-			wait(t, task)
+			task := s.finish(t, spec)
 			if out, errs := raw(t, task); out != c.want {
 				t.Errorf("printed %q, want %q\n%s", out, c.want, errs)
 			}
@@ -115,8 +101,7 @@ func testContainer(t *testing.T, s suite) {
 	if s.Pids > 0 {
 		spec := s.ordinary(s.Image, "/bin/sh", "-c", "for i in $(seq 200); do sleep 1000 & done")
 		spec.LimitPids = 100
-		task := s.start(t, spec)
-		wait(t, task)
+		task := s.finish(t, spec)
 		if _, errs := output(t, task); !strings.Contains(errs, "fork") {
 			t.Errorf("a task with a limit of 100 started 200 processes: %q", errs)
 		}
@@ -138,9 +123,7 @@ func raw(t *testing.T, task executor.Task) (stdout, stderr string) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return out[0].String(), out[1].String()
 }
 
@@ -161,9 +144,7 @@ func testContainerRefusals(t *testing.T, s suite) {
 		if warden.CodeOf(err) != warden.CodeInvalid {
 			t.Errorf("%s: Start() = %v, want code %s", name, err, warden.CodeInvalid)
 		}
-		if left := s.Residue(t, s.e, spec.TaskID); len(left) > 0 {
-			t.Errorf("%s: Start() left %q", name, left)
-		}
+		s.leftNothing(t, name+": Start()", spec.TaskID)
 	}
 }
 
@@ -174,12 +155,8 @@ func testStopSignal(t *testing.T, s suite) {
 		n := taskspec.SignalNumber(signal)
 		spec := s.ordinary(s.Image, "setpriv", "--reuid=33", "--regid=33", "--clear-groups", "/bin/sh", "-c", fmt.Sprintf("trap 'exit 7' %d; echo ready; %s", n, Idle))
 		spec.Container.StopSignal = signal
-		task := s.start(t, spec)
-		line, _ := follow(t, task, -1)
-		line()
-		if err := task.Stop(t.Context(), time.Minute); err != nil {
-			t.Fatal(err)
-		}
+		task := s.startReady(t, spec)
+		must(t, task.Stop(t.Context(), time.Minute))
 		if exit := wait(t, task); exit.Code != 7 {
 			t.Errorf("%s: ended with %+v, want code 7", signal, exit)
 		}
@@ -189,23 +166,17 @@ func testStopSignal(t *testing.T, s suite) {
 // testAdoptImage checks that a task keeps the files that it wrote when the daemon dies, and that
 // another task of the same image does not see those files.
 func testAdoptImage(t *testing.T, s suite) {
-	task := s.start(t, s.ordinary(s.Image, "/bin/sh", "-c", "trap 'cat /file; exit 5' TERM; echo kept > /file; echo ready; "+Idle))
-	line, _ := follow(t, task, -1)
-	line()
+	task := s.startReady(t, s.ordinary(s.Image, "/bin/sh", "-c", "trap 'cat /file; exit 5' TERM; echo kept > /file; echo ready; "+Idle))
 	if got := s.run(t, s.ordinary(s.Image, "/bin/sh", "-c", "ls /file 2>/dev/null; echo none")); got != "none\n" {
 		t.Errorf("another task sees %q", got)
 	}
 	tasks, err := adopt(t, s.Reopen(t, s.e))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, adopted := range tasks {
 		if adopted.ID() != task.ID() {
 			continue
 		}
-		if err := adopted.Stop(t.Context(), time.Minute); err != nil {
-			t.Fatal(err)
-		}
+		must(t, adopted.Stop(t.Context(), time.Minute))
 		exit := wait(t, adopted)
 		if out, _ := output(t, adopted); exit.Code != 5 || out != "ready\nkept\n" {
 			t.Errorf("ended with %+v, output %q", exit, out)
@@ -218,8 +189,7 @@ func testAdoptImage(t *testing.T, s suite) {
 // run runs a task to its end and returns its standard output.
 func (s suite) run(t *testing.T, spec executor.Spec) string {
 	t.Helper()
-	task := s.start(t, spec)
-	wait(t, task)
+	task := s.finish(t, spec)
 	out, _ := output(t, task)
 	return out
 }
@@ -253,9 +223,7 @@ func (n *Neighbour) tryDial(port int) (conn net.Conn, err error) {
 // stop stops a task with a long grace period and expects exit code 0.
 func stop(t *testing.T, task executor.Task) {
 	t.Helper()
-	if err := task.Stop(t.Context(), patience); err != nil {
-		t.Fatal(err)
-	}
+	must(t, task.Stop(t.Context(), patience))
 	if exit := wait(t, task); exit.Code != 0 {
 		out, errs := output(t, task)
 		t.Errorf("ended with %+v\n%s\n%s", exit, out, errs)

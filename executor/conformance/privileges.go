@@ -54,8 +54,7 @@ func testPrivileges(t *testing.T, s suite) {
 		t.Run(name, func(t *testing.T) {
 			spec := s.ordinary(image, "/bin/sh", "-c", c.script)
 			c.change(&spec.Container)
-			task := s.start(t, spec)
-			wait(t, task)
+			task := s.finish(t, spec)
 			if out, errs := output(t, task); strings.Join(strings.Fields(out), " ") != c.want {
 				t.Errorf("printed %q, want %q\n%s", out, c.want, errs)
 			}
@@ -64,8 +63,7 @@ func testPrivileges(t *testing.T, s suite) {
 	t.Run("stop signal for sudo", func(t *testing.T) {
 		spec := s.ordinary(image, "sh", "-c", `exec sudo -n sh -c "$0" 2>/dev/null`, "trap 'exit 7' USR1; echo ready; "+Idle)
 		spec.Container.Setuid, spec.Container.User, spec.Container.StopSignal = true, "www-data", "SIGUSR1"
-		task := s.start(t, spec)
-		line, _ := follow(t, task, -1)
+		task, line := s.startFollowed(t, spec)
 		if got := line(); got != "ready" {
 			t.Fatalf("first line = %q", got)
 		}
@@ -79,11 +77,7 @@ func testPrivileges(t *testing.T, s suite) {
 	t.Run("NET_RAW in a network", func(t *testing.T) {
 		spec := s.ordinary(image, "busybox", "ping", "-qc1", NeighbourAddress)
 		spec.Network, spec.Connect, spec.Container.CapabilityAdd = taskspec.NetworkOwn, NewNeighbour(t).Connect, []string{"NET_RAW"}
-		task := s.start(t, spec)
-		if exit := wait(t, task); exit.Code != 0 {
-			out, errs := output(t, task)
-			t.Errorf("ended with %+v\n%s%s", exit, out, errs)
-		}
+		s.succeeds(t, spec)
 	})
 }
 
@@ -138,8 +132,7 @@ func testLimitsVisible(t *testing.T, s suite) {
 		find . -mindepth 2 -name cgroup.procs | grep -v '^./[^/]*/cgroup.procs'`)
 	spec.Container.Edition = warden.EditionsVersion
 	spec.LimitMemoryBytes, spec.LimitNanoCPUs, spec.LimitPids = 256<<20, 5e8, 100
-	task := s.start(t, spec)
-	wait(t, task)
+	task := s.finish(t, spec)
 	const want = "268435456 50000 100000 100"
 	if out, errs := output(t, task); strings.Join(strings.Fields(out), " ") != want {
 		t.Errorf("printed %q, want %q\n%s", out, want, errs)

@@ -59,11 +59,7 @@ func testNginx(t *testing.T, s suite) {
 	if got := ask(t, n.dial(t, task, 80), "GET / HTTP/1.0\r\n\r\n"); !strings.Contains(got, "200 OK") || !strings.HasSuffix(got, "hello from nginx\n") {
 		t.Errorf("nginx answered %q", got)
 	}
-	tasks, err := adopt(t, s.Reopen(t, s.e))
-	if err != nil || len(tasks) != 1 {
-		t.Fatalf("Adopt() = %d tasks, %v", len(tasks), err)
-	}
-	for _, task := range append(tasks, task) {
+	for _, task := range []executor.Task{s.adoptOnly(t), task} {
 		want := []string{"443/udp", "80/tcp"}
 		if got, err := as[executor.Exposer](t, task).Exposed(t.Context()); err != nil || !slices.Equal(got, want) {
 			t.Errorf("Exposed() = %q, %v, want %q", got, err, want)
@@ -87,9 +83,7 @@ func (s suite) overAnUpdate(t *testing.T, data string, port int, spec executor.S
 		task := s.start(t, spec)
 		use(first, n, func() net.Conn { return n.dial(t, task, port) })
 		stop(t, task)
-		if err := task.Remove(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, task.Remove(t.Context()))
 	}
 }
 
@@ -158,21 +152,15 @@ func testRabbitMQ(t *testing.T, s suite) {
 	spec.Container.Hostname = "queue" // RabbitMQ stores its data under the hostname
 	s.overAnUpdate(t, "/var/lib/rabbitmq", 5672, spec, func(first bool, _ *Neighbour, dial func() net.Conn) {
 		conn, err := amqp.DialConfig("amqp://guest:guest@queue/", amqp.Config{Dial: func(string, string) (net.Conn, error) { return dial(), nil }})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer conn.Close()
 		channel, err := conn.Channel()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if _, err := channel.QueueDeclare("answers", true, false, false, false, nil); err != nil {
 			t.Fatal(err)
 		}
 		if first {
-			if err := channel.Confirm(false); err != nil {
-				t.Fatal(err)
-			}
+			must(t, channel.Confirm(false))
 			sent, err := channel.PublishWithDeferredConfirmWithContext(t.Context(), "", "answers", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte("42")})
 			if err != nil || !sent.Wait() {
 				t.Fatalf("the server did not take the message: %v", err)

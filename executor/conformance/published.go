@@ -56,8 +56,7 @@ func RunPublished(t *testing.T, e executor.Executor, h Host, unpacks bool) {
 		t.Helper()
 		spec := s.ordinary(ref, "/bin/sh", "-c", script)
 		spec.Container.Edition, spec.Container.User = edition, "1234"
-		task := s.start(t, spec)
-		wait(t, task)
+		task := s.finish(t, spec)
 		if out, errs := output(t, task); out != want {
 			t.Errorf("in edition %d, %q printed %q, want %q\n%s", edition, script, out, want, errs)
 		}
@@ -95,9 +94,7 @@ func publish(t *testing.T, ref string) {
 			entry{tar.Header{Typeflag: tar.TypeSymlink, Name: "npm/link", Linkname: "../../npm/index"}, nil},
 			entry{tar.Header{Name: "tmp/" + warden.NewID(), Mode: 0o644}, nil}))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	platform := &v1.Platform{OS: "linux", Architecture: runtime.GOARCH}
 	if len(cpulevel.Variants()) > 1 {
 		platform.Variant = "v2"
@@ -107,9 +104,7 @@ func publish(t *testing.T, ref string) {
 	if err == nil {
 		err = remote.WriteIndex(tag, index, remote.WithContext(t.Context()))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 }
 
 // entry is a file of a layer.
@@ -129,12 +124,8 @@ func packLayer(t *testing.T, entries ...entry) v1.Layer {
 			t.Fatal(err, werr)
 		}
 	}
-	if err := w.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.Close())
 	l, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(packed.Bytes())), nil }, tarball.WithCompressedCaching)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return l
 }

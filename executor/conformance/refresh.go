@@ -36,8 +36,7 @@ func testRefresh(t *testing.T, s suite) {
 	configs := []executor.SecretFile{file("/etc/app/one.conf", "SIGUSR1", value("off")), file("/etc/app/big.conf", "", big('a')),
 		file("/etc/os-release", "", value("linked"))} // this path is a symlink in Debian
 	spec.Secrets, spec.Configs = secrets, configs
-	task := s.start(t, spec)
-	line, _ := follow(t, task, -1)
+	task, line := s.startFollowed(t, spec)
 	refresh := func(of executor.Task, want ...string) {
 		t.Helper()
 		if err := of.Refresh(t.Context(), secrets, configs); err != nil {
@@ -70,12 +69,9 @@ func testRefresh(t *testing.T, s suite) {
 	configs[0].Data, configs[0].Signal = value("on again"), "SIGUSR1"
 	refresh(task, "usr1")
 
-	tasks, err := adopt(t, s.Reopen(t, s.e))
-	if err != nil || len(tasks) != 1 {
-		t.Fatalf("Adopt() = %d tasks, %v", len(tasks), err)
-	}
+	adopted := s.adoptOnly(t)
 	secrets[1].Data = value("last")
-	refresh(tasks[0], "hup key7 last on again link7")
+	refresh(adopted, "hup key7 last on again link7")
 	if err := task.Stop(t.Context(), patience); err != nil {
 		t.Errorf("Stop() = %v", err)
 	}

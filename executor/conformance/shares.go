@@ -10,7 +10,6 @@ import (
 
 	"warden"
 	"warden/executor"
-	"warden/internal/sensitive"
 )
 
 // testShares checks that the tasks of a service can read each other's private files on a file
@@ -19,12 +18,8 @@ func testShares(t *testing.T, s suite) {
 	s.needsMounts(t)
 	dir := publicDir(t)
 	share := filepath.Join(dir, "share")
-	if err := os.Mkdir(share, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.Mount("test", share, "ramfs", 0, "mode=1777"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Mkdir(share, 0o755))
+	must(t, unix.Mount("test", share, "ramfs", 0, "mode=1777"))
 	t.Cleanup(func() { _ = unix.Unmount(share, unix.MNT_DETACH) })
 	of := func(service, source, script string) executor.Spec {
 		spec := mounting(s.spec(script), bind(dir, source, "/data"))
@@ -45,7 +40,7 @@ func testShares(t *testing.T, s suite) {
 	// The folders on the way to a config get the owner of the folder that they are made in.
 	third := of("files", share, "cat /data/dir/new/conf /data/made/conf; touch /data/dir/new/mine && echo wrote")
 	for _, target := range []string{"/data/dir/new/conf", "/data/made/conf"} {
-		third.Configs = append(third.Configs, executor.SecretFile{Target: target, Mode: 0o444, Data: sensitive.New([]byte("config\n"))})
+		third.Configs = append(third.Configs, config(target, "config\n"))
 	}
 	s.want(t, third, "config\nconfig\nwrote\n")
 	const firstID = 1948844032 // of the service files
@@ -66,9 +61,7 @@ func testShares(t *testing.T, s suite) {
 	if left := s.Residue(t, again.e, twin.TaskID); len(left) > 0 {
 		t.Errorf("Start(a service whose ids another service has) left %q", left)
 	}
-	if err := first.Stop(t.Context(), 0); err != nil {
-		t.Fatal(err)
-	}
+	must(t, first.Stop(t.Context(), 0))
 	last := of("files", share, "cat /data/dir/file")
 	last.Mounts[0].ReadOnly = true
 	s.want(t, last, "one\ntwo\n")

@@ -5,11 +5,11 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"testing"
 
 	"warden/executor"
+	"warden/internal/unixsocket"
 	"warden/taskspec"
 )
 
@@ -29,9 +29,7 @@ func testSocket(t *testing.T, s suite) {
 // gets a new socket from each restarted daemon.
 func (s suite) checkSocket(t *testing.T, spec executor.Spec) {
 	dir := filepath.Join(t.TempDir(), spec.TaskID)
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Mkdir(dir, 0o700))
 	// The program prints what its two sockets say, whenever both say something new.
 	spec.Command = []string{"perl", "-MSocket", "-e", `$| = 1; my $last = ""; while (1) {
 		my @said = map { socket(my $s, AF_UNIX, SOCK_STREAM, 0); connect($s, pack_sockaddr_un($_)) ? scalar <$s> : "" } @ARGV;
@@ -43,20 +41,15 @@ func (s suite) checkSocket(t *testing.T, spec executor.Spec) {
 	}
 	// Remount must not take other mounts from the task's folders for the socket.
 	spec.Configs = []executor.SecretFile{config("/etc/proxy.conf", "")}
-	task := s.start(t, spec)
-	line, _ := follow(t, task, -1)
+	task, line := s.startFollowed(t, spec)
 	if got := line(); got != "first" {
 		t.Fatalf("the program says %q, want first", got)
 	}
-	tasks, err := adopt(t, s.Reopen(t, s.e))
-	i := slices.IndexFunc(tasks, func(adopted executor.Task) bool { return adopted.ID() == task.ID() })
-	if i < 0 {
-		t.Fatalf("Adopt() = %d other tasks, %v", len(tasks), err)
-	}
+	adopted := s.readopt(t, task)
 	for _, name := range []string{"second", "third"} {
 		stop()
 		socket, stop = serveName(t, dir, name)
-		if err := tasks[i].(executor.Remounter).Remount(t.Context(), socket); err != nil {
+		if err := adopted.(executor.Remounter).Remount(t.Context(), socket); err != nil {
 			t.Fatalf("Remount(%s) = %v", name, err)
 		}
 		if got := line(); got != name {
@@ -75,21 +68,11 @@ func (s suite) checkSocket(t *testing.T, spec executor.Spec) {
 // test ends. The socket's file stays.
 func serveName(t *testing.T, dir, name string) (path string, stop func()) {
 	t.Helper()
-	d, err := os.Open(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Close()
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), name)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.SetUnlinkOnClose(false)
+	l, err := unixsocket.ListenWithin("unix", dir, name)
+	must(t, err)
 	stop = answer(t, l, name)
 	path = filepath.Join(dir, name)
-	if err := os.Chmod(path, 0o666); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chmod(path, 0o666))
 	return path, stop
 }
 

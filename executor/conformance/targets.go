@@ -48,8 +48,7 @@ func testSecretPaths(t *testing.T, s suite) {
 		for f; do test -O "$f" && ! { echo x >"$f" || rm -f "$f"; } 2>/dev/null || echo "can change $f"; done
 		stat -c %a "$@" | grep -vx 400; stat -f -c %T "$@" | grep -vx tmpfs; test ! -d /data || touch /data/tls/mine || echo "cannot write beside a secret"; echo ready; ` + Idle
 	want := rotate("1")
-	task := s.start(t, spec)
-	line, _ := follow(t, task, -1)
+	task, line := s.startFollowed(t, spec)
 	expect := func(lines ...string) {
 		t.Helper()
 		for _, want := range lines {
@@ -90,14 +89,12 @@ func testFolderOwners(t *testing.T, s suite) {
 	s.needsMounts(t)
 	const nobody = 65534
 	dir := publicDir(t)
-	if err := os.Chown(dir, nobody, nobody); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chown(dir, nobody, nobody))
 	spec := mounting(s.spec("cat /data/new/conf"), bind(dir, dir, "/data"))
 	if s.OwnFiles {
 		spec.Container.Confinement = taskspec.ConfinementOrdinary
 	}
-	spec.Configs = []executor.SecretFile{{Target: "/data/new/conf", Mode: 0o444, Data: sensitive.New([]byte("config\n"))}}
+	spec.Configs = []executor.SecretFile{config("/data/new/conf", "config\n")}
 	s.want(t, spec, "config\n")
 	var made unix.Stat_t
 	if err := unix.Stat(filepath.Join(dir, "new"), &made); err != nil || made.Uid != nobody {
@@ -134,9 +131,7 @@ func testSecretPathsRefused(t *testing.T, s suite) {
 	}
 	dir := publicDir(t)
 	for link, text := range map[string]string{"out": "/tmp", "same": "key", "secrets": warden.SecretsDir} {
-		if err := os.Symlink(text, filepath.Join(dir, link)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Symlink(text, filepath.Join(dir, link)))
 	}
 	all := []taskspec.Mount{bind(dir, dir, "/data")}
 	refused("/data/out leads out of the mount at /data", all, "/data/out/key")
@@ -150,9 +145,7 @@ func testSecretPathsRefused(t *testing.T, s suite) {
 func publicDir(t *testing.T) string {
 	dir := t.TempDir()
 	for d := dir; len(d) > len(os.TempDir()); d = filepath.Dir(d) {
-		if err := os.Chmod(d, 0o755); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Chmod(d, 0o755))
 	}
 	return dir
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/container"
-	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/client"
 
 	"warden"
@@ -191,8 +190,8 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 		CapDrop:       []string{"ALL"}, CapAdd: k.Capabilities(), SecurityOpt: securityOptions(spec.Program), ReadonlyRootfs: k.IsStrict() || k.ReadOnly, Init: &none,
 		Tmpfs: tmpfs(spec, img), GroupAdd: k.Groups, Sysctls: maps.Clone(k.Sysctls), DNSSearch: k.DNSSearches, DNSOptions: k.DNSOptions,
 		Mounts: append(e.configMounts(spec),
-			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.dir, gateFile), Target: gate.Path, ReadOnly: true},
-			mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), socketFile), Target: gate.Socket, ReadOnly: true}),
+			readOnlyBind(filepath.Join(e.dir, gateFile), gate.Path),
+			readOnlyBind(filepath.Join(e.taskDir(spec.TaskID), socketFile), gate.Socket)),
 		LogConfig: logConfig(spec.Logs),
 		Resources: container.Resources{
 			NanoCPUs: can.nanoCPUs(spec.LimitNanoCPUs), Memory: spec.LimitMemoryBytes, MemorySwap: can.swapLimit(spec.LimitMemoryBytes), PidsLimit: &pids,

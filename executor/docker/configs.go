@@ -25,7 +25,7 @@ func (e *Executor) configFile(taskID string, n int) string {
 // directories of their targets.
 func (e *Executor) configMounts(spec executor.Spec) (all []mount.Mount) {
 	for n, f := range spec.Configs {
-		all = append(all, mount.Mount{Type: mount.TypeBind, Source: e.configFile(spec.TaskID, n), Target: f.Target, ReadOnly: true})
+		all = append(all, readOnlyBind(e.configFile(spec.TaskID, n), f.Target))
 	}
 	return all
 }

@@ -41,7 +41,7 @@ func (e *Executor) targets(spec executor.Spec, sources mounts.Sources) (all []mo
 	for _, m := range spec.Mounts {
 		isFile := slices.ContainsFunc(sources, func(s *mounts.Source) bool { return s.Target == m.Target && !s.IsDir })
 		if isFile {
-			all = append(all, mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), emptyFile), Target: m.Target, ReadOnly: true})
+			all = append(all, readOnlyBind(filepath.Join(e.taskDir(spec.TaskID), emptyFile), m.Target))
 			continue
 		}
 		options := mount.TmpfsOptions{SizeBytes: 64 << 10}
@@ -52,7 +52,7 @@ func (e *Executor) targets(spec executor.Spec, sources mounts.Sources) (all []mo
 	}
 	_, apart := executor.SplitSecrets(spec.Secrets)
 	for _, f := range apart {
-		all = append(all, mount.Mount{Type: mount.TypeBind, Source: filepath.Join(e.taskDir(spec.TaskID), emptyFile), Target: f.Target, ReadOnly: true})
+		all = append(all, readOnlyBind(filepath.Join(e.taskDir(spec.TaskID), emptyFile), f.Target))
 	}
 	return all
 }
@@ -197,11 +197,20 @@ func newTargets(spec executor.Spec) *mounts.Targets {
 	return &mounts.Targets{Above: true, Files: ownFolders(spec)}
 }
 
+func readOnlyBind(source, target string) mount.Mount {
+	return mount.Mount{Type: mount.TypeBind, Source: source, Target: target, ReadOnly: true}
+}
+
 // inside calls f on a thread that has the container's mount namespace and root.
 func (g *gateConn) inside(f func() error) error {
-	entered := errors.New("the gate's pidfd is closed")
+	return g.withPidfd(func(fd int) error { return thread.Inside(fd, f) })
+}
+
+// withPidfd calls f with the gate's pidfd, which stays open until f returns.
+func (g *gateConn) withPidfd(f func(fd int) error) error {
+	result := errors.New("the gate's pidfd is closed")
 	if conn, err := g.pidfd.SyscallConn(); err == nil {
-		_ = conn.Control(func(fd uintptr) { entered = thread.Inside(int(fd), f) })
+		_ = conn.Control(func(fd uintptr) { result = f(int(fd)) })
 	}
-	return entered
+	return result
 }

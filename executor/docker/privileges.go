@@ -24,9 +24,10 @@ func securityOptions(p taskspec.Program) []string {
 
 // preparePrograms lets programs such as ping run without the capabilities that their files ask for.
 func (g *gateConn) preparePrograms(p taskspec.Program) error {
-	if conn, err := g.pidfd.SyscallConn(); err == nil {
-		_ = conn.Control(func(fd uintptr) { g.allowPing(int(fd), p) })
-	}
+	_ = g.withPidfd(func(fd int) error {
+		g.allowPing(fd, p)
+		return nil
+	})
 	err := g.inside(func() error { return confine.IgnoreFileCapabilities(p.Container.CapabilityMask(), p.RunsSetuid()) })
 	return warden.Recode(warden.CodeInternal, "preparing programs with file capabilities", err)
 }

@@ -18,6 +18,7 @@ import (
 
 	"warden"
 	"warden/executor/internal/gate"
+	"warden/internal/unixsocket"
 	"warden/taskspec"
 	"warden/tmpfsmount"
 )
@@ -110,18 +111,10 @@ type gateListener struct {
 // the socket itself is mounted into the container.
 func listen(dir string) (*gateListener, error) {
 	const op = "creating the task's gate"
-	d, err := os.Open(dir)
+	l, err := unixsocket.ListenWithin("unixpacket", dir, socketFile)
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
-	defer d.Close()
-	// Go through /proc/self/fd because a socket path is limited to 107 bytes.
-	name := fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), socketFile)
-	l, err := net.ListenUnix("unixpacket", &net.UnixAddr{Net: "unixpacket", Name: name})
-	if err != nil {
-		return nil, warden.Recode(warden.CodeInternal, op, err)
-	}
-	l.SetUnlinkOnClose(false)
 	g := &gateListener{UnixListener: l, path: filepath.Join(dir, socketFile)}
 	// The gate connects with the task's uid.
 	if err := os.Chmod(g.path, 0o666); err != nil {
@@ -256,10 +249,7 @@ func (p plan) inject(g *gateConn) error {
 	if err != nil {
 		return err
 	}
-	replaced := errors.New("the gate's pidfd is closed")
-	if conn, err := g.pidfd.SyscallConn(); err == nil {
-		_ = conn.Control(func(fd uintptr) { replaced = tmpfsmount.Replace(int(fd), warden.SecretsDir, files) })
-	}
+	replaced := g.withPidfd(func(fd int) error { return tmpfsmount.Replace(fd, warden.SecretsDir, files) })
 	if errors.Is(replaced, unix.ELOOP) {
 		return warden.Errorf(warden.CodeInvalid, op, "%s in the image is a symbolic link, or is below one", warden.SecretsDir)
 	}

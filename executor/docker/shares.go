@@ -27,12 +27,8 @@ func (e *Executor) servicesWith(base uint32) (services []string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, t := range e.tasks {
-		select {
-		case <-t.done:
-		default:
-			if t.record.UID == base+mounts.Stranger {
-				services = append(services, t.record.Service)
-			}
+		if !t.hasEnded() && t.record.UID == base+mounts.Stranger {
+			services = append(services, t.record.Service)
 		}
 	}
 	return services

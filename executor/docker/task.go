@@ -316,10 +316,8 @@ func (t *task) refresh(f func(refresh.Init) error) error {
 // directly to the container's processes, so Stop works without the engine. The deadline is saved in
 // the record, so that a restarted daemon continues the stop.
 func (t *task) Stop(ctx context.Context, grace time.Duration) error {
-	select {
-	case <-t.done:
+	if t.hasEnded() {
 		return nil
-	default:
 	}
 	if grace == executor.OwnGrace {
 		grace = cmp.Or(t.record.StopGrace, warden.StopGraceDefault)

@@ -22,7 +22,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"math/rand/v2"
@@ -35,6 +34,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/internal/unixsocket"
 	"warden/taskspec"
 )
 
@@ -62,29 +62,13 @@ func Prepare(dir string, plan taskspec.Health) (*os.File, error) {
 	if err := r.save(dir); err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
-	var socket *os.File
-	err := at(dir, func(address *net.UnixAddr) error {
-		l, err := net.ListenUnix(address.Net, address)
-		if err != nil {
-			return err
-		}
-		defer l.Close()
-		l.SetUnlinkOnClose(false)
-		socket, err = l.File()
-		return err
-	})
-	return socket, warden.Recode(warden.CodeInternal, op, err)
-}
-
-// at calls f with the address of the socket in a task's directory. The address goes through
-// /proc/self/fd because a socket path is limited to 107 bytes.
-func at(dir string, f func(*net.UnixAddr) error) error {
-	d, err := os.Open(dir)
+	l, err := unixsocket.ListenWithin("unixpacket", dir, socketFile)
 	if err != nil {
-		return err
+		return nil, warden.Recode(warden.CodeInternal, op, err)
 	}
-	defer d.Close()
-	return f(&net.UnixAddr{Net: "unixpacket", Name: fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), socketFile)})
+	defer l.Close()
+	socket, err := l.File()
+	return socket, warden.Recode(warden.CodeInternal, op, err)
 }
 
 func (r record) save(dir string) error {
@@ -157,7 +141,7 @@ const answerTime = sweepTime + 10*time.Second
 // ctx, or a fault of this daemon or its machine.
 func ask(ctx context.Context, dir string, timeout time.Duration) (a answer, err error) {
 	var conn *net.UnixConn
-	err = at(dir, func(address *net.UnixAddr) error {
+	err = unixsocket.Within("unixpacket", dir, socketFile, func(address *net.UnixAddr) error {
 		conn, err = net.DialUnix(address.Net, nil, address)
 		return err
 	})

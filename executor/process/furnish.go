@@ -95,11 +95,7 @@ func (m imageMounts) all() []*os.File {
 	return []*os.File{m.root, m.secrets, m.configs, m.sys, m.cgroups}
 }
 
-func (m imageMounts) close() {
-	for _, f := range m.all() {
-		f.Close() // closing a nil file is harmless
-	}
-}
+func (m imageMounts) close() { closeAll(m.all()) } // closing a nil file is harmless
 
 // send passes the mounts' file descriptors over the socket to. The message has one byte for each
 // mount, which tells whether the task has that mount.

@@ -129,15 +129,9 @@ func (j *job) fromImage(img Unpacked) error {
 			"give a command after the image")
 	}
 	j.Env = runner.Merge(img.Env, j.Env)
-	if c.User == "" {
-		c.User = img.User
-	}
-	if c.Workdir == "" {
-		c.Workdir = img.Workdir
-	}
-	if c.StopSignal == "" {
-		c.StopSignal = img.StopSignal
-	}
+	c.User = cmp.Or(c.User, img.User)
+	c.Workdir = cmp.Or(c.Workdir, img.Workdir)
+	c.StopSignal = cmp.Or(c.StopSignal, img.StopSignal)
 	j.Health = j.Health.Over(img.Health)
 	if err := j.Health.Check(); err != nil {
 		return err

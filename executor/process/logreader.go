@@ -112,9 +112,7 @@ func (r *logReader) close() { r.drop(len(r.files)) }
 
 // drop closes the n oldest files, which are then not read.
 func (r *logReader) drop(n int) {
-	for _, f := range r.files[:n] {
-		f.Close()
-	}
+	closeAll(r.files[:n])
 	r.files = r.files[n:]
 }
 

@@ -43,11 +43,7 @@ func (j job) mountRoot(userns *os.File, l *layer) (*os.File, error) {
 	}
 	// Open the layers before mounting anything on base, because they may be located below base.
 	var lower []*os.File
-	defer func() {
-		for _, f := range lower {
-			f.Close()
-		}
-	}()
+	defer func() { closeAll(lower) }()
 	for _, dir := range overlaid(j.Layers) {
 		f, err := openTree(dir)
 		if err != nil {

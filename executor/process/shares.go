@@ -23,13 +23,9 @@ func (e *Executor) servicesWith(base uint32) (services []string) {
 	tasks := slices.Collect(maps.Values(e.tasks))
 	e.mu.Unlock()
 	for _, t := range tasks {
-		select {
-		case <-t.done:
-		default:
-			var r record
-			if t.idBase == base && readJSON(t.dir, recordFile, &r) == nil {
-				services = append(services, r.Service)
-			}
+		var r record
+		if !t.hasEnded() && t.idBase == base && readJSON(t.dir, recordFile, &r) == nil {
+			services = append(services, r.Service)
 		}
 	}
 	return services

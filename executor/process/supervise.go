@@ -247,11 +247,7 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 // log. Init does nothing until it receives its job through toInit.
 func (s *supervisor) spawn(log *logWriter, passed ...*os.File) (toInit *os.File, err error) {
 	var theirs []*os.File
-	defer func() {
-		for _, f := range theirs {
-			f.Close()
-		}
-	}()
+	defer func() { closeAll(theirs) }()
 	pipe := func() (r, w *os.File) {
 		if err == nil {
 			r, w, err = os.Pipe()
@@ -395,11 +391,7 @@ func (s *supervisor) drain() {
 	s.console.End()
 	_ = s.init.Wait()
 	s.lifeline.Close()
-	timer := time.AfterFunc(drainTime, func() {
-		for _, f := range s.outputs {
-			f.Close()
-		}
-	})
+	timer := time.AfterFunc(drainTime, func() { closeAll(s.outputs) })
 	s.logs.Wait()
 	timer.Stop()
 }

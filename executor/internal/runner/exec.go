@@ -17,6 +17,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/internal/unixsocket"
 )
 
 // startTime is how long the runner may take to start a command.
@@ -86,7 +87,7 @@ func requestOf(c executor.Command) ([]byte, error) {
 func dial(dir, name string) (*link, error) {
 	var l link
 	found := false
-	err := at(dir, name, func(address *net.UnixAddr) (err error) {
+	err := unixsocket.Within("unix", dir, name, func(address *net.UnixAddr) (err error) {
 		found = true
 		l.Conn, err = net.DialUnix(address.Net, nil, address)
 		return err

@@ -22,7 +22,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -34,6 +33,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/internal/unixsocket"
 )
 
 // The sockets in a task's directory.
@@ -55,18 +55,15 @@ func Listen(dir string) (socket *os.File, err error) {
 
 // listen creates a socket in a task's directory. The file stays when the listener is closed, which
 // tells an ended task from a task of an older version.
-func listen(dir, name string) (l *net.UnixListener, err error) {
-	err = at(dir, name, func(address *net.UnixAddr) error {
-		if l, err = net.ListenUnix(address.Net, address); err != nil {
-			return err
-		}
-		l.SetUnlinkOnClose(false)
-		if err := os.Chmod(filepath.Join(dir, name), 0o600); err != nil {
-			return errors.Join(err, l.Close())
-		}
-		return nil
-	})
-	return l, err
+func listen(dir, name string) (*net.UnixListener, error) {
+	l, err := unixsocket.ListenWithin("unix", dir, name)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(filepath.Join(dir, name), 0o600); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
 }
 
 // accept calls answer in a new goroutine for each connection, until the listener fails.
@@ -82,17 +79,6 @@ func accept(l net.Listener, answer func(*link)) error {
 			go answer(&link{Conn: conn}) // ends with the connection at the latest
 		}
 	}
-}
-
-// at calls f with the address of a socket in a task's directory. The address goes through
-// /proc/self/fd because a socket path is limited to 107 bytes.
-func at(dir, name string, f func(*net.UnixAddr) error) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return f(&net.UnixAddr{Net: "unix", Name: fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), name)})
 }
 
 // A frame is a byte for its kind, a four-byte length and the data. A task keeps its runner across
