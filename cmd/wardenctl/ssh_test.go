@@ -15,6 +15,9 @@ import (
 
 // TestSSH tells a story through the system's ssh and a real sshd.
 func TestSSH(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: the test logs in to a real sshd")
+	}
 	if _, err := os.Stat(sshd); err != nil {
 		t.Skip("sshd is missing: run make setup")
 	}
