@@ -184,6 +184,35 @@ func (s *Service) BeforeUpdate(has func(secretID string, version uint64) bool, c
 	return spec, nil
 }
 
+// PausedWithWayBack reports whether the service's update is paused, and a rollback would end the
+// pause with a version that worked. Lists of all services omit that version, so s must be the whole
+// record.
+func (s *Service) PausedWithWayBack() bool {
+	status := s.GetUpdateStatus()
+	return status.GetState().Paused() && !status.GetRebalances() && s.GetPrevious() != nil && s.GetSpec().GetRun() == nil
+}
+
+// PauseHint says how to find the cause of a paused update, and how to end the pause. s must be the
+// whole record. guarded says that the service is in a guarded zone.
+func (s *Service) PauseHint(guarded bool) string {
+	command := func(verb string) string { return "`wardenctl service " + verb + " " + s.GetSpec().GetName() + "`" }
+	hint := "find the cause with " + command("logs") + " and " + command("ps") + "; "
+	switch {
+	case s.GetUpdateStatus().GetRebalances():
+		return hint + "then continue with " + command("rebalance")
+	case s.PausedWithWayBack():
+		hint += "go back with " + command("rollback") + ", or "
+	default:
+		hint += "there is no version to go back to, so "
+	}
+	hint += "correct the service with " + command("update") + ", which tries again if you change nothing"
+	if guarded {
+		// A manager can put escape sequences into logs, and so forge what a signer is shown.
+		hint += "; the zone is guarded, so a signer must make any change, and not in the terminal that showed the logs"
+	}
+	return hint
+}
+
 // MayRebalance returns an error if the service cannot be rebalanced. The code is CodeNotFound for a
 // nil service, CodeInvalid if the service's tasks can never move, and CodeInUse while an update is
 // in progress or paused.
@@ -205,8 +234,7 @@ func (s *Service) MayRebalance() error {
 	case status.GetState().Ongoing():
 		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "its tasks are already being replaced"), "wait until the update has ended")
 	case status.GetState().Paused():
-		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "its update is paused"),
-			"resume the update with `wardenctl service update "+s.GetSpec().GetName()+"`, or undo it with `wardenctl service rollback "+s.GetSpec().GetName()+"`")
+		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "its update is paused"), s.PauseHint(false))
 	}
 	return nil
 }

@@ -42,7 +42,8 @@ func TestPausedUpdate(t *testing.T) {
 	if s := service(); s.UpdateStatus.State != api.UpdateState_UPDATE_PAUSED || len(s.Previous.Spec.Task.Env) != 0 {
 		t.Errorf("after scaling: %v, previous %v", s.UpdateStatus, s.Previous)
 	}
-	if got := unwell(); !strings.Contains(got, "the update of new is paused: because") {
+	if got := unwell(); !strings.Contains(got, "the update of new is paused: because") ||
+		!strings.Contains(got, "service logs new`") || !strings.Contains(got, "service rollback new`") {
 		t.Errorf("unwell: %s", got)
 	}
 	list := func(refs ...string) *api.Service {

@@ -185,11 +185,19 @@ func (s *scene) findUpdates(f findings, ids []string, services map[string]servic
 			continue
 		}
 		row := findingRow{Order: orderUpdate, Service: id, Text: strings.TrimSuffix(clusterhealth.AboutUpdates+services[id].Name+" is paused: "+u.Message, ": "),
-			Steps: []step{s.onService(id, policy.View, "See why its tasks have failed", "service ps")}}
-		if sv := s.services[id]; sv.GetPrevious() != nil && sv.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_PAUSED {
-			row.Steps = append(row.Steps, s.onService(id, policy.Deploy, "Go back to the last version that worked", "service rollback"))
+			Steps: []step{s.onService(id, policy.View, "See why its tasks have failed", "service ps"),
+				s.onService(id, policy.Read, "Read what the tasks have printed", "service logs --tail 50")}}
+		sv, back, again := s.services[id], "Go back to the last version that worked", "service update"
+		if slices.Contains(s.guardedZones(), sv.GetSpec().GetTask().GetZone()) {
+			back += ", as a signer of the zone and in another terminal"
 		}
-		row.Steps = append(row.Steps, s.onService(id, policy.Deploy, "When the cause is gone, continue the update", "service update"))
+		if sv.PausedWithWayBack() {
+			row.Steps = append(row.Steps, s.onService(id, policy.Deploy, back, "service rollback"))
+		}
+		if sv.GetUpdateStatus().GetRebalances() {
+			again = "service rebalance"
+		}
+		row.Steps = append(row.Steps, s.onService(id, policy.Deploy, "When the cause is gone, continue the update", again))
 		f.add("update "+id, row)
 	}
 }

@@ -302,6 +302,30 @@ func TestReach(t *testing.T) {
 	})
 }
 
+// A paused update leads to the logs, and to a rollback only if that would end the pause.
+func TestStepsOfAPausedUpdate(t *testing.T) {
+	for want, status := range map[string]*api.UpdateStatus{
+		"ps logs rollback update": {State: api.UpdateState_UPDATE_PAUSED},
+		"ps logs rebalance":       {State: api.UpdateState_UPDATE_PAUSED, Rebalances: true},
+	} {
+		sv := storetest.Service("web", "default")
+		sv.UpdateStatus, sv.Previous = status, &api.PreviousSpec{Spec: sv.Spec}
+		synctest.Test(t, func(t *testing.T) {
+			s, f := newWorld(t).open(root).shown.scene, findings{}
+			s.services = map[string]*api.Service{sv.Id: sv}
+			s.findUpdates(f, []string{sv.Id}, map[string]serviceRow{sv.Id: {Name: "web", Update: &updateRow{Paused: true}}})
+			var got []string
+			for _, st := range f["update "+sv.Id].(findingRow).Steps {
+				_, command, _ := strings.Cut(st.Command, " service ")
+				got = append(got, strings.Fields(command)[0])
+			}
+			if strings.Join(got, " ") != want {
+				t.Errorf("the steps for %v are %q, want %s", status, got, want)
+			}
+		})
+	}
+}
+
 func TestFindings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, m := worker("w1", "default"), storetest.Manager("m2m2m2m2m2m2m2m2m2m2m2m2m")

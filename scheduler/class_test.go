@@ -2,12 +2,15 @@ package scheduler_test
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
 	"warden"
 	"warden/scheduler"
 )
+
+var sentence = regexp.MustCompile(`^(the node|volume "\w+") (is|has|lacks|cannot|does not|did not) `)
 
 // TestClass checks that each reason from Place has the class of the last filter that rejected a
 // node. The class must not depend on the wording of a constraint, or on where the text is
@@ -56,6 +59,12 @@ func TestClass(t *testing.T) {
 		}
 		if got := unplaced[0].Reason; got.Class != test.want || !strings.HasPrefix(got.Text, "no suitable node (") {
 			t.Errorf("Place() gives the reason %q, want class %q", got, test.want)
+		}
+		// Explain's reasons stand alone, so each one needs a subject and a verb.
+		for _, v := range scheduler.Explain(test.nodes, test.group) {
+			if !sentence.MatchString(v.Why.Text) {
+				t.Errorf("Explain() gives the reason %q, want a sentence", v.Why.Text)
+			}
 		}
 	}
 }

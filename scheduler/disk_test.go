@@ -52,7 +52,7 @@ func TestShortDisks(t *testing.T) {
 	for _, v := range scheduler.Explain(nodes, scheduler.Group{ServiceID: "s", Zone: "default"}) {
 		got = append(got, fmt.Sprintf("%s %v %s", v.NodeID, v.Fits, v.Why.Text))
 	}
-	const want = "well true |low true only if no other node fits: it is low|full false without disk space: it is full"
+	const want = "well true |low true the node gets a task only if no other node fits: it is low|full false the node lacks disk space: it is full"
 	if strings.Join(got, "|") != want {
 		t.Errorf("Explain() = %q, want %q", got, want)
 	}

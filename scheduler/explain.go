@@ -211,68 +211,96 @@ func (r refused) text(g *Group) string {
 		return r.say
 	}
 	if r.nodes == 1 {
-		return "1 node " + r.fault(g)
+		return "1 node " + r.phrase(g)
 	}
-	return strconv.Itoa(r.nodes) + " nodes " + r.fault(g)
+	return strconv.Itoa(r.nodes) + " nodes " + r.phrase(g)
 }
 
-// fault returns why the nodes were rejected, as a phrase that can follow "2 nodes" or "its node
-// is".
-func (r refused) fault(g *Group) string {
+// phrase returns why the nodes were rejected, in words that can follow "2 nodes" or "its node is".
+func (r refused) phrase(g *Group) string {
+	link, rest := r.fault(g)
+	return link.attribute + rest
+}
+
+// sentence returns why one node was rejected, in words that stand alone.
+func (r refused) sentence(g *Group) string {
+	if r.by == elsewhere {
+		return r.say
+	}
+	link, rest := r.fault(g)
+	return "the node " + link.verb + rest
+}
+
+// A link joins a node to its fault, as an attribute ("2 nodes without") or a verb ("the node
+// lacks").
+type link struct{ attribute, verb string }
+
+var (
+	nodeIs    = link{"", "is "}
+	nodeDoes  = link{"that ", ""}
+	nodeHas   = link{"with ", "has "}
+	nodeLacks = link{"without ", "lacks "}
+)
+
+// fault returns why the nodes were rejected, as a link and the words that follow it.
+func (r refused) fault(g *Group) (link, string) {
 	most := ""
 	if r.nodes != 1 {
 		most = "at most "
 	}
+	short := func(free, needed string) (link, string) {
+		return link{"with " + most + free + " free, " + needed + " needed", "has " + free + " free, but the task needs " + needed}, ""
+	}
 	switch r.by {
 	case otherZone:
-		return fmt.Sprintf("in zone %q, not %q", r.zone, g.Zone)
+		return nodeIs, fmt.Sprintf("in zone %q, not %q", r.zone, g.Zone)
 	case secretZone:
-		return fmt.Sprintf("in zone %q, which a secret of the service may not enter", r.zone)
+		return nodeIs, fmt.Sprintf("in zone %q, which a secret of the service may not enter", r.zone)
 	case down:
-		return "down"
+		return nodeIs, "down"
 	case moving:
-		return "moving to another zone"
+		return nodeIs, "moving to another zone"
 	case inactive:
-		return "paused or drained"
+		return nodeIs, "paused or drained"
 	case unable:
-		text := "that cannot " + needs[r.at].text
+		text := "cannot " + needs[r.at].text
 		if r.say != "" {
 			text += ": " + r.say
 		}
 		if g.Remedy != "" && needs[r.at].class == ClassNetwork {
 			text += ", " + g.Remedy
 		}
-		return text
+		return nodeDoes, text
 	case constraint:
-		return "without " + g.Constraints[r.at].String()
+		return link{"without ", "does not meet the constraint "}, g.Constraints[r.at].String()
 	case platform:
-		return "on a platform that the image does not support: the image is built for " + strings.Join(g.Platforms, ", ")
+		return nodeIs, "on a platform that the image does not support: the image is built for " + strings.Join(g.Platforms, ", ")
 	case lonely:
-		return "without a task that matches " + g.With[r.at].String()
+		return nodeLacks, "a task that matches " + g.With[r.at].String()
 	case barred:
-		return "with a task that an anti-affinity forbids on the same node"
+		return nodeHas, "a task that an anti-affinity forbids on the same node"
 	case enough:
-		return fmt.Sprintf("with %d of the service's tasks, which is the limit per node", g.MaxPerNode)
+		return nodeHas, fmt.Sprintf("%d of the service's tasks, which is the limit per node", g.MaxPerNode)
 	case diskFull:
-		return "without disk space: " + r.say
+		return nodeLacks, "disk space: " + r.say
 	case portTaken:
-		return "where another task uses " + ports(g.Ports)
+		return link{"where another task uses ", "has another task that uses "}, ports(g.Ports)
 	case full:
-		return fmt.Sprintf("with %d tasks, which is the limit", warden.AssignTasksMax)
+		return nodeHas, fmt.Sprintf("%d tasks, which is the limit", warden.AssignTasksMax)
 	case noAddress:
-		return "without a free address: " + UsedUp
+		return nodeLacks, "a free address: " + UsedUp
 	case noCPU:
 		if r.total <= 0 {
-			return "that did not report its CPUs"
+			return nodeDoes, "did not report its CPUs"
 		}
-		return fmt.Sprintf("with %s%s free, %s needed", most, cpus(r.free), cpus(g.NanoCPUs))
+		return short(cpus(r.free), cpus(g.NanoCPUs))
 	case noGeneric:
-		return fmt.Sprintf("with %s%d %s free, %d needed", most, r.free, g.Generic[r.at].Kind, g.Generic[r.at].Count)
+		return short(fmt.Sprintf("%d %s", r.free, g.Generic[r.at].Kind), strconv.FormatInt(g.Generic[r.at].Count, 10))
 	default: // noMemory
 		if r.total <= 0 {
-			return "that did not report its memory"
+			return nodeDoes, "did not report its memory"
 		}
-		return fmt.Sprintf("with %s%s of memory free, %s needed", most, size(r.free), size(g.MemoryBytes))
+		return short(size(r.free)+" of memory", size(g.MemoryBytes))
 	}
 }
 

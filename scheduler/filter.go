@@ -42,7 +42,7 @@ func Belongs(n Node, g Group) (ok bool, why string) {
 	if f == fits {
 		return true, ""
 	}
-	return false, refused{by: f, at: at, zone: n.Zone, nodes: 1}.fault(&g)
+	return false, refused{by: f, at: at, zone: n.Zone, nodes: 1}.phrase(&g)
 }
 
 // lasting applies the filters that do not depend on the node's current load or availability. It

@@ -328,7 +328,7 @@ func TestExplainAgreesWithPlace(t *testing.T) {
 			t.Fatalf("Place() = %v, but Explain() = %+v", placed, verdicts)
 		}
 		for i, v := range verdicts {
-			if v.Fits != (v.Why == warden.Reason{}) || i > 0 && v.Fits && !verdicts[i-1].Fits {
+			if v.Fits != (v.Why == warden.Reason{}) || !v.Fits && !sentence.MatchString(v.Why.Text) || i > 0 && v.Fits && !verdicts[i-1].Fits {
 				t.Fatalf("verdict %d is %+v", i, v)
 			}
 			if len(placed) > 0 && placed[0].NodeID == v.NodeID && !v.Fits {

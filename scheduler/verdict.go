@@ -11,8 +11,8 @@ import (
 type Verdict struct {
 	NodeID string
 	Fits   bool
-	// Why describes the first filter that rejects the node. Its text is a phrase about the node,
-	// such as "paused or drained". If the node fits, Why is zero or names its short disk.
+	// Why describes the first filter that rejects the node. Its text is a sentence,
+	// such as "the node is down". If the node fits, Why is zero or names its short disk.
 	Why warden.Reason
 }
 
@@ -58,7 +58,7 @@ func Explain(nodes []Node, g Group) []Verdict {
 		if j.Fits = first < 0; j.Fits {
 			free.add(i)
 			if n.ShortDisk != "" {
-				j.short, j.Why = 1, warden.Reason{Class: ClassDisk, Text: "only if no other node fits: " + n.ShortDisk}
+				j.short, j.Why = 1, warden.Reason{Class: ClassDisk, Text: "the node gets a task only if no other node fits: " + n.ShortDisk}
 			}
 			for _, part := range x.parts {
 				j.branches = append(j.branches, part.all[part.of[i]].tasks)
@@ -66,11 +66,7 @@ func Explain(nodes []Node, g Group) []Verdict {
 			continue
 		}
 		r := why[first]
-		text := r.fault(&g)
-		if r.by == elsewhere {
-			text = r.say
-		}
-		j.by, j.Why = r.by, warden.Reason{Class: r.class(), Text: text}
+		j.by, j.Why = r.by, warden.Reason{Class: r.class(), Text: r.sentence(&g)}
 	}
 	apart := slices.Clone(free)
 	p.apart(apart, &g)

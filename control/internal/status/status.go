@@ -190,19 +190,21 @@ func recovery(v *store.View, states []*api.NodeState) []string {
 		"keep its old managers switched off until these nodes have reconnected or are removed: %s", strings.Join(names, ", "))}
 }
 
-// pausedUpdates names the services whose update is paused, and gives the reason for the first one.
+// pausedUpdates names the services whose update is paused. For the first one, it gives the reason
+// and says what to do.
 func pausedUpdates(v *store.View) []string {
 	var names []string
-	var why string
+	var first *api.Service
 	for _, s := range v.Services() {
-		if st := s.GetUpdateStatus(); st.GetState().Paused() {
-			names, why = append(names, s.Spec.Name), cmp.Or(why, st.GetMessage())
+		if s.GetUpdateStatus().GetState().Paused() {
+			names, first = append(names, s.Spec.Name), cmp.Or(first, s)
 		}
 	}
-	if len(names) == 0 {
+	if first == nil {
 		return nil
 	}
-	return []string{clusterhealth.AboutUpdates + report.Some(names) + " is paused: " + why}
+	hint := first.PauseHint(v.Zone(first.Spec.GetTask().GetZone()).GetGuard() != nil)
+	return []string{clusterhealth.AboutUpdates + report.Some(names) + " is paused: " + first.UpdateStatus.Message + "; " + hint}
 }
 
 // sharedRoots names the services with tasks whose root user is also root on their node. Pure.

@@ -131,16 +131,13 @@ func (a *Flags) Service(ctx context.Context, d *cli.Daemon, id, name, was string
 				a.sayWithheld(ctx, d, s)
 				return nil
 			case verdict == convergence.RebalancePaused:
-				return giveUp("no more tasks move: "+message,
-					fmt.Sprintf("the other tasks keep running: see `wardenctl service ps %s`; continue with `wardenctl service rebalance %s`",
-						name, name))
+				return giveUp("no more tasks move: "+message, "the other tasks keep running; "+PauseHint(ctx, d, s))
 			case verdict == convergence.Paused:
-				return giveUp("the update is paused: "+message,
-					fmt.Sprintf("the other tasks keep running: see `wardenctl service ps %s`; "+
-						"continue with `wardenctl service update %s`, with or without another change", name, name))
+				return giveUp("the update is paused: "+message, "the other tasks keep running; "+PauseHint(ctx, d, s))
 			case verdict == convergence.RolledBack:
 				return giveUp("the update failed and was rolled back: "+message,
-					fmt.Sprintf("the service runs the version that worked before: see `wardenctl service ps %s`", name))
+					fmt.Sprintf("the service runs the version that worked before: see `wardenctl service logs %s` and `wardenctl service ps %[1]s`",
+						name))
 			case verdict == convergence.Ended:
 				return giveUp(now.String(),
 					fmt.Sprintf("the service was %s, but its tasks have ended and are not restarted: see `wardenctl service logs %s`",
@@ -192,6 +189,17 @@ func serviceTasks(ctx context.Context, d *cli.Daemon, id string) (*api.Service, 
 		all = append(all, line)
 	}
 	return s, all, nil
+}
+
+// PauseHint says what the operator can do about the paused update of s, which may be a line of a
+// list. If the whole record cannot be read, the hint only says where to look.
+func PauseHint(ctx context.Context, d *cli.Daemon, s *api.Service) string {
+	whole, err := d.Service(ctx, s.GetId(), true)
+	if err != nil || !whole.GetUpdateStatus().GetState().Paused() {
+		return fmt.Sprintf("see `wardenctl service logs %s` and `wardenctl service ps %[1]s`", s.GetSpec().GetName())
+	}
+	zone, _ := cli.One(ctx, d, api.Kind_KIND_ZONE, true, (*api.Object).GetZone, cmp.Or(whole.GetSpec().GetTask().GetZone(), warden.DefaultZone))
+	return whole.PauseHint(zone.GetGuard() != nil)
 }
 
 // Remedy says what the operator can do for a service that no node can take.

@@ -2,8 +2,8 @@ package services
 
 import (
 	"context"
-	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +11,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/convergence"
 )
 
 // explainShown is the default number of nodes to print. The most relevant nodes come first.
@@ -24,7 +25,7 @@ func explainCommand(c *cli.Run) *cobra.Command {
 		Short: "Say which nodes would take a task, and why others would not",
 		Long: `Say of each node whether it would take the service's next task: the first that waits, or else one more. The nodes
 that fit come first, in the order in which they would get tasks. Then come those that do not fit, with the first reason: the later
-a reason is checked, the higher the node stands.
+a reason is checked, the higher the node stands. If tasks get a node and then fail, the command says so, and why.
 
 "service create --dry-run" does the same for a service that does not exist yet.`,
 		Example: `  wardenctl service explain web
@@ -43,7 +44,8 @@ a reason is checked, the higher the node stands.
 
 var explainKeys = []string{"node", "zone", "fits", "reason"}
 
-// explainPlacement prints which nodes would take a task.
+// explainPlacement prints which nodes would take a task. For a service that exists, it also warns
+// of tasks that fail and of a paused update.
 func explainPlacement(c *cli.Run, ctx context.Context, d *cli.Daemon, flags *cli.ListFlags, limit int, r *api.ExplainPlacementRequest) error {
 	wanted, err := opt.ParseFilters(flags.Filters, explainKeys...)
 	if err == nil {
@@ -83,10 +85,29 @@ func explainPlacement(c *cli.Run, ctx context.Context, d *cli.Daemon, flags *cli
 		Shown: []string{"ID", "Hostname", "Zone", "Tasks", "Fits", "Reason"}, Rows: ui.RowsOf(rows)}); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.Stderr, "wardenctl: note: %d of %d nodes would take a task", fitting, len(reply.GetNodes())+int(reply.GetLeftOut()))
-	if more > 0 {
-		fmt.Fprintf(c.Stderr, "; %d more are not shown", more)
+	var s *api.Service
+	failures := ""
+	if r.GetReference() != "" {
+		if s, err = d.Service(ctx, r.GetReference(), false); err != nil {
+			return err
+		}
+		tasks, err := d.AllLines(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{s.GetId()}})
+		if err != nil {
+			return err
+		}
+		failures = convergence.Failures(tasks, time.Now())
 	}
-	fmt.Fprintln(c.Stderr)
+	if more > 0 {
+		c.Note("%s not shown", ui.Plural(more, "more node is", "more nodes are"))
+	}
+	// If tasks fail although nodes take them, the number of such nodes would only mislead.
+	if failures == "" || fitting == 0 {
+		c.Note("%d of %d nodes would take a task", fitting, len(reply.GetNodes())+int(reply.GetLeftOut()))
+	}
+	if failures != "" {
+		c.Warn("%s", failures)
+		c.Note("find the cause with `wardenctl service logs %s` and `wardenctl service ps %[1]s`", s.GetSpec().GetName())
+	}
+	SayPaused(ctx, c, d, s)
 	return nil
 }

@@ -101,7 +101,7 @@ func tasksCommand(c *cli.Run) *cobra.Command {
 			if err := c.Each(args, func(ref string) (string, error) {
 				s, err := d.Service(ctx, ref, flags.Local)
 				r.Services = append(r.Services, s.GetId())
-				SayPaused(c, s)
+				SayPaused(ctx, c, d, s)
 				return "", err
 			}); err != nil {
 				return err
@@ -114,10 +114,10 @@ func tasksCommand(c *cli.Run) *cobra.Command {
 }
 
 // SayPaused warns if the service's last update is paused or was rolled back.
-func SayPaused(c *cli.Run, s *api.Service) {
+func SayPaused(ctx context.Context, c *cli.Run, d *cli.Daemon, s *api.Service) {
 	if st := s.GetUpdateStatus(); st.GetState().Paused() {
-		c.Warn("the update of service %s is paused: %s; continue it with `wardenctl service update %s`", s.GetSpec().GetName(), st.GetMessage(),
-			s.GetSpec().GetName())
+		c.Warn("the update of service %s is paused: %s", s.GetSpec().GetName(), st.GetMessage())
+		c.Note("%s", await.PauseHint(ctx, d, s))
 	} else if st.GetMessage() != "" {
 		c.Warn("the last update of service %s failed and was rolled back: %s", s.GetSpec().GetName(), st.GetMessage())
 	}
@@ -140,6 +140,9 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 			r, err := d.Rollout(ctx, s.GetId())
 			if err != nil {
 				return nil, err
+			}
+			if format == ui.PrettyFormat && s.GetUpdateStatus().GetState().Paused() {
+				SayPaused(ctx, c, d, s)
 			}
 			return dockerview.Service(s, r), nil
 		}, ui.ServiceFacts...)),

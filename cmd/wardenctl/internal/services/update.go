@@ -39,8 +39,8 @@ The first new tasks must run for ` + warden.UpdateMonitor.String() + ` (--update
 ends or fails sooner, or takes no connections within
 ` + warden.UpdateDeadline.String() + `, the update is paused: no more tasks are replaced, and a task that starts during the
 pause runs the last version that worked. With --update-failure-action rollback, all tasks go back to that version. The same applies
-after a secret or config is rotated. "service ls", "service ps" and "status" show a paused update. Any "service update" continues
-it, even one without flags.
+after a secret or config is rotated. "service ls", "service ps" and "status" show a paused update. "service logs" shows what
+the failed task has printed, and "service rollback" goes back. Any "service update" continues the update, even one without flags.
 
 0 removes a reservation, a limit or a delay.`,
 		Example: `  wardenctl service update --env-add MODE=fast --secret-add db-password@4 web

@@ -102,9 +102,10 @@ func whyNotUp(ctx context.Context, d *cli.Daemon, s *stack.Watched) (why, hint s
 	case s.Service == nil:
 		return "no manager has answered", "see `wardenctl status`"
 	case verdict == convergence.Paused, verdict == convergence.RebalancePaused:
-		return "the update is paused: " + message, "the other tasks keep running: see " + ps + "; the next deploy continues the update"
+		return "the update is paused: " + message, "the other tasks keep running; " + await.PauseHint(ctx, d, s.Service) +
+			"; correct the stack file too, because the next deploy applies it again"
 	case verdict == convergence.RolledBack:
-		return "the update failed and was rolled back: " + message, "the service runs the version that worked before: see " + ps
+		return "the update failed and was rolled back: " + message, "the service runs the version that worked before: see " + logs + " and " + ps
 	case verdict == convergence.Ended:
 		return s.Progress.String(), "its tasks have ended and are not restarted: see " + logs
 	case verdict == convergence.NotListening:

@@ -114,7 +114,7 @@ func tasksCommand(c *cli.Run) *cobra.Command {
 				return cli.NoObject("stack", args[0])
 			}
 			for _, line := range found {
-				services.SayPaused(c, line.GetObject().GetService())
+				services.SayPaused(ctx, c, d, line.GetObject().GetService())
 			}
 			r.Services = serviceIDs(found)
 			return tasks.Print(ctx, c, d, &flags, r)
