@@ -16,6 +16,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/control/internal/core"
 	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
@@ -126,12 +127,7 @@ func relabel(n *api.Node, r *api.UpdateNodeRequest) (warnings []string, err erro
 // rerole sets the desired role. Promotions and demotions take effect at once. The node is added to
 // raft or removed from raft afterwards.
 func rerole(ctx context.Context, s *core.Call, v *store.View, n *api.Node, role api.Role) (warnings []string, err error) {
-	managers := 0
-	for _, o := range v.Nodes() {
-		if o.DesiredRole == api.Role_ROLE_MANAGER {
-			managers++
-		}
-	}
+	managers := countManagers(v)
 	switch {
 	case role == api.Role_ROLE_UNSPECIFIED:
 		return nil, nil
@@ -173,11 +169,25 @@ func rerole(ctx context.Context, s *core.Call, v *store.View, n *api.Node, role 
 		}
 		n.Role, n.DesiredRole, managers = role, role, managers+1
 	}
-	if managers%2 == 0 {
-		warnings = append(warnings,
-			fmt.Sprintf("the cluster now has %d managers, which tolerate no more failures than %d: use an odd number", managers, managers-1))
+	return append(warnings, evenManagers(managers)...), nil
+}
+
+func countManagers(v *store.View) (managers int) {
+	for _, n := range v.Nodes() {
+		if n.DesiredRole == api.Role_ROLE_MANAGER {
+			managers++
+		}
 	}
-	return warnings, nil
+	return managers
+}
+
+// evenManagers returns a warning if a change leaves an even number of managers.
+func evenManagers(managers int) []string {
+	if managers%2 != 0 {
+		return nil
+	}
+	return []string{clusterhealth.AboutManagerCount +
+		fmt.Sprintf("%d managers, which tolerate no more failures than %d: use an odd number", managers, managers-1)}
 }
 
 // managersLock is held from the check that a manager may be removed until the commit, because two
@@ -248,6 +258,9 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 	reply.SilentManagers = s.Cluster.AwaitManagers(ctx, e.index)
 	switch {
 	case e.knew:
+		if t.Role == api.Role_ROLE_MANAGER {
+			reply.Warnings = evenManagers(countManagers(s.Seen()))
+		}
 		listManagersSecrets(reply, s.Seen(), t)
 		reply.Todo = slices.Concat(reply.Todo, changeLogins(reply.Exposures), exportAgain(s.Seen()))
 		if r.Compromised {

@@ -6,11 +6,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/cmd/wardenctl/internal/await"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
@@ -260,6 +262,8 @@ remaining managers would have no majority.`
 		already, done = "Node %s is already a worker.", "Manager %s demoted in the swarm."
 	}
 	cmd.RunE = c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+		var count managerCount
+		defer count.warn(c)
 		return c.Each(args, func(ref string) (string, error) {
 			n, _, err := d.Node(ctx, ref, false)
 			if err != nil {
@@ -272,9 +276,36 @@ remaining managers would have no majority.`
 			if err != nil {
 				return "", err
 			}
+			if n.GetDesiredRole() != role {
+				reply.Warnings = count.changed(reply.GetWarnings())
+			}
 			c.Changed(reply)
 			return fmt.Sprintf(done, ref), nil
 		})
 	})
 	return cmd
+}
+
+// managerCount holds back the warning about an even number of managers. A command that changes
+// several nodes passes through such numbers, and only the last one matters.
+type managerCount struct{ warning string }
+
+// changed takes the warnings of a call that has changed the number of managers, and returns those
+// to print at once.
+func (m *managerCount) changed(warnings []string) (others []string) {
+	m.warning = ""
+	for _, w := range warnings {
+		if strings.HasPrefix(w, clusterhealth.AboutManagerCount) {
+			m.warning = w
+		} else {
+			others = append(others, w)
+		}
+	}
+	return others
+}
+
+func (m *managerCount) warn(c *cli.Run) {
+	if m.warning != "" {
+		c.Warn("%s", m.warning)
+	}
 }

@@ -88,6 +88,8 @@ func removeNodes(c *cli.Run, cmd *cobra.Command, args []string, f *removeFlags) 
 	}
 	var evicted []*api.RemoveNodeReply
 	err := c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
+		var count managerCount
+		defer count.warn(c)
 		return c.Each(args, func(ref string) (string, error) {
 			id, err := d.Self(ctx, ref)
 			if err == nil && d.Remote != nil {
@@ -108,6 +110,9 @@ func removeNodes(c *cli.Run, cmd *cobra.Command, args []string, f *removeFlags) 
 				return "", err
 			}
 			evicted = append(evicted, reply)
+			if reply.GetRole() == api.Role_ROLE_MANAGER {
+				reply.Warnings = count.changed(reply.GetWarnings())
+			}
 			c.Silent(reply.GetSilentManagers())
 			for _, warning := range reply.GetWarnings() {
 				c.Warn("%s", ui.Clean(warning))
