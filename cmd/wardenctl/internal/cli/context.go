@@ -112,6 +112,7 @@ func (c *Run) KeepToHosts(root *cobra.Command) {
 		cmd, _, _ := root.Find(strings.Fields(path))
 		own := cmd.PreRunE
 		cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+			c.forHost = true
 			switch reference, err := c.ChosenContext(); {
 			case err != nil:
 				return err

@@ -30,7 +30,12 @@ type endpoint struct {
 
 // endpoint returns the endpoint that the flags and the environment select.
 func (c *Run) endpoint() (endpoint, error) {
-	return hostEndpoint(cmp.Or(c.Host, os.Getenv("WARDEN_HOST")))
+	host := cmp.Or(c.Host, os.Getenv("WARDEN_HOST"))
+	e, err := hostEndpoint(host)
+	if host == "" && c.Context == "" && !c.forHost {
+		e.Unreachable = noCluster
+	}
+	return e, err
 }
 
 // hostEndpoint returns the endpoint for a value of --host. An empty host is the default socket.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"os/user"
 	"runtime"
+	"strings"
 	"syscall"
 
 	"google.golang.org/grpc/codes"
@@ -15,6 +17,7 @@ import (
 	"warden/api"
 	"warden/clusterhealth"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/remote"
 )
 
 // Explain converts a call's error into an error with a code. The result says why the daemon was
@@ -60,13 +63,35 @@ func (d *Daemon) Explain(ctx context.Context, err error) error {
 	return api.FromError(err)
 }
 
+// Tests replace these facts about the machine.
+var goos, stateDir = runtime.GOOS, warden.DefaultStateDir
+
+// noCluster explains a failed dial of the default socket, which the user has not asked for. On a
+// machine that has never run a daemon, the user most likely means a cluster elsewhere.
+func noCluster(err error) error {
+	_, noState := os.Stat(stateDir)
+	if goos == "linux" && !(errors.Is(err, fs.ErrNotExist) && errors.Is(noState, fs.ErrNotExist)) {
+		return unreachable(warden.DefaultSocket, err)
+	}
+	why := "you are not logged in to a cluster"
+	hint := "run the `wardenctl login` line that an admin gets from `wardenctl operator invite`, or reach a manager with --host ssh://HOST"
+	if names, _ := remote.UserFolder().Names(); len(names) > 0 {
+		why, hint = "no context is in use", "choose one of "+strings.Join(names, ", ")+" with `wardenctl context use NAME`"
+	}
+	if goos == "linux" {
+		why += ", and this machine has no daemon at " + warden.DefaultSocket
+		hint += "; to make this machine a node instead, start a daemon with `warden run`"
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "%s", why), hint)
+}
+
 // unreachable explains a failed dial of the socket.
 func unreachable(socket string, err error) error {
 	op := "connecting to the daemon at " + socket
 	switch {
-	case runtime.GOOS != "linux" && socket == warden.DefaultSocket:
-		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "you are not logged in to a cluster"),
-			"run the `wardenctl login` line that an admin gets from `wardenctl operator invite`, or reach a manager with --host ssh://HOST")
+	case goos != "linux":
+		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "%w", err),
+			"the daemon runs only on Linux: reach a host with --host ssh://HOST, or a cluster with `wardenctl login`")
 	case errors.Is(err, fs.ErrNotExist):
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, op, "the socket does not exist"),
 			"start a daemon with `warden run`, or name the socket of a running one with --host unix:///path")

@@ -28,6 +28,7 @@ type Run struct {
 	RequestID string // of this run: see changeID
 	NoHelp    error  // the error if --help was given for an unknown command
 	Signing   Signing
+	forHost   bool // the command is one of hostCommands, for which a login does not help
 	// An exported context may be a pipe, so SignerPaths and connect share one reading of it. unused
 	// is the same client until connect takes it.
 	opened, unused *remote.Client

@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"warden"
+)
+
+// The first advice fits the machine: a laptop logs in, and a node starts its daemon. The test
+// dials nothing.
+func TestHintWithoutADaemon(t *testing.T) {
+	defer func(system, dir string) { goos, stateDir = system, dir }(goos, stateDir)
+	node, laptop := t.TempDir(), filepath.Join(t.TempDir(), "none")
+	t.Setenv("WARDEN_HOST", "")
+	t.Setenv("WARDEN_CONFIG", t.TempDir())
+	const login, daemon, elsewhere = "run the `wardenctl login` line", "start a daemon", "the daemon runs only on Linux"
+	check := func(system, dir string, c *Run, cause error, want string) {
+		t.Helper()
+		goos, stateDir = system, dir
+		e, err := c.endpoint()
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = e.Unreachable(cause)
+		if hint := warden.HintOf(err); !strings.HasPrefix(hint, want) || system != "linux" && strings.Contains(hint, "warden run") {
+			t.Errorf("on %s with %s and %+v: %v, hint %q, want %q", system, dir, c, err, hint, want)
+		}
+	}
+	check("linux", laptop, &Run{}, fs.ErrNotExist, login)
+	check("darwin", laptop, &Run{}, fs.ErrNotExist, login)
+	check("windows", laptop, &Run{}, syscall.ENETDOWN, login)
+	check("linux", node, &Run{}, fs.ErrNotExist, daemon)
+	check("linux", laptop, &Run{}, fs.ErrPermission, "run the command as root")
+	check("linux", laptop, &Run{Context: "default"}, fs.ErrNotExist, daemon)
+	check("linux", laptop, &Run{Host: "unix:///a"}, fs.ErrNotExist, daemon)
+	check("linux", laptop, &Run{forHost: true}, fs.ErrNotExist, daemon)
+	check("darwin", laptop, &Run{forHost: true}, fs.ErrNotExist, elsewhere)
+	check("darwin", laptop, &Run{Host: "unix:///a"}, fs.ErrNotExist, elsewhere)
+
+	contexts := filepath.Join(os.Getenv("WARDEN_CONFIG"), "contexts")
+	if err := os.Mkdir(contexts, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(contexts, "prod.json"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	check("linux", laptop, &Run{}, fs.ErrNotExist, "choose one of prod with `wardenctl context use")
+}
