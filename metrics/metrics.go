@@ -20,10 +20,9 @@ import (
 )
 
 // family describes one metric: its name, help text and labels, and how to read its values from the
-// facts.
+// facts. A metric whose name ends in _total is a counter. Any other with read is a gauge.
 type family struct {
 	name, help string
-	kind       prometheus.ValueType // 0 for a histogram
 	labels     []string
 	read       func(f *api.Facts, set func(value float64, labels ...string))
 	histogram  func(f *api.Facts) *api.Histogram
@@ -76,11 +75,15 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 			}
 			continue
 		}
+		kind := prometheus.GaugeValue
+		if strings.HasSuffix(f.name, "_total") {
+			kind = prometheus.CounterValue
+		}
 		f.read(facts, func(value float64, labels ...string) {
 			for i, l := range labels {
 				labels[i] = label(l)
 			}
-			m, err := prometheus.NewConstMetric(desc, f.kind, value, labels...)
+			m, err := prometheus.NewConstMetric(desc, kind, value, labels...)
 			if err != nil {
 				m = prometheus.NewInvalidMetric(desc, err)
 			}
