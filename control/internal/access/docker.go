@@ -23,8 +23,7 @@ func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequ
 	if err := warden.CheckName("operator", r.Name); err != nil {
 		return nil, err
 	}
-	var warnings []string
-	reply, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
+	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		id := s.Request.NewID(s.ClusterID, api.Kind_KIND_OPERATOR)
 		c := core.Change{Kind: api.Kind_KIND_OPERATOR, ID: id, Action: s.Rule.Action, Name: r.Name, Create: true}
 		if err := needs.DockerTLS(v, op); err != nil {
@@ -47,14 +46,9 @@ func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequ
 		if err != nil {
 			return c, warden.Wrap(op, err)
 		}
-		c.Ops, warnings = []*api.Operation{store.Put(o, 0)}, grantWarnings(v, nil, o.Grants)
+		c.Ops, c.Warnings = []*api.Operation{store.Put(o, 0)}, grantWarnings(v, nil, o.Grants)
 		return c, nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	reply.Warnings = warnings
-	return reply, nil
 }
 
 // subjectsAsked limits the subjects in one list of a request. The apply has a lower limit for the

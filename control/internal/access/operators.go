@@ -21,7 +21,6 @@ import (
 // invitations.
 func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequest) (*api.ChangeReply, error) {
 	op := "changing operator " + warden.Clip(r.Reference)
-	var warnings []string
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c := s.ChangeOf(r.Reference)
 		var err error
@@ -52,7 +51,7 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 					fmt.Sprintf("`wardenctl operator inspect %s` shows the IDs", now.Name))
 			}
 		}
-		warnings = grantWarnings(v, now.Grants, next.Grants)
+		c.Warnings = grantWarnings(v, now.Grants, next.Grants)
 		if len(c.Ops) == 0 && len(next.Keys) == len(now.Keys) &&
 			api.SameGrants(now.Grants, next.Grants) && slices.Equal(now.Subjects, next.Subjects) {
 			c.Already = now.Meta
@@ -63,7 +62,7 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 	if err != nil {
 		return nil, err
 	}
-	reply.Warnings, reply.SilentManagers = warnings, s.Cluster.AwaitManagers(ctx, reply.Index)
+	reply.SilentManagers = s.Cluster.AwaitManagers(ctx, reply.Index)
 	return reply, nil
 }
 

@@ -38,6 +38,8 @@ type Change struct {
 	Name    string
 	Already *api.Meta // there is nothing to do: the object is as the caller wants it
 	Create  bool      // the change creates the object with this ID
+	// Warnings go into the reply, also if there is nothing to do.
+	Warnings []string
 	// Pruned is the unused version of a secret or config that the change removes to make room.
 	Pruned *api.SecretVersion
 	// Check, if not nil, reports whether the state contains the result of these operations.
@@ -119,7 +121,7 @@ func (s *Call) Commit(ctx context.Context, plan func(v *store.View) (Change, err
 			return nil, err
 		}
 		if c.Already != nil {
-			reply := &api.ChangeReply{Id: c.ID, Version: c.Already.Version, Index: c.Already.Index}
+			reply := &api.ChangeReply{Id: c.ID, Version: c.Already.Version, Index: c.Already.Index, Warnings: c.Warnings}
 			// An earlier run of this call may have made the change, and others may have changed the
 			// object since.
 			if res := s.Request.Effect(s.Seen()); res != nil {
@@ -147,7 +149,8 @@ func (s *Call) Commit(ctx context.Context, plan func(v *store.View) (Change, err
 			return nil, DoneBefore(res.Index, nil)
 		}
 		log.Info("applied a change", "action", c.Action, "resource", c.ID, "name", c.Name, "index", res.Index)
-		return &api.ChangeReply{Id: c.ID, Version: c.version(res), Index: res.Index, Warnings: heldBack(v, c.Kind)}, nil
+		warnings := append(heldBack(v, c.Kind), c.Warnings...)
+		return &api.ChangeReply{Id: c.ID, Version: c.version(res), Index: res.Index, Warnings: warnings}, nil
 	}
 	return nil, warden.Hint(warden.Errorf(warden.CodeConflict, "changing the state",
 		"the object was changed by others during each of %d attempts", AttemptsMax), "try again")

@@ -14,14 +14,14 @@ func (s *Call) rehearse(plan func(v *store.View) (Change, error)) (*api.ChangeRe
 		return nil, err
 	}
 	if c.Already != nil {
-		return &api.ChangeReply{Id: c.ID, Version: c.Already.Version, Index: c.Already.Index}, nil
+		return &api.ChangeReply{Id: c.ID, Version: c.Already.Version, Index: c.Already.Index, Warnings: c.Warnings}, nil
 	}
 	next, res, err := s.Trial.Apply(&api.Command{Actor: s.Actor, RequestId: string(s.Request), Action: "check plan", Operations: c.Ops})
 	if err != nil {
 		return nil, Ruling{c.Reword(err)}
 	}
 	s.Trial = next
-	return &api.ChangeReply{Id: c.ID, Version: c.version(res), Index: res.Index}, nil
+	return &api.ChangeReply{Id: c.ID, Version: c.version(res), Index: res.Index, Warnings: c.Warnings}, nil
 }
 
 // Ruling marks a refusal by the store's rules in a trial.

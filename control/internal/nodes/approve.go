@@ -119,11 +119,7 @@ func AwaitApproved(ctx context.Context, s *core.Call) (absent []*api.Node) {
 // notReady returns the nodes that are not ready at this moment.
 func notReady(s *core.Call) (absent []*api.Node) {
 	nodes := s.Seen().Nodes()
-	ids := make([]string, len(nodes))
-	for i, n := range nodes {
-		ids[i] = n.Id
-	}
-	for i, state := range s.Cluster.NodeStates(ids) {
+	for i, state := range s.Cluster.NodeStates(core.NodeIDs(nodes)) {
 		if state.GetLiveness() != api.Liveness_LIVENESS_READY {
 			absent = append(absent, nodes[i])
 		}

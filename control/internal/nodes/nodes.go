@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -23,6 +22,7 @@ import (
 	"warden/control/internal/networks"
 	"warden/control/internal/report"
 	"warden/control/internal/volumes"
+	"warden/internal/namelist"
 	"warden/policy"
 	"warden/store"
 )
@@ -43,9 +43,7 @@ func UpdateNode(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*a
 		ctx, unlock = lockManagers(ctx, s)
 		defer unlock()
 	}
-	var warnings []string
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		warnings = nil
 		c := s.ChangeOf(r.Reference)
 		id, err := v.Resolve(api.Kind_KIND_NODE, r.Reference)
 		if err != nil {
@@ -64,25 +62,25 @@ func UpdateNode(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*a
 		if r.Availability != api.Availability_AVAILABILITY_UNSPECIFIED {
 			n.Availability = r.Availability
 		}
-		if warnings, err = relabel(n, r); err != nil {
+		if c.Warnings, err = relabel(n, r); err != nil {
 			return c, err
 		}
 		w, err := rezone(v, n, r.Zone)
 		if err != nil {
 			return c, err
 		}
-		warnings = append(warnings, w...)
+		c.Warnings = append(c.Warnings, w...)
 		w, err = readdress(v, n, r)
 		if err != nil {
 			return c, err
 		}
-		warnings = append(warnings, w...)
+		c.Warnings = append(c.Warnings, w...)
 		w, err = rerole(ctx, s, v, n, r.Role)
 		if err != nil {
 			return c, err
 		}
-		warnings = append(warnings, w...)
-		warnings = append(warnings, networks.SubnetWarnings(v, now, n)...)
+		c.Warnings = append(c.Warnings, w...)
+		c.Warnings = append(c.Warnings, networks.SubnetWarnings(v, now, n)...)
 		if proto.Equal(now, n) {
 			c.Already = now.Meta
 		}
@@ -92,7 +90,6 @@ func UpdateNode(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*a
 	if err != nil {
 		return nil, err
 	}
-	reply.Warnings = warnings
 	if r.Role != api.Role_ROLE_UNSPECIFIED {
 		reply.SilentManagers = s.Cluster.AwaitManagers(ctx, reply.Index)
 	}
@@ -239,9 +236,9 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 	}
 	t := e.tombstone
 	reply := &api.RemoveNodeReply{Id: t.Id, Hostname: t.Hostname, Role: t.Role, Index: e.index}
-	if n := len(e.volumes); n > 0 {
+	if len(e.volumes) > 0 {
 		reply.Done = append(reply.Done, fmt.Sprintf("forgot the volumes of the node (%s): their data stays on that host",
-			strings.Join(e.volumes[:min(n, report.VolumesShown)], ", ")+report.More(n-report.VolumesShown)))
+			namelist.Some(e.volumes, report.VolumesShown)))
 	}
 	reply.Todo = e.losses
 	if s.Seen().Held() {

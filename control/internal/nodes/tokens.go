@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -24,10 +25,7 @@ func CreateToken(ctx context.Context, s *core.Call, r *api.CreateTokenRequest) (
 	if r.Role != api.Role_ROLE_WORKER && r.Role != api.Role_ROLE_MANAGER {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the role is neither worker nor manager")
 	}
-	ttl := time.Duration(r.TtlNs)
-	if ttl == 0 {
-		ttl = warden.TokenTTLDefault
-	}
+	ttl := cmp.Or(time.Duration(r.TtlNs), warden.TokenTTLDefault)
 	if err := CheckTokenTTL(op, ttl); err != nil {
 		return nil, err
 	}
@@ -124,9 +122,7 @@ func ManagerAddresses(s *core.Call) (addresses []string) {
 // RevokeToken revokes one token. If the token is already revoked, the reply says when that
 // happened.
 func RevokeToken(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	var warnings []string
-	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		warnings = nil
+	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c := s.ChangeOf(r.Reference)
 		id, err := v.Resolve(api.Kind_KIND_TOKEN, r.Reference)
 		if err != nil {
@@ -138,7 +134,7 @@ func RevokeToken(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*a
 			return c, err
 		}
 		if now.RevokedNs != 0 {
-			warnings = []string{"it was revoked at " + warden.FormatTime(time.Unix(0, now.RevokedNs))}
+			c.Warnings = []string{"it was revoked at " + warden.FormatTime(time.Unix(0, now.RevokedNs))}
 			c.Already = now.Meta
 			return c, nil
 		}
@@ -147,9 +143,4 @@ func RevokeToken(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*a
 		c.Ops = []*api.Operation{store.Put(t, now.Meta.Version)}
 		return c, nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	reply.Warnings = warnings
-	return reply, nil
 }

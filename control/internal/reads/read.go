@@ -159,9 +159,7 @@ func find(v *store.View, kind api.Kind, references []string) ([]*api.Object, err
 			if err != nil {
 				return nil, err
 			}
-			for _, sv := range v.SecretVersions(id) {
-				out = append(out, store.Wrap(sv))
-			}
+			out = append(out, lookup.Wrap(v.SecretVersions(id))...)
 		case api.Kind_KIND_CONFIG_VERSION:
 			name, n, err := secrets.CutVersion("looking up the config", ref)
 			if err != nil {
@@ -180,9 +178,7 @@ func find(v *store.View, kind api.Kind, references []string) ([]*api.Object, err
 					return nil, err
 				}
 			}
-			for _, e := range v.ExposuresByNode(id) {
-				out = append(out, store.Wrap(e))
-			}
+			out = append(out, lookup.Wrap(v.ExposuresByNode(id))...)
 		case api.Kind_KIND_VOLUME:
 			volumes, err := lookup.VolumesOf(v, ref, "")
 			if err != nil {

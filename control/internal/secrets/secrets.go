@@ -339,7 +339,7 @@ func removeFile(ctx context.Context, s *core.Call, kind, versions api.Kind, r *a
 	if n == 0 {
 		return s.Remove(ctx, kind, r.Reference)
 	}
-	reply, err := s.RemoveFound(ctx, versions, r.Reference, func(v *store.View) (string, error) {
+	return s.RemoveFound(ctx, versions, r.Reference, func(v *store.View) (string, error) {
 		version, err := FindVersion(v, op, kind, name, n)
 		if err != nil {
 			return "", err
@@ -349,7 +349,6 @@ func removeFile(ctx context.Context, s *core.Call, kind, versions api.Kind, r *a
 		}
 		return version.Id, mayRemove(v, op, v.File(version.SecretId), n)
 	})
-	return reply, err
 }
 
 // CutVersion parses NAME or NAME@VERSION. It returns version 0 for NAME alone.

@@ -84,7 +84,6 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the spec is missing")
 	}
 	stale := false
-	var warnings []string
 	reply, err = s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c, now, err := s.ChangeOfService(v, op, r.Reference)
 		if err != nil {
@@ -113,12 +112,9 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 		if proto.Equal(now.Spec, next.Spec) && !now.UpdateStatus.GetState().Paused() {
 			c.Already = now.Meta
 		}
-		c.Ops, warnings = []*api.Operation{store.Put(next, r.Version)}, runWarnings(now, next)
+		c.Ops, c.Warnings = []*api.Operation{store.Put(next, r.Version)}, runWarnings(now, next)
 		return c, nil
 	})
-	if reply != nil {
-		reply.Warnings = append(reply.Warnings, warnings...)
-	}
 	if stale { // an earlier call with this request ID may have changed the version
 		if res := s.Request.Effect(s.Seen()); res != nil {
 			id, err := s.Seen().Resolve(api.Kind_KIND_SERVICE, r.Reference)

@@ -413,9 +413,7 @@ func (l *logCall) followTasks(ctx context.Context) {
 		if ctx.Err() != nil || err != nil && !timeout {
 			return
 		}
-		select {
-		case <-time.After(logLookGap):
-		case <-ctx.Done():
+		if !warden.Sleep(ctx, logLookGap) {
 			return
 		}
 	}

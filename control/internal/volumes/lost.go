@@ -13,14 +13,14 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
+	"warden/internal/namelist"
 	"warden/store"
 )
 
 // AcceptEmptyVolumes acknowledges a service's lost volumes, and lets its waiting tasks start.
 func AcceptEmptyVolumes(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "accepting empty volumes for service " + warden.Clip(r.Reference)
-	var warnings []string
-	reply, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
+	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		if v.ApplyVersion() < s.Rule.Since {
 			return s.ChangeOf(r.Reference), needs.LostVolumes(op)
 		}
@@ -28,20 +28,15 @@ func AcceptEmptyVolumes(ctx context.Context, s *core.Call, r *api.ReferenceReque
 		if err != nil {
 			return c, err
 		}
-		warnings = nil
 		for _, l := range now.LostVolumes {
-			warnings = append(warnings, lossText(now, l))
+			c.Warnings = append(c.Warnings, lossText(now, l))
 		}
 		if len(now.LostVolumes) == 0 && !now.VolumesHeld {
-			c.Already, warnings = now.Meta, []string{"service " + c.Name + " has lost no volume, and waits for none"}
+			c.Already, c.Warnings = now.Meta, []string{"service " + c.Name + " has lost no volume, and waits for none"}
 		}
 		c.Ops = []*api.Operation{decideVolumes(c.ID, false)}
 		return c, nil
 	})
-	if err == nil {
-		reply.Warnings = append(reply.Warnings, warnings...)
-	}
-	return reply, err
 }
 
 func decideVolumes(serviceID string, hold bool) *api.Operation {
@@ -316,7 +311,7 @@ func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait boo
 	if len(copies) == 0 {
 		return ", and starts with an empty one: restore the data, and then run " + accept
 	}
-	text := strings.Join(copies[:min(len(copies), copiesShown)], ", ") + report.More(len(copies)-copiesShown)
+	text := namelist.Some(copies, copiesShown)
 	if len(copies) < len(losses) {
 		text += ", and the other volumes start empty"
 	}

@@ -38,8 +38,7 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 	if r.Owner != "" && !r.Claimed {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "only a confirmation can name the slot of a volume")
 	}
-	var warnings []string
-	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
+	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c := core.Change{Kind: api.Kind_KIND_VOLUME, ID: r.Name, Action: op, Audited: s.Rule.Action, Name: r.Name, Create: true}
 		if err := s.TooEarly(v, op, "older managers do not know volumes"); err != nil {
 			return c, err
@@ -56,7 +55,6 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 			return c, warden.Wrap(op, err)
 		}
 		c.ID = store.VolumeID(node.Id, r.Name)
-		warnings = nil
 		was := v.Volume(node.Id, r.Name)
 		switch {
 		case was.GetRemoving():
@@ -78,7 +76,8 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 				"this node, %s, takes no tasks: its availability is %s", node.Hostname, node.Availability.Word()),
 				"name the node that is to have it: --node NODE")
 		default:
-			warnings = []string{fmt.Sprintf("node %s takes no tasks at present: its availability is %s", node.Hostname, node.Availability.Word())}
+			c.Warnings = []string{fmt.Sprintf("node %s takes no tasks at present: its availability is %s",
+				node.Hostname, node.Availability.Word())}
 		}
 		next := &api.Volume{Id: c.ID, Name: r.Name, NodeId: node.Id, Labels: r.Labels}
 		if r.Owner != "" {
@@ -91,26 +90,23 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 			if was != nil {
 				c.Audited, c.Create = "update volume", false
 			}
-			warnings = append(warnings, otherCopies(v, next)...)
+			c.Warnings = append(c.Warnings, otherCopies(v, next)...)
 		} else if was == nil && v.ApplyVersion() >= warden.LostVolumesVersion && node.ClaimsVolume(r.Name) {
 			if err := needsOwner(v, node, r.Name); err != nil && r.Claimed {
 				return c, warden.Wrap(op, err)
 			} else if err != nil { // `volume create` must succeed as in earlier releases
-				warnings = append(warnings, "node "+node.Hostname+" claims to have data for this volume, and any of several slots may get that data")
+				c.Warnings = append(c.Warnings,
+					"node "+node.Hostname+" claims to have data for this volume, and any of several slots may get that data")
 			} else if !r.Claimed {
-				warnings = append(warnings, "node "+node.Hostname+" claims to have data for this volume, so its next task starts with that data")
+				c.Warnings = append(c.Warnings,
+					"node "+node.Hostname+" claims to have data for this volume, so its next task starts with that data")
 			}
 		} else if was != nil && r.Claimed {
-			warnings = append(warnings, unendedLosses(v, was)...)
+			c.Warnings = append(c.Warnings, unendedLosses(v, was)...)
 		}
 		c.Ops = []*api.Operation{store.Put(next, next.GetMeta().GetVersion())}
 		return c, nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	reply.Warnings = warnings
-	return reply, nil
 }
 
 // RemoveVolume marks the volume so that no new task gets it, asks its node to delete the data, and

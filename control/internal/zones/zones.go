@@ -24,16 +24,17 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 	}
 	op := "creating zone " + r.Name
 	id := s.Request.NewID(s.ClusterID, api.Kind_KIND_ZONE)
+	refused := core.Change{Kind: api.Kind_KIND_ZONE, Action: op, Audited: s.Rule.Action, Name: r.Name}
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		policy, err := r.GetTaskPolicy().Normalized()
 		if err != nil {
-			return core.Change{Kind: api.Kind_KIND_ZONE, Action: op, Audited: s.Rule.Action, Name: r.Name}, warden.Wrap(op, err)
+			return refused, warden.Wrap(op, err)
 		}
 		z := &api.Zone{Id: id, Name: r.Name, HostNetworkForbidden: r.HostNetworkForbidden,
 			HostPorts: api.ChangeHostPorts(nil, nil, r.HostPorts), TaskPolicy: policy,
 			OfflineLimitNs: r.OfflineLimitNs, WaitForLostVolumes: r.WaitForLostVolumes}
 		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
-			return core.Change{Kind: api.Kind_KIND_ZONE, Action: op, Audited: s.Rule.Action, Name: r.Name}, warden.Wrap(op, err)
+			return refused, warden.Wrap(op, err)
 		}
 		c, err := core.Create(v, op, r.Name, z)
 		switch {
@@ -68,8 +69,7 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 // its rule for lost volumes. An update that changes nothing creates no new version.
 func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*api.ChangeReply, error) {
 	op := "updating zone " + r.Reference
-	var warnings []string
-	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
+	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c := core.Change{Kind: api.Kind_KIND_ZONE, ID: r.Reference, Action: s.Rule.Action, Name: r.Reference}
 		id, err := v.Resolve(api.Kind_KIND_ZONE, r.Reference)
 		if err == nil {
@@ -126,17 +126,14 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		if err != nil {
 			return c, err
 		}
-		warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets, identityDNSWarnings(v, now, z, r.IdentityDnsRemove))
+		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets,
+			identityDNSWarnings(v, now, z, r.IdentityDnsRemove))
 		if z.OfflineLimitNs != now.OfflineLimitNs {
-			warnings = append(warnings, unlimited(v, z)...)
+			c.Warnings = append(c.Warnings, unlimited(v, z)...)
 		}
 		c.ID, c.Name, c.Ops = id, z.Name, []*api.Operation{store.Put(z, now.Meta.Version)}
 		return c, nil
 	})
-	if err == nil {
-		reply.Warnings = warnings
-	}
-	return reply, err
 }
 
 // shutOut warns of the services whose tasks a change of their zone from now to next forbids.
