@@ -100,14 +100,11 @@ func (r engineRequest) allContainers() (all []dockerspec.Container, err error) {
 	for _, line := range lines {
 		note(line.GetObject().GetService().GetId(), line.GetObject().GetService())
 	}
-	nodes := map[string]*api.Node{}
-	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true}) {
-		if err != nil {
-			return nil, err
-		}
-		nodes[line.GetObject().GetNode().GetId()] = line.GetObject().GetNode()
+	nodes, err := r.nodesByID()
+	if err != nil {
+		return nil, err
 	}
-	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Local: true}) {
+	for line, err := range r.replica(r.ctx, api.Kind_KIND_TASK) {
 		if err != nil {
 			return nil, err
 		}
@@ -138,7 +135,7 @@ func inspectContainer(r engineRequest) error {
 	if err != nil {
 		return err
 	}
-	view := dockerspec.Container{Service: c.service, Task: c.task}
+	view := c.view()
 	tasks, err := r.tasksOf(c)
 	if err != nil {
 		return err
@@ -166,15 +163,9 @@ func inspectContainer(r engineRequest) error {
 }
 
 // tasksOf returns the tasks that a container has had, with the newest one first.
-func (r engineRequest) tasksOf(c *container) (tasks []*api.Task, err error) {
+func (r engineRequest) tasksOf(c *container) ([]*api.Task, error) {
 	if c.run() == nil {
 		return []*api.Task{c.task}, nil
 	}
-	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{c.service.GetId()}, Local: true}) {
-		if err != nil {
-			return nil, err
-		}
-		tasks = append(tasks, line.GetObject().GetTask())
-	}
-	return tasks, nil
+	return r.serviceTasks(c.service.GetId())
 }

@@ -112,12 +112,9 @@ func (r engineRequest) replayMissed(to *console, old *container, task *api.Task)
 
 // nextTask returns the container once it has a newer task, or nil if the container is removed.
 func (r engineRequest) nextTask(old *container) (*container, error) {
-	for c, err := range r.watchContainer(old) {
-		if err != nil || c == nil {
-			return nil, err
-		}
-		if c.task != nil && c.task.Id != old.task.GetId() {
-			return c, nil
+	for h, err := range r.watchHistory(r.ctx, old) {
+		if err != nil || h.task != nil && h.task.Id != old.task.GetId() {
+			return h.container, err
 		}
 	}
 	return nil, nil

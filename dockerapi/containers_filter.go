@@ -60,7 +60,7 @@ func (r engineRequest) containerFilter(all bool) (*containerFilter, error) {
 				if err != nil {
 					return nil, err
 				}
-				if _, created := (dockerspec.Container{Service: c.service, Task: c.task}).Identity(); key == "since" {
+				if _, created := c.view().Identity(); key == "since" {
 					f.since = created
 				} else {
 					f.before = created

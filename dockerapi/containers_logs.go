@@ -20,7 +20,7 @@ func containerLogs(r engineRequest) error {
 	if err != nil {
 		return err
 	}
-	format, asked, err := r.logsRequest(c.service.GetId(), dockerspec.Container{Service: c.service, Task: c.task}.Spec())
+	format, asked, err := r.logsRequest(c.service.GetId(), c.view().Spec())
 	if err != nil {
 		return err
 	}

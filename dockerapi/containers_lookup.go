@@ -36,6 +36,11 @@ func (c *container) id() string {
 	return c.task.GetId()
 }
 
+// view returns the container in the form that dockerspec formats.
+func (c *container) view() dockerspec.Container {
+	return dockerspec.Container{Service: c.service, Task: c.task}
+}
+
 // name returns the container's name without its node.
 func (c *container) name() string { return dockerspec.ContainerName(c.service, c.task) }
 
@@ -129,7 +134,7 @@ func listOf(c *container, err error) ([]*container, error) {
 // runContainer returns the container of a service that has an api.Run. It reads this replica.
 func (r engineRequest) runContainer(s *api.Service) (*container, error) {
 	c := &container{service: s}
-	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{s.GetId()}, Local: true}) {
+	for line, err := range r.replica(r.ctx, api.Kind_KIND_TASK, s.GetId()) {
 		// The newest task comes first. While it waits for a node, the container keeps its name.
 		first := c.task == nil
 		c.task, c.hostname = cmp.Or(c.task, line.GetObject().GetTask()), dockerspec.NodeName(line.GetHostname())

@@ -9,7 +9,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/dockerspec"
 )
 
 // successorPatience is how long `docker rm -f` waits for a service to replace the killed task. A
@@ -95,7 +94,7 @@ func pruneContainers(r engineRequest) error {
 	report := dockercontainer.PruneReport{ContainersDeleted: []string{}}
 	var denied error
 	for _, c := range resting {
-		shown := dockerspec.Container{Service: c.service, Task: c.task}
+		shown := c.view()
 		if _, created := shown.Identity(); !selects(time.Unix(0, created), shown.Summary(time.Now()).Labels) {
 			continue
 		}
@@ -141,7 +140,7 @@ func (r engineRequest) restingContainers() (resting []*container, err error) {
 			resting = append(resting, c)
 		}
 	}
-	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Local: true}) {
+	for line, err := range r.replica(r.ctx, api.Kind_KIND_TASK) {
 		if err != nil {
 			return nil, err
 		}

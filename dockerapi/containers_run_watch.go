@@ -15,23 +15,11 @@ type history struct {
 	removed bool        // the container's record is gone; the field service holds its last state
 }
 
-// watchContainer yields the current state of a container, and then its state after each change.
-// Changes in quick succession may be merged, and a state may be repeated. A nil container means
-// that the container was removed; the end of its last task is yielded before that. A nil container
-// or an error is the last value.
-func (r engineRequest) watchContainer(c *container) iter.Seq2[*container, error] {
-	return func(yield func(*container, error) bool) {
-		for h, err := range r.watchHistory(r.ctx, c) {
-			if !yield(h.container, err) || err != nil {
-				return
-			}
-		}
-		yield(nil, nil)
-	}
-}
-
-// watchHistory is like watchContainer. The sequence ends without an error when the container was
-// removed and no task of it runs. All reads are local, so a watch survives a change of leader.
+// watchHistory yields the current state of a container, and then its state after each change.
+// Changes in quick succession may be merged, and a state may be repeated. An error is the last
+// value. The sequence ends without an error when the container was removed and no task of it runs;
+// the end of its last task is yielded before that. All reads are local, so a watch survives a
+// change of leader.
 func (r engineRequest) watchHistory(ctx context.Context, c *container) iter.Seq2[history, error] {
 	return func(yield func(history, error) bool) {
 		h := history{container: c}
@@ -86,7 +74,7 @@ func (r engineRequest) readRecords(ctx context.Context, last *container) (histor
 		h.removed = h.task == nil
 	} else {
 		h.removed = true
-		for line, err := range r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Services: []string{last.id()}, Local: true}) {
+		for line, err := range r.replica(ctx, api.Kind_KIND_SERVICE, last.id()) {
 			if err != nil {
 				return h, err
 			}

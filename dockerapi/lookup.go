@@ -1,6 +1,8 @@
 package dockerapi
 
 import (
+	"context"
+	"iter"
 	"net/http"
 	"strings"
 
@@ -51,4 +53,33 @@ func (r *request) all(kind api.Kind) (lines []*api.Line, err error) {
 		lines = append(lines, line)
 	}
 	return lines, nil
+}
+
+// replica yields the records of a kind, or only those of some services. It does not ask the leader.
+func (r *request) replica(ctx context.Context, kind api.Kind, services ...string) iter.Seq2[*api.Line, error] {
+	return r.Source.Browse(ctx, &api.BrowseRequest{Kind: kind, Services: services, Local: true})
+}
+
+// serviceTasks returns the replica's tasks of a service.
+func (r *request) serviceTasks(id string) (tasks []*api.Task, err error) {
+	for line, err := range r.replica(r.ctx, api.Kind_KIND_TASK, id) {
+		if err != nil {
+			return nil, err
+		}
+		tasks = append(tasks, line.GetObject().GetTask())
+	}
+	return tasks, nil
+}
+
+// nodesByID returns the replica's nodes.
+func (r *request) nodesByID() (map[string]*api.Node, error) {
+	nodes := map[string]*api.Node{}
+	for line, err := range r.replica(r.ctx, api.Kind_KIND_NODE) {
+		if err != nil {
+			return nil, err
+		}
+		n := line.GetObject().GetNode()
+		nodes[n.GetId()] = n
+	}
+	return nodes, nil
 }

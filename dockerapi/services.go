@@ -76,12 +76,9 @@ func (r *request) formatService(line *api.Line, defaults bool) (swarm.Service, e
 	if r.Control == nil || !dockerspec.MayFailUnnoticed(line, shown.UpdateStatus) {
 		return shown, nil
 	}
-	var tasks []*api.Task
-	for task, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{shown.ID}, Local: true}) {
-		if err != nil {
-			return shown, err
-		}
-		tasks = append(tasks, task.GetObject().GetTask())
+	tasks, err := r.serviceTasks(shown.ID)
+	if err != nil {
+		return shown, err
 	}
 	dockerspec.NoteFailures(shown.UpdateStatus, line.GetObject().GetService(), tasks)
 	return shown, nil

@@ -29,13 +29,11 @@ func createService(r *request) error {
 		return err
 	}
 	reply, err := r.Control.CreateService(r.ctx, &api.CreateServiceRequest{Spec: spec})
-	switch err = api.FromError(err); warden.CodeOf(err) {
-	case "":
+	switch err = api.FromError(err); {
+	case err == nil:
 		return r.reply(http.StatusCreated, swarm.ServiceCreateResponse{ID: reply.Id, Warnings: plainTexts(warnings, reply.Warnings)})
-	case warden.CodeExists:
-		if _, absent := r.peek(api.Kind_KIND_SERVICE, spec.Name); absent == nil {
-			return dockerError(http.StatusConflict, "name conflicts with an existing object: service %s already exists", spec.Name)
-		}
+	case r.taken(api.Kind_KIND_SERVICE, spec.Name, err):
+		return dockerError(http.StatusConflict, "name conflicts with an existing object: service %s already exists", spec.Name)
 	}
 	return specError(r.withServiceZoneHint(err, posted.Labels, spec))
 }
@@ -205,7 +203,7 @@ func (c clusterOf) ResolveImage(ctx context.Context, r *api.ResolveImageRequest)
 
 func (c clusterOf) NodesOf(ctx context.Context, zone string) iter.Seq2[*api.Node, error] {
 	return func(yield func(*api.Node, error) bool) {
-		for line, err := range c.r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true}) {
+		for line, err := range c.r.replica(ctx, api.Kind_KIND_NODE) {
 			if n := line.GetObject().GetNode(); (err != nil || n.GetZone() == zone) && !yield(n, err) {
 				return
 			}

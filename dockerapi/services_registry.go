@@ -1,6 +1,7 @@
 package dockerapi
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -29,9 +30,7 @@ func inspectDistribution(r *request) error {
 	if err != nil {
 		return err
 	}
-	if opt.Zone == "" {
-		opt.Zone = warden.DefaultZone
-	}
+	opt.Zone = cmp.Or(opt.Zone, warden.DefaultZone)
 	reply, err := r.Control.ResolveImage(r.ctx, &api.ResolveImageRequest{Image: image, Zone: opt.Zone})
 	if err != nil {
 		return err

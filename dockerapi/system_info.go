@@ -125,7 +125,7 @@ func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, view 
 	for _, m := range info.RemoteManagers {
 		hidden[m.NodeID] = true
 	}
-	for line, err := range r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true}) {
+	for line, err := range r.replica(ctx, api.Kind_KIND_NODE) {
 		if err != nil {
 			info.Error = withHint(err)
 			break

@@ -42,7 +42,7 @@ func (r *request) loads(ctx context.Context) (map[string]nodeLoad, error) {
 	}
 	runs := map[string]bool{} // the services of `docker run`: whether their newest task was counted
 	loads, tasks := map[string]nodeLoad{}, 0
-	for line, err := range r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Local: true}) {
+	for line, err := range r.replica(ctx, api.Kind_KIND_SERVICE) {
 		if err != nil {
 			return nil, err
 		}
@@ -50,7 +50,7 @@ func (r *request) loads(ctx context.Context) (map[string]nodeLoad, error) {
 			runs[s.GetId()] = false
 		}
 	}
-	for line, err := range r.Source.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Local: true}) {
+	for line, err := range r.replica(ctx, api.Kind_KIND_TASK) {
 		if err != nil {
 			return nil, err
 		}

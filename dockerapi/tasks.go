@@ -164,12 +164,9 @@ func (s *taskSearch) upToDate(line *api.Line, service *api.Service) (bool, error
 		return line.GetCurrent(), nil
 	}
 	if s.nodes == nil {
-		s.nodes = map[string]*api.Node{}
-		for line, err := range s.r.Source.Browse(s.r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true}) {
-			if err != nil {
-				return false, err
-			}
-			s.nodes[line.GetObject().GetNode().GetId()] = line.GetObject().GetNode()
+		var err error
+		if s.nodes, err = s.r.nodesByID(); err != nil {
+			return false, err
 		}
 	}
 	return dockerspec.MeetsConstraints(spec, s.nodes[t.GetNodeId()]), nil
@@ -177,7 +174,7 @@ func (s *taskSearch) upToDate(line *api.Line, service *api.Service) (bool, error
 
 // serviceOf returns the service of a task, or nil if the service was removed.
 func (r *request) serviceOf(t *api.Task) (*api.Service, error) {
-	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Services: []string{t.GetServiceId()}, Local: true}) {
+	for line, err := range r.replica(r.ctx, api.Kind_KIND_SERVICE, t.GetServiceId()) {
 		return line.GetObject().GetService(), err
 	}
 	return nil, nil

@@ -143,7 +143,7 @@ func (r *request) noLogYet(failure error, id, serviceID string) bool {
 	if code := warden.CodeOf(failure); code != warden.CodeUnavailable && code != warden.CodeNotFound {
 		return false
 	}
-	for line, err := range r.Source.Browse(r.ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{serviceID}, Local: true}) {
+	for line, err := range r.replica(r.ctx, api.Kind_KIND_TASK, serviceID) {
 		t := line.GetObject().GetTask()
 		if state := t.GetStatus().GetState(); err != nil || (id == serviceID || id == t.GetId()) && state >= api.TaskState_TASK_RUNNING && state != api.TaskState_TASK_REJECTED {
 			return false
