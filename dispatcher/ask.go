@@ -10,10 +10,8 @@ import (
 // askNode makes one call in a node's session, for checkTime at most. It returns CodeUnavailable if
 // the node has no session with this manager.
 func askNode[R any](ctx context.Context, d *Dispatcher, nodeID string, call func(context.Context, *session) (*R, error)) (*R, error) {
-	d.mu.Lock()
-	s := d.sessions[nodeID]
-	d.mu.Unlock()
-	if s == nil || s.peer.RenewOnly {
+	s, err := d.serving(nodeID)
+	if err != nil {
 		return nil, warden.Errorf(warden.CodeUnavailable, "", "it has no session with this manager")
 	}
 	ctx, cancel := context.WithTimeout(s.link.with(ctx), checkTime)

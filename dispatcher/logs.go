@@ -25,10 +25,8 @@ const (
 // of the node's logs are being read already, or an error of the node.
 func (d *Dispatcher) Logs(ctx context.Context, nodeID string, req *api.LogsRequest, send func(*api.LogChunk) error) error {
 	op := "reading the log of task " + req.GetTaskId()
-	d.mu.Lock()
-	s := d.sessions[nodeID]
-	d.mu.Unlock()
-	if s == nil || s.peer.RenewOnly {
+	s, err := d.serving(nodeID)
+	if err != nil {
 		return warden.Errorf(warden.CodeUnavailable, op, "node %s has no session with this manager", nodeID)
 	}
 	done, err := s.reserveLog(req.GetReader())

@@ -1,6 +1,7 @@
 package dispatcher
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -109,7 +110,7 @@ func streamEnd(ctx context.Context, err error) error {
 		return context.Cause(ctx)
 	}
 	_, err = ended(err)
-	return cmpErr(err, warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream"))
+	return cmp.Or(err, errStreamEnded)
 }
 
 // wake sends the next set. If a set is in flight, the next one is sent after its acknowledgement.

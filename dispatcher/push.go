@@ -1,6 +1,7 @@
 package dispatcher
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -140,14 +141,14 @@ func (p *pusher) send(ctx context.Context, set *api.AssignmentSet) error {
 	if err := p.stream.Send(set); err != nil {
 		_, err = p.stream.Recv() // Send only reports that the stream has ended. Recv says why.
 		_, err = ended(err)
-		return cmpErr(err, warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream"))
+		return cmp.Or(err, errStreamEnded)
 	}
 	ack, err := p.stream.Recv()
 	switch done, err := ended(err); {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case done:
-		return cmpErr(err, warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream"))
+		return cmp.Or(err, errStreamEnded)
 	case ack.GetSequence() != set.GetSequence():
 		return warden.Errorf(warden.CodeInvalid, "", "the node acknowledged set %d instead of %d", ack.GetSequence(), set.GetSequence())
 	}

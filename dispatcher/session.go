@@ -1,6 +1,7 @@
 package dispatcher
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -107,7 +108,7 @@ func (d *Dispatcher) Serve(ctx context.Context, conn net.Conn, p Peer) error {
 	ctx = link.with(ctx)
 	if p.Tombstone != nil {
 		err := d.evict(ctx, client, p)
-		return warden.Recode(warden.CodeEvicted, op, cmpErr(err, errors.New("the node was removed")))
+		return warden.Recode(warden.CodeEvicted, op, cmp.Or(err, errors.New("the node was removed")))
 	}
 
 	s := &session{d: d, id: warden.NewID(), peer: p, link: link, client: client, ctx: ctx, end: end, renewKick: make(chan struct{}, 1),
@@ -295,7 +296,7 @@ func (s *session) watch(ctx context.Context) error {
 	if err := stream.Send(&api.WatchRequest{}); err != nil {
 		_, err = stream.Recv()
 		_, err = ended(err)
-		return warden.Wrap(op, cmpErr(err, warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream")))
+		return warden.Wrap(op, cmp.Or(err, errStreamEnded))
 	}
 	quiet := s.beat(stream)
 	defer quiet()
@@ -303,7 +304,7 @@ func (s *session) watch(ctx context.Context) error {
 	for {
 		reply, err := stream.Recv()
 		if done, err := ended(err); done {
-			return warden.Wrap(op, cmpErr(err, warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream")))
+			return warden.Wrap(op, cmp.Or(err, errStreamEnded))
 		}
 		wasted := len(reply.GetReports()) - s.d.reports.addAll(s.peer.NodeID, s.news(reply.GetReports()))
 		if told := s.part(ctx, reply); told && reply.GetLeft() {
@@ -352,9 +353,4 @@ func (s *session) hold(ctx context.Context) {
 	}
 }
 
-func cmpErr(err, otherwise error) error {
-	if err != nil {
-		return err
-	}
-	return otherwise
-}
+var errStreamEnded = warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream")

@@ -18,16 +18,14 @@ func (d *Dispatcher) DeleteVolume(ctx context.Context, nodeID, name string) erro
 	if !d.cfg.Store.View().Volume(nodeID, name).GetRemoving() {
 		return warden.Errorf(warden.CodeConflict, op, "it is not being removed")
 	}
-	d.mu.Lock()
-	s := d.sessions[nodeID]
-	d.mu.Unlock()
-	if s == nil || s.peer.RenewOnly {
+	s, err := d.serving(nodeID)
+	if err != nil {
 		return warden.Errorf(warden.CodeUnavailable, op, "node %s has no session with this manager", nodeID)
 	}
 	ctx, cancel := context.WithCancel(s.link.with(ctx))
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	_, err := s.client.DeleteVolume(ctx, &api.DeleteVolumeRequest{Name: name}, recvMax(ackMessageMax))
+	_, err = s.client.DeleteVolume(ctx, &api.DeleteVolumeRequest{Name: name}, recvMax(ackMessageMax))
 	if err != nil && s.ctx.Err() != nil {
 		return warden.Errorf(warden.CodeUnavailable, op, "the session with node %s has ended", nodeID)
 	}
