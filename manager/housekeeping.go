@@ -18,27 +18,22 @@ func (m *Manager) housekeeping(ctx context.Context) error {
 	defer tick.Stop()
 	ager := &auditAger{store: m.store, actor: store.System("housekeeping", m.cfg.NodeID)}
 	ager.begin()
+	warn := func(err error, message string) {
+		if err != nil && ctx.Err() == nil {
+			m.logger.Warn(message, "error", err)
+		}
+	}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
 		}
-		if err := m.forgetTokens(ctx); err != nil && ctx.Err() == nil {
-			m.logger.Warn("failed to remove ended tokens", "error", err)
-		}
-		if err := m.keys.AgeDEKs(ctx, time.Now()); err != nil && ctx.Err() == nil {
-			m.logger.Warn("failed to ask for new DEKs", "error", err)
-		}
-		if err := m.connectNodes(ctx); err != nil && ctx.Err() == nil {
-			m.logger.Warn("failed to give nodes their addresses", "error", err)
-		}
-		if err := m.noteCertificates(ctx); err != nil && ctx.Err() == nil {
-			m.logger.Warn("failed to note the certificates of nodes", "error", err)
-		}
-		if err := ager.step(ctx); err != nil && ctx.Err() == nil {
-			m.logger.Warn("failed to apply the retention of the audit log", "error", err)
-		}
+		warn(m.forgetTokens(ctx), "failed to remove ended tokens")
+		warn(m.keys.AgeDEKs(ctx, time.Now()), "failed to ask for new DEKs")
+		warn(m.connectNodes(ctx), "failed to give nodes their addresses")
+		warn(m.noteCertificates(ctx), "failed to note the certificates of nodes")
+		warn(ager.step(ctx), "failed to apply the retention of the audit log")
 	}
 }
 

@@ -23,13 +23,19 @@ const (
 // under the new root, or at the rotation's deadline. The dispatcher's sessions renew the leaves.
 func (m *Manager) endRotations(ctx context.Context) {
 	over := &overtime{since: time.Now()}
+	underWay := func(c *api.Cluster) bool { return c.GetRootRotation().UnderWay() }
+	m.pollRotation(ctx, underWay, "failed to end the root rotation", func() error { return m.endRotation(ctx, over, time.Now()) })
+}
+
+// pollRotation repeats step whenever a rotation is under way, until ctx ends.
+func (m *Manager) pollRotation(ctx context.Context, underWay func(*api.Cluster) bool, failed string, step func() error) {
 	w := m.store.Watch(api.Kind_KIND_CLUSTER)
 	defer w.Close()
 	for {
-		for pause := rotationLook; m.store.View().Cluster().GetRootRotation().UnderWay() && warden.Sleep(ctx, pause); {
+		for pause := rotationLook; underWay(m.store.View().Cluster()) && warden.Sleep(ctx, pause); {
 			pause = rotationLook
-			if err := m.endRotation(ctx, over, time.Now()); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict {
-				m.logger.Warn("failed to end the root rotation", "error", err)
+			if err := step(); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict {
+				m.logger.Warn(failed, "error", err)
 				pause = warden.HeartbeatPeriod
 			}
 		}

@@ -53,21 +53,11 @@ func (m *Manager) tendWorkloadCA(ctx context.Context) {
 func (m *Manager) stepWorkloadCA(ctx context.Context) {
 	leads := time.Now()
 	over := &overtime{since: leads}
-	w := m.store.Watch(api.Kind_KIND_CLUSTER)
-	defer w.Close()
 	var step confirmations
-	for {
-		for pause := rotationLook; m.store.View().Cluster().GetWorkloadCa().GetRotation() != nil && warden.Sleep(ctx, pause); {
-			pause = rotationLook
-			if err := m.takeStep(ctx, &step, over, leads, time.Now()); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict {
-				m.logger.Warn("failed to go on with the rotation of the workload CA", "error", err)
-				pause = warden.HeartbeatPeriod
-			}
-		}
-		if _, err := w.Next(ctx); err != nil {
-			return
-		}
-	}
+	underWay := func(c *api.Cluster) bool { return c.GetWorkloadCa().GetRotation() != nil }
+	m.pollRotation(ctx, underWay, "failed to go on with the rotation of the workload CA", func() error {
+		return m.takeStep(ctx, &step, over, leads, time.Now())
+	})
 }
 
 // takeStep commits the next step of the rotation if that step need not wait any longer. leads is
