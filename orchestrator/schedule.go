@@ -20,18 +20,19 @@ import (
 // returned placements are consistent with each other. The store checks each one again, because
 // other placements may have been committed in the meantime. Schedule is pure.
 func Schedule(in Input) (steps []Step, next int64) {
-	ids := func(yield func(string) bool) {
-		for _, n := range in.Nodes {
-			if !yield(n.GetId()) {
-				return
-			}
-		}
-	}
-	changed, next := schedule(newCluster(in), in.Tasks, ids, in.Now, nil)
+	changed, next := schedule(newCluster(in), in.Tasks, in.nodeIDs, in.Now, nil)
 	for _, t := range changed {
 		steps = append(steps, Step{put(t)})
 	}
 	return steps, next
+}
+
+func (in *Input) nodeIDs(yield func(string) bool) {
+	for _, n := range in.Nodes {
+		if !yield(n.GetId()) {
+			return
+		}
+	}
 }
 
 // schedule implements Schedule for the given tasks and node IDs. It returns updated copies of the
