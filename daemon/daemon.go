@@ -451,12 +451,9 @@ func (d *Daemon) startAgent() {
 	d.attempts.ended() // Forget the refusals of an earlier identity.
 	i, offline := d.identity, d.openOffline()
 	id, _ := i.now()
-	var network agent.Network
-	if d.network != nil {
-		network = d.network
-	}
 	a := agent.New(agent.Config{
-		NodeID: id.NodeID, ClusterID: id.ClusterID, Zone: func() string { _, leaf := i.now(); return leaf.Zone }, Executor: d.cfg.Executor, Network: network, Describe: d.describe, Dial: d.dial, Renew: i.renew, Install: d.install,
+		NodeID: id.NodeID, ClusterID: id.ClusterID, Zone: func() string { _, leaf := i.now(); return leaf.Zone },
+		Executor: d.cfg.Executor, Network: d.network, Describe: d.describe, Dial: d.dial, Renew: i.renew, Install: d.install,
 		SetManagers: func(l *api.ManagerList) {
 			if err := i.setManagers(l); err != nil {
 				d.logger.Error("failed to store the list of managers", "error", err)

@@ -38,10 +38,7 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	if err != nil {
 		return nil, err
 	}
-	ttl := time.Duration(r.LeafTtlNs)
-	if ttl == 0 {
-		ttl = warden.LeafTTLDefault
-	}
+	ttl := cmp.Or(time.Duration(r.LeafTtlNs), warden.LeafTTLDefault)
 	if ttl < warden.LeafTTLMin || ttl > warden.LeafTTLMax {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "a certificate lifetime of %s is not between %s and %s", ttl, warden.LeafTTLMin, warden.LeafTTLMax)
 	}

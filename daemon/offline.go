@@ -206,13 +206,10 @@ func (o *offline) save() {
 func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	var network agent.Network
-	if d.network != nil {
-		network = d.network
-	}
 	offline := d.openOffline()
 	a := agent.New(agent.Config{
-		NodeID: kf.NodeID, ClusterID: kf.ClusterID, Executor: d.cfg.Executor, Network: network, Offline: offline, Logger: d.logger.With("part", "agent"),
+		NodeID: kf.NodeID, ClusterID: kf.ClusterID, Executor: d.cfg.Executor, Network: d.network,
+		Offline: offline, Logger: d.logger.With("part", "agent"),
 		WorkloadAPI: workloadapi.New(d.logger.With("part", "workload-api")),
 		// The agent only wipes the view of the zone, so the zone does not matter.
 		ReadAPI: d.newReadAPI(kf.NodeID, kf.ClusterID), Zone: func() string { return "" },
