@@ -9,8 +9,7 @@ import (
 )
 
 func disconnectCommand() *cobra.Command {
-	var stateDir func() (string, error)
-	cmd := &cobra.Command{
+	return onStateDir(&cobra.Command{
 		Use:   "disconnect",
 		Short: "Remove Warden's network from this host: devices, routes and firewall rules",
 		Long: `Remove Warden's devices, routes and firewall rules from this host, and end the processes that manage them.
@@ -18,15 +17,7 @@ func disconnectCommand() *cobra.Command {
 When the daemon stops, they stay, so that running tasks stay connected. Run this command after you have stopped the daemon for good. If the daemon
 starts again, it restores them. A node that leaves its cluster removes them by itself.`,
 		Example: "  systemctl stop warden\n  warden disconnect",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			dir, err := stateDir()
-			if err != nil {
-				return err
-			}
-			return plane.Disconnect(cmd.Context(), plane.Config{StateDir: dir, Version: version, Logger: slog.New(slog.DiscardHandler)})
-		},
-	}
-	stateDir = stateDirFlag(cmd, "directory for the keys and the state of this node")
-	return cmd
+	}, func(cmd *cobra.Command, dir string) error {
+		return plane.Disconnect(cmd.Context(), plane.Config{StateDir: dir, Version: version, Logger: slog.New(slog.DiscardHandler)})
+	})
 }

@@ -22,3 +22,17 @@ func stateDirFlag(cmd *cobra.Command, usage string) (read func() (string, error)
 		return abs, warden.Recode(warden.CodeUsage, "reading --state-dir", err)
 	}
 }
+
+// onStateDir completes a command that has no arguments and works on this node's state directory.
+func onStateDir(cmd *cobra.Command, run func(cmd *cobra.Command, dir string) error) *cobra.Command {
+	stateDir := stateDirFlag(cmd, "directory for the keys and the state of this node")
+	cmd.Args = cobra.NoArgs
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		dir, err := stateDir()
+		if err != nil {
+			return err
+		}
+		return run(cmd, dir)
+	}
+	return cmd
+}

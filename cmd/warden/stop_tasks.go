@@ -11,8 +11,7 @@ import (
 )
 
 func stopTasksCommand() *cobra.Command {
-	var stateDir func() (string, error)
-	cmd := &cobra.Command{
+	return onStateDir(&cobra.Command{
 		Use:   "stop-tasks",
 		Short: "Stop all tasks of this host before it shuts down",
 		Long: `Send every task of this host its stop signal, and kill the tasks that outlast their grace period. The command returns when all have ended.
@@ -21,19 +20,11 @@ Their services replace them, whatever their exit code is. A running daemon start
 With systemd, warden-tasks.service runs this command at each shutdown. With another init system, run it after the daemon has stopped, and before
 the Docker Engine and the network stop.`,
 		Example: "  warden stop-tasks",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			dir, err := stateDir()
-			if err != nil {
-				return err
-			}
-			containers := make(chan error)
-			// ends with the containers
-			go func() { containers <- docker.Interrupt(cmd.Context(), filepath.Join(dir, "tasks", dockerDir)) }()
-			err = process.Interrupt(cmd.Context(), filepath.Join(dir, "tasks"))
-			return errors.Join(err, <-containers)
-		},
-	}
-	stateDir = stateDirFlag(cmd, "directory for the keys and the state of this node")
-	return cmd
+	}, func(cmd *cobra.Command, dir string) error {
+		containers := make(chan error)
+		// ends with the containers
+		go func() { containers <- docker.Interrupt(cmd.Context(), filepath.Join(dir, "tasks", dockerDir)) }()
+		err := process.Interrupt(cmd.Context(), filepath.Join(dir, "tasks"))
+		return errors.Join(err, <-containers)
+	})
 }
