@@ -69,12 +69,12 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 	)
 }
 
-// ifAny returns a member with the names, or nil if there are none.
-func ifAny(key string, names []string) []Member {
-	if len(names) == 0 {
+// ifAny returns a member with the list, or nil if the list is empty.
+func ifAny[T any](key string, list []T) []Member {
+	if len(list) == 0 {
 		return nil
 	}
-	return []Member{{key, names}}
+	return []Member{{key, list}}
 }
 
 // shortDisks returns the member that shows a node's short disks, if it has any.
@@ -83,10 +83,7 @@ func shortDisks(d *api.NodeDescription) []Member {
 	for _, s := range d.GetShortDisks() {
 		all = append(all, Object{{"Path", s.GetPath()}, {"FreeBytes", s.GetFreeBytes()}, {"SizeBytes", s.GetSizeBytes()}})
 	}
-	if len(all) == 0 {
-		return nil
-	}
-	return []Member{{"ShortDisks", all}}
+	return ifAny("ShortDisks", all)
 }
 
 // zoneMove shows the progress of a node's move to another zone, or nil if the node is not moving.

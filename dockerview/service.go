@@ -1,6 +1,7 @@
 package dockerview
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -91,10 +92,7 @@ func mode(spec *api.ServiceSpec) Object {
 	case api.ServiceMode_SERVICE_MODE_GLOBAL_JOB:
 		return Object{{"GlobalJob", Object{}}}
 	case api.ServiceMode_SERVICE_MODE_REPLICATED_JOB:
-		concurrent := spec.GetMaxConcurrent()
-		if concurrent == 0 {
-			concurrent = spec.GetReplicas()
-		}
+		concurrent := cmp.Or(spec.GetMaxConcurrent(), spec.GetReplicas())
 		return Object{{"ReplicatedJob", Object{{"MaxConcurrent", concurrent}, {"TotalCompletions", spec.GetReplicas()}}}}
 	}
 	return Object{{"Replicated", Object{{"Replicas", spec.GetReplicas()}}}}

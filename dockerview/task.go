@@ -49,12 +49,8 @@ func Task(t *api.Task) Object {
 	if t.GetAttempts() > 0 {
 		view = append(view, Member{"Attempts", t.GetAttempts()}, Member{"AttemptsSince", Stamp(t.GetAttemptsSinceNs())})
 	}
-	if len(st.GetSilent()) > 0 {
-		view = append(view, Member{"SilentPorts", portTexts(st.GetSilent())})
-	}
-	if len(st.GetExposed()) > 0 {
-		view = append(view, Member{"ExposedPorts", portTexts(st.GetExposed())})
-	}
+	view = append(view, ifAny("SilentPorts", portTexts(st.GetSilent()))...)
+	view = append(view, ifAny("ExposedPorts", portTexts(st.GetExposed()))...)
 	if len(t.GetExpectedVolumes()) > 0 || st.GetMissingVolume() != "" {
 		view = append(view, Member{"Volumes", Object{{"Expected", List(t.GetExpectedVolumes())}, {"Missing", st.GetMissingVolume()}}})
 	}

@@ -48,9 +48,7 @@ func lostVolumes(s *api.Service) (members []Member) {
 			{"Node", Object{{"ID", l.GetNodeId()}, {"Hostname", l.GetHostname()}}},
 			{"Zone", l.GetZone()}, {"Reason", l.Text()}, {"ReplacedOn", l.GetReplacedOn()}})
 	}
-	if len(all) > 0 {
-		members = append(members, Member{"LostVolumes", all})
-	}
+	members = ifAny("LostVolumes", all)
 	if s.GetVolumesHeld() {
 		members = append(members, Member{"VolumesHeld", true})
 	}
@@ -63,8 +61,5 @@ func claimedVolumes(d *api.NodeDescription) []Member {
 	for _, c := range d.GetVolumes() {
 		all = append(all, Object{{"Name", c.GetName()}, {"Zone", c.GetZone()}})
 	}
-	if len(all) == 0 {
-		return nil
-	}
-	return []Member{{"ClaimedVolumes", all}}
+	return ifAny("ClaimedVolumes", all)
 }
