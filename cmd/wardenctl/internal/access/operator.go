@@ -178,12 +178,11 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 				if err := d.Needs(ctx, warden.DockerTLSVersion, "`wardenctl operator create`"); err != nil {
 					return err
 				}
-				reply, err := d.Control.CreateOperator(ctx, &api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects})
-				if err != nil {
+				if err := c.Outcome(d.Control.CreateOperator(ctx,
+					&api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects})); err != nil {
 					return err
 				}
-				c.Changed(reply)
-				_, err = c.Println(args[0])
+				_, err := c.Println(args[0])
 				return ui.WriteFailed(err)
 			})(cmd, args)
 		},

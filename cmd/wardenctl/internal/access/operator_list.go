@@ -21,13 +21,10 @@ import (
 func operatorListCommand(c *cli.Run) *cobra.Command {
 	var flags cli.ListFlags
 	keys := []string{"id", "name", "role", "zone"}
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	return flags.Ls(&cobra.Command{
 		Short:   "List operators",
 		Long:    "List operators. The filter zone=ZONE shows everybody who can see the zone, including admins and auditors.",
 		Example: "  wardenctl operator ls\n  wardenctl operator ls --filter zone=prod",
-		Args:    opt.Takes(0, 0),
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			f, err := opt.ParseFilters(flags.Filters, keys...)
 			if err != nil {
@@ -39,9 +36,7 @@ func operatorListCommand(c *cli.Run) *cobra.Command {
 			}
 			return flags.Print(c, operatorListing(operators, invited, f, flags.ID, time.Now()))
 		}),
-	}
-	flags.Add(cmd, keys...)
-	return cmd
+	}, keys...)
 }
 
 // operators returns the operators that the references name, or all. It also returns the invitations
@@ -116,24 +111,18 @@ func keysText(o *api.Operator, invited int, now time.Time) string {
 }
 
 func operatorInspectCommand(c *cli.Run) *cobra.Command {
-	var format string
-	cmd := &cobra.Command{
-		Use:               "inspect OPERATOR...",
-		Short:             "Show operators as JSON, with their keys and unused invitations",
-		Example:           "  wardenctl operator inspect alice",
-		Args:              opt.Takes(1, -1),
-		ValidArgsFunction: c.Names(api.Kind_KIND_OPERATOR),
-		RunE: c.Reading(c.Inspecting(&format, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
-			operators, invited, err := operators(ctx, d, false, ref)
-			if err != nil {
-				return nil, err
-			}
-			if len(operators) != 1 {
-				return nil, cli.NoObject("operator", ref)
-			}
-			return dockerview.Operator(operators[0], invited[operators[0].GetId()]), nil
-		})),
-	}
-	ui.FormatFlag(cmd, &format)
-	return cmd
+	return c.Inspect(api.Kind_KIND_OPERATOR, &cobra.Command{
+		Use:     "inspect OPERATOR...",
+		Short:   "Show operators as JSON, with their keys and unused invitations",
+		Example: "  wardenctl operator inspect alice",
+	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
+		operators, invited, err := operators(ctx, d, false, ref)
+		if err != nil {
+			return nil, err
+		}
+		if len(operators) != 1 {
+			return nil, cli.NoObject("operator", ref)
+		}
+		return dockerview.Operator(operators[0], invited[operators[0].GetId()]), nil
+	})
 }

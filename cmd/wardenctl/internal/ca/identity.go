@@ -18,6 +18,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/namelist"
 )
 
 func IdentityCommand(c *cli.Run) *cobra.Command {
@@ -128,17 +129,13 @@ func rotationStep(w *api.WorkloadCA) string {
 
 // lateText names the first few nodes and counts the others. Pure.
 func lateText(nodes []*api.LateNode) string {
-	const shown = 10
 	var names []string
 	for i, n := range nodes {
-		if i == shown {
-			return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), len(nodes)-shown)
-		}
 		if names = append(names, ui.Clean(n.GetHostname())); n.GetDown() {
 			names[i] += " (down)"
 		}
 	}
-	return strings.Join(names, ", ")
+	return namelist.Some(names, 10)
 }
 
 // SvidExpiryText describes the earliest expiry of an SVID, or returns "" for 0. Pure.

@@ -60,9 +60,7 @@ before its expiry. Only admins may issue certificates, and the audit log records
 			if err != nil {
 				return warden.Recode(warden.CodeCorrupt, "reading the manager's reply", err)
 			}
-			for _, warning := range reply.GetWarnings() {
-				c.Warn("%s", warning)
-			}
+			c.WarnAll(reply.GetWarnings())
 			warnOfDroppedNames(&c.Console, csr, cert)
 			for _, id := range cert.URIs {
 				c.Note("the certificate of %s is valid until %s", id.String(), warden.FormatTime(cert.NotAfter))

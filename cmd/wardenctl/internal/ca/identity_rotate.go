@@ -46,29 +46,25 @@ only a minute for late nodes.
 With an overlap of up to a minute, the command waits until the old CA has left the bundle. Ctrl-C ends only the wait.`,
 		Example: "  wardenctl identity rotate\n  wardenctl identity rotate --overlap 0\n  wardenctl identity rotate --compromised",
 		Args:    opt.Takes(0, 0),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-				before, err := identityStatus(ctx, d)
-				if err != nil {
-					return err
-				}
-				reply, err := d.Control.RotateIdentity(ctx, request)
-				if err != nil {
-					return err
-				}
-				c.Changed(reply)
-				if before.GetCa() == nil {
-					_, err := c.Printf("Created the workload CA of %s. `wardenctl identity bundle` prints its certificate.\n",
-						ui.Clean(before.GetTrustDomain()))
-					return ui.WriteFailed(err)
-				}
-				if !cmd.Flags().Changed("timeout") && !detach { // Each step has a deadline.
-					ctx, d.Patience = cmd.Context(), c.Timeout
-				}
-				return followIdentityRotation(ctx, c, d, detach)
-			})(cmd, args)
-		},
 	}
+	cmd.RunE = c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+		before, err := identityStatus(ctx, d)
+		if err != nil {
+			return err
+		}
+		if err := c.Outcome(d.Control.RotateIdentity(ctx, request)); err != nil {
+			return err
+		}
+		if before.GetCa() == nil {
+			_, err := c.Printf("Created the workload CA of %s. `wardenctl identity bundle` prints its certificate.\n",
+				ui.Clean(before.GetTrustDomain()))
+			return ui.WriteFailed(err)
+		}
+		if !cmd.Flags().Changed("timeout") && !detach { // Each step has a deadline.
+			ctx, d.Patience = cmd.Context(), c.Timeout
+		}
+		return followIdentityRotation(ctx, c, d, detach)
+	})
 	opt.Var(cmd.Flags(), &request.OverlapNs, "overlap", "duration",
 		"how long the next CA is in the bundle before it signs, from 0 to 90d (default 24h)", parseOverlap)
 	cmd.Flags().BoolVar(&request.Compromised, "compromised", false, "remove the old CA as fast as possible, even if connections fail")

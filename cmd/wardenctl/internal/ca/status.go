@@ -92,12 +92,8 @@ func rotationProgress(ctx context.Context, d *cli.Daemon) (p progress, err error
 	if err != nil {
 		return p, err
 	}
-	nodes, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE})
-	if err != nil {
-		return p, err
-	}
 	p.rotation = now.GetRootRotation()
-	for l, err := range nodes.Each() {
+	for l, err := range d.EachLine(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE}) {
 		if err != nil {
 			return p, err
 		}

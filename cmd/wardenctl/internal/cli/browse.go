@@ -14,11 +14,7 @@ import (
 type Lines browse.List
 
 // Warn prints the manager's warnings about the list.
-func (l *Lines) Warn(c *Run) {
-	for _, text := range l.Warnings {
-		c.Warn("%s", text)
-	}
-}
+func (l *Lines) Warn(c *Run) { c.WarnAll(l.Warnings) }
 
 // Rows converts each line into a row.
 func (l *Lines) Rows(of func(*api.Line) ui.Row) iter.Seq2[[]ui.Row, error] {
@@ -72,13 +68,18 @@ func (d *Daemon) Browse(ctx context.Context, r *api.BrowseRequest) (*Lines, erro
 	return (*Lines)(found), err
 }
 
-// AllLines returns a whole list.
-func (d *Daemon) AllLines(ctx context.Context, r *api.BrowseRequest) (all []*api.Line, err error) {
+// EachLine requests a list and yields its lines. An error ends the sequence.
+func (d *Daemon) EachLine(ctx context.Context, r *api.BrowseRequest) iter.Seq2[*api.Line, error] {
 	found, err := d.Browse(ctx, r)
 	if err != nil {
-		return nil, err
+		return func(yield func(*api.Line, error) bool) { yield(nil, err) }
 	}
-	for line, err := range found.Each() {
+	return found.Each()
+}
+
+// AllLines returns a whole list.
+func (d *Daemon) AllLines(ctx context.Context, r *api.BrowseRequest) (all []*api.Line, err error) {
+	for line, err := range d.EachLine(ctx, r) {
 		if err != nil {
 			return nil, err
 		}

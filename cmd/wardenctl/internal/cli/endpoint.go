@@ -58,10 +58,7 @@ func hostEndpoint(host string) (endpoint, error) {
 // socketPath returns the path in --host or WARDEN_HOST, or the default. Errors: CodeUsage,
 // CodeUnsupported.
 func socketPath(flag, env string) (string, error) {
-	host := flag
-	if host == "" {
-		host = env
-	}
+	host := cmp.Or(flag, env)
 	if host == "" {
 		return warden.DefaultSocket, nil
 	}

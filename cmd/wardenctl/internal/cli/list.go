@@ -34,11 +34,24 @@ func CheckPeriod(since, until int64) error {
 	return nil
 }
 
+type view func(ctx context.Context, d *Daemon, reference string) (dockerview.Object, error)
+
+// Inspect makes cmd the inspect command of a kind. With facts, it has --pretty.
+func (c *Run) Inspect(kind api.Kind, cmd *cobra.Command, view view, facts ...ui.Fact) *cobra.Command {
+	var format string
+	cmd.Args, cmd.ValidArgsFunction = opt.Takes(1, -1), c.Names(kind)
+	cmd.RunE = c.Reading(c.Inspecting(&format, view, facts...))
+	ui.FormatFlag(cmd, &format)
+	if len(facts) > 0 {
+		ui.PrettyFlag(cmd, &format, "show what matters most as text")
+	}
+	return cmd
+}
+
 // Inspecting returns the action of an inspect command. The action looks up each reference
 // separately, and prints the objects that it finds even if others are missing. facts are the lines
 // that --pretty prints.
-func (c *Run) Inspecting(format *string, view func(ctx context.Context, d *Daemon, reference string) (dockerview.Object, error),
-	facts ...ui.Fact) action {
+func (c *Run) Inspecting(format *string, view view, facts ...ui.Fact) action {
 	return c.InspectingAll(format, func(ctx context.Context, d *Daemon, ref string) ([]dockerview.Object, error) {
 		o, err := view(ctx, d, ref)
 		return []dockerview.Object{o}, err
@@ -142,4 +155,11 @@ func (f *ListFlags) Image(name string) string {
 func (f *ListFlags) AddForTasks(cmd *cobra.Command) {
 	f.Add(cmd, api.FilterKeys(api.Kind_KIND_TASK)...)
 	cmd.Flags().BoolVar(&f.Ids, "no-resolve", false, "show the IDs of services and nodes, not their names")
+}
+
+// Ls makes cmd the command ls, with these flags.
+func (f *ListFlags) Ls(cmd *cobra.Command, filterKeys ...string) *cobra.Command {
+	cmd.Use, cmd.Aliases, cmd.Args = "ls", []string{"list"}, opt.Takes(0, 0)
+	f.Add(cmd, filterKeys...)
+	return cmd
 }

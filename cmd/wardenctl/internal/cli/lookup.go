@@ -95,11 +95,7 @@ func One[T any](ctx context.Context, d *Daemon, kind api.Kind, local bool, get f
 
 // Rollout returns the progress of a service's rollout.
 func (d *Daemon) Rollout(ctx context.Context, id string) (*api.Rollout, error) {
-	services, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Services: []string{id}})
-	if err != nil {
-		return nil, err
-	}
-	for line, err := range services.Each() {
+	for line, err := range d.EachLine(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Services: []string{id}}) {
 		return line.GetRollout(), err
 	}
 	return nil, NoObject("service", id)
@@ -152,6 +148,23 @@ func (d *Daemon) NeedsIf(ctx context.Context, used bool, version uint32, feature
 	return d.Needs(ctx, version, feature)
 }
 
+// Feature holds the arguments of NeedsIf.
+type Feature = struct {
+	Used    bool
+	Version uint32
+	Name    string
+}
+
+// NeedsAll calls NeedsIf for each feature, up to the first error.
+func (d *Daemon) NeedsAll(ctx context.Context, features []Feature) error {
+	for _, f := range features {
+		if err := d.NeedsIf(ctx, f.Used, f.Version, f.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func NotUpgraded(feature string) error {
 	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "%s becomes available when all managers are upgraded", feature),
 		"`wardenctl status` names the managers that are not upgraded yet")
@@ -160,12 +173,8 @@ func NotUpgraded(feature string) error {
 // NodesOf yields the nodes of a zone. It implements servicespec.NodeLister.
 func (d *Daemon) NodesOf(ctx context.Context, zone string) iter.Seq2[*api.Node, error] {
 	return func(yield func(*api.Node, error) bool) {
-		found, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Filters: []*api.Filter{{Key: "zone", Values: []string{zone}}}})
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		for line, err := range found.Each() {
+		r := &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Filters: []*api.Filter{{Key: "zone", Values: []string{zone}}}}
+		for line, err := range d.EachLine(ctx, r) {
 			if !yield(line.GetObject().GetNode(), err) {
 				return
 			}
@@ -182,12 +191,7 @@ func (d *Daemon) Info(ctx context.Context) (*api.InfoReply, error) {
 func (c *Run) Removal(remove RemoveCall) action {
 	return func(ctx context.Context, d *Daemon, args []string) error {
 		return c.Each(args, func(ref string) (string, error) {
-			reply, err := remove(d.Control, ctx, &api.ReferenceRequest{Reference: ref})
-			if err != nil {
-				return "", err
-			}
-			c.Changed(reply)
-			return ref, nil
+			return ref, c.Outcome(remove(d.Control, ctx, &api.ReferenceRequest{Reference: ref}))
 		})
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"warden"
+	"warden/api"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/remote"
 )
@@ -55,4 +56,17 @@ func (c *Run) AddFlags(root *cobra.Command) {
 		"`FOLDER` with the charters of guarded zones (default WARDEN_GUARD_DIR or the context's setting)")
 	flags.StringVar(&c.Signing.KeyPath, "sign-key", "",
 		"`FILE` with the SSH key that signs for guarded zones (default WARDEN_SIGN_KEY, the context's setting, or ssh-agent)")
+}
+
+// Outcome prints the warnings of a change, and returns its error.
+func (c *Run) Outcome(reply *api.ChangeReply, err error) error {
+	c.Changed(reply)
+	return err
+}
+
+// WarnAll prints each of the warnings.
+func (c *Run) WarnAll(warnings []string) {
+	for _, w := range warnings {
+		c.Warn("%s", w)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -106,11 +107,7 @@ func eventsRequest(f opt.Filters) (*api.EventsRequest, error) {
 	for _, w := range f["type"] {
 		kind, ok := eventKinds[w]
 		if !ok {
-			words := make([]string, 0, len(eventKinds))
-			for w := range eventKinds {
-				words = append(words, w)
-			}
-			slices.Sort(words)
+			words := slices.Sorted(maps.Keys(eventKinds))
 			return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --filter", "there is no event type %q", w),
 				"use one of "+strings.Join(words, ", "))
 		}

@@ -165,9 +165,7 @@ pin and chain, even after the host has left.`,
 			if err != nil {
 				return err
 			}
-			for _, w := range reply.GetWarnings() {
-				c.Warn("%s", w)
-			}
+			c.WarnAll(reply.GetWarnings())
 			c.Println("Node left the swarm.")
 			if unguard {
 				c.Println("This host is not guarded.")

@@ -30,12 +30,8 @@ type managerSeal struct {
 
 // managerSeals returns the managers, by host name.
 func managerSeals(ctx context.Context, d *cli.Daemon) (out []managerSeal, err error) {
-	nodes, err := d.Browse(ctx,
-		&api.BrowseRequest{Kind: api.Kind_KIND_NODE, Filters: []*api.Filter{{Key: "role", Values: []string{"manager"}}}})
-	if err != nil {
-		return nil, err
-	}
-	for l, err := range nodes.Each() {
+	r := &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Filters: []*api.Filter{{Key: "role", Values: []string{"manager"}}}}
+	for l, err := range d.EachLine(ctx, r) {
 		if err != nil {
 			return nil, err
 		}

@@ -45,9 +45,7 @@ The command refuses while the managers lack signed changes of a guarded zone, al
 			if err := writeEffects(c, reply); err != nil {
 				return err
 			}
-			for _, w := range reply.Warnings {
-				c.Warn("%s", w)
-			}
+			c.WarnAll(reply.Warnings)
 			if req.DryRun {
 				c.Println("Nothing was changed. The cluster is still held.")
 			} else {

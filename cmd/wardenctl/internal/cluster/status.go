@@ -104,13 +104,9 @@ func readHealth(ctx context.Context, d *cli.Daemon) (*health, error) {
 // nodesToShow returns the nodes that status shows, with their states, and the number of omitted
 // nodes. It returns nothing if the nodes cannot be listed.
 func nodesToShow(ctx context.Context, d *cli.Daemon, states map[string]*api.NodeState) (shown []*api.Line, more int) {
-	nodes, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true})
-	if err != nil {
-		return nil, 0
-	}
 	var first, notable []*api.Line
 	n := 0
-	for line, err := range nodes.Each() {
+	for line, err := range d.EachLine(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE, Local: true}) {
 		if err != nil {
 			return nil, 0
 		}

@@ -3,12 +3,14 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/proto"
 
 	"warden"
 	"warden/api"
@@ -85,69 +87,49 @@ Tasks that run stay where they are.`,
 		Example: "  wardenctl swarm update --cert-expiry 30d\n  wardenctl swarm update --autolock=true",
 		Args:    opt.Takes(0, 0),
 		PreRunE: func(cmd *cobra.Command, _ []string) error { return checkSplit(cmd, &split, lock, "--autolock") },
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-				request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place,
-					DataPathPort: port, AuditRetentionNs: int64(keep)}
-				if request.AutoUnlock = auto; auto != nil {
-					if err := d.Needs(ctx, warden.AutoUnlockVersion, "--auto-unlock"); err != nil {
-						return err
-					}
-				}
-				if request.SharesRequired = insist; insist != nil {
-					if err := d.Needs(ctx, warden.SharesRequiredVersion, "--unlock-shares"); err != nil {
-						return err
-					}
-				}
-				if err := cmp.Or(
-					d.NeedsIf(ctx, len(pools) > 0, warden.NetworksVersion, "--addr-pool-add"),
-					d.NeedsIf(ctx, place != 0, warden.ContainersVersion, "--placement-strategy"),
-					d.NeedsIf(ctx, port != 0, warden.DataPathVersion, "--data-path-port"),
-					d.NeedsIf(ctx, keep != 0, warden.AuditVersion, "--audit-retention"),
-				); err != nil {
-					return err
-				}
-				if request.TrustDomain = domain; cmd.Flags().Changed("trust-domain") {
-					if domain == "" {
-						return opt.Usage(cmd, "--trust-domain is empty")
-					}
-					if err := d.Needs(ctx, warden.IdentityVersion, "--trust-domain"); err != nil {
-						return err
-					}
-				}
-				if request.IdentityTtlNs = int64(ttl); ttl != 0 {
-					if err := d.Needs(ctx, warden.IdentityVersion, "--identity-ttl"); err != nil {
-						return err
-					}
-				}
-				// Every version has the default period, so that value needs no upgrade.
-				if request.HeartbeatNs = int64(beat); beat != 0 && beat != warden.HeartbeatPeriod {
-					if err := d.Needs(ctx, warden.SilenceVersion, "--dispatcher-heartbeat"); err != nil {
-						return err
-					}
-				}
-				if cmd.Flags().Changed("autolock") {
-					return updateAutolock(c, ctx, d, request, lock, &split)
-				}
-				if expiry == 0 && len(pools) == 0 && place == 0 && port == 0 && keep == 0 &&
-					auto == nil && insist == nil && domain == "" && ttl == 0 && beat == 0 {
-					return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"),
-						"give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port, "+
-							"--dispatcher-heartbeat, --placement-strategy, --trust-domain, --identity-ttl or --unlock-shares")
-				}
-				reply, err := d.Control.UpdateCluster(ctx, request)
-				if err != nil {
-					return err
-				}
-				c.Changed(reply)
-				c.Println("Swarm updated.")
-				if auto != nil {
-					return afterAutoUnlock(c, ctx, d, *auto)
-				}
-				return nil
-			})(cmd, args)
-		},
 	}
+	cmd.RunE = c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+		if err := d.NeedsAll(ctx, []cli.Feature{
+			{auto != nil, warden.AutoUnlockVersion, "--auto-unlock"},
+			{insist != nil, warden.SharesRequiredVersion, "--unlock-shares"},
+			{len(pools) > 0, warden.NetworksVersion, "--addr-pool-add"},
+			{place != 0, warden.ContainersVersion, "--placement-strategy"},
+			{port != 0, warden.DataPathVersion, "--data-path-port"},
+			{keep != 0, warden.AuditVersion, "--audit-retention"},
+		}); err != nil {
+			return err
+		}
+		if domain == "" && cmd.Flags().Changed("trust-domain") {
+			return opt.Usage(cmd, "--trust-domain is empty")
+		}
+		if err := d.NeedsAll(ctx, []cli.Feature{
+			{domain != "", warden.IdentityVersion, "--trust-domain"},
+			{ttl != 0, warden.IdentityVersion, "--identity-ttl"},
+			// Every version has the default period, so that value needs no upgrade.
+			{beat != 0 && beat != warden.HeartbeatPeriod, warden.SilenceVersion, "--dispatcher-heartbeat"},
+		}); err != nil {
+			return err
+		}
+		request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place,
+			DataPathPort: port, AuditRetentionNs: int64(keep), AutoUnlock: auto, SharesRequired: insist, TrustDomain: domain,
+			IdentityTtlNs: int64(ttl), HeartbeatNs: int64(beat)}
+		if cmd.Flags().Changed("autolock") {
+			return updateAutolock(c, ctx, d, request, lock, &split)
+		}
+		if proto.Size(request) == 0 {
+			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"),
+				"give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port, "+
+					"--dispatcher-heartbeat, --placement-strategy, --trust-domain, --identity-ttl or --unlock-shares")
+		}
+		if err := c.Outcome(d.Control.UpdateCluster(ctx, request)); err != nil {
+			return err
+		}
+		c.Println("Swarm updated.")
+		if auto != nil {
+			return afterAutoUnlock(c, ctx, d, *auto)
+		}
+		return nil
+	})
 	opt.Var(cmd.Flags(), &expiry, "cert-expiry", "duration", "lifetime of node certificates, such as 12h or 90d", opt.ParseDuration)
 	cmd.Flags().BoolVar(&lock, "autolock", false, "lock each manager after a restart until it gets the unlock key")
 	opt.Var(cmd.Flags(), &keep, "audit-retention", "duration", "how long the audit log keeps a record, such as 90d (a new cluster has 400d)",
@@ -159,9 +141,9 @@ Tasks that run stay where they are.`,
 	dataPathFlag(cmd.Flags(), &port, "")
 	heartbeatFlag(cmd.Flags(), &beat, "a new cluster has 3s")
 	opt.Var(cmd.Flags(), &auto, "auto-unlock", "allow|forbid",
-		"whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)", parseAutoUnlock)
+		"whether managers may unlock themselves with their --unlock-program (a new cluster forbids it)", either("allow", "forbid"))
 	opt.Var(cmd.Flags(), &insist, "unlock-shares", "required|optional",
-		"whether the unlock key must be split into shares (optional in a new cluster)", parseSharesRequired)
+		"whether the unlock key must be split into shares (optional in a new cluster)", either("required", "optional"))
 	opt.Var(cmd.Flags(), &place, "placement-strategy", "spread|binpack|random", "which of the nodes that fit gets a task", opt.ParseStrategy)
 	cmd.Flags().StringArrayVar(&pools, "addr-pool-add", nil,
 		"`PREFIX` for more addresses of tasks and virtual IPs, such as 10.64.0.0/12 (repeatable)")
@@ -190,13 +172,21 @@ instead.`,
 			if err := d.Needs(ctx, warden.SilenceVersion, "swarm release-brake"); err != nil {
 				return err
 			}
-			reply, err := d.Control.UpdateCluster(ctx, &api.UpdateClusterRequest{ReleaseBrake: true})
-			if err != nil {
+			if err := c.Outcome(d.Control.UpdateCluster(ctx, &api.UpdateClusterRequest{ReleaseBrake: true})); err != nil {
 				return err
 			}
-			c.Changed(reply)
 			c.Println("The brake is off.")
 			return nil
 		}),
+	}
+}
+
+// either returns the parser of a flag that has one word for true and one for false.
+func either(yes, no string) func(string) (*bool, error) {
+	return func(text string) (*bool, error) {
+		if text = strings.ToLower(strings.TrimSpace(text)); text != yes && text != no {
+			return nil, errors.New("use " + yes + " or " + no)
+		}
+		return new(text == yes), nil
 	}
 }

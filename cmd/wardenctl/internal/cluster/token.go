@@ -153,12 +153,9 @@ them.`,
 func tokenListCommand(c *cli.Run) *cobra.Command {
 	var flags cli.ListFlags
 	keys := []string{"id", "role", "zone"}
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	return flags.Ls(&cobra.Command{
 		Short:   "List join tokens, without their secrets",
 		Example: "  wardenctl swarm token ls\n  wardenctl swarm token ls --filter role=manager -q",
-		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			f, err := opt.ParseFilters(flags.Filters, keys...)
 			if err == nil {
@@ -173,17 +170,12 @@ func tokenListCommand(c *cli.Run) *cobra.Command {
 			}
 			return flags.Print(c, TokenListing(tokens, f, time.Now()))
 		}),
-	}
-	flags.Add(cmd, keys...)
-	return cmd
+	}, keys...)
 }
 
 // TokenListing returns the table of join tokens, sorted by expiry. It leaves out invitations. Pure.
 func TokenListing(tokens []*api.Token, f opt.Filters, now time.Time) ui.Listing {
-	l := ui.Listing{
-		Fields: []string{"ID", "Role", "Zone", "Uses", "BoundTo", "Status", "ExpiresAt", "CreatedAt"},
-		Shown:  []string{"ID", "Role", "Zone", "Uses", "BoundTo", "Status", "ExpiresAt", "CreatedAt"},
-	}
+	columns := []string{"ID", "Role", "Zone", "Uses", "BoundTo", "Status", "ExpiresAt", "CreatedAt"}
 	tokens = slices.SortedFunc(slices.Values(tokens), func(a, b *api.Token) int {
 		return cmp.Or(cmp.Compare(a.GetExpiresNs(), b.GetExpiresNs()), cmp.Compare(a.GetId(), b.GetId()))
 	})
@@ -204,8 +196,7 @@ func TokenListing(tokens []*api.Token, f opt.Filters, now time.Time) ui.Listing 
 			"CreatedAt": ui.Ago(t.GetMeta().GetCreatedNs(), now),
 		})
 	}
-	l.Rows = ui.RowsOf(rows)
-	return l
+	return ui.Listing{Fields: columns, Shown: columns, Rows: ui.RowsOf(rows)}
 }
 
 // guardFlagsFor returns the flags that `swarm join` needs for a guarded zone, or "" for another

@@ -3,10 +3,8 @@ package cluster
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -175,17 +173,6 @@ func describeProgress(p *api.UnlockProgress) string {
 		text += "; the next share must arrive within " + ui.Span(time.Duration(p.GetKeptForNs()).Round(time.Second))
 	}
 	return text
-}
-
-// parseAutoUnlock reads the value of --auto-unlock.
-func parseAutoUnlock(text string) (*bool, error) {
-	switch strings.ToLower(strings.TrimSpace(text)) {
-	case "allow":
-		return new(true), nil
-	case "forbid":
-		return new(false), nil
-	}
-	return nil, errors.New("use allow or forbid")
 }
 
 // afterAutoUnlock tells the operator what follows from a change of --auto-unlock. After "forbid",

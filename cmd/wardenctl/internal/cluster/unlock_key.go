@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -101,17 +100,6 @@ func rotateUnlockKey(c *cli.Run, ctx context.Context, d *cli.Daemon, now *api.Cl
 	return awaitResealed(c, ctx, d, now.GetUnlockKeyId(), quiet)
 }
 
-// parseSharesRequired reads the value of --unlock-shares.
-func parseSharesRequired(text string) (*bool, error) {
-	switch strings.ToLower(strings.TrimSpace(text)) {
-	case "required":
-		return new(true), nil
-	case "optional":
-		return new(false), nil
-	}
-	return nil, errors.New("use required or optional")
-}
-
 func describeSplit(record *api.KeyShares) string {
 	return fmt.Sprintf("Unlocking takes %d of the key's %d shares.", record.GetThreshold(), len(record.GetDigests()))
 }
@@ -147,11 +135,9 @@ func updateAutolock(c *cli.Run, ctx context.Context, d *cli.Daemon, request *api
 	}
 	request.Autolock = &on
 	if !on {
-		reply, err := d.Control.UpdateCluster(ctx, request)
-		if err != nil {
+		if err := c.Outcome(d.Control.UpdateCluster(ctx, request)); err != nil {
 			return err
 		}
-		c.Changed(reply)
 		if now.GetUnlockShares() != nil {
 			c.Warn("the unlock key was split into shares; a later --autolock=true makes a whole key unless you add --shares and --threshold")
 		}
@@ -176,9 +162,7 @@ func updateAutolock(c *cli.Run, ctx context.Context, d *cli.Daemon, request *api
 		split: split, taken: hasKey(d),
 		send: func(recipient []byte, record *api.KeyShares) error {
 			request.UnlockRecipient, request.UnlockShares = recipient, record
-			reply, err := d.Control.UpdateCluster(ctx, request)
-			c.Changed(reply)
-			return err
+			return c.Outcome(d.Control.UpdateCluster(ctx, request))
 		},
 		announce: func(string) { c.Println("Swarm updated.") },
 	}.run(c, ctx)

@@ -3,6 +3,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,10 +91,8 @@ this. With a folder of guarded zones (--guard-dir), the command forwards no valu
 func listenDocker(path, context string) (l net.Listener, err error) {
 	if path != "" {
 		path, err = filepath.Abs(path)
-	} else if context != "" {
-		path, err = remote.UserFolder().DockerSocket(context)
 	} else {
-		path, err = remote.UserFolder().DockerSocket(remote.Default)
+		path, err = remote.UserFolder().DockerSocket(cmp.Or(context, remote.Default))
 	}
 	if err == nil {
 		l, err = unixsocket.Listen(path, 0o600)

@@ -93,12 +93,9 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 func listCommand(c *cli.Run) *cobra.Command {
 	var flags cli.ListFlags
 	keys := []string{"id", "name", "label", "zone", "driver", "scope"}
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	return flags.Ls(&cobra.Command{
 		Short:   "List networks",
 		Example: "  wardenctl network ls\n  wardenctl network ls --filter zone=pci --format '{{.Name}} {{.Services}}'",
-		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			f, err := opt.ParseFilters(flags.Filters, keys...)
 			if err != nil {
@@ -113,9 +110,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 			}
 			return flags.Print(c, networkListing(reply, &flags, f, time.Now()))
 		}),
-	}
-	flags.Add(cmd, keys...)
-	return cmd
+	}, keys...)
 }
 
 // networkListing returns the table of networks, sorted by name. Pure.
@@ -149,37 +144,31 @@ func networkListing(reply *api.ListReply, flags *cli.ListFlags, f opt.Filters, n
 }
 
 func inspectCommand(c *cli.Run) *cobra.Command {
-	var format string
-	cmd := &cobra.Command{
+	return c.Inspect(api.Kind_KIND_NETWORK, &cobra.Command{
 		Use:   "inspect NETWORK...",
 		Short: "Show networks as JSON, with their services, virtual IPs and tasks",
 		Example: `  wardenctl network inspect backend
   wardenctl network inspect --format '{{range .Services}}{{.Name}} {{.VIP}}{{println}}{{end}}' backend`,
-		Args:              opt.Takes(1, -1),
-		ValidArgsFunction: c.Names(api.Kind_KIND_NETWORK),
-		RunE: c.Reading(c.Inspecting(&format, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
-			reply, err := d.List(ctx, api.Kind_KIND_NETWORK, false, ref)
-			if err != nil {
-				return nil, err
-			}
-			networks := browse.Pick(reply, (*api.Object).GetNetwork)
-			if len(networks) != 1 || len(reply.GetNetworks()) != 1 {
-				return nil, cli.NoObject("network", ref)
-			}
-			n, use := networks[0], reply.GetNetworks()[0]
-			blocks, err := cli.Listed(ctx, d, api.Kind_KIND_ADDRESS_BLOCK, false, (*api.Object).GetAddressBlock, n.GetId())
-			if err != nil {
-				return nil, err
-			}
-			tasks, err := networkTasks(ctx, d, use)
-			if err != nil {
-				return nil, err
-			}
-			return dockerview.Network(n, use, blocks, tasks), nil
-		})),
-	}
-	ui.FormatFlag(cmd, &format)
-	return cmd
+	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
+		reply, err := d.List(ctx, api.Kind_KIND_NETWORK, false, ref)
+		if err != nil {
+			return nil, err
+		}
+		networks := browse.Pick(reply, (*api.Object).GetNetwork)
+		if len(networks) != 1 || len(reply.GetNetworks()) != 1 {
+			return nil, cli.NoObject("network", ref)
+		}
+		n, use := networks[0], reply.GetNetworks()[0]
+		blocks, err := cli.Listed(ctx, d, api.Kind_KIND_ADDRESS_BLOCK, false, (*api.Object).GetAddressBlock, n.GetId())
+		if err != nil {
+			return nil, err
+		}
+		tasks, err := networkTasks(ctx, d, use)
+		if err != nil {
+			return nil, err
+		}
+		return dockerview.Network(n, use, blocks, tasks), nil
+	})
 }
 
 // networkTasks returns the tasks of the services in a network that have an address and are to run.
@@ -191,11 +180,7 @@ func networkTasks(ctx context.Context, d *cli.Daemon, use *api.NetworkUse) (task
 	if len(services) == 0 {
 		return nil, nil
 	}
-	found, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: services})
-	if err != nil {
-		return nil, err
-	}
-	for line, err := range found.Each() {
+	for line, err := range d.EachLine(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: services}) {
 		if err != nil {
 			return nil, err
 		}
@@ -208,12 +193,9 @@ func networkTasks(ctx context.Context, d *cli.Daemon, use *api.NetworkUse) (task
 
 func removeCommand(c *cli.Run) *cobra.Command {
 	return signing.Removal(c, api.Kind_KIND_NETWORK, api.ControlClient.RemoveNetwork, &cobra.Command{
-		Use:               "rm NETWORK...",
-		Aliases:           []string{"remove"},
-		Short:             "Remove networks that no service is in",
-		Example:           "  wardenctl network rm backend",
-		Args:              opt.Takes(1, -1),
-		ValidArgsFunction: c.Names(api.Kind_KIND_NETWORK),
+		Use:     "rm NETWORK...",
+		Short:   "Remove networks that no service is in",
+		Example: "  wardenctl network rm backend",
 	})
 }
 
@@ -229,12 +211,10 @@ func rotateTunnelKeysCommand(c *cli.Run) *cobra.Command {
 			if err := d.Needs(ctx, warden.NetworksVersion, "network rotate-keys"); err != nil {
 				return err
 			}
-			reply, err := d.Control.RotateTunnelKeys(ctx, &api.RotateTunnelKeysRequest{})
-			if err != nil {
+			if err := c.Outcome(d.Control.RotateTunnelKeys(ctx, &api.RotateTunnelKeysRequest{})); err != nil {
 				return err
 			}
-			c.Changed(reply)
-			_, err = c.Println("All nodes are replacing their tunnel keys.")
+			_, err := c.Println("All nodes are replacing their tunnel keys.")
 			return ui.WriteFailed(err)
 		}),
 	}

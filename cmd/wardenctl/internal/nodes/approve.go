@@ -64,12 +64,7 @@ standard input is a terminal.`,
 				}
 			}
 			return c.Each(args, func(ref string) (string, error) {
-				reply, err := approve(ctx, c, d, ref, key, !all)
-				if err != nil {
-					return "", err
-				}
-				c.Changed(reply)
-				return ref, nil
+				return ref, c.Outcome(approve(ctx, c, d, ref, key, !all))
 			})
 		}),
 	}
@@ -103,13 +98,9 @@ func approve(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string, key []b
 // waiting returns the IDs of the nodes that wait for approval. It tells the user if more nodes may
 // follow. Errors: those of confirmRestored and of the calls.
 func waiting(ctx context.Context, c *cli.Run, d *cli.Daemon) (ids []string, err error) {
-	nodes, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE})
-	if err != nil {
-		return nil, err
-	}
 	away, skipped := 0, false
 	var restored []string
-	for l, err := range nodes.Each() {
+	for l, err := range d.EachLine(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_NODE}) {
 		switch {
 		case err != nil:
 			return nil, err

@@ -23,11 +23,7 @@ import (
 func allSecrets(c *cli.Run, cmd *cobra.Command) ([]*api.Secret, error) {
 	var secrets []*api.Secret
 	err := c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-		found, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SECRET})
-		if err != nil {
-			return err
-		}
-		for line, err := range found.Each() {
+		for line, err := range d.EachLine(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SECRET}) {
 			if err != nil {
 				return err
 			}
@@ -212,28 +208,23 @@ func stillPinned(c *cli.Run, cmd *cobra.Command, seen []*clusterhealth.SeenSecre
 	}
 	return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 		var pinned ui.Several
-		services, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE})
-		if err == nil {
-			for line, broken := range services.Each() {
-				if err = broken; err != nil {
-					break
-				}
-				spec := line.GetObject().GetService().GetSpec()
-				for _, r := range spec.GetTask().GetSecrets() {
-					if x := byID[r.GetSecretId()]; x == nil || r.GetVersion() == 0 || !x.Had(r.GetVersion()) {
-						continue
-					}
-					pinned = append(pinned, warden.Hint(
-						warden.Errorf(warden.CodeInUse, "", "service %s pins %s@%d, which the node had", spec.GetName(), r.GetSecretName(),
-							r.GetVersion()),
-						fmt.Sprintf("let it follow the new value with `wardenctl service update --secret-rm %s@%d --secret-add %s %s`",
-							r.GetSecretName(), r.GetVersion(), secrets.Following(r, spec.GetTask()), spec.GetName())))
-				}
+		for line, err := range d.EachLine(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE}) {
+			if err != nil {
+				pinned = append(pinned,
+					leftToDo(err, "services that pin an old version of these secrets still use it: see `wardenctl secret inspect NAME`"))
+				break
 			}
-		}
-		if err != nil {
-			pinned = append(pinned,
-				leftToDo(err, "services that pin an old version of these secrets still use it: see `wardenctl secret inspect NAME`"))
+			spec := line.GetObject().GetService().GetSpec()
+			for _, r := range spec.GetTask().GetSecrets() {
+				if x := byID[r.GetSecretId()]; x == nil || r.GetVersion() == 0 || !x.Had(r.GetVersion()) {
+					continue
+				}
+				pinned = append(pinned, warden.Hint(
+					warden.Errorf(warden.CodeInUse, "", "service %s pins %s@%d, which the node had", spec.GetName(), r.GetSecretName(),
+						r.GetVersion()),
+					fmt.Sprintf("let it follow the new value with `wardenctl service update --secret-rm %s@%d --secret-add %s %s`",
+						r.GetSecretName(), r.GetVersion(), secrets.Following(r, spec.GetTask()), spec.GetName())))
+			}
 		}
 		return ui.Join(pinned...)
 	})(cmd, nil)

@@ -113,12 +113,9 @@ func rotates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
 // lists returns the command "ls".
 func lists(c *cli.Run, k FileKind, example string) *cobra.Command {
 	var flags cli.ListFlags
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	return flags.Ls(&cobra.Command{
 		Short:   "List " + k.Noun + "s",
 		Example: example,
-		Args:    opt.Takes(0, 0),
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			r, err := flags.Request(k.Kind)
 			if err != nil {
@@ -133,23 +130,18 @@ func lists(c *cli.Run, k FileKind, example string) *cobra.Command {
 			}
 			return flags.Print(c, SecretListing(k.Kind, found.Only(isNoLogin), time.Now()))
 		}),
-	}
-	flags.Add(cmd, api.FilterKeys(k.Kind)...)
-	return cmd
+	}, api.FilterKeys(k.Kind)...)
 }
 
 // removes returns the command "rm".
 func removes(c *cli.Run, k FileKind, example string) *cobra.Command {
 	noun := k.Noun
 	return signing.Removal(c, k.Kind, k.remove, &cobra.Command{
-		Use:     "rm " + strings.ToUpper(noun) + "[@VERSION]...",
-		Aliases: []string{"remove"},
-		Short:   fmt.Sprintf("Remove unused %[1]ss, or unused versions of %[1]ss", noun),
+		Use:   "rm " + strings.ToUpper(noun) + "[@VERSION]...",
+		Short: fmt.Sprintf("Remove unused %[1]ss, or unused versions of %[1]ss", noun),
 		Long: fmt.Sprintf(`Remove %[1]ss with all their versions, or single versions. A version that is in use cannot be removed: the current
 version, a version that a service pins, and a version that a task uses, until the task has ended. A whole %[1]s can
 be removed while its last tasks are stopping.`, noun),
-		Example:           example,
-		Args:              opt.Takes(1, -1),
-		ValidArgsFunction: c.Names(k.Kind),
+		Example: example,
 	})
 }

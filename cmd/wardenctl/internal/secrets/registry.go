@@ -105,12 +105,9 @@ The manager asks the registry whether the password is right.`,
 
 func registryListCommand(c *cli.Run) *cobra.Command {
 	var flags cli.ListFlags
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	return flags.Ls(&cobra.Command{
 		Short:   "List the registries that nodes can log in to",
 		Example: "  wardenctl registry ls",
-		Args:    opt.Takes(0, 0),
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			found, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SECRET, Local: flags.Local})
 			if err != nil {
@@ -128,9 +125,7 @@ func registryListCommand(c *cli.Run) *cobra.Command {
 				}),
 			})
 		}),
-	}
-	flags.Add(cmd)
-	return cmd
+	})
 }
 
 func registryLogoutCommand(c *cli.Run) *cobra.Command {
@@ -168,11 +163,9 @@ If a registry has several logins, the command removes the one without zones, unl
 					return "", err
 				}
 				for _, s := range chosen {
-					reply, err := d.Control.RemoveSecret(ctx, &api.ReferenceRequest{Reference: s.GetId()})
-					if err != nil {
+					if err := c.Outcome(d.Control.RemoveSecret(ctx, &api.ReferenceRequest{Reference: s.GetId()})); err != nil {
 						return "", err
 					}
-					c.Changed(reply)
 				}
 				for _, s := range logins[registry] {
 					if !slices.Contains(chosen, s) {
@@ -251,17 +244,14 @@ func loginZones(s *api.Secret) string {
 
 // Logins returns the secrets that have logins, by registry.
 func Logins(ctx context.Context, d *cli.Daemon, local bool) (map[string][]*api.Secret, error) {
-	found, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SECRET, Local: local})
-	if err != nil {
-		return nil, err
-	}
 	all := map[string][]*api.Secret{}
-	for line, err := range found.Only(cli.IsLogin).Each() {
+	for line, err := range d.EachLine(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SECRET, Local: local}) {
 		if err != nil {
 			return nil, err
 		}
-		s := line.GetObject().GetSecret()
-		all[s.GetLogin().GetRegistry()] = append(all[s.GetLogin().GetRegistry()], s)
+		if s := line.GetObject().GetSecret(); s.GetLogin() != nil {
+			all[s.Login.Registry] = append(all[s.Login.Registry], s)
+		}
 	}
 	return all, nil
 }

@@ -128,31 +128,24 @@ func users(u *api.SecretUsers) string {
 }
 
 func inspectCommand(c *cli.Run) *cobra.Command {
-	var format string
-	cmd := &cobra.Command{
+	return c.Inspect(api.Kind_KIND_SECRET, &cobra.Command{
 		Use:   "inspect SECRET...",
 		Short: "Show secrets as JSON or text, without their values",
 		Long: `Show one or more secrets as JSON: their versions, and the services and the number of tasks that use each version.
 Values are never shown.`,
 		Example: `  wardenctl secret inspect --pretty db-password
   wardenctl secret inspect --format '{{range .Versions}}{{.Version}}: {{.Tasks}} tasks {{end}}' db-password`,
-		Args:              opt.Takes(1, -1),
-		ValidArgsFunction: c.Names(api.Kind_KIND_SECRET),
-		RunE: c.Reading(c.Inspecting(&format, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
-			reply, err := d.List(ctx, api.Kind_KIND_SECRET, false, ref)
-			if err != nil {
-				return nil, err
-			}
-			secrets := browse.Pick(reply, (*api.Object).GetSecret)
-			if len(secrets) != 1 {
-				return nil, cli.NoObject("secret", ref)
-			}
-			return dockerview.Secret(secrets[0], reply.GetUses()), nil
-		}, ui.SecretFacts...)),
-	}
-	ui.FormatFlag(cmd, &format)
-	ui.PrettyFlag(cmd, &format, "show what matters most as text")
-	return cmd
+	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
+		reply, err := d.List(ctx, api.Kind_KIND_SECRET, false, ref)
+		if err != nil {
+			return nil, err
+		}
+		secrets := browse.Pick(reply, (*api.Object).GetSecret)
+		if len(secrets) != 1 {
+			return nil, cli.NoObject("secret", ref)
+		}
+		return dockerview.Secret(secrets[0], reply.GetUses()), nil
+	}, ui.SecretFacts...)
 }
 
 func removeCommand(c *cli.Run) *cobra.Command {

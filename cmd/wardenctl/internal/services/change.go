@@ -196,19 +196,11 @@ func (u *serviceChange) check(cmd *cobra.Command) error {
 		}
 		u.command = words
 	}
-	if err := u.checkFiles("secret", secrets.SecretForm, u.secretAdd, u.secretRemove); err != nil {
-		return err
-	}
-	if err := u.checkFiles("config", secrets.ConfigForm, u.configAdd, u.configRemove); err != nil {
-		return err
-	}
-	if err := u.checkHealth(); err != nil {
-		return err
-	}
-	if err := u.checkIdentity(); err != nil {
-		return err
-	}
-	return u.checkNetwork()
+	return cmp.Or(
+		u.checkFiles("secret", secrets.SecretForm, u.secretAdd, u.secretRemove),
+		u.checkFiles("config", secrets.ConfigForm, u.configAdd, u.configRemove),
+		u.checkHealth(), u.checkIdentity(), u.checkNetwork(),
+	)
 }
 
 // checkFiles refuses malformed references to secrets or configs.
@@ -287,18 +279,11 @@ func (u *serviceChange) env(t *api.TaskSpec) (missing []string) {
 		return func(e string) bool { k, _, _ := strings.Cut(e, "="); return k == key }
 	}
 	for _, key := range u.envRemove {
-		if !slices.ContainsFunc(t.Env, has(key)) {
-			missing = append(missing, "environment variable "+key)
-		}
-		t.Env = slices.DeleteFunc(t.Env, has(key))
+		missing = append(missing, drop(&t.Env, has(key), "environment variable "+key)...)
 	}
 	for _, e := range u.envAdd {
 		key, _, _ := strings.Cut(e, "=")
-		if i := slices.IndexFunc(t.Env, has(key)); i >= 0 {
-			t.Env[i] = e
-			continue
-		}
-		t.Env = append(t.Env, e)
+		put(&t.Env, has(key), e)
 	}
 	return missing
 }
@@ -310,10 +295,7 @@ func changeFiles(refs *[]*api.SecretReference, k secrets.FileKind, remove, add [
 		fits := func(r *api.SecretReference) bool {
 			return (r.GetSecretName() == name || r.GetSecretId() == name) && (version == 0 || r.GetVersion() == version)
 		}
-		if !slices.ContainsFunc(*refs, fits) {
-			missing = append(missing, k.Noun+" "+s)
-		}
-		*refs = slices.DeleteFunc(*refs, fits)
+		missing = append(missing, drop(refs, fits, k.Noun+" "+s)...)
 	}
 	for _, s := range add {
 		ref, _ := secrets.ParseReference(s) // checked before
@@ -327,11 +309,7 @@ func changeFiles(refs *[]*api.SecretReference, k secrets.FileKind, remove, add [
 		}
 		ref.SecretId, ref.SecretName = file.GetId(), file.GetName()
 		ref.Target = cmp.Or(ref.Target, servicespec.DefaultTarget(k.Kind, file.GetName()))
-		if i := slices.IndexFunc(*refs, func(r *api.SecretReference) bool { return r.GetTarget() == ref.GetTarget() }); i >= 0 {
-			(*refs)[i] = ref
-			continue
-		}
-		*refs = append(*refs, ref)
+		put(refs, func(r *api.SecretReference) bool { return r.GetTarget() == ref.GetTarget() }, ref)
 	}
 	return missing
 }
@@ -341,10 +319,7 @@ func (u *serviceChange) constraints(t *api.TaskSpec) (missing []string) {
 		return func(c string) bool { return sameConstraint(c, want) }
 	}
 	for _, c := range u.constraintRemove {
-		if !slices.ContainsFunc(t.Constraints, same(c)) {
-			missing = append(missing, "constraint "+c)
-		}
-		t.Constraints = slices.DeleteFunc(t.Constraints, same(c))
+		missing = append(missing, drop(&t.Constraints, same(c), "constraint "+c)...)
 	}
 	for _, c := range u.constraintAdd {
 		if !slices.ContainsFunc(t.Constraints, same(c)) {
@@ -374,4 +349,30 @@ func relabel[V any](labels *map[string]V, what string, remove []string, add map[
 	}
 	maps.Copy(*labels, add)
 	return missing
+}
+
+// drop removes the entries that fit. If there are none, it returns what as missing.
+func drop[T any](list *[]T, fits func(T) bool, what string) (missing []string) {
+	if !slices.ContainsFunc(*list, fits) {
+		return []string{what}
+	}
+	*list = slices.DeleteFunc(*list, fits)
+	return nil
+}
+
+// put replaces the first entry that fits, or else appends the entry.
+func put[T any](list *[]T, fits func(T) bool, entry T) {
+	if i := slices.IndexFunc(*list, fits); i >= 0 {
+		(*list)[i] = entry
+	} else {
+		*list = append(*list, entry)
+	}
+}
+
+// firstGiven returns the first of the flags that was given, or "".
+func (u *serviceChange) firstGiven(flags ...string) string {
+	if i := slices.IndexFunc(flags, u.given); i >= 0 {
+		return flags[i]
+	}
+	return ""
 }

@@ -239,10 +239,7 @@ func (u *serviceChange) contain(t *api.TaskSpec) (missing []string) {
 		return func(l *api.Ulimit) bool { return l.GetName() == name }
 	}
 	for _, name := range k.ulimitRemove {
-		if !slices.ContainsFunc(c.Ulimits, ulimit(name)) {
-			missing = append(missing, "ulimit "+name)
-		}
-		c.Ulimits = slices.DeleteFunc(c.Ulimits, ulimit(name))
+		missing = append(missing, drop(&c.Ulimits, ulimit(name), "ulimit "+name)...)
 	}
 	for _, l := range k.ulimits {
 		c.Ulimits = append(slices.DeleteFunc(c.Ulimits, ulimit(l.GetName())), l)
@@ -252,10 +249,7 @@ func (u *serviceChange) contain(t *api.TaskSpec) (missing []string) {
 		fits := func(h *api.HostEntry) bool {
 			return h.GetName() == name && (address == "" || h.GetAddress() == address)
 		}
-		if !slices.ContainsFunc(c.Hosts, fits) {
-			missing = append(missing, "host "+text)
-		}
-		c.Hosts = slices.DeleteFunc(c.Hosts, fits)
+		missing = append(missing, drop(&c.Hosts, fits, "host "+text)...)
 	}
 	for _, h := range k.hosts {
 		if !slices.ContainsFunc(c.Hosts, func(o *api.HostEntry) bool {
@@ -271,10 +265,7 @@ func (u *serviceChange) contain(t *api.TaskSpec) (missing []string) {
 // change applies the change to list, and returns the entries to remove that it did not find.
 func (l listChange) change(list *[]string, what string) (missing []string) {
 	for _, s := range l.remove {
-		if !slices.Contains(*list, s) {
-			missing = append(missing, what+" "+s)
-		}
-		*list = slices.DeleteFunc(*list, func(have string) bool { return have == s })
+		missing = append(missing, drop(list, func(have string) bool { return have == s }, what+" "+s)...)
 	}
 	for _, s := range l.add {
 		if !slices.Contains(*list, s) {

@@ -42,10 +42,8 @@ func (u *serviceChange) addHealth(flags *pflag.FlagSet) {
 
 // checks returns the first given flag that changes the health check, or "".
 func (u *serviceChange) checks() string {
-	for _, flag := range healthFlags {
-		if u.given(flag) {
-			return flag
-		}
+	if flag := u.firstGiven(healthFlags...); flag != "" {
+		return flag
 	}
 	if u.given(noHealthFlag) && u.health.none {
 		return noHealthFlag

@@ -43,10 +43,8 @@ func (u *serviceChange) addIdentity(flags *pflag.FlagSet) {
 
 // identifies returns a flag that asks for an identity, or "".
 func (u *serviceChange) identifies() string {
-	for _, flag := range []string{"identity-files", u.adds("identity-dns")} {
-		if u.given(flag) {
-			return flag
-		}
+	if flag := u.firstGiven("identity-files", u.adds("identity-dns")); flag != "" {
+		return flag
 	}
 	if u.identity.on {
 		return "identity"

@@ -52,13 +52,10 @@ func nodeImages(ctx context.Context, d *cli.Daemon, nodes []string, prune bool, 
 func imageListCommand(c *cli.Run) *cobra.Command {
 	var flags cli.ListFlags
 	var nodes []string
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	cmd := flags.Ls(&cobra.Command{
 		Short:   "List the images of a node",
 		Long:    `List the images of a node: those that Warden got, or all of its Docker Engine if this runs the images.`,
 		Example: "  wardenctl image ls\n  wardenctl image ls --node w1 --node w2",
-		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			var rows []ui.Row
 			err := nodeImages(ctx, d, nodes, false, func(node string, reply *api.ImagesReply) {
@@ -69,21 +66,21 @@ func imageListCommand(c *cli.Run) *cobra.Command {
 			l := ui.Listing{
 				Fields: []string{"Repository", "Tag", "Digest", "ID", "Node", "Used", "Size"},
 				Shown:  []string{"Repository", "Tag", "ID", "Node", "Used", "Size"},
-				Rows:   func(yield func([]ui.Row, error) bool) { yield(rows, nil) },
+				Rows:   ui.RowsOf(rows),
 			}
 			if perr := flags.Print(c, l); perr != nil {
 				return perr
 			}
 			return err
 		}),
-	}
-	flags.Add(cmd)
+	})
 	cmd.Flags().StringArrayVar(&nodes, "node", nil, "`NODE` to ask (repeatable; default: this one)")
 	return cmd
 }
 
 // imageRows returns a row for each name of an image, as Docker does. Pure.
 func imageRows(flags *cli.ListFlags, node string, i *api.NodeImage, now time.Time) (rows []ui.Row) {
+	const none = "<none>"
 	used := ""
 	switch {
 	case i.GetInUse():
@@ -101,18 +98,11 @@ func imageRows(flags *cli.ListFlags, node string, i *api.NodeImage, now time.Tim
 		if at := strings.LastIndexByte(name, ':'); at > strings.LastIndexByte(name, '/') {
 			repository, tag = name[:at], name[at+1:]
 		}
-		rows = append(rows, ui.Row{"Repository": orNone(repository), "Tag": orNone(tag), "Digest": orNone(digest),
+		rows = append(rows, ui.Row{"Repository": cmp.Or(repository, none), "Tag": cmp.Or(tag, none), "Digest": cmp.Or(digest, none),
 			"ID": flags.ID(strings.TrimPrefix(i.GetId(), "sha256:")), "Node": node,
 			"Used": used, "Size": units.HumanSizeWithPrecision(float64(i.GetSizeBytes()), 3)})
 	}
 	return rows
-}
-
-func orNone(s string) string {
-	if s == "" {
-		return "<none>"
-	}
-	return s
 }
 
 func imagePruneCommand(c *cli.Run) *cobra.Command {

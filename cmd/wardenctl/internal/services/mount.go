@@ -217,17 +217,10 @@ func at(target string) func(*api.Mount) bool {
 func (c *mountChange) change(t *api.TaskSpec) (missing []string) {
 	for _, target := range c.remove {
 		target = path.Clean(target)
-		if !slices.ContainsFunc(t.Mounts, at(target)) {
-			missing = append(missing, "mount at "+target)
-		}
-		t.Mounts = slices.DeleteFunc(t.Mounts, at(target))
+		missing = append(missing, drop(&t.Mounts, at(target), "mount at "+target)...)
 	}
 	for _, m := range c.add {
-		if i := slices.IndexFunc(t.Mounts, at(m.Target)); i >= 0 {
-			t.Mounts[i] = m
-			continue
-		}
-		t.Mounts = append(t.Mounts, m)
+		put(&t.Mounts, at(m.Target), m)
 	}
 	return missing
 }

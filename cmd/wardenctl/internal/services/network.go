@@ -94,10 +94,7 @@ func (u *serviceChange) checkNetwork() (err error) {
 
 // connects returns the first given flag that changes the service's network, or "".
 func (u *serviceChange) connects() string {
-	if i := slices.IndexFunc(networkFlags, u.given); i >= 0 {
-		return networkFlags[i]
-	}
-	return ""
+	return u.firstGiven(networkFlags...)
 }
 
 // connect applies the network flags to spec, and returns the entries that the flags should have
@@ -186,10 +183,7 @@ func (n *networkChange) publish(spec *api.ServiceSpec) (missing []string) {
 		fits := func(p *api.PortConfig) bool {
 			return same(p) || p.GetPublished() == 0 && p.GetTarget() == gone.GetTarget() && slices.ContainsFunc(n.has, same)
 		}
-		if !slices.ContainsFunc(spec.Ports, fits) {
-			absent = append(absent, portText(gone))
-		}
-		spec.Ports = slices.DeleteFunc(spec.Ports, fits)
+		absent = append(absent, drop(&spec.Ports, fits, portText(gone))...)
 	}
 	if len(absent) > secrets.NamesShown {
 		absent = []string{secrets.Some(absent)}
@@ -202,11 +196,7 @@ func (n *networkChange) publish(spec *api.ServiceSpec) (missing []string) {
 			return p.GetProtocol() == q.GetProtocol() && p.GetPublished() == q.GetPublished() &&
 				(p.GetPublished() != 0 || p.GetTarget() == q.GetTarget())
 		}
-		if i := slices.IndexFunc(spec.Ports, same); i >= 0 {
-			spec.Ports[i] = p
-			continue
-		}
-		spec.Ports = append(spec.Ports, p)
+		put(&spec.Ports, same, p)
 	}
 	return missing
 }

@@ -79,10 +79,8 @@ func (listChange) take(list *[]string, flag string) func(string) error {
 // places returns a flag that changes where tasks run; "" where none was given.
 func (u *serviceChange) places() string {
 	for _, f := range placementFlags {
-		for _, flag := range []string{f, f + "-add", f + "-rm"} {
-			if u.given(flag) {
-				return flag
-			}
+		if flag := u.firstGiven(f, f+"-add", f+"-rm"); flag != "" {
+			return flag
 		}
 	}
 	return ""

@@ -54,15 +54,10 @@ func (p *policyChange) add(flags *pflag.FlagSet, kind, when string, create bool)
 // replaces returns the first given mode, restart, update or rollback flag that older managers would
 // ignore, or "".
 func (u *serviceChange) replaces() string {
-	for _, flag := range []string{"mode", "max-concurrent", "restart-window", "update-monitor", "update-max-failure-ratio",
+	return u.firstGiven("mode", "max-concurrent", "restart-window", "update-monitor", "update-max-failure-ratio",
 		"update-failure-action", "update-order",
 		"rollback-parallelism", "rollback-delay", "rollback-monitor", "rollback-max-failure-ratio", "rollback-failure-action",
-		"rollback-order"} {
-		if u.given(flag) {
-			return flag
-		}
-	}
-	return ""
+		"rollback-order")
 }
 
 // change applies the flags to a policy and returns it. A nil policy stands for the default policy.

@@ -35,12 +35,9 @@ func Command(c *cli.Run) *cobra.Command {
 
 func listCommand(c *cli.Run) *cobra.Command {
 	var flags cli.ListFlags
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	return flags.Ls(&cobra.Command{
 		Short:   "List services",
 		Example: "  wardenctl service ls\n  wardenctl service ls --filter zone=pci --format 'table {{.Name}}\\t{{.Replicas}}'",
-		Args:    opt.Takes(0, 0),
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			r, err := flags.Request(api.Kind_KIND_SERVICE)
 			if err != nil {
@@ -52,9 +49,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 			}
 			return flags.Print(c, ServiceListing(services, &flags, time.Now()))
 		}),
-	}
-	flags.Add(cmd, api.FilterKeys(api.Kind_KIND_SERVICE)...)
-	return cmd
+	}, api.FilterKeys(api.Kind_KIND_SERVICE)...)
 }
 
 // ServiceListing returns the table of services. If any listed service has outdated tasks, it adds
@@ -250,12 +245,9 @@ func rollBack(c *cli.Run, ctx context.Context, d *cli.Daemon, ref, order string,
 
 func removeCommand(c *cli.Run) *cobra.Command {
 	return signing.Removal(c, api.Kind_KIND_SERVICE, api.ControlClient.RemoveService, &cobra.Command{
-		Use:               "rm SERVICE...",
-		Aliases:           []string{"remove"},
-		Short:             "Remove services and stop their tasks",
-		Example:           "  wardenctl service rm web",
-		Args:              opt.Takes(1, -1),
-		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
+		Use:     "rm SERVICE...",
+		Short:   "Remove services and stop their tasks",
+		Example: "  wardenctl service rm web",
 	})
 }
 

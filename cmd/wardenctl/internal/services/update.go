@@ -47,7 +47,7 @@ the failed task has printed, and "service rollback" goes back. Any "service upda
   wardenctl service update --update-parallelism 2 --update-delay 30s web -- python3 -m http.server 8081
   wardenctl service update --force web
   wardenctl service update web`,
-		Args:              func(cmd *cobra.Command, args []string) error { return updateArgs(cmd, args) },
+		Args:              updateArgs,
 		ValidArgsFunction: c.FirstName(api.Kind_KIND_SERVICE, opt.Files),
 	}
 	u := newServiceChange(c, cmd, false)

@@ -139,9 +139,7 @@ func (o *zonePush) agree(ctx context.Context, c *cli.Run, zone string, plan *sig
 	if _, err := io.WriteString(out, text); err != nil {
 		return ui.WriteFailed(err)
 	}
-	for _, w := range plan.Warnings {
-		c.Warn("%s", w)
-	}
+	c.WarnAll(plan.Warnings)
 	switch {
 	case len(plan.Changes) == 0:
 		return nil

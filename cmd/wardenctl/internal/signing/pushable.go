@@ -25,7 +25,7 @@ func checkPushable(ctx context.Context, d *cli.Daemon, next *guard.Charter) erro
 	if err := CheckHostPortCount(rules); err != nil {
 		return err
 	}
-	zone, err := zoneNamed(ctx, d, name)
+	zone, err := ZoneNamed(ctx, d, name)
 	if err != nil || zone == nil || hasPolicy(zone, rules) {
 		return err
 	}
@@ -64,8 +64,8 @@ func NeedsAdmin(ctx context.Context, d *cli.Daemon, action, hint string) error {
 	return warden.Hint(warden.Errorf(warden.CodeDenied, "", "nothing is signed, because you need the role admin to %s", action), hint)
 }
 
-// zoneNamed returns the zone with exactly this name, or nil if the user sees none.
-func zoneNamed(ctx context.Context, d *cli.Daemon, name string) (*api.Zone, error) {
+// ZoneNamed returns the zone with exactly this name, or nil if the user sees none.
+func ZoneNamed(ctx context.Context, d *cli.Daemon, name string) (*api.Zone, error) {
 	zones, err := cli.Listed(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone)
 	if i := slices.IndexFunc(zones, func(z *api.Zone) bool { return z.GetName() == name }); i >= 0 {
 		return zones[i], nil

@@ -16,6 +16,7 @@ import (
 
 // Removal gives an "rm" command its flags and its action, for a kind that charters list.
 func Removal(c *cli.Run, kind api.Kind, remove cli.RemoveCall, cmd *cobra.Command) *cobra.Command {
+	cmd.Aliases, cmd.Args, cmd.ValidArgsFunction = []string{"remove"}, opt.Takes(1, -1), c.Names(kind)
 	c.SignFlags(cmd)
 	cmd.RunE = c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
 		signed, err := signRemovals(ctx, c, d, kind, args)

@@ -100,7 +100,7 @@ func WarnOfReplacement(ctx context.Context, c *cli.Run, d *cli.Daemon, old *guar
 		c.Warn("the new charter lowers a threshold; to keep both, add --owner-threshold %d --deployer-threshold %d",
 			was.Owners.Threshold, was.Deployers.Threshold)
 	}
-	switch zone, err := zoneNamed(ctx, d, old.Zone()); {
+	switch zone, err := ZoneNamed(ctx, d, old.Zone()); {
 	case err == nil && zone.GetGuard() == nil:
 		c.Warn("this cluster has no charter of zone %s, and the command uploads the new one: check that this is the right cluster", old.Zone())
 	case zone.GetGuard().GetLength() > old.Length():

@@ -29,12 +29,9 @@ func Command(c *cli.Run) *cobra.Command {
 
 func stackListCommand(c *cli.Run) *cobra.Command {
 	var flags cli.ListFlags
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	cmd := flags.Ls(&cobra.Command{
 		Short:   "List stacks",
 		Example: "  wardenctl stack ls\n  wardenctl stack ls --format '{{.Name}}: {{.Services}}'",
-		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			stacks, err := stack.List(ctx, d.Control, flags.Local)
 			if err != nil {
@@ -47,8 +44,7 @@ func stackListCommand(c *cli.Run) *cobra.Command {
 			fields := []string{"Name", "Services", "Zones"}
 			return flags.Print(c, ui.Listing{Fields: fields, Shown: fields, Key: "Name", Rows: ui.RowsOf(rows)})
 		}),
-	}
-	flags.Add(cmd)
+	})
 	cmd.Flags().Lookup("quiet").Usage = "print only names"
 	cmd.Flags().Lookup("no-trunc").Hidden = true
 	return cmd

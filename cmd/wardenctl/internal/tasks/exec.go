@@ -186,12 +186,8 @@ func (ch taskChoice) find(ctx context.Context, c *cli.Run, d *cli.Daemon, ref st
 		}
 		r.Nodes, where = []string{node.GetId()}, where+" on node "+ch.node
 	}
-	tasks, err := d.Browse(ctx, r)
-	if err != nil {
-		return "", err
-	}
 	var fitting []*api.Line
-	for line, err := range tasks.Each() {
+	for line, err := range d.EachLine(ctx, r) {
 		if err != nil {
 			return "", err
 		}

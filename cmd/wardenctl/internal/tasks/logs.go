@@ -176,17 +176,9 @@ func (o *origins) of(ctx context.Context, chunk *api.LogChunk) origin {
 	if known, ok := o.known[id]; ok {
 		return known
 	}
-	var task *api.Task
-	if tasks, err := cli.Listed(cli.Incidentally(ctx), o.d, api.Kind_KIND_TASK, true, (*api.Object).GetTask, id); err == nil &&
-		len(tasks) == 1 {
-		task = tasks[0]
-	}
-	hostname := ""
-	if nodes, err := cli.Listed(cli.Incidentally(ctx), o.d, api.Kind_KIND_NODE, true, (*api.Object).GetNode, chunk.GetNodeId()); err == nil &&
-		len(nodes) == 1 {
-		hostname = nodes[0].GetHostname()
-	}
-	o.known[id] = origin{ui.Clean(o.writer(chunk, task, hostname)), ui.Clean(ui.LabelText(task.GetSpec().GetLabels()))}
+	task, _ := cli.One(cli.Incidentally(ctx), o.d, api.Kind_KIND_TASK, true, (*api.Object).GetTask, id)
+	node, _ := cli.One(cli.Incidentally(ctx), o.d, api.Kind_KIND_NODE, true, (*api.Object).GetNode, chunk.GetNodeId())
+	o.known[id] = origin{ui.Clean(o.writer(chunk, task, node.GetHostname())), ui.Clean(ui.LabelText(task.GetSpec().GetLabels()))}
 	return o.known[id]
 }
 

@@ -26,27 +26,21 @@ func Command(c *cli.Run) *cobra.Command {
 }
 
 func inspectCommand(c *cli.Run) *cobra.Command {
-	var format string
-	cmd := &cobra.Command{
-		Use:               "inspect TASK...",
-		Short:             "Show tasks as JSON",
-		Example:           "  wardenctl task inspect 5f0r2k\n  wardenctl task inspect --format '{{.Status.State}}: {{.Status.Err}}' 5f0r2k",
-		Args:              opt.Takes(1, -1),
-		ValidArgsFunction: c.Names(api.Kind_KIND_TASK),
-		RunE: c.Reading(c.Inspecting(&format, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
-			tasks, err := cli.Listed(ctx, d, api.Kind_KIND_TASK, false, (*api.Object).GetTask, ref)
-			if err != nil {
-				return nil, err
-			}
-			if len(tasks) != 1 {
-				return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "", "there is no task %q", ref),
-					"see `wardenctl service ps SERVICE`")
-			}
-			return dockerview.Task(tasks[0]), nil
-		})),
-	}
-	ui.FormatFlag(cmd, &format)
-	return cmd
+	return c.Inspect(api.Kind_KIND_TASK, &cobra.Command{
+		Use:     "inspect TASK...",
+		Short:   "Show tasks as JSON",
+		Example: "  wardenctl task inspect 5f0r2k\n  wardenctl task inspect --format '{{.Status.State}}: {{.Status.Err}}' 5f0r2k",
+	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
+		tasks, err := cli.Listed(ctx, d, api.Kind_KIND_TASK, false, (*api.Object).GetTask, ref)
+		if err != nil {
+			return nil, err
+		}
+		if len(tasks) != 1 {
+			return nil, warden.Hint(warden.Errorf(warden.CodeNotFound, "", "there is no task %q", ref),
+				"see `wardenctl service ps SERVICE`")
+		}
+		return dockerview.Task(tasks[0]), nil
+	})
 }
 
 // Print lists the tasks that are asked for.

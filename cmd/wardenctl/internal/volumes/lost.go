@@ -31,12 +31,7 @@ ones. The command deletes no data.`,
 				return err
 			}
 			return c.Each(args, func(ref string) (string, error) {
-				reply, err := d.Control.AcceptEmptyVolumes(ctx, &api.ReferenceRequest{Reference: ref})
-				if err != nil {
-					return "", err
-				}
-				c.Changed(reply)
-				return ref, nil
+				return ref, c.Outcome(d.Control.AcceptEmptyVolumes(ctx, &api.ReferenceRequest{Reference: ref}))
 			})
 		}),
 	}
@@ -64,12 +59,8 @@ A claim does not say whose data the volume holds. If several slots lack a volume
 				return err
 			}
 			return c.Each(args, func(name string) (string, error) {
-				reply, err := d.Control.CreateVolume(ctx, &api.CreateVolumeRequest{Name: name, Node: node, Claimed: true, Owner: owner})
-				if err != nil {
-					return "", err
-				}
-				c.Changed(reply)
-				return name, nil
+				return name, c.Outcome(d.Control.CreateVolume(ctx,
+					&api.CreateVolumeRequest{Name: name, Node: node, Claimed: true, Owner: owner}))
 			})
 		})(cmd, args)
 	}
@@ -112,13 +103,10 @@ func Losses(ctx context.Context, d *cli.Daemon, n *api.Node) (lines []string, er
 	if d.Needs(ctx, warden.LostVolumesVersion, "") != nil { // older managers send no dependents
 		dependents = (*api.Line).GetServices
 	}
-	found, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Dependents: true,
-		Filters: []*api.Filter{{Key: "node", Values: []string{n.GetId()}}}})
-	if err != nil {
-		return nil, err
-	}
+	r := &api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Dependents: true,
+		Filters: []*api.Filter{{Key: "node", Values: []string{n.GetId()}}}}
 	volumes := map[string][]string{} // by service
-	for line, err := range found.Each() {
+	for line, err := range d.EachLine(ctx, r) {
 		if err != nil {
 			return nil, err
 		}

@@ -44,11 +44,9 @@ Without this, the volume is on the node of its first task. Without NAME, the vol
 			if len(args) > 0 {
 				request.Name = args[0]
 			}
-			reply, err := d.Control.CreateVolume(ctx, request)
-			if err != nil {
+			if err := c.Outcome(d.Control.CreateVolume(ctx, request)); err != nil {
 				return err
 			}
-			c.Changed(reply)
 			c.Println(request.Name)
 			return nil
 		}),
@@ -62,12 +60,9 @@ Without this, the volume is on the node of its first task. Without NAME, the vol
 func listCommand(c *cli.Run) *cobra.Command {
 	var flags cli.ListFlags
 	var claims bool
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	cmd := flags.Ls(&cobra.Command{
 		Short:   "List volumes, and the services whose tasks have them",
 		Example: "  wardenctl volume ls\n  wardenctl volume ls --filter dangling=true --format '{{.Node}}/{{.Name}}'",
-		Args:    opt.Takes(0, 0),
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			r, err := flags.Request(api.Kind_KIND_VOLUME)
 			if err != nil {
@@ -84,8 +79,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 			}
 			return flags.Print(c, volumeListing(found, time.Now()))
 		}),
-	}
-	flags.Add(cmd, api.FilterKeys(api.Kind_KIND_VOLUME)...)
+	}, api.FilterKeys(api.Kind_KIND_VOLUME)...)
 	cmd.Flags().Lookup("quiet").Usage = "print only names"
 	cmd.Flags().BoolVar(&claims, "claims", false,
 		"also list the volumes that nodes only claim to have (default unless --quiet or --format is given)")
@@ -125,11 +119,7 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 			if err := d.Needs(ctx, warden.ContainersVersion, "volume inspect"); err != nil {
 				return nil, err
 			}
-			found, err := d.Browse(ctx, r)
-			if err != nil {
-				return nil, err
-			}
-			for line, err := range found.Each() {
+			for line, err := range d.EachLine(ctx, r) {
 				if err != nil {
 					return nil, err
 				}
@@ -139,7 +129,7 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 			}
 			if len(views) == 0 {
 				d.ReportMiss(ctx, api.Kind_KIND_VOLUME, path.Join(node, ref))
-				return nil, warden.Hint(cli.NoObject("volume", ref), "see `wardenctl volume ls`")
+				return nil, cli.NoObject("volume", ref)
 			}
 			return views, nil
 		})),
@@ -175,12 +165,7 @@ A guarded node deletes no volume for a manager. Run this command at the node's o
 			}
 			return c.Each(args, func(ref string) (string, error) {
 				request.Reference = ref
-				reply, err := d.Control.RemoveVolume(ctx, request)
-				if err != nil {
-					return "", err
-				}
-				c.Changed(reply)
-				return ref, nil
+				return ref, c.Outcome(d.Control.RemoveVolume(ctx, request))
 			})
 		}),
 	}

@@ -245,12 +245,11 @@ func (f *founding) signFirst(ctx context.Context, z *signer.Zone, draft *guard.D
 // checkUnused finds the common reasons for which managers refuse a first entry, before a file is
 // written.
 func (f *founding) checkUnused(ctx context.Context, d *cli.Daemon, name string) error {
-	zones, err := cli.Listed(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone)
-	i := slices.IndexFunc(zones, func(z *api.Zone) bool { return z.Name == name })
-	if i < 0 {
+	z, err := signing.ZoneNamed(ctx, d, name)
+	if z == nil {
 		return err
 	}
-	if zones[i].Guard != nil {
+	if z.Guard != nil {
 		return warden.Hint(warden.Errorf(warden.CodeExists, "", "zone %s is already guarded", name),
 			"get the guard folder from a signer, or run `wardenctl zone pull "+name+" --pin PIN`")
 	}
@@ -258,7 +257,7 @@ func (f *founding) checkUnused(ctx context.Context, d *cli.Daemon, name string) 
 		return cmp.Or(err, warden.Hint(warden.Errorf(warden.CodeInUse, "guarding zone "+name, "node %s is in the zone", n.GetHostname()),
 			"guard a new or empty zone: managers have already had access to everything in this zone"))
 	}
-	if z := zones[i]; z.TaskPolicy != nil || z.HostNetworkForbidden || len(z.HostPorts) > 0 {
+	if z.TaskPolicy != nil || z.HostNetworkForbidden || len(z.HostPorts) > 0 {
 		f.c.Warn("the flags of this command replace the policy that the managers have for zone %s", name)
 	}
 	return nil

@@ -50,48 +50,27 @@ func createCommand(c *cli.Run) *cobra.Command {
   wardenctl zone create --offline-limit 12h shops`,
 		Args: opt.Takes(1, 1),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			if err := d.NeedsIf(ctx, forbid || len(ports) > 0, warden.NetworksVersion, "--host-network or --host-port"); err != nil {
-				return err
-			}
-			if policy.ExecForbidden = noExec != nil && *noExec; policy.ExecForbidden {
-				if err := d.Needs(ctx, warden.ExecVersion, "--exec"); err != nil {
-					return err
-				}
-			}
-			if policy.ReadApi = readAPI != nil && *readAPI; policy.ReadApi {
-				if err := d.Needs(ctx, warden.ReadAPIVersion, "--docker-api"); err != nil {
-					return err
-				}
-			}
-			if err := d.NeedsIf(ctx, len(policy.IdentityDns) > 0, warden.IdentityVersion, "--identity-dns"); err != nil {
-				return err
-			}
-			request := &api.CreateZoneRequest{Name: args[0], HostNetworkForbidden: forbid, HostPorts: ports}
+			policy.ExecForbidden, policy.ReadApi = noExec != nil && *noExec, readAPI != nil && *readAPI
+			request := &api.CreateZoneRequest{Name: args[0], HostNetworkForbidden: forbid, HostPorts: ports,
+				OfflineLimitNs: int64(offline), WaitForLostVolumes: wait != nil && *wait}
 			if proto.Size(&policy) > 0 {
-				if err := d.Needs(ctx, warden.ContainersVersion, "a zone's choice of what may run there"); err != nil {
-					return err
-				}
 				request.TaskPolicy = &policy
 			}
-			if err := d.NeedsIf(ctx, policy.GetSetuidAllowed(), warden.PrivilegesVersion, "--setuid"); err != nil {
+			if err := d.NeedsAll(ctx, []cli.Feature{
+				{forbid || len(ports) > 0, warden.NetworksVersion, "--host-network or --host-port"},
+				{policy.ExecForbidden, warden.ExecVersion, "--exec"},
+				{policy.ReadApi, warden.ReadAPIVersion, "--docker-api"},
+				{len(policy.IdentityDns) > 0, warden.IdentityVersion, "--identity-dns"},
+				{request.TaskPolicy != nil, warden.ContainersVersion, "a zone's choice of what may run there"},
+				{policy.SetuidAllowed, warden.PrivilegesVersion, "--setuid"},
+				{offline != 0, warden.OfflineVersion, "--offline-limit"},
+				{request.WaitForLostVolumes, warden.LostVolumesVersion, "--lost-volume"},
+			}); err != nil {
 				return err
 			}
-			if offline != 0 {
-				if err := d.Needs(ctx, warden.OfflineVersion, "--offline-limit"); err != nil {
-					return err
-				}
-				request.OfflineLimitNs = int64(offline)
-			}
-			if request.WaitForLostVolumes = wait != nil && *wait; request.WaitForLostVolumes {
-				if err := d.Needs(ctx, warden.LostVolumesVersion, "--lost-volume"); err != nil {
-					return err
-				}
-			}
-			reply, err := d.Control.CreateZone(ctx, request)
-			if err != nil {
+			if err := c.Outcome(d.Control.CreateZone(ctx, request)); err != nil {
 				return err
 			}
-			c.Changed(reply)
 			c.Println(args[0])
 			return nil
 		}),
@@ -147,29 +126,27 @@ Running tasks continue when the zone forbids what they have, but their services 
 		if done, err := rules.update(ctx, c, d, args[0], &request); done || err != nil {
 			return err
 		}
-		if err := cmp.Or(
-			d.NeedsIf(ctx, request.GetConfinement() != 0 ||
+		if err := d.NeedsAll(ctx, []cli.Feature{
+			{request.GetConfinement() != 0 ||
 				len(request.GetCapabilityAdd())+len(request.GetCapabilityDrop())+len(request.GetImagesAdd())+len(request.GetImagesRemove())+
 					len(request.GetBindMountsAdd())+len(request.GetBindMountsRemove()) > 0, warden.ContainersVersion,
-				"a zone's choice of what may run there"),
-			d.NeedsIf(ctx, request.OfflineLimitNs != nil, warden.OfflineVersion, "--offline-limit"),
-			d.NeedsIf(ctx, request.WaitForLostVolumes != nil, warden.LostVolumesVersion, "--lost-volume"),
-			d.NeedsIf(ctx, request.ExecForbidden != nil, warden.ExecVersion, "--exec"),
-			d.NeedsIf(ctx, request.ReadApi != nil, warden.ReadAPIVersion, "--docker-api"),
-			d.NeedsIf(ctx, len(request.IdentityDnsAdd)+len(request.IdentityDnsRemove) > 0, warden.IdentityVersion,
-				"--identity-dns-add or --identity-dns-rm"),
-		); err != nil {
+				"a zone's choice of what may run there"},
+			{request.OfflineLimitNs != nil, warden.OfflineVersion, "--offline-limit"},
+			{request.WaitForLostVolumes != nil, warden.LostVolumesVersion, "--lost-volume"},
+			{request.ExecForbidden != nil, warden.ExecVersion, "--exec"},
+			{request.ReadApi != nil, warden.ReadAPIVersion, "--docker-api"},
+			{len(request.IdentityDnsAdd)+len(request.IdentityDnsRemove) > 0, warden.IdentityVersion,
+				"--identity-dns-add or --identity-dns-rm"},
+		}); err != nil {
 			return err
 		}
 		if err := d.Needs(ctx, warden.NetworksVersion, "zone update"); err != nil {
 			return err
 		}
 		request.Reference = args[0]
-		reply, err := d.Control.UpdateZone(ctx, &request)
-		if err != nil {
+		if err := c.Outcome(d.Control.UpdateZone(ctx, &request)); err != nil {
 			return err
 		}
-		c.Changed(reply)
 		c.Println(args[0])
 		return nil
 	})
@@ -200,12 +177,9 @@ Running tasks continue when the zone forbids what they have, but their services 
 func listCommand(c *cli.Run) *cobra.Command {
 	var flags cli.ListFlags
 	keys := []string{"id", "name"}
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	return flags.Ls(&cobra.Command{
 		Short:   "List zones",
 		Example: "  wardenctl zone ls\n  wardenctl zone ls --format '{{.Name}}'",
-		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			f, err := opt.ParseFilters(flags.Filters, keys...)
 			if err != nil {
@@ -218,9 +192,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 			c.CompareGuarded(zones)
 			return flags.Print(c, ZoneListing(zones, f, time.Now()))
 		}),
-	}
-	flags.Add(cmd, keys...)
-	return cmd
+	}, keys...)
 }
 
 // ZoneListing returns the table of zones, sorted by name. Pure.
@@ -253,23 +225,17 @@ func ZoneListing(zones []*api.Zone, f opt.Filters, now time.Time) ui.Listing {
 }
 
 func inspectCommand(c *cli.Run) *cobra.Command {
-	var format string
-	cmd := &cobra.Command{
-		Use:               "inspect ZONE...",
-		Short:             "Show zones as JSON",
-		Example:           "  wardenctl zone inspect pci",
-		Args:              opt.Takes(1, -1),
-		ValidArgsFunction: c.Names(api.Kind_KIND_ZONE),
-		RunE: c.Reading(c.Inspecting(&format, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
-			zone, err := cli.One(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, ref)
-			if err != nil {
-				return nil, err
-			}
-			return dockerview.Zone(zone), nil
-		})),
-	}
-	ui.FormatFlag(cmd, &format)
-	return cmd
+	return c.Inspect(api.Kind_KIND_ZONE, &cobra.Command{
+		Use:     "inspect ZONE...",
+		Short:   "Show zones as JSON",
+		Example: "  wardenctl zone inspect pci",
+	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
+		zone, err := cli.One(ctx, d, api.Kind_KIND_ZONE, false, (*api.Object).GetZone, ref)
+		if err != nil {
+			return nil, err
+		}
+		return dockerview.Zone(zone), nil
+	})
 }
 
 func removeCommand(c *cli.Run) *cobra.Command {
