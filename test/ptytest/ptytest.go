@@ -3,7 +3,9 @@ package ptytest
 
 import (
 	"fmt"
+	"io"
 	"os"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -41,4 +43,21 @@ func Echoes(t *testing.T, f *os.File) bool {
 		t.Fatal(err)
 	}
 	return state.Lflag&unix.ECHO != 0
+}
+
+// Screen returns what print writes to a terminal that is so many columns wide.
+func Screen(t *testing.T, columns int, print func(io.Writer)) string {
+	t.Helper()
+	user, program := Open(t)
+	if err := unix.IoctlSetWinsize(int(program.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: uint16(columns)}); err != nil {
+		t.Fatal(err)
+	}
+	shown := make(chan []byte)
+	go func() { // ends when the program's end is closed, which the read reports as an error
+		data, _ := io.ReadAll(user)
+		shown <- data
+	}()
+	print(program)
+	program.Close()
+	return strings.ReplaceAll(string(<-shown), "\r\n", "\n")
 }

@@ -85,7 +85,7 @@ func contextListCommand(c *cli.Run) *cobra.Command {
 	cmd.Flags().StringVar(&flags.Format, "format", "",
 		"format the output with a Go `TEMPLATE`, such as \"table {{.Name}}\\t{{.Current}}\", or as \"json\"")
 	cmd.Flags().BoolVarP(&flags.Quiet, "quiet", "q", false, "print only names")
-	cmd.Flags().BoolVar(&flags.NoTrunc, "no-trunc", false, "do not shorten IDs")
+	cmd.Flags().BoolVar(&flags.NoTrunc, "no-trunc", false, "do not shorten IDs, and keep each row on one line")
 	return cmd
 }
 

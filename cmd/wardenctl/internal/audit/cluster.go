@@ -9,7 +9,6 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"text/tabwriter"
 	"time"
 
 	"warden"
@@ -126,9 +125,7 @@ func auditCopies(ctx context.Context, d *cli.Daemon, size uint64) ([]*api.AuditC
 // writeCopies prints a table of the managers. It returns an error for each manager whose copy is
 // not known to match the checkpoint, and whether any manager has another history.
 func writeCopies(w io.Writer, copies []*api.AuditCopy, want *audit.Checkpoint) (failed error, disputed bool) {
-	table := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
-	defer table.Flush()
-	fmt.Fprint(table, "\nID\tMANAGER\tCOPY\n")
+	table := "ID\tMANAGER\tCOPY\n"
 	for _, c := range copies {
 		op, state := "checking the audit log on manager "+c.GetHostname(), "same"
 		var err error
@@ -149,8 +146,9 @@ func writeCopies(w io.Writer, copies []*api.AuditCopy, want *audit.Checkpoint) (
 				warden.Hint(warden.Errorf(warden.CodeCorrupt, op, "the first %d records differ from those that were verified", want.Size),
 					"one of the two managers is compromised or faulty: run `wardenctl audit export` on each, and compare the records")
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\n", ui.Clean(ui.ShortID(c.GetNodeId())), ui.Clean(c.GetHostname()), state)
+		table += fmt.Sprintf("%s\t%s\t%s\n", ui.Clean(ui.ShortID(c.GetNodeId())), ui.Clean(c.GetHostname()), state)
 		failed = ui.Join(failed, err)
 	}
-	return failed, disputed
+	fmt.Fprintln(w)
+	return ui.Join(failed, ui.WriteTable(w, table, 0)), disputed
 }

@@ -63,7 +63,7 @@ volumes of a node. An exposure says that a node has received a version of a secr
 	f.Add(cmd)
 	flags := cmd.Flags()
 	flags.Lookup("quiet").Usage = "print only the numbers of the records"
-	flags.Lookup("no-trunc").Usage = "show all details, and do not shorten IDs and hashes"
+	flags.Lookup("no-trunc").Usage = "show all details, do not shorten IDs and hashes, and keep each row on one line"
 	cli.PeriodFlags(flags, "records", &request.SinceNs, &request.UntilNs)
 	opt.Var(flags, &request.Operator, "operator", "NAME",
 		"show only what this operator did, by name or ID; also uid, system, node, or KIND:NAME as in the table", notEmpty)

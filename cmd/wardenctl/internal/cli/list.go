@@ -93,7 +93,7 @@ func (f *ListFlags) Add(cmd *cobra.Command, filterKeys ...string) {
 	flags.StringVar(&f.Format, "format", "",
 		"format the output with a Go `TEMPLATE`, such as \"table {{.ID}}\\t{{.Name}}\" or \"{{.Name}}\", or as \"json\"")
 	flags.BoolVarP(&f.Quiet, "quiet", "q", false, "print only IDs")
-	flags.BoolVar(&f.NoTrunc, "no-trunc", false, "do not shorten IDs and names of images")
+	flags.BoolVar(&f.NoTrunc, "no-trunc", false, "do not shorten IDs and names of images, and keep each row on one line")
 	flags.BoolVar(&f.Local, "local", false, "read from the replica of this manager, without asking the leader")
 	if len(filterKeys) > 0 {
 		flags.StringArrayVarP(&f.Filters, "filter", "f", nil,
@@ -119,6 +119,7 @@ func (f *ListFlags) Print(c *Run, l ui.Listing) error {
 		l.Fields = []string{cmp.Or(l.Key, "ID")}
 		f.Format = "{{." + l.Fields[0] + "}}"
 	}
+	l.Wide = f.NoTrunc
 	return l.Write(c.Stdout, f.Format)
 }
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"text/tabwriter"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -62,8 +62,8 @@ The command refuses while the managers lack signed changes of a guarded zone, al
 }
 
 func writeEffects(c *cli.Run, reply *api.ResumeReply) error {
-	table := tabwriter.NewWriter(c.Stdout, 0, 0, 3, ' ', 0)
 	if len(reply.Effects) > 0 {
+		table := &strings.Builder{}
 		fmt.Fprintln(table, "ID\tNAME\tNODE\tEFFECT\tREASON")
 		for _, e := range reply.Effects {
 			for _, cell := range []string{ui.ShortID(e.TaskId), e.Name, e.Node, e.Effect} {
@@ -71,11 +71,14 @@ func writeEffects(c *cli.Run, reply *api.ResumeReply) error {
 			}
 			fmt.Fprintln(table, ui.Clean(e.Reason))
 		}
-		fmt.Fprintln(table)
+		if err := ui.WriteTable(c.Stdout, table.String(), 0); err != nil {
+			return err
+		}
+		c.Println()
 	}
 	if reply.Omitted > 0 {
-		fmt.Fprintf(table, "%s affected.\n", ui.Plural(int(reply.Omitted), "more task is", "more tasks are"))
+		c.Printf("%s affected.\n", ui.Plural(int(reply.Omitted), "more task is", "more tasks are"))
 	}
-	fmt.Fprintf(table, "%s running unchanged.\n", ui.Plural(int(reply.Unchanged), "task keeps", "tasks keep"))
-	return table.Flush()
+	_, err := c.Printf("%s running unchanged.\n", ui.Plural(int(reply.Unchanged), "task keeps", "tasks keep"))
+	return ui.WriteFailed(err)
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -147,16 +146,16 @@ func WriteRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates 
 		default:
 			fmt.Fprintln(w, "  No secret was ever assigned to it.")
 		}
-		tw := tabwriter.NewWriter(w, 10, 1, 3, ' ', 0)
+		var table strings.Builder
 		if len(reply.GetExposures()) > 0 {
-			fmt.Fprintln(tw, "  SECRET\tVERSION\tFIRST\tLAST")
+			fmt.Fprintln(&table, "  SECRET\tVERSION\tFIRST\tLAST")
 		}
 		for _, e := range reply.GetExposures() {
-			fmt.Fprintf(tw, "  %s\t%d\t%s\t%s\n", ui.Clean(cmp.Or(e.GetSecretName(), e.GetSecretId())), e.GetVersion(),
+			fmt.Fprintf(&table, "  %s\t%d\t%s\t%s\n", ui.Clean(cmp.Or(e.GetSecretName(), e.GetSecretId())), e.GetVersion(),
 				ui.Moment(e.GetFirstNs()), ui.Moment(e.GetLastNs()))
 		}
-		if err := tw.Flush(); err != nil {
-			return ui.WriteFailed(err)
+		if err := ui.WriteTable(w, table.String(), 10); err != nil {
+			return err
 		}
 		n := int(reply.GetOlderExposures())
 		for _, e := range reply.GetExposures() {

@@ -23,6 +23,7 @@ type Listing struct {
 	Shown  []string
 	Key    string // the placeholder that --quiet prints; "": ID
 	Rows   iter.Seq2[[]Row, error]
+	Wide   bool // do not fit the default table to a terminal
 }
 
 // RowsOf returns a sequence that yields all rows as one piece.
@@ -32,8 +33,13 @@ func RowsOf(rows []Row) iter.Seq2[[]Row, error] {
 
 // Write prints the rows by a template. It prints a table if format is empty or starts with "table",
 // and one JSON object per line if format is "json". An unknown placeholder is an error even if
-// there are no rows. Each piece is written as it arrives. Errors: CodeUsage, and those of the rows.
+// there are no rows. Each piece is written as it arrives. Without a format, the table fits the
+// width of a terminal. Errors: CodeUsage, and those of the rows.
 func (l Listing) Write(w io.Writer, format string) error {
+	var fit *fitter
+	if format == "" && !l.Wide {
+		fit = fitterFor(w)
+	}
 	if format == "json" {
 		format = "{{json .}}"
 	}
@@ -79,13 +85,11 @@ func (l Listing) Write(w io.Writer, format string) error {
 		switch {
 		case !isTable:
 			_, err = w.Write(out.Bytes())
+		case fit != nil:
+			_, err = io.WriteString(w, fit.piece(out.String()))
 		case widths == nil:
 			widths = widthsOf(out.Bytes())
-			var table bytes.Buffer // buffered, because the table is written cell by cell
-			tw := tabwriter.NewWriter(&table, columnMin, 1, columnGap, ' ', 0)
-			tw.Write(out.Bytes())
-			tw.Flush()
-			_, err = w.Write(table.Bytes())
+			_, err = w.Write(tabulate(out.Bytes(), columnMin))
 		default:
 			_, err = w.Write(align(out.Bytes(), widths))
 		}
@@ -95,6 +99,27 @@ func (l Listing) Write(w io.Writer, format string) error {
 		out.Reset()
 	}
 	return nil
+}
+
+// WriteTable prints a table that has no --format. Tabs separate the clean cells of its lines, and
+// the first line is the header. At a terminal the table fits the width; elsewhere, no column is
+// narrower than least.
+func WriteTable(w io.Writer, lines string, least int) (err error) {
+	if fit := fitterFor(w); fit != nil {
+		_, err = io.WriteString(w, fit.piece(lines))
+	} else {
+		_, err = w.Write(tabulate([]byte(lines), least))
+	}
+	return WriteFailed(err)
+}
+
+// tabulate aligns the cells of the lines in columns that are no narrower than least. Pure.
+func tabulate(lines []byte, least int) []byte {
+	var table bytes.Buffer
+	tw := tabwriter.NewWriter(&table, least, 1, columnGap, ' ', 0)
+	tw.Write(lines)
+	tw.Flush()
+	return table.Bytes()
 }
 
 // The minimum width of a table's column, and the minimum gap after its widest cell.
