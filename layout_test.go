@@ -147,15 +147,18 @@ var may = map[string]string{
 		belowControl("secrets networks volumes nodes zones cluster authority"),
 	"control/internal/gencalls": "api internal/callrule",
 
-	"internal/allowance": ".",
-	"liveness":           ". api ca clusterhealth store store/rafttransport internal/allowance",
-	"clusterkeys":        ". api audit ca ca/hsm identity secrets store internal/sensitive",
-	"backup":             ". api audit backup/backupkey clusterkeys store store/auditlog store/state internal/durable",
-	"backup/backupkey":   ". api internal/sensitive",
-	"restore":            ". api audit autolock ca clusterkeys identity store",
-	"peers":              ". advertise api audit ca door store store/auditlog",
-	"membership":         ". api liveness store",
-	"admission":          ". api ca clusterkeys internal/allowance join peers store tokens guard",
+	"internal/allowance":  ".",
+	"liveness":            ". api ca clusterhealth store store/rafttransport internal/allowance",
+	"clusterkeys":         ". api audit ca ca/hsm identity secrets store internal/sensitive internal/sealedkeys",
+	"backup":              ". api audit store store/auditlog store/state internal/durable internal/backupfile",
+	"backup/backupkey":    ". api internal/sensitive",
+	"internal/sealedkeys": ". api ca identity secrets store/state",
+	"internal/backupfile": ". api audit backup/backupkey store/state internal/sealedkeys",
+	"internal/backupcmd":  ". api backup/backupkey ca/pemfile internal/backupfile internal/keyio internal/pasted internal/prompt",
+	"restore":             ". api audit autolock ca clusterkeys identity store",
+	"peers":               ". advertise api audit ca door store store/auditlog",
+	"membership":          ". api liveness store",
+	"admission":           ". api ca clusterkeys internal/allowance join peers store tokens guard",
 	"manager": ". admission advertise api audit policy store/auditlog ca clusterkeys control dispatcher door identity " +
 		"image join liveness membership orchestrator peers store store/sealedlog store/rafttransport " +
 		"internal/allowance internal/collector internal/tally dockerapi dockertls internal/inproc backup " +
@@ -178,14 +181,14 @@ var may = map[string]string{
 	"cmd/warden": ". restore audit autolock internal/textfile api daemon image taskspec guard/ledger network/plane " +
 		"network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker " +
 		"executor/process internal/durable internal/host internal/collector internal/manpage internal/prompt " +
-		"internal/sensitive dockertls discovery tokens internal/keyio backup backup/backupkey ca/pemfile " +
+		"internal/sensitive dockertls discovery tokens internal/keyio backup internal/backupcmd " +
 		"internal/pasted internal/releases guard cmd/warden/internal/devnet",
 	"cmd/warden/internal/devnet": "internal/netns internal/thread",
 	"cmd/wardenctl": ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
-		"internal/charterwarn internal/namelist internal/shellword internal/browse",
+		"internal/charterwarn internal/namelist internal/shellword internal/browse internal/backupcmd",
 
 	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain internal/unixsocket",
 	"executor/process/helper":   "executor/process executor/internal/gate",

@@ -3,7 +3,6 @@ package backup_test
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
 	"io"
 	"runtime"
 	"slices"
@@ -18,9 +17,6 @@ import (
 	"warden/api"
 	"warden/backup"
 	"warden/store"
-	"warden/store/state"
-	"warden/store/storetest"
-	"warden/test/backuptest"
 )
 
 // forge returns a backup of about size bytes. It calls record for each record of the state.
@@ -92,39 +88,6 @@ func TestForgedBackupTakesLittleMemory(t *testing.T) {
 		// The sum of all allocations bounds the peak, whatever the garbage collector does.
 		if n := (after.TotalAlloc - before.TotalAlloc) >> 20; n > uint64(64+48*c.mib) {
 			t.Errorf("Open(%d MiB of %s) allocates %d MiB, want at most %d", c.mib, c.name, n, 64+48*c.mib)
-		}
-	}
-}
-
-func TestRealStatesAreFarFromTheLimit(t *testing.T) {
-	ratio := func(v *store.View) float64 {
-		var stream bytes.Buffer
-		check(t, v.Write(&stream))
-		return must(backup.MemoryPerByte(&stream))
-	}
-	if got := ratio(backuptest.Filled(t, 1000, 100).View()); got > backup.MemoryPerByteMax/2 {
-		t.Errorf("an ordinary cluster takes %.1f bytes of memory for each byte, want at most half of %d", got, backup.MemoryPerByteMax)
-	}
-	// Even a cluster with nothing but the densest services stays below the limit.
-	for name, fill := range map[string]func(*api.ServiceSpec){
-		"ports": func(s *api.ServiceSpec) {
-			for i := range uint32(warden.PortsMax) {
-				s.Ports = append(s.Ports, &api.PortConfig{Target: i + 1, Published: i + 1})
-			}
-		},
-		"words": func(s *api.ServiceSpec) { s.Task.Command = append(make([]string, warden.CommandArgsMax-1), "x") },
-		"mounts": func(s *api.ServiceSpec) {
-			for _, name := range names(256) {
-				s.Task.Mounts = append(s.Task.Mounts, &api.Mount{Type: api.MountType_MOUNT_TYPE_TMPFS, Target: fmt.Sprint("/", name)})
-			}
-		},
-	} {
-		s := storetest.Service("s", "z")
-		fill(s.Spec)
-		var stream bytes.Buffer
-		check(t, state.WriteSnapshot(&stream, store.Wrap(s), store.Wrap(storetest.Task(s, 1))))
-		if got := must(backup.MemoryPerByte(&stream)); got > backup.MemoryPerByteMax {
-			t.Errorf("a service full of %s takes %.1f bytes of memory for each byte, want at most %d", name, got, backup.MemoryPerByteMax)
 		}
 	}
 }

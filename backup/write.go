@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/audit"
+	"warden/internal/backupfile"
 	"warden/store/auditlog"
 	"warden/store/state"
 )
@@ -32,22 +33,22 @@ type Source struct {
 func Write(ctx context.Context, w io.Writer, from Source) (*api.BackupSummary, error) {
 	c, now := from.View.Cluster(), time.Now()
 	file := &output{ctx: ctx, to: w, sum: sha256.New()}
-	sealed, err := encrypt(file, c)
+	sealed, err := backupfile.Encrypt(file, c)
 	if err != nil {
 		return nil, err
 	}
-	frames := newFrameWriter(sealed)
-	frames.message(frameManifest, &api.BackupManifest{ClusterId: c.Id, NodeId: from.NodeID, TimeNs: now.UnixNano(), Local: from.Local})
+	frames := backupfile.NewFrameWriter(sealed)
+	frames.Message(backupfile.FrameManifest, &api.BackupManifest{ClusterId: c.Id, NodeId: from.NodeID, TimeNs: now.UnixNano(), Local: from.Local})
 	if err := from.View.Write(frames); err != nil {
 		return nil, err
 	}
-	frames.frame(frameState, nil)
+	frames.Frame(backupfile.FrameState, nil)
 	records := recordWriter{frames: frames, log: from.Log, end: from.View.AuditTree()}
 	if from.AuditAge > 0 {
 		records.sinceNs = now.Add(-from.AuditAge).UnixNano()
 	}
 	gap := records.write(ctx)
-	if err := frames.end(gap); err != nil {
+	if err := frames.End(gap); err != nil {
 		return nil, err
 	}
 	if err := sealed.Close(); err != nil {
@@ -75,7 +76,7 @@ func (o *output) Write(p []byte) (int, error) {
 
 // recordWriter writes the audit records of a backup.
 type recordWriter struct {
-	frames  *frameWriter
+	frames  *backupfile.FrameWriter
 	log     *auditlog.Log
 	end     audit.Tree // the tree of the state in the backup
 	sinceNs int64
@@ -99,7 +100,7 @@ func (w recordWriter) write(ctx context.Context) (gap string) {
 			break
 		}
 	}
-	w.frames.message(frameTree, w.end.Message())
+	w.frames.Message(backupfile.FrameTree, w.end.Message())
 	return gap
 }
 
@@ -113,11 +114,11 @@ func (w recordWriter) run(ctx context.Context, from uint64) error {
 	if err != nil {
 		return err
 	}
-	w.frames.message(frameTree, tree.Message())
+	w.frames.Message(backupfile.FrameTree, tree.Message())
 	err = w.log.Scan(ctx, auditlog.Range{From: from, To: w.end.Size()}, func(_ uint64, line []byte) error {
 		tree.Append(line)
-		w.frames.frame(frameRecord, line)
-		return w.frames.err
+		w.frames.Frame(backupfile.FrameRecord, line)
+		return w.frames.Err()
 	})
 	if err == nil && tree != w.end {
 		return warden.Errorf(warden.CodeCorrupt, "", "the stored records do not match the audit tree of the replicated state")

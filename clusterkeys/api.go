@@ -7,10 +7,9 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/internal/sealedkeys"
 	"warden/secrets"
 )
-
-const purposeAPI = "api-ca-key"
 
 // APICA returns the certificate and the key of the CA that signs for Docker's port. Errors:
 // CodeUnavailable if the record has no such CA.
@@ -27,7 +26,7 @@ func APICA(c *api.Cluster) (*x509.Certificate, crypto.Signer, error) {
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
-	der, err := ks.Open(c.SealedApiCaKey, c.Id, purposeAPI)
+	der, err := ks.Open(c.SealedApiCaKey, c.Id, sealedkeys.PurposeAPI)
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}
@@ -57,6 +56,6 @@ func nextAPICA(c *api.Cluster) error {
 	}
 	defer clear(der)
 	c.ApiCaCert = cert
-	c.SealedApiCaKey, err = ks.Seal(der, c.Id, purposeAPI)
+	c.SealedApiCaKey, err = ks.Seal(der, c.Id, sealedkeys.PurposeAPI)
 	return warden.Wrap(op, err)
 }

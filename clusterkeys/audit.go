@@ -9,11 +9,10 @@ import (
 	"warden"
 	"warden/api"
 	"warden/audit"
+	"warden/internal/sealedkeys"
 	"warden/secrets"
 	"warden/store"
 )
-
-const purposeAudit = "audit-key"
 
 // AuditSigner returns the key that signs the checkpoints of the audit log. Errors: CodeUnavailable
 // if the record has no such key.
@@ -26,7 +25,7 @@ func AuditSigner(c *api.Cluster) (*audit.Signer, error) {
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	seed, err := ks.Open(c.SealedAuditKey, c.Id, purposeAudit)
+	seed, err := ks.Open(c.SealedAuditKey, c.Id, sealedkeys.PurposeAudit)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
@@ -74,7 +73,7 @@ func nextAuditKey(c *api.Cluster) error {
 		return warden.Wrap(op, err)
 	}
 	c.AuditKeys = append(c.AuditKeys[max(0, len(c.AuditKeys)+1-audit.KeysMax):], &api.AuditKey{Verifier: signer.Key().String()})
-	c.SealedAuditKey, err = ks.Seal(seed, c.Id, purposeAudit)
+	c.SealedAuditKey, err = ks.Seal(seed, c.Id, sealedkeys.PurposeAudit)
 	return warden.Wrap(op, err)
 }
 

@@ -8,6 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/internal/sealedkeys"
 	"warden/secrets"
 	"warden/store"
 )
@@ -30,7 +31,7 @@ func keepChain(c *api.Cluster, given *api.RootChain, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	key, err := openKey(ks, c.Id, c.SealedIssuingKey, purposeIssuing)
+	key, err := sealedkeys.OpenKey(ks, c.Id, c.SealedIssuingKey, sealedkeys.PurposeIssuing)
 	if err != nil {
 		return err
 	}

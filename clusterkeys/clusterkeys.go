@@ -25,6 +25,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/internal/sealedkeys"
 	"warden/internal/sensitive"
 	"warden/secrets"
 	"warden/store"
@@ -65,26 +66,14 @@ func (k *Keys) Authority(c *api.Cluster) (*ca.Authority, error) {
 }
 
 func (k *Keys) open(c *api.Cluster) (*secrets.Keyset, *ca.Authority, error) {
-	const op = "opening the issuing CA"
-	if c == nil {
-		return nil, nil, warden.Errorf(warden.CodeUnavailable, op, "the replica has no cluster record yet")
-	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.authority != nil && k.version == c.Meta.GetVersion() {
+	if c != nil && k.authority != nil && k.version == c.Meta.GetVersion() {
 		return k.keyset, k.authority, nil
 	}
-	ks, err := secrets.ParseKeyset(c.Keyset)
+	ks, au, err := sealedkeys.Open(c)
 	if err != nil {
-		return nil, nil, warden.Wrap(op, err)
-	}
-	key, err := openKey(ks, c.Id, c.SealedIssuingKey, purposeIssuing)
-	if err != nil {
-		return nil, nil, warden.Wrap(op, err)
-	}
-	au, err := ca.New(c.Id, c.RootCert, c.IssuingCert, key)
-	if err != nil {
-		return nil, nil, warden.Wrap(op, err)
+		return nil, nil, err
 	}
 	k.keyset, k.authority, k.version = ks, au, c.Meta.GetVersion()
 	return ks, au, nil
@@ -107,3 +96,8 @@ func (k *Keys) OpenSecret(secretID string, version uint64) (sensitive.Bytes, err
 	}
 	return secrets.OpenVersion(ks, v.Cluster().Id, secretID, version, sv.Ciphertext, sv.WrappedKey)
 }
+
+// CheckSealed returns nil if every key of the cluster and every version of a secret opens, and if
+// the issuing CA belongs to its key, to the root and to the cluster. It reads no clock and asks no
+// HSM.
+func CheckSealed(v *store.View) error { return sealedkeys.Check(v) }

@@ -8,6 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/internal/sealedkeys"
 	"warden/secrets"
 )
 
@@ -58,7 +59,7 @@ func nextIssuing(ctx context.Context, c *api.Cluster, now time.Time) error {
 	if err != nil {
 		return notAtHand(err)
 	}
-	sealed, err := sealKey(ks, c.Id, key, purposeIssuing)
+	sealed, err := sealKey(ks, c.Id, key, sealedkeys.PurposeIssuing)
 	if err != nil {
 		return err
 	}
@@ -109,6 +110,6 @@ func (k *Keys) RequestIssuing(c *api.Cluster) (changed bool, err error) {
 	if c.IssuingCsr, err = ca.IssuingCSR(c.Id, c.IssuingGeneration+1, key, time.Now()); err != nil {
 		return false, err
 	}
-	c.SealedNextKey, err = sealKey(ks, c.Id, key, purposeNext)
+	c.SealedNextKey, err = sealKey(ks, c.Id, key, sealedkeys.PurposeNext)
 	return true, err
 }

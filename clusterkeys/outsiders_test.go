@@ -22,6 +22,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/internal/sealedkeys"
 	"warden/secrets"
 	"warden/store/storetest"
 	"warden/test/outsider"
@@ -103,7 +104,7 @@ func (c *cluster) outsider() outsider.Trust {
 func (c *cluster) forged(template *x509.Certificate) string {
 	t, r := c.t, c.record()
 	ks, _, err := c.keys.open(r)
-	key := must[crypto.Signer](t)(openKey(must[*secrets.Keyset](t)(ks, err), c.id, r.SealedIssuingKey, purposeIssuing))
+	key := must[crypto.Signer](t)(sealedkeys.OpenKey(must[*secrets.Keyset](t)(ks, err), c.id, r.SealedIssuingKey, sealedkeys.PurposeIssuing))
 	template.NotBefore, template.NotAfter = time.Now().Add(-time.Minute), time.Now().Add(time.Hour)
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	issuing, holder := must[*x509.Certificate](t)(x509.ParseCertificate(r.IssuingCert)), must[crypto.Signer](t)(ca.NewKey())

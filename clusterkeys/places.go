@@ -10,6 +10,7 @@ import (
 	"warden/api"
 	"warden/ca"
 	"warden/ca/hsm"
+	"warden/internal/sealedkeys"
 	"warden/secrets"
 )
 
@@ -96,7 +97,7 @@ func signedCA(c *api.Cluster, ks *secrets.Keyset, r *api.RotateCARequest, now ti
 			"have the output of `wardenctl swarm ca csr` signed")
 	}
 	a = &CA{place: r.Place, root: r.RootCert, issuing: r.IssuingCert}
-	if a.issuingKey, err = openKey(ks, c.Id, c.SealedNextKey, purposeNext); err != nil {
+	if a.issuingKey, err = sealedkeys.OpenKey(ks, c.Id, c.SealedNextKey, sealedkeys.PurposeNext); err != nil {
 		return nil, err
 	}
 	c.SealedNextKey, c.IssuingCsr = nil, nil
@@ -119,13 +120,13 @@ func (a *CA) put(c *api.Cluster, ks *secrets.Keyset) (err error) {
 	c.SealedRootKey, c.SealedRootKms, c.RootKms = nil, nil, ""
 	switch a.place {
 	case api.RootPlace_ROOT_PLACE_STATE:
-		c.SealedRootKey, err = sealKey(ks, c.Id, a.rootKey, purposeRoot)
+		c.SealedRootKey, err = sealKey(ks, c.Id, a.rootKey, sealedkeys.PurposeRoot)
 	case api.RootPlace_ROOT_PLACE_HSM:
 		c.RootKms = hsm.Redact(a.uri)
-		c.SealedRootKms, err = ks.Seal([]byte(a.uri), c.Id, purposeKMS)
+		c.SealedRootKms, err = ks.Seal([]byte(a.uri), c.Id, sealedkeys.PurposeKMS)
 	}
 	if err == nil {
-		c.SealedIssuingKey, err = sealKey(ks, c.Id, a.issuingKey, purposeIssuing)
+		c.SealedIssuingKey, err = sealKey(ks, c.Id, a.issuingKey, sealedkeys.PurposeIssuing)
 	}
 	return err
 }
@@ -141,9 +142,9 @@ func rootKey(ctx context.Context, c *api.Cluster) (crypto.Signer, error) {
 		return nil, err
 	}
 	if len(c.SealedRootKey) > 0 {
-		return openKey(ks, c.Id, c.SealedRootKey, purposeRoot)
+		return sealedkeys.OpenKey(ks, c.Id, c.SealedRootKey, sealedkeys.PurposeRoot)
 	}
-	uri, err := ks.Open(c.SealedRootKms, c.Id, purposeKMS)
+	uri, err := ks.Open(c.SealedRootKms, c.Id, sealedkeys.PurposeKMS)
 	if err != nil {
 		return nil, err
 	}

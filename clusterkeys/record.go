@@ -2,7 +2,6 @@ package clusterkeys
 
 import (
 	"context"
-	"crypto"
 	"crypto/sha256"
 	"crypto/x509"
 	"time"
@@ -11,14 +10,6 @@ import (
 	"warden/api"
 	"warden/ca"
 	"warden/secrets"
-)
-
-// The purposes that bind each sealed CA key to its use. See secrets.Keyset.Seal.
-const (
-	purposeRoot    = "root-ca-key"
-	purposeIssuing = "issuing-ca-key"
-	purposeNext    = "next-issuing-ca-key"
-	purposeKMS     = "root-ca-kms"
 )
 
 // States of a manager's own keys, as api.ManagerLock and api.NodeState name them.
@@ -90,16 +81,6 @@ func sealKey(ks *secrets.Keyset, clusterID string, key any, purpose string) ([]b
 	}
 	defer clear(der)
 	return ks.Seal(der, clusterID, purpose)
-}
-
-// openKey is the inverse of sealKey.
-func openKey(ks *secrets.Keyset, clusterID string, sealed []byte, purpose string) (crypto.Signer, error) {
-	der, err := ks.Open(sealed, clusterID, purpose)
-	if err != nil {
-		return nil, err
-	}
-	defer clear(der)
-	return ca.ParseRootKey(der)
 }
 
 func sum(der []byte) []byte {

@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/sealedkeys"
 	"warden/secrets"
 	"warden/store"
 )
@@ -234,15 +235,15 @@ func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int
 // resealCA opens the CA keys and the audit key with old, and seals them under the primary key of
 // next.
 func resealCA(c *api.Cluster, old, next *secrets.Keyset) error {
-	for _, k := range sealedKeys(c) {
-		if len(*k.sealed) == 0 {
+	for _, k := range sealedkeys.Fields(c) {
+		if len(*k.Sealed) == 0 {
 			continue
 		}
-		der, err := old.Open(*k.sealed, c.Id, k.purpose)
+		der, err := old.Open(*k.Sealed, c.Id, k.Purpose)
 		if err != nil {
 			return err
 		}
-		*k.sealed, err = next.Seal(der, c.Id, k.purpose)
+		*k.Sealed, err = next.Seal(der, c.Id, k.Purpose)
 		clear(der)
 		if err != nil {
 			return err

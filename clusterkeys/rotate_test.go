@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/sealedkeys"
 	"warden/secrets"
 	"warden/store"
 	"warden/store/storetest"
@@ -88,7 +89,7 @@ func TestKeysetRotationResumes(t *testing.T) {
 	}
 	storetest.Reveals(t, c.keys.OpenSecret, first, "one")
 	storetest.Reveals(t, c.keys.OpenSecret, second, "two")
-	if _, err := ks.Open(c.store.View().Cluster().SealedIssuingKey, c.id, purposeIssuing); err == nil {
+	if _, err := ks.Open(c.store.View().Cluster().SealedIssuingKey, c.id, sealedkeys.PurposeIssuing); err == nil {
 		t.Error("the first keyset still opens the issuing key")
 	}
 }

@@ -12,11 +12,12 @@ import (
 	"warden"
 	"warden/api"
 	"warden/identity"
+	"warden/internal/sealedkeys"
 	"warden/store"
 	"warden/store/storetest"
 )
 
-// A sealed field that sealedKeys lacks would be lost at the next rotation of the keyset.
+// A sealed field that sealedkeys.Fields lacks would be lost at the next rotation of the keyset.
 func TestEverySealedFieldIsResealed(t *testing.T) {
 	var want, got []string
 	var fill func(protoreflect.Message)
@@ -36,12 +37,12 @@ func TestEverySealedFieldIsResealed(t *testing.T) {
 	}
 	c := &api.Cluster{}
 	fill(c.ProtoReflect())
-	for _, k := range sealedKeys(c) {
-		got = append(got, string(*k.sealed))
+	for _, k := range sealedkeys.Fields(c) {
+		got = append(got, string(*k.Sealed))
 	}
 	slices.Sort(want)
 	if slices.Sort(got); !slices.Equal(got, want) {
-		t.Errorf("sealedKeys = %q, want %q", got, want)
+		t.Errorf("sealedkeys.Fields = %q, want %q", got, want)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"warden/audit"
 	"warden/backup"
 	"warden/daemon"
+	"warden/internal/backupcmd"
 	"warden/internal/keyio"
 	"warden/internal/textfile"
 	"warden/restore"
@@ -23,7 +24,7 @@ import (
 // restoreOptions holds the flags of `warden restore`.
 type restoreOptions struct {
 	host             daemon.Restoration
-	backup           backupFlags
+	backup           backupcmd.Flags
 	shares           keyio.Flags
 	export, auditKey string
 }
@@ -43,7 +44,7 @@ running, and nodes get nothing before "wardenctl node approve" and "wardenctl sw
 
 With --audit, the command repeats the removals since the backup, learns the nodes' new keys, and lists the other changes that are lost.
 
-` + backupKeyHelp + `
+` + backupcmd.KeyHelp + `
 
 With autolock, the command prints a new unlock key, which is split like the old one unless you say otherwise.
 ` + keyio.Help,
@@ -68,7 +69,7 @@ With autolock, the command prints a new unlock key, which is split like the old 
 	f.StringVar(&o.export, "audit", "", "`FILE` with an export of the audit log that is newer than the backup")
 	f.StringVar(&o.auditKey, "audit-key", "", "`KEY` that has signed the export, or a file with that key (default: the key in the backup)")
 	f.BoolVar(&o.host.DryRun, "dry-run", false, "check the files and show what the command would do, but write nothing")
-	o.backup.add(cmd)
+	o.backup.Add(cmd)
 	o.shares.Add(f)
 	return cmd
 }
@@ -88,7 +89,7 @@ func (o *restoreOptions) run(cmd *cobra.Command, path string) error {
 	}
 	var export io.ReadCloser
 	if cmd.Flags().Changed("audit") {
-		if export, err = openInput(o.export); err != nil {
+		if export, err = backupcmd.OpenInput(o.export); err != nil {
 			return warden.Wrap("reading --audit", err)
 		}
 		defer export.Close()
@@ -97,7 +98,7 @@ func (o *restoreOptions) run(cmd *cobra.Command, path string) error {
 	if err := o.host.Check(cmd.Context()); err != nil {
 		return warden.Hint(err, strings.ReplaceAll(warden.HintOf(err), "--advertise-addr", "--advertise"))
 	}
-	file, done, err := o.backup.open(cmd, path)
+	file, done, err := o.backup.Open(cmd, path)
 	if err != nil {
 		return err
 	}

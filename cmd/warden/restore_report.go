@@ -3,12 +3,12 @@ package main
 import (
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"time"
 
 	"warden"
 	"warden/backup"
+	"warden/internal/backupcmd"
 	"warden/restore"
 )
 
@@ -22,10 +22,10 @@ func (o *restoreOptions) writeReport(w io.Writer, file *backup.File, r restore.R
 	} else {
 		r.Warnings = append(r.Warnings, "without --audit, this report cannot list the changes since the backup. Removed nodes are members again, and rotated secrets have their old values")
 	}
-	if o.backup.root == "" {
+	if o.backup.Root == "" {
 		r.Warnings = append(r.Warnings, "without --root, nothing proves that your cluster made this file")
 	}
-	fmt.Fprintf(&b, "This host takes the place of manager %s (%s), at %s.\n", printable(r.Self.Hostname), r.Self.Id, r.Self.Address)
+	fmt.Fprintf(&b, "This host takes the place of manager %s (%s), at %s.\n", backupcmd.Printable(r.Self.Hostname), r.Self.Id, r.Self.Address)
 	if split := o.host.Lock.Shares; split != nil {
 		fmt.Fprintf(&b, "The manager gets a new unlock key in %d shares, of which any %d make the key.\n", len(split.Digests), split.Threshold)
 	} else if o.host.Lock.Recipient != nil {
@@ -83,15 +83,6 @@ func section(b *strings.Builder, title string, lines []string) {
 		fmt.Fprintf(b, "\n%s\n", title)
 	}
 	for _, line := range lines {
-		fmt.Fprintf(b, "  %s\n", printable(line))
+		fmt.Fprintf(b, "  %s\n", backupcmd.Printable(line))
 	}
-}
-
-// printable quotes a text that could control a terminal. Nodes choose their host names, and a
-// backup can be forged.
-func printable(text string) string {
-	if warden.Printable(text) {
-		return text
-	}
-	return strconv.Quote(text)
 }

@@ -120,8 +120,8 @@ var namingNothing = map[string]string{
 		"identity bundle, identity issue, identity rotate, identity status",
 	"they act on one host at its socket": "swarm init, swarm join, swarm leave, swarm reconnect, swarm unlock, swarm guard, dial-stdio",
 	"they work with the user's own files and keys": "login, context ls, context use, context show, context rm, context export, " +
-		"context import, context update, backup key, stack config, version, help, man, completion bash, completion fish, " +
-		"completion powershell, completion zsh",
+		"context import, context update, backup key, backup verify, stack config, version, help, man, completion bash, " +
+		"completion fish, completion powershell, completion zsh",
 	"they need the zone's charter in the user's folder, and then call the manager as `zone pull` does": "zone guard, zone charter, " +
 		"zone sign, zone push, zone verify, zone tidy, zone rotate-key",
 	"TestEveryRouteRecordsItsAttempts in package dockerapi covers it": "docker serve",

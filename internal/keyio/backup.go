@@ -8,6 +8,6 @@ import (
 // Backup is the kind of backup keys. backupkey.Parse reads their text.
 var Backup = Kind{
 	Kind: shares.Kind{Purpose: shares.Backup, Key: backupkey.FromSecret},
-	Use:  `To use a backup, run "warden backup verify" or "warden restore"`,
+	Use:  `To use a backup, run "wardenctl backup verify" or "warden restore"`,
 	Loss: "restore a backup",
 }

@@ -50,10 +50,13 @@ func TestBackupFiles(t *testing.T) {
 	_, shares, _ := strings.Cut(m1.Ctl("backup", "key", "-q", "--shares", "3", "--threshold", "2"), "\n")
 	verify := func(path, pattern string, flags ...string) {
 		t.Helper()
-		cmd := exec.Command(filepath.Join(testcluster.Bin(t), "warden"), append([]string{"backup", "verify", "--root", root, path}, flags...)...)
-		cmd.Stdin = strings.NewReader(shares)
-		if out, err := cmd.CombinedOutput(); !regexp.MustCompile(pattern).Match(out) {
-			t.Errorf("backup verify = %v, want %q:\n%s", err, pattern, out)
+		args := append([]string{"backup", "verify", "--root", root, path}, flags...)
+		for _, program := range []string{"warden", "wardenctl"} {
+			cmd := exec.Command(filepath.Join(testcluster.Bin(t), program), args...)
+			cmd.Stdin = strings.NewReader(shares)
+			if out, err := cmd.CombinedOutput(); !regexp.MustCompile(pattern).Match(out) {
+				t.Errorf("%s backup verify = %v, want %q:\n%s", program, err, pattern, out)
+			}
 		}
 	}
 	scheduled := func(count int) (found []string) {
@@ -72,7 +75,11 @@ func TestBackupFiles(t *testing.T) {
 	verify(scheduled(2)[1], `Workers: +0`)
 
 	m1.CtlIn(canary, "secret", "create", "db", "-")
-	m2.Ctl("backup", "create", file)
+	for _, replaces := range []bool{false, true} {
+		if _, stderr, code := m2.Try("backup", "create", file); code != 0 || strings.Contains(stderr, "replaced the earlier backup") != replaces {
+			t.Errorf("backup create = exit %d, %q, want a note of a replacement: %t", code, stderr, replaces)
+		}
+	}
 	verify(file, `(?s)by m2.*Secrets: +1`)
 	cron.Ctl("backup", "create", file)
 	verify(file, `Secrets: +1`)

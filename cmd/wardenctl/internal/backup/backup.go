@@ -14,12 +14,19 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/backupcmd"
 	"warden/internal/keyio"
 )
 
 func Command(c *cli.Run) *cobra.Command {
-	return opt.Group("backup", "Take encrypted backups of the cluster", "  wardenctl backup key\n  wardenctl backup create cluster.age",
-		keyCommand(c), recipientCommand(c), createCommand(c))
+	return opt.Group("backup", "Take and check encrypted backups of the cluster", "  wardenctl backup key\n  wardenctl backup create cluster.age",
+		keyCommand(c), recipientCommand(c), createCommand(c), verifyCommand())
+}
+
+func verifyCommand() *cobra.Command {
+	cmd := backupcmd.Verify("wardenctl")
+	cmd.Args, cmd.ValidArgsFunction = opt.Takes(1, 1), opt.FileNames
+	return cmd
 }
 
 func keyCommand(c *cli.Run) *cobra.Command {

@@ -33,7 +33,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 The cluster keeps working meanwhile. The data in volumes is not included.
 
 The manager encrypts the backup to the cluster's recipients, so this command needs no key and sees no secret. The file gets its
-name only when it is complete. It may replace an earlier backup, but no other file. "warden backup verify" checks it.
+name only when it is complete. It may replace an earlier backup, but no other file. "wardenctl backup verify" checks it.
 
 --timeout bounds each wait for the manager, not the whole backup.`,
 		Example: "  wardenctl backup create cluster.age\n  wardenctl backup create --local last-copy.age",
@@ -68,21 +68,28 @@ func createBackup(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api.B
 		return err
 	}
 	var err error
+	var replaced time.Time // when the earlier backup was written
 	result := io.Writer(c.Stdout)
 	if path == "-" {
 		path, result, err = "standard output", c.Stderr, receive(c.Stdout)
 	} else {
+		if info, err := os.Lstat(path); err == nil && info.Size() > 0 {
+			replaced = info.ModTime()
+		}
 		err = durable.WriteStream(path, receive)
 	}
 	if err != nil {
 		return err
+	}
+	if !replaced.IsZero() && !quiet {
+		c.Note("replaced the earlier backup in %s, which was written at %s", path, warden.FormatTime(replaced))
 	}
 	if _, err := call.exchange(&api.BackupInput{StoredSha256: summary.Sha256}); err != io.EOF {
 		c.Warn("the backup is complete, but the cluster may not have recorded it: %v", api.FromError(err))
 	}
 	if request.Local {
 		c.Warn("this manager's copy may be behind, especially after a restart without a leader; " +
-			"`warden backup verify` shows the time of its last change")
+			"`wardenctl backup verify` shows the time of its last change")
 	}
 	if summary.AuditIncomplete {
 		c.Warn("this manager's copy of the audit log has a gap, so the backup has only the records after the gap; `wardenctl status` says more")

@@ -1,4 +1,4 @@
-package backup
+package backupfile
 
 import (
 	"bufio"
@@ -13,7 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/audit"
-	"warden/clusterkeys"
+	"warden/internal/sealedkeys"
 	"warden/store/state"
 )
 
@@ -68,7 +68,7 @@ func Open(r io.ReadSeeker, keys ...age.Identity) (*File, error) {
 	if !warden.ValidID(f.Manifest.ClusterId) || f.Manifest.ClusterId != f.cluster.GetId() || !warden.ValidID(f.Manifest.NodeId) {
 		return nil, inconsistent("the manifest does not belong to the state")
 	}
-	if err := clusterkeys.CheckSealed(v); err != nil {
+	if err := sealedkeys.Check(v); err != nil {
 		return nil, inconsistent("%v", err)
 	}
 	return f, nil
@@ -77,7 +77,7 @@ func Open(r io.ReadSeeker, keys ...age.Identity) (*File, error) {
 // begin starts a pass over the file, and reads the frame of the manifest.
 func (f *File) begin() (frames *frameReader, manifest []byte, err error) {
 	if frames, err = decrypt(f.from, f.fileKey); err == nil {
-		_, manifest, err = frames.next(frameManifest)
+		_, manifest, err = frames.next(FrameManifest)
 	}
 	return frames, manifest, err
 }
@@ -110,9 +110,9 @@ type run struct {
 // must produce the tree that is given as end.
 func readRuns(frames *frameReader, end audit.Tree, fn func(run int, line []byte) error) (last run, _ error) {
 	var tree audit.Tree
-	kind, body, err := frames.next(frameTree)
-	for ; err == nil && kind != frameEnd; kind, body, err = frames.next(frameTree, frameRecord, frameEnd) {
-		if kind == frameRecord {
+	kind, body, err := frames.next(FrameTree)
+	for ; err == nil && kind != frameEnd; kind, body, err = frames.next(FrameTree, FrameRecord, frameEnd) {
+		if kind == FrameRecord {
 			tree.Append(body)
 			if err := fn(last.number, body); err != nil {
 				return run{}, err

@@ -1,4 +1,4 @@
-package backup
+package backupfile
 
 import (
 	"bytes"
@@ -42,8 +42,8 @@ func (l labelled) WrapWithLabels(fileKey []byte) (stanzas []*age.Stanza, labels 
 	return slices.Insert(stanzas, 0, l.label), labels, err
 }
 
-// encrypt returns a writer that encrypts to the recipients in the cluster's record.
-func encrypt(to io.Writer, c *api.Cluster) (io.WriteCloser, error) {
+// Encrypt returns a writer that encrypts to the recipients in the cluster's record.
+func Encrypt(to io.Writer, c *api.Cluster) (io.WriteCloser, error) {
 	if err := c.CheckBackupReady(); err != nil {
 		return nil, err
 	}

@@ -1,27 +1,9 @@
-// Package backup writes and reads the backups of a cluster, and runs a manager's schedule of
-// backups. A backup is one age file with a manifest, the replicated state and the newest audit
-// records. Every later version must read the format below.
+// Package backupfile has the format of a backup: it encodes the parts of a file, and reads and
+// checks a whole file. Package backup describes the format, and decides what a manager writes.
 //
-// Package backupkey has the keys, and package control decides who may take a backup.
-//
-// Invariants:
-//   - A backup is encrypted to the recipients in the state that it holds, and to nobody else.
-//   - Open returns nothing of a file before it has read and checked the whole file.
-//   - No check depends on the current time.
-//
-// # Format
-//
-// A backup is a binary age file (https://age-encryption.org/v1); a post-quantum key needs age 1.3.
-// Its header has one more stanza, "-> warden-backup CLUSTER KEY...", so `head -n 2` shows which
-// keys open it. A key's ID is the first 16 hexadecimal digits of the SHA-256 sum of its recipient's
-// text.
-//
-// The plaintext is the line "warden-backup/1", then frames, then zeros up to a multiple of 64 KiB.
-// A frame is one letter, the length of its body in four big-endian bytes, and a body of at most 1
-// MiB. The constants from frameManifest on list the kinds. The state is an api.SnapshotHeader, each
-// api.Object and each api.StoredResult, all length-delimited. It has no node key, DEK or unlock
-// key. Nothing is compressed, because the size would then tell the role "backup" about the content.
-package backup
+// The package needs no raft, no audit log on disk and no HSM, so that wardenctl can check a backup
+// on macOS and Windows.
+package backupfile
 
 import (
 	"bufio"
@@ -53,60 +35,66 @@ const (
 // A frame is one byte for its kind, the length of its body in four bytes, and the body. These are
 // the kinds, in the order in which they appear.
 const (
-	frameManifest = 'M' // an api.BackupManifest
-	frameState    = 'S' // a piece of the stream of state.View.Write; an empty piece ends the stream
-	// frameTree begins a run of audit records with the api.AuditTree before the first of them. A
+	FrameManifest = 'M' // an api.BackupManifest
+	FrameState    = 'S' // a piece of the stream of state.View.Write; an empty piece ends the stream
+	// FrameTree begins a run of audit records with the api.AuditTree before the first of them. A
 	// writer that meets a gap begins another run, and only the last run counts.
-	frameTree   = 'T'
-	frameRecord = 'R' // the line of an audit record
+	FrameTree   = 'T'
+	FrameRecord = 'R' // the line of an audit record
 	frameEnd    = 'E' // why audit records are missing, or empty
 )
 
-// frameWriter writes the plaintext. After the first error, which stays in err, it writes nothing.
-type frameWriter struct {
+// FrameWriter writes the plaintext. After the first error, it writes nothing.
+type FrameWriter struct {
 	to      io.Writer
 	written int64
 	head    [5]byte
 	err     error
 }
 
-func newFrameWriter(to io.Writer) *frameWriter {
-	w := &frameWriter{to: to}
+// NewFrameWriter writes the first line of the plaintext.
+func NewFrameWriter(to io.Writer) *FrameWriter {
+	w := &FrameWriter{to: to}
 	w.raw([]byte(magic + strconv.Itoa(format) + "\n"))
 	return w
 }
 
-func (w *frameWriter) raw(p []byte) {
+func (w *FrameWriter) raw(p []byte) {
 	if w.err == nil {
 		_, w.err = w.to.Write(p)
 		w.written += int64(len(p))
 	}
 }
 
-func (w *frameWriter) frame(kind byte, body []byte) {
+// Err returns the first error.
+func (w *FrameWriter) Err() error { return w.err }
+
+// Frame writes one frame.
+func (w *FrameWriter) Frame(kind byte, body []byte) {
 	w.raw(binary.BigEndian.AppendUint32(append(w.head[:0], kind), uint32(len(body))))
 	w.raw(body)
 }
 
-func (w *frameWriter) message(kind byte, m proto.Message) {
+// Message writes a frame whose body is m.
+func (w *FrameWriter) Message(kind byte, m proto.Message) {
 	body, err := proto.Marshal(m)
 	if err != nil {
 		w.err = err
 	}
-	w.frame(kind, body)
+	w.Frame(kind, body)
 }
 
 // Write adds p to the stream of the state.
-func (w *frameWriter) Write(p []byte) (int, error) {
+func (w *FrameWriter) Write(p []byte) (int, error) {
 	for piece := range slices.Chunk(p, frameMax) {
-		w.frame(frameState, piece)
+		w.Frame(FrameState, piece)
 	}
 	return len(p), w.err
 }
 
-// end writes the last frame and the padding.
-func (w *frameWriter) end(gap string) error {
-	w.frame(frameEnd, []byte(gap))
+// End writes the last frame and the padding.
+func (w *FrameWriter) End(gap string) error {
+	w.Frame(frameEnd, []byte(gap))
 	w.raw(make([]byte, (chunk-w.written%chunk)%chunk))
 	return w.err
 }
@@ -176,7 +164,7 @@ type stateReader struct {
 
 func (s *stateReader) Read(p []byte) (int, error) {
 	if len(s.piece) == 0 && s.err == nil {
-		if _, s.piece, s.err = s.frames.next(frameState); s.err == nil && len(s.piece) == 0 {
+		if _, s.piece, s.err = s.frames.next(FrameState); s.err == nil && len(s.piece) == 0 {
 			s.err = io.EOF
 		}
 	}

@@ -1,4 +1,4 @@
-package main
+package backupcmd
 
 import (
 	"io"
@@ -9,13 +9,13 @@ import (
 	"testing"
 
 	"warden"
-	"warden/backup"
+	"warden/internal/backupfile"
 )
 
 const storedBackup = "../../backup/testdata/format1"
 
 func verifyBackup(t *testing.T, args ...string) error {
-	cmd := backupVerifyCommand()
+	cmd := Verify("warden")
 	cmd.SetArgs(append(args, "--identity", storedBackup+".key"))
 	cmd.SetOut(io.Discard)
 	cmd.SetErr(io.Discard)
@@ -41,7 +41,7 @@ func TestVerifyAsksForTheWholeClusterID(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	label, err := backup.ReadLabel(file)
+	label, err := backupfile.ReadLabel(file)
 	if err != nil {
 		t.Fatal(err)
 	}

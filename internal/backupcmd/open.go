@@ -1,4 +1,6 @@
-package main
+// Package backupcmd has what the command lines of warden and wardenctl share about backups: the
+// flags and prompts that open a file, and the command "backup verify". It calls no daemon.
+package backupcmd
 
 import (
 	"context"
@@ -16,16 +18,16 @@ import (
 	"github.com/spf13/cobra"
 
 	"warden"
-	"warden/backup"
 	"warden/backup/backupkey"
 	"warden/ca/pemfile"
+	"warden/internal/backupfile"
 	"warden/internal/keyio"
 	"warden/internal/pasted"
 	"warden/internal/prompt"
 )
 
-// backupKeyHelp is the paragraph about backupFlags in the help of a command.
-const backupKeyHelp = `The command needs the backup key, or enough of its shares. It reads them from --identity, which also takes an age or SSH private key.
+// KeyHelp is the paragraph about Flags in the help of a command.
+const KeyHelp = `The command needs the backup key, or enough of its shares. It reads them from --identity, which also takes an age or SSH private key.
 Without that flag, it reads standard input; at a terminal, it prompts and hides what you type.`
 
 const (
@@ -36,23 +38,26 @@ const (
 // keyArgument finds a key or share that was given as a path. No error may quote such a path.
 var keyArgument = regexp.MustCompile(pasted.SecretPrefix + `[-\w]{40}`)
 
-// backupFlags holds the flags of the commands that open a backup.
-type backupFlags struct {
-	identities    []string
-	root, cluster string
+// Flags holds the flags of the commands that open a backup.
+type Flags struct {
+	identities []string
+	Root       string // the value of --root
+	cluster    string
 }
 
-func (b *backupFlags) add(cmd *cobra.Command) {
+// Add declares the flags on cmd.
+func (b *Flags) Add(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringArrayVarP(&b.identities, "identity", "i", nil, "`FILE` with the backup key, with shares of it, or with an SSH private key; may be repeated (default: standard input)")
-	f.StringVar(&b.root, "root", "", "refuse the backup unless its root certificate is the one in this `FILE`")
+	f.StringArrayVarP(&b.identities, "identity", "i", nil,
+		"`FILE` with the backup key, with shares of it, or with an SSH private key; may be repeated (default: standard input)")
+	f.StringVar(&b.Root, "root", "", "refuse the backup unless its root certificate is the one in this `FILE`")
 	f.StringVar(&b.cluster, "cluster", "", "refuse the backup unless its cluster has this `ID`")
 }
 
-// open gets the key, and reads and checks the whole backup at path. The caller calls done after its
+// Open gets the key, and reads and checks the whole backup at path. The caller calls done after its
 // last use of the backup's audit records.
-func (b *backupFlags) open(cmd *cobra.Command, path string) (_ *backup.File, done func(), _ error) {
-	if slices.ContainsFunc(append([]string{path, b.root}, b.identities...), keyArgument.MatchString) {
+func (b *Flags) Open(cmd *cobra.Command, path string) (_ *backupfile.File, done func(), _ error) {
+	if slices.ContainsFunc(append([]string{path, b.Root}, b.identities...), keyArgument.MatchString) {
 		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the command line has a key or share where the name of a file belongs"),
 			"other users can read command lines: give the key at the prompt, on standard input or in a file")
 	}
@@ -62,9 +67,10 @@ func (b *backupFlags) open(cmd *cobra.Command, path string) (_ *backup.File, don
 	}
 	// Opening a named pipe would wait for a writer, and no signal would end the wait.
 	if info, err := os.Stat(path); path == "-" || err == nil && info.Mode()&fs.ModeNamedPipe != 0 {
-		return nil, nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "a backup cannot be read from a pipe or from standard input"), "save the backup in a file first")
+		return nil, nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "a backup cannot be read from a pipe or from standard input"),
+			"save the backup in a file first")
 	}
-	file, err := openInput(path)
+	file, err := OpenInput(path)
 	if err != nil {
 		return nil, nil, warden.Wrap("reading the backup", err)
 	}
@@ -85,8 +91,8 @@ func (b *backupFlags) open(cmd *cobra.Command, path string) (_ *backup.File, don
 	return f, done, nil
 }
 
-func (b *backupFlags) read(cmd *cobra.Command, file *os.File) (*backup.File, error) {
-	label, err := backup.ReadLabel(file)
+func (b *Flags) read(cmd *cobra.Command, file *os.File) (*backupfile.File, error) {
+	label, err := backupfile.ReadLabel(file)
 	if err == nil && label.ClusterID != "" { // Nobody should fetch shares for the wrong file.
 		err = b.checkCluster(cmd, label.ClusterID)
 	}
@@ -97,24 +103,25 @@ func (b *backupFlags) read(cmd *cobra.Command, file *os.File) (*backup.File, err
 	if err != nil {
 		return nil, err
 	}
-	f, err := backup.Open(file, keys...)
+	f, err := backupfile.Open(file, keys...)
 	if err != nil {
 		return nil, err
 	}
 	return f, b.checkCluster(cmd, f.Manifest.ClusterId)
 }
 
-func (b *backupFlags) checkCluster(cmd *cobra.Command, id string) error {
+func (b *Flags) checkCluster(cmd *cobra.Command, id string) error {
 	switch given := strings.ToLower(strings.TrimSpace(b.cluster)); {
 	case !cmd.Flags().Changed("cluster") || given == id:
 		return nil
 	case strings.HasPrefix(id, given):
 		return warden.Errorf(warden.CodeUsage, "", "--cluster needs the whole ID of the cluster, and %q is too short", given)
 	}
-	return warden.Errorf(warden.CodeWrongCluster, "", "the backup is of another cluster: it names cluster %s, and --cluster is %q", id, warden.Clip(b.cluster))
+	return warden.Errorf(warden.CodeWrongCluster, "", "the backup is of another cluster: it names cluster %s, and --cluster is %q",
+		id, warden.Clip(b.cluster))
 }
 
-func (b *backupFlags) readKeys(cmd *cobra.Command, label backup.Label) (keys []age.Identity, _ error) {
+func (b *Flags) readKeys(cmd *cobra.Command, label backupfile.Label) (keys []age.Identity, _ error) {
 	terminal := prompt.On(cmd.InOrStdin(), cmd.ErrOrStderr())
 	if terminal != nil && len(b.identities) == 0 && label.ClusterID != "" {
 		fmt.Fprintf(cmd.ErrOrStderr(), "This backup needs backup key %s, or its shares.\n", strings.Join(label.KeyIDs, " or "))
@@ -142,11 +149,11 @@ func (b *backupFlags) readKeys(cmd *cobra.Command, label backup.Label) (keys []a
 
 // readRoots returns the certificates of --root, or nil without that flag. An empty value is an
 // error, so that an unset variable in a script does not turn the check off.
-func (b *backupFlags) readRoots(cmd *cobra.Command) ([]*x509.Certificate, error) {
+func (b *Flags) readRoots(cmd *cobra.Command) ([]*x509.Certificate, error) {
 	if !cmd.Flags().Changed("root") {
 		return nil, nil
 	}
-	file, err := openInput(b.root)
+	file, err := OpenInput(b.Root)
 	if err != nil {
 		return nil, err
 	}
@@ -158,8 +165,8 @@ func (b *backupFlags) readRoots(cmd *cobra.Command) ([]*x509.Certificate, error)
 	return pemfile.Certificates(data)
 }
 
-// openInput opens a file that the user has named. Errors: CodeNotFound, CodeInvalid.
-func openInput(path string) (*os.File, error) {
+// OpenInput opens a file that the user has named. Errors: CodeNotFound, CodeInvalid.
+func OpenInput(path string) (*os.File, error) {
 	switch info, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, warden.Errorf(warden.CodeNotFound, "", "there is no file %q", path)
