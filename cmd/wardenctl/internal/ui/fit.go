@@ -27,6 +27,7 @@ const (
 	tightGap = 2  // between the columns of a table that is too wide for columnGap
 	// The first columns say what a row is about, so they are the last to leave.
 	namingColumns = 2
+	shortColumn   = 26 // the width of "Running about a minute ago"
 	belowIndent   = "    "
 )
 
@@ -97,13 +98,14 @@ func (f *fitter) layout() []int {
 	if starts, fits := place(columnMin, columnGap); fits {
 		return starts
 	}
-	// The first column always stays. The others get their places in the order of their claims. An
-	// empty column has the weakest claim, because it adds no line below a row.
+	// The first column always stays. The others get their places in this order: the short ones from
+	// left to right, the long ones by width, and last the empty ones, which add no line below a
+	// row.
 	claim := func(i int) int {
 		if i < namingColumns {
 			return 0
 		}
-		return cmp.Or(f.widest[i], 1<<30)
+		return max(shortColumn, cmp.Or(f.widest[i], 1<<30))
 	}
 	var order []int
 	for i := 1; i < len(gone); i++ {

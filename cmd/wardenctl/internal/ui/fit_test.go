@@ -71,6 +71,13 @@ func TestOnlyDefaultTablesAreFitted(t *testing.T) {
 	}
 }
 
+func TestShortColumnsStayFromTheLeft(t *testing.T) {
+	got := (&fitter{room: 24}).piece("ID\tNAME\tSTATUS\tVERSION\na\tm1\tUnreachable\t0.3\n")
+	if want := "ID  NAME  STATUS\na   m1    Unreachable\n    VERSION: 0.3\n"; got != want {
+		t.Errorf("piece = %q, want %q", got, want)
+	}
+}
+
 func TestWriteTable(t *testing.T) {
 	const lines = "ID\tREASON\nabc\tits node was removed\n"
 	var piped bytes.Buffer
