@@ -215,11 +215,7 @@ func beforeManagerGoes(ctx context.Context, s *core.Call, id string) error {
 		}
 		return s.WithholdVote(ctx, id)
 	}
-	if err := s.Cluster.StepDown(ctx); err != nil {
-		return warden.Wrap("handing leadership over before this manager is removed", err)
-	}
-	return warden.Errorf(warden.CodeNotLeader, "removing this manager",
-		"this manager handed leadership over; the next leader continues the removal")
+	return store.HandedOver("removing this manager", s.Cluster.StepDown(ctx))
 }
 
 // RemoveNode evicts a node. One command removes the node, writes its tombstone, and revokes the
