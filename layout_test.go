@@ -75,10 +75,12 @@ var may = map[string]string{
 	"store/auditlog":      ". api audit store/sealedlog internal/durable internal/keyset",
 	"store/rafttransport": ".",
 	"store":               ". api audit store/auditlog store/state store/sealedlog store/rafttransport internal/tally",
-	"store/state":         ". internal/fieldrule api audit policy taskspec secrets/recipe internal/releases internal/shellword",
-	"store/storetest":     ". api identity secrets store internal/keyset internal/sensitive",
-	"door":                ". ca",
-	"join":                ". advertise api ca tokens",
+	"store/state": ". api audit policy taskspec secrets/recipe internal/fieldrule internal/releases internal/shellword " +
+		"store/state/internal/describe",
+	"store/state/internal/describe": ". api internal/fieldrule",
+	"store/storetest":               ". api identity secrets store internal/keyset internal/sensitive",
+	"door":                          ". ca",
+	"join":                          ". advertise api ca tokens",
 	"dispatcher": ". api taskspec store policy network/feed zoneview/feed identity internal/allowance internal/fairshare " +
 		"internal/sensitive internal/tally guard",
 	"identity/keeper":      ". api executor internal/keystore internal/sensitive",
@@ -188,7 +190,7 @@ var may = map[string]string{
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
-		"internal/charterwarn internal/namelist internal/shellword internal/browse internal/backupcmd",
+		"internal/charterwarn internal/namelist internal/releases internal/shellword internal/browse internal/backupcmd",
 
 	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain internal/unixsocket",
 	"executor/process/helper":   "executor/process executor/internal/gate",

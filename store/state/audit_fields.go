@@ -3,14 +3,13 @@ package state
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/describe"
 )
 
 // This file is the closed list of what an audit record says about an object. Nothing else is copied
@@ -94,13 +93,13 @@ func (x *tx) describe(k Key, old, next Record) *api.AuditObject {
 	}
 	if next != nil {
 		f.add("old_hostname", x.formerName(old, next))
-		f.add("variables", changedVariables(as[*api.Service](old), as[*api.Service](next))...)
-		f.add("labels", changedKeys(as[*api.Node](old).GetLabels(), as[*api.Node](next).GetLabels())...)
+		f.add("variables", describe.ChangedVariables(as[*api.Service](old), as[*api.Service](next))...)
+		f.add("labels", describe.ChangedKeys(as[*api.Node](old).GetLabels(), as[*api.Node](next).GetLabels())...)
 		if c := as[*api.Cluster](next); c.GetApplyVersion() >= warden.IdentityVersion {
 			f.issued(as[*api.Cluster](old).GetWorkloadCa(), c.GetWorkloadCa())
 		}
 		if old != nil {
-			f.add("changed", changedParts(old, next, x.version())...)
+			f.add("changed", describe.ChangedParts(old, next, x.version())...)
 		}
 	}
 	o.Fields = f.list
@@ -425,41 +424,4 @@ func referenceText(r *api.SecretReference) string {
 		return r.GetSecretName()
 	}
 	return r.GetSecretName() + "@" + strconv.FormatUint(r.GetVersion(), 10)
-}
-
-// changedVariables returns the sorted names of the variables that were added, changed or removed.
-func changedVariables(old, next *api.Service) []string {
-	was, is := old.GetSpec().GetTask().GetEnv(), next.GetSpec().GetTask().GetEnv()
-	var names []string
-	for _, pair := range [...][2][]string{{was, is}, {is, was}} {
-		for i, variable := range pair[0] {
-			// Most variables keep their position.
-			if other := pair[1]; (i >= len(other) || other[i] != variable) && !slices.Contains(other, variable) {
-				name, _, _ := strings.Cut(variable, "=")
-				names = append(names, name)
-			}
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
-// changedKeys returns the sorted keys that were added, changed or removed.
-func changedKeys(old, next map[string]string) []string {
-	if maps.Equal(old, next) {
-		return nil
-	}
-	var keys []string
-	for k, v := range next {
-		if was, ok := old[k]; !ok || was != v {
-			keys = append(keys, k)
-		}
-	}
-	for k := range old {
-		if _, ok := next[k]; !ok {
-			keys = append(keys, k)
-		}
-	}
-	slices.Sort(keys)
-	return keys
 }

@@ -85,7 +85,7 @@ func ruleCharterItem(x *tx, old, next *api.CharterItem) error {
 func ruleGuard(x *tx, old, next *api.Zone) error {
 	was, head := old.GetGuard(), next.GetGuard()
 	switch {
-	case x.version() < warden.GuardVersion || same(was, head):
+	case x.version() < warden.GuardVersion || proto.Equal(was, head):
 		return nil
 	case head == nil:
 		return invalid("a guarded zone stays guarded")
@@ -116,6 +116,6 @@ func removeCharter(x *tx, zone string) {
 
 // continuesChain reports whether a guarded zone is unchanged, except that its chain may have grown.
 func continuesChain(old, next *api.Zone) bool {
-	return old.GetGuard() != nil && next != nil && (same(old.Guard, next.Guard) || next.Guard.GetLength() > old.Guard.GetLength()) &&
+	return old.GetGuard() != nil && next != nil && (proto.Equal(old.Guard, next.Guard) || next.Guard.GetLength() > old.Guard.GetLength()) &&
 		frozen(old, next, func(c *api.Zone) { c.Guard = old.Guard }) == nil
 }

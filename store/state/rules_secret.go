@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"warden"
 	"warden/api"
 	"warden/secrets/recipe"
@@ -74,7 +76,7 @@ func ruleRecipe(x *tx, old, next *api.Secret) error {
 	switch {
 	case x.version() < warden.GenerateVersion:
 		return nil
-	case old != nil && old.GetCurrentVersion() == next.GetCurrentVersion() && !same(old.GetRecipe(), next.GetRecipe()):
+	case old != nil && old.GetCurrentVersion() == next.GetCurrentVersion() && !proto.Equal(old.GetRecipe(), next.GetRecipe()):
 		return invalid("the recipe changes only with a new version")
 	case next.GetRecipe() == nil:
 		return nil

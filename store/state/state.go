@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/store/state/internal/describe"
 )
 
 // State is the replicated state of a cluster. It takes encoded commands and returns their results,
@@ -90,10 +91,10 @@ func (s *State) ApplyWithCause(index uint64, data []byte) (_ *api.Result, _ []Ke
 	if cause = x.run(); cause != nil {
 		txn = s.db.edit()
 		result = failed(index, cause)
-		s.record(x.withoutKeys(x.refusalRecords(cause)))
+		s.record(describe.WithoutKeys(x.refusalRecords(cause), x.version()))
 	} else {
 		s.log.age = x.age
-		s.record(x.withoutKeys(x.changeRecords()))
+		s.record(describe.WithoutKeys(x.changeRecords(), x.version()))
 		maps.DeleteFunc(x.written, func(k Key, _ Record) bool { return x.quiet[k] })
 		result.Versions, keys, s.cursors, s.time = x.versions, sortedKeys(x.written), x.cursors, x.now
 		for kind, n := range x.added {

@@ -1,4 +1,4 @@
-package state
+package describe
 
 import (
 	"regexp"
@@ -23,10 +23,10 @@ func hasPastedKey(s string) bool {
 	return false
 }
 
-// withoutKeys replaces each token or key in the texts that people choose, such as the name of an
+// WithoutKeys replaces each token or key in the texts that people choose, such as the name of an
 // object or a variable. It changes copies, because a record shares its lists with the state.
-func (x *tx) withoutKeys(records []*api.AuditRecord) []*api.AuditRecord {
-	if x.version() < warden.WithholdVersion {
+func WithoutKeys(records []*api.AuditRecord, version uint32) []*api.AuditRecord {
+	if version < warden.WithholdVersion {
 		return records
 	}
 	inField := func(f *api.AuditField) bool { return slices.ContainsFunc(f.GetValues(), hasPastedKey) }

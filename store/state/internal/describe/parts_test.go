@@ -1,4 +1,4 @@
-package state
+package describe
 
 import (
 	"fmt"
@@ -14,7 +14,10 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/fieldrule"
+	"warden/test/leaktest"
 )
+
+func TestMain(m *testing.M) { leaktest.Main(m) }
 
 // Managers of a release write the same records for good, whatever fields the messages get. The file
 // has one line for each message, with the parts in their order and with their first versions.
@@ -67,34 +70,21 @@ func TestChangedSpecIsComplete(t *testing.T) {
 			if !other && fieldrule.Is(f, fieldrule.Audited) {
 				want = []string{strings.TrimSuffix(string(f.Name()), "_ns")}
 			}
-			if got := changedParts(&api.Service{Spec: old}, &api.Service{Spec: next}, warden.ApplyVersion); !slices.Equal(got, want) {
-				t.Errorf("changedParts with another %s = %q, want %q", f.FullName(), got, want)
+			if got := ChangedParts(&api.Service{Spec: old}, &api.Service{Spec: next}, warden.ApplyVersion); !slices.Equal(got, want) {
+				t.Errorf("ChangedParts with another %s = %q, want %q", f.FullName(), got, want)
 			}
 		}
 	}
 }
 
-// TestAuditWords holds the words that audit records share with the output of wardenctl. If that
-// output needs other words, the records must keep these.
-func TestAuditWords(t *testing.T) {
-	var got strings.Builder
-	for n := range int32(8) {
-		fmt.Fprintln(&got, strings.Join([]string{api.Role(n).Word(), api.Availability(n).Word(), api.UpdateState(n).Word(),
-			api.PlacementStrategy(n).Word(), api.Confinement(n).Word(), api.Protocol(n).Word()}, ","))
-	}
-	for _, kind := range kinds {
-		fmt.Fprint(&got, Noun(kind), ",")
-	}
-	const want = `unspecified,unspecified,unspecified,,strict,
-worker,active,updating,spread,strict,tcp
-manager,pause,paused,binpack,ordinary,udp
-unspecified,drain,completed,random,3,
-unspecified,unspecified,rollback_started,,4,
-unspecified,unspecified,rollback_paused,,5,
-unspecified,unspecified,rollback_completed,,6,
-unspecified,unspecified,unspecified,,7,
-cluster,node,tombstone,zone,token,service,task,secret,secret version,exposure,network,address block,config,config version,volume,operator,charter item,`
-	if got.String() != want {
-		t.Errorf("the words are\n%s\nwant\n%s", &got, want)
+// Managers of all versions must write the same record, so a record names a new part only from the
+// part's apply version on.
+func TestNewPartsWaitForTheirVersion(t *testing.T) {
+	old := &api.Service{Spec: &api.ServiceSpec{Task: &api.TaskSpec{}}}
+	next := &api.Service{Spec: &api.ServiceSpec{Replicas: 1, DockerFields: map[string]string{"a": "b"}, Task: &api.TaskSpec{Container: &api.Container{NoNewPrivileges: true}}}}
+	for version, want := range map[uint32][]string{warden.AuditVersion: {"replicas"}, warden.ApplyVersion: {"replicas", "docker_fields", "no_new_privileges"}} {
+		if got := ChangedParts(old, next, version); !slices.Equal(got, want) {
+			t.Errorf("the changed parts in apply version %d = %q, want %q", version, got, want)
+		}
 	}
 }

@@ -1,4 +1,7 @@
-package state
+// Package describe computes the texts of audit records that need no state: the names of what a
+// change has touched, and the removal of pasted keys. It is pure. The apply calls it, so its results
+// for a released apply version must never change.
+package describe
 
 import (
 	"cmp"
@@ -115,7 +118,7 @@ func sameValue(a, b reflect.Value) bool {
 	case reflect.Pointer, reflect.Map:
 		switch x := a.Interface().(type) {
 		case proto.Message:
-			return same(x, b.Interface().(proto.Message))
+			return proto.Equal(x, b.Interface().(proto.Message))
 		case map[string]string:
 			return maps.Equal(x, b.Interface().(map[string]string))
 		}
@@ -124,16 +127,16 @@ func sameValue(a, b reflect.Value) bool {
 	return a.Equal(b)
 }
 
-// changedParts returns the names of the parts of the apply version in which two versions of an
-// object differ.
-func changedParts(old, next Record, version uint32) []string {
+// ChangedParts returns the names of the parts of the apply version in which two versions of an
+// object differ. Both have the same type.
+func ChangedParts(old, next proto.Message, version uint32) []string {
 	var list parts
 	switch next := next.(type) {
 	case *api.Service:
-		a, b := as[*api.Service](old).GetSpec(), next.GetSpec()
+		a, b := old.(*api.Service).GetSpec(), next.GetSpec()
 		names := changedInSpec(serviceParts, nil, a, b, version)
 		names = changedInSpec(taskParts, names, a.GetTask(), b.GetTask(), version)
-		if same(a.GetTask().GetContainer(), b.GetTask().GetContainer()) {
+		if proto.Equal(a.GetTask().GetContainer(), b.GetTask().GetContainer()) {
 			return names
 		}
 		return containerParts.changed(names, a.GetTask().GetContainer(), b.GetTask().GetContainer(), version)
@@ -153,9 +156,39 @@ func changedParts(old, next Record, version uint32) []string {
 	return list.changed(nil, old, next, version)
 }
 
-func same[M interface {
-	comparable
-	proto.Message
-}](a, b M) bool {
-	return a == b || proto.Equal(a, b)
+// ChangedVariables returns the sorted names of the variables that were added, changed or removed.
+func ChangedVariables(old, next *api.Service) []string {
+	was, is := old.GetSpec().GetTask().GetEnv(), next.GetSpec().GetTask().GetEnv()
+	var names []string
+	for _, pair := range [...][2][]string{{was, is}, {is, was}} {
+		for i, variable := range pair[0] {
+			// Most variables keep their position.
+			if other := pair[1]; (i >= len(other) || other[i] != variable) && !slices.Contains(other, variable) {
+				name, _, _ := strings.Cut(variable, "=")
+				names = append(names, name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// ChangedKeys returns the sorted keys that were added, changed or removed.
+func ChangedKeys(old, next map[string]string) []string {
+	if maps.Equal(old, next) {
+		return nil
+	}
+	var keys []string
+	for k, v := range next {
+		if was, ok := old[k]; !ok || was != v {
+			keys = append(keys, k)
+		}
+	}
+	for k := range old {
+		if _, ok := next[k]; !ok {
+			keys = append(keys, k)
+		}
+	}
+	slices.Sort(keys)
+	return keys
 }
