@@ -391,6 +391,8 @@ type WhoAmIReply struct {
 	// The version and the executor of the manager that answered.
 	Version  string `protobuf:"bytes,11,opt,name=version,proto3" json:"version,omitempty"`
 	Executor string `protobuf:"bytes,12,opt,name=executor,proto3" json:"executor,omitempty"`
+	// The newest apply version that this manager supports. Managers of release 0.3 send 0.
+	ApplyVersion uint32 `protobuf:"varint,16,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"`
 	// True if that manager knows no leader, so that a client can prefer another manager.
 	NoLeader bool `protobuf:"varint,13,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`
 	// The address at which that manager serves Docker's API over TLS, or empty. The host is missing
@@ -515,6 +517,13 @@ func (x *WhoAmIReply) GetExecutor() string {
 		return x.Executor
 	}
 	return ""
+}
+
+func (x *WhoAmIReply) GetApplyVersion() uint32 {
+	if x != nil {
+		return x.ApplyVersion
+	}
+	return 0
 }
 
 func (x *WhoAmIReply) GetNoLeader() bool {
@@ -793,7 +802,7 @@ const file_operator_proto_rawDesc = "" +
 	"removeKeys\x12!\n" +
 	"\fadd_subjects\x18\x06 \x03(\tR\vaddSubjects\x12'\n" +
 	"\x0fremove_subjects\x18\a \x03(\tR\x0eremoveSubjects\"\x0f\n" +
-	"\rWhoAmIRequest\"\xe5\x03\n" +
+	"\rWhoAmIRequest\"\x8a\x04\n" +
 	"\vWhoAmIReply\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -809,7 +818,8 @@ const file_operator_proto_rawDesc = "" +
 	"\bmanagers\x18\n" +
 	" \x01(\v2\x16.warden.v1.ManagerListR\bmanagers\x12\x18\n" +
 	"\aversion\x18\v \x01(\tR\aversion\x12\x1a\n" +
-	"\bexecutor\x18\f \x01(\tR\bexecutor\x12\x1b\n" +
+	"\bexecutor\x18\f \x01(\tR\bexecutor\x12#\n" +
+	"\rapply_version\x18\x10 \x01(\rR\fapplyVersion\x12\x1b\n" +
 	"\tno_leader\x18\r \x01(\bR\bnoLeader\x12%\n" +
 	"\x0edocker_address\x18\x0e \x01(\tR\rdockerAddress\x12\x1d\n" +
 	"\n" +

@@ -10,6 +10,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/releases"
 )
 
 // version is set by the linker: -X main.version=1.2.3.
@@ -23,11 +24,13 @@ func versionCommand(c *cli.Run) *cobra.Command {
 		Example: "  wardenctl version\n  wardenctl version --format '{{.Server.Version}}'",
 		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			client := dockerview.Object{{"Version", version}, {"GoVersion", runtime.Version()}, {"Os", runtime.GOOS}, {"Arch", runtime.GOARCH}}
+			client := dockerview.Object{{"Version", version}, {"GoVersion", runtime.Version()}, {"Os", runtime.GOOS},
+				{"Arch", runtime.GOARCH}, {"Release", releases.Number}}
 			var server dockerview.Object
 			info, err := d.Info(ctx)
 			if err == nil {
-				server = dockerview.Object{{"Version", info.GetVersion()}, {"Executor", info.GetExecutor()}}
+				server = dockerview.Object{{"Version", info.GetVersion()}, {"Executor", info.GetExecutor()},
+					{"Release", releases.Of(info.GetApplyVersion())}}
 			}
 			if format != "" {
 				if printErr := ui.WriteObjects(c.Stdout, []dockerview.Object{{{"Client", client}, {"Server", server}}},
@@ -36,10 +39,11 @@ func versionCommand(c *cli.Run) *cobra.Command {
 				}
 				return err
 			}
-			c.Printf("Client:\n Version:    %s\n Go version: %s\n OS/Arch:    %s/%s\n", version, runtime.Version(),
-				runtime.GOOS, runtime.GOARCH)
+			c.Printf("Client:\n Version:    %s\n Go version: %s\n OS/Arch:    %s/%s\n Release:    %s\n",
+				version, runtime.Version(), runtime.GOOS, runtime.GOARCH, releases.Number)
 			if err == nil {
-				c.Printf("\nServer:\n Version:    %s\n Executor:   %s\n", ui.Clean(info.GetVersion()), ui.Clean(info.GetExecutor()))
+				c.Printf("\nServer:\n Version:    %s\n Executor:   %s\n Release:    %s\n",
+					ui.Clean(info.GetVersion()), ui.Clean(info.GetExecutor()), releases.Of(info.GetApplyVersion()))
 			}
 			return err
 		}),

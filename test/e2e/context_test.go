@@ -42,7 +42,8 @@ func TestContexts(t *testing.T) {
 	testcluster.AwaitRunning(t, alice, "web", 1)
 	wantRefusal(t, alice, "name a node", "volume", "create", "data")
 	wantRefusal(t, alice, "name a node", "node", "ps")
-	if got := alice.Line("version", "--format", "{{.Server.Version}}"); got != m.Line("version", "--format", "{{.Server.Version}}") {
+	const version = "{{.Server.Version}} {{.Server.Release}}"
+	if got := alice.Line("version", "--format", version); got != m.Line("version", "--format", version) {
 		t.Errorf("the server's version in a context = %q", got)
 	}
 

@@ -85,6 +85,7 @@ func WhoAmI(_ context.Context, s *core.Call, _ *api.WhoAmIRequest) (*api.WhoAmIR
 		Kind: s.Actor.Kind, Name: s.Actor.Name, Address: s.Actor.Address, Grants: []*api.Grant{{Role: policy.Admin}},
 		ClusterId: s.ClusterID, NodeId: s.NodeID, Hostname: manager.GetHostname(), Managers: s.Cluster.Managers(),
 		Version: own.GetVersion(), Executor: own.GetExecutor(), NoLeader: s.Store.Leader() == "",
+		ApplyVersion: warden.ApplyVersion,
 	}
 	if s.Actor.Kind == policy.KindOperator {
 		o := v.Operator(s.Actor.Id)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -94,6 +95,8 @@ func (n noHost) Invoke(ctx context.Context, method string, _, reply any, _ ...gr
 	proto.Merge(reply.(proto.Message), &api.InfoReply{
 		State: "running", Role: api.Role_ROLE_MANAGER, ClusterId: me.GetClusterId(), NodeId: me.GetNodeId(), Hostname: me.GetHostname(),
 		Address: n.d.Remote.Address(), Version: me.GetVersion(), Executor: me.GetExecutor(),
+		// that of 0.3, the first release with operators
+		ApplyVersion: cmp.Or(me.GetApplyVersion(), warden.GuardVersion),
 	})
 	return nil
 }
