@@ -186,7 +186,7 @@ flake: $(TESTING) setup setup-engine setup-vm ## the tests RUN of the packages P
 	@$(REPORT) $(GOTEST) -race -failfast -count=$(TIMES) -timeout 2h -run "$$FLAKE_RUN" $(PKGS)
 .PHONY: flake
 
-check: check-clients compat bin/tools/comments ## formatting, vet, lint, generated code, and compat
+check: check-clients compat bin/tools/comments bin/commands.md ## formatting, vet, lint, generated code, and compat
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'check: run make format'; exit 1; }
 	bin/tools/comments
 	$(GO) vet $(PKGS)
@@ -197,6 +197,7 @@ check: check-clients compat bin/tools/comments ## formatting, vet, lint, generat
 	cd kms && $(GO) vet ./... && ../bin/tools/staticcheck ./...
 	@rm -rf bin/_fresh && mkdir -p bin/_fresh/api && cp api/*.proto bin/_fresh/api && (cd tools && $(GO) run ./genproto ../bin/_fresh/api) \
 		&& for f in $$(cd bin/_fresh && find . -name '*.go'); do cmp -s bin/_fresh/$$f $$f || { echo "check: $$f is not what its definition generates: run make generate"; exit 1; }; done
+	@cmp -s bin/commands.md docs/reference/commands.md || { echo 'check: docs/reference/commands.md differs from the help: run make generate'; exit 1; }
 
 format: bin/tools/comments ## gofmt, and comments wrapped at 100 columns
 	gofmt -w $$(git ls-files '*.go')
@@ -218,9 +219,17 @@ bin/tools/comments bin/tools/compat bin/tools/testreport: FORCE
 tools/compat/released/%.txt: | bin/tools/compat
 	bin/tools/compat -record $* >bin/compat-$*.txt && mv bin/compat-$*.txt $@
 
-generate: ## the Go code of api/*.proto
+generate: ## the Go code of api/*.proto, and the reference of commands
 	cd tools && $(GO) run ./genproto ../api
 	$(GO) run ./control/internal/gencalls
+	$(MAKE) bin/commands.md && cp bin/commands.md docs/reference/
+
+# The help shows defaults that come from the environment, so the programs run without one.
+bin/commands.md: FORCE
+	CGO_ENABLED=0 $(GO) build -ldflags '-s -w' -o bin/.commands/ ./cmd/...
+	@printf '# Commands\n\n%s\n' 'The help of [wardenctl](#wardenctl) and [warden](#warden). `make generate` writes this page.' >$@
+	env -i bin/.commands/wardenctl man --markdown >>$@
+	env -i bin/.commands/warden man --markdown >>$@
 
 # The output has one line per benchmark and run, for benchstat:
 # `make bench BENCH=Join COUNT=10 >old.txt`.
