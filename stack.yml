@@ -2,7 +2,7 @@
 #
 # The image "host" stands for the programs of the node, so the nodes need python3 and curl.
 # Then try `curl localhost:8000` and `wardenctl service logs shop_visitor`. Under `warden dev`,
-# use the address that it prints instead of localhost.
+# use a node's address from its output instead of localhost.
 services:
   web:
     image: host
