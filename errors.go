@@ -6,8 +6,8 @@ import (
 	"fmt"
 )
 
-// Code is the kind of an error, from a closed list. Codes are sent over the wire. docs/reference/errors.md
-// has a row for each.
+// Code is the kind of an error, from a closed list. Codes are sent over the wire.
+// docs/reference/errors.md has a row for each.
 type Code string
 
 // The error codes. A test checks that each one is documented.

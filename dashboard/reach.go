@@ -28,8 +28,8 @@ func netOf(spec *api.TaskSpec) string {
 }
 
 // addReach says whom the service can call, and who can call it. The rules are those of the nodes'
-// packet filter, as docs/run/networks.md describes them. Tasks that an update has not replaced yet keep
-// their networks, so these count too.
+// packet filter, as docs/run/networks.md describes them. Tasks that an update has not replaced yet
+// keep their networks, so these count too.
 func (s *scene) addReach(row *serviceRow, sv *api.Service) {
 	specs, networks := s.specsInUse(sv), map[string]bool{}
 	row.Net = netOf(specs[0])

@@ -74,7 +74,7 @@ func (c *consul) request(ctx context.Context, method, path string, body []byte) 
 // explain gives a refusal its hint.
 func (c *consul) explain(err error) error {
 	if warden.CodeOf(err) == warden.CodeDenied {
-		return warden.Hint(err, "check CONSUL_HTTP_TOKEN, and its policy for sessions and for the key prefix "+c.folder[1:]+"/")
+		return warden.Hint(err, "check CONSUL_HTTP_TOKEN; its policy must allow sessions and the key prefix "+c.folder[1:]+"/")
 	}
 	return err
 }

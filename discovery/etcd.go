@@ -66,9 +66,9 @@ func (e *etcd) explain(err error) error {
 		return err
 	case r.status == http.StatusNotFound && !strings.HasPrefix(r.text, "etcdserver:"):
 		return warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "etcd's JSON gateway is missing: %w", r),
-			"name etcd's client port in the URL, and run etcd with --enable-grpc-gateway (in its file: enable-grpc-gateway: true)")
+			"name etcd's client port in the URL, and run etcd with --enable-grpc-gateway (in its configuration file: enable-grpc-gateway: true)")
 	case strings.Contains(r.text, "CommonName"):
-		return warden.Hint(err, "etcd's JSON gateway needs a certificate without a common name in ETCDCTL_CERT, and a user in ETCDCTL_USER")
+		return warden.Hint(err, "set ETCDCTL_CERT to a certificate without a common name, and set ETCDCTL_USER; etcd's JSON gateway needs both")
 	case warden.CodeOf(err) == warden.CodeDenied || strings.HasSuffix(r.text, "user name is empty"):
 		return warden.Hint(err, "check ETCDCTL_USER and ETCDCTL_PASSWORD, and the user's permissions for the prefix "+e.folder+"/")
 	}

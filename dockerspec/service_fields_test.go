@@ -222,8 +222,8 @@ func TestEveryFieldHasAnEffect(t *testing.T) {
 	}
 }
 
-// The tables of docs/reference/docker-options.md give each field its class. A row stands for all fields below
-// its path that have no row of their own.
+// The tables of docs/reference/docker-options.md give each field its class. A row stands for all
+// fields below its path that have no row of their own.
 func TestPageListsEveryField(t *testing.T) {
 	page, err := os.ReadFile("../docs/reference/docker-options.md")
 	if err != nil {

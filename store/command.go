@@ -15,7 +15,8 @@ func Command(actor *api.Actor, ops ...*api.Operation) *api.Command {
 }
 
 // NamedCommand is like Command, and names the action for the audit log, such as "join node".
-// docs/reference/audit-records.md lists the actions. A command of tasks or of nodes' reports needs no action.
+// docs/reference/audit-records.md lists the actions. A command of tasks or of nodes' reports needs
+// no action.
 func NamedCommand(action string, actor *api.Actor, ops ...*api.Operation) *api.Command {
 	cmd := Command(actor, ops...)
 	cmd.Action = action

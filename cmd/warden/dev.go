@@ -45,7 +45,7 @@ func devCommand() *cobra.Command {
 		Long: `Run a whole cluster of separate daemons on this host, until Ctrl-C. It needs root, as each daemon does.
 
 Each daemon is a separate process with its own state directory, socket, network namespace and address. This host reaches a
-published port at the address of any node. Nodes and tasks reach other hosts over TCP, and this host's name servers and proxy.
+published port at the address of any node. Nodes and tasks reach other hosts over TCP only. They can also use this host's name servers and proxy.
 For other programs on this host's 127.0.0.1, such as a registry, use --loopback.
 
 On Ctrl-C, or if this command is killed, all nodes leave the cluster, which ends their tasks. A temporary directory is then removed.`,
@@ -176,7 +176,7 @@ func (o devOptions) network(out io.Writer) *devnet.Network {
 	}
 	network, err := devnet.New(o.managers+o.workers, devnet.NameServers(string(resolvConf)), devnet.LoopbackPorts(settings...))
 	if err != nil {
-		fmt.Fprintf(out, "warning: the nodes share this host's loopback, so tasks get no networks and no published ports: %v\n", err)
+		fmt.Fprintf(out, "warning: %v. The nodes share this host's network instead, so tasks get no networks and no published ports\n", err)
 	}
 	return network
 }

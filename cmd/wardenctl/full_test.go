@@ -182,7 +182,7 @@ func TestFullSize(t *testing.T) {
 
 // BenchmarkList runs the lists of a cluster with so many tasks, from the call to the first line and
 // to the last, and weighs what wardenctl and the manager, which are one process here, hold
-// meanwhile.
+// meanwhile. The limit is 0.3 µs for each task until the first line of "service ps".
 func BenchmarkList(b *testing.B) {
 	for _, size := range []int{1_000, 10_000, 100_000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {

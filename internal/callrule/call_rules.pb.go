@@ -227,7 +227,7 @@ type Rule struct {
 	Scope Rule_Scope             `protobuf:"varint,2,opt,name=scope,proto3,enum=warden.call.Rule_Scope" json:"scope,omitempty"`
 	// Completes "alice may not …".
 	May string `protobuf:"bytes,3,opt,name=may,proto3" json:"may,omitempty"`
-	// The action in the audit record of a refusal: the one that a success would have.
+	// The call's action in the audit log. A refusal is recorded under the same action.
 	Action string `protobuf:"bytes,4,opt,name=action,proto3" json:"action,omitempty"`
 	// The kind of object that the request names.
 	Object Rule_Object `protobuf:"varint,5,opt,name=object,proto3,enum=warden.call.Rule_Object" json:"object,omitempty"`

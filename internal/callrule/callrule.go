@@ -1,5 +1,5 @@
 // Package callrule reads the rule that stands beside each call in api/*.proto: who may make the
-// call, how the audit log names it, and from which apply version on it works. Package policy
+// call, how the audit log names it, and which apply version it needs. Package policy
 // decides by these rules, and package control enforces them.
 package callrule
 

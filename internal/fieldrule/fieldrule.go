@@ -1,7 +1,8 @@
 // Package fieldrule returns the rules that stand beside the fields in api/*.proto. The file
 // api/field_rules.proto explains them, and `make generate` writes table.go from them.
 //
-// A field without a rule has no word. Code must therefore ask for the word that allows something.
+// A field without a rule has no word. Code must therefore test for the word that allows an action,
+// so that a missing rule denies it.
 package fieldrule
 
 import (

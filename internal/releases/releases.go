@@ -1,5 +1,6 @@
 // Package releases names the releases of Warden by their numbers. Each release raises
-// warden.ApplyVersion, which every daemon reports, so that version tells a daemon's release.
+// warden.ApplyVersion, which every daemon reports. The apply version therefore identifies a
+// daemon's release.
 package releases
 
 // Number is the release that this source is, or will become. dist/debian/package.sh reads this

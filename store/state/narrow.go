@@ -10,7 +10,8 @@ import (
 	"warden/policy"
 )
 
-// This file decides which records an operator sees. docs/reference/roles.md has the rules as a table.
+// This file decides which records an operator sees. docs/reference/roles.md has the rules as a
+// table.
 
 // Narrow returns the view as the operator sees it. Every getter, list and iterator of that view,
 // and Resolve, treats a record that the operator may not see as if it did not exist. A nil operator

@@ -13,9 +13,9 @@ import (
 	"warden/taskspec"
 )
 
-// This file says which records an operator who is not an admin may write. docs/reference/roles.md explains
-// the rules to users. The check of a record also covers the records that change along with it, such
-// as the services that follow a secret.
+// This file says which records an operator who is not an admin may write. docs/reference/roles.md
+// explains the rules to users. The check of a record also covers the records that change along with
+// it, such as the services that follow a secret.
 
 // write checks the change of a record from old to next. Either may be nil.
 func (g *guard) write(old, next Record) error {

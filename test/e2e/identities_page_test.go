@@ -87,7 +87,8 @@ func runIdentitiesExample(t *testing.T, m *bed.Host, image, create string) {
 	testcluster.NoFailedTask(t, m.Ctl(ps...))
 }
 
-// identitiesBlock returns the code block of docs/run/identities.md that follows the words and a colon.
+// identitiesBlock returns the code block of docs/run/identities.md that follows the words and a
+// colon.
 func identitiesBlock(t *testing.T, words string) string {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/run/identities.md")

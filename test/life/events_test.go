@@ -246,7 +246,8 @@ func hundredDays(s *story, r *rand.Rand) (end func()) {
 	return nil
 }
 
-// upgrade follows docs/operate/upgrading.md. It adds no excuse, so no task may end and no call may fail.
+// upgrade follows docs/operate/upgrading.md. It adds no excuse, so no task may end and no call may
+// fail.
 var upgrade = event{"upgrade", func(s *story, r *rand.Rand) (end func()) {
 	programs := testcluster.Bin(s.t)
 	replace := func(m *machine) {

@@ -22,8 +22,8 @@ func backUp(s *story, r *rand.Rand) (end func()) {
 	return rotateSecrets(s, r)
 }
 
-// restore destroys all managers with their disks, and follows docs/operate/backups.md and the steps that
-// `warden restore` prints. The tasks of db and probe must live through it.
+// restore destroys all managers with their disks, and follows docs/operate/backups.md and the steps
+// that `warden restore` prints. The tasks of db and probe must live through it.
 func restore(s *story, r *rand.Rand) (end func()) {
 	s.must(s.save("audit.jsonl", "audit", "export"))
 	s.take(s.managers...)

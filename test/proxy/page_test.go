@@ -14,8 +14,8 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestPage runs the commands of docs/run/proxy.md on a cluster, and calls the services from outside, on
-// every node, also while they are updated.
+// TestPage runs the commands of docs/run/proxy.md on a cluster, and calls the services from
+// outside, on every node, also while they are updated.
 func TestPage(t *testing.T) {
 	testcluster.Root(t)
 	for _, program := range []string{"haproxy", "nginx", "redis-server", "redis-cli", "curl", "python3"} {

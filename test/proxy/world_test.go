@@ -1,5 +1,5 @@
-// Package proxy_test tries the files of docs/run/proxy.md: a proxy in a namespace of its own asks the
-// names server, and follows what changes.
+// Package proxy_test tries the files of docs/run/proxy.md: a proxy in a namespace of its own asks
+// the names server, and follows what changes.
 package proxy_test
 
 import (

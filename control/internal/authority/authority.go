@@ -1,5 +1,5 @@
 // Package authority handles the calls about the cluster's CA and the workload CA, and ResetTime,
-// which replaces certificates. Config.Cluster holds the keys and signs.
+// which replaces certificates. It leaves the keys and the signing to core.Config.Cluster.
 package authority
 
 import (

@@ -1,8 +1,8 @@
 // Package core is what all handlers of the operator's API share: the authorised call, its view of
 // the state, and the changes that it commits. A Caller gets a Call only if the policy allows it. A
-// handler reads through Call.Seen, which hides the zones of others, and changes the state through
-// Call.Commit, which takes effect once for a request ID. The package forwards a call to the leader,
-// and records refusals in the audit log. It knows no handler.
+// handler reads through Call.Seen, which hides the zones that the caller may not see, and changes
+// the state through Call.Commit, which takes effect once for a request ID. The package forwards a
+// call to the leader, and records refusals in the audit log. It knows no handler.
 package core
 
 import (

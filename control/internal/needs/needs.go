@@ -1,4 +1,4 @@
-// Package needs words the refusal of a feature that must wait until all managers are upgraded. Each
+// Package needs builds the error for a feature that must wait until all managers are upgraded. Each
 // refusal has CodeUnsupported.
 package needs
 

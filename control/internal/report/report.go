@@ -1,5 +1,5 @@
-// Package report keeps the texts of a reply short enough to read and to fit into one message. It
-// also has the reply of Status, to which several packages add.
+// Package report keeps the texts of a reply short enough to read and to fit into one message. Its
+// type Status collects what several packages add to the reply of the call Status.
 package report
 
 import (

@@ -1,7 +1,7 @@
-// Package signing changes guarded zones. A command of any noun starts an Edit with EditIn or
-// EditOf, and ends it with Commit, which asks the user and signs. Only the signer's folder decides
-// whether a zone is guarded. The package also has the commands of "zone" that keep charters and
-// zone keys.
+// Package signing changes guarded zones. Any command that may change a guarded zone starts an Edit
+// with EditIn or EditOf, and ends it with Commit, which asks the user and signs. Only the signer's
+// folder decides whether a zone is guarded. The package also has the commands of "zone" that manage
+// charters and zone keys.
 package signing
 
 import (
