@@ -196,7 +196,8 @@ check: check-clients compat bin/tools/comments bin/commands.md ## formatting, ve
 	cd tools && $(GO) build -o ../bin/tools/ honnef.co/go/tools/cmd/staticcheck && cd .. && bin/tools/staticcheck $(PKGS)
 	cd kms && $(GO) vet ./... && ../bin/tools/staticcheck ./...
 	@rm -rf bin/_fresh && mkdir -p bin/_fresh/api && cp api/*.proto bin/_fresh/api && (cd tools && $(GO) run ./genproto ../bin/_fresh/api) \
-		&& for f in $$(cd bin/_fresh && find . -name '*.go'); do cmp -s bin/_fresh/$$f $$f || { echo "check: $$f is not what its definition generates: run make generate"; exit 1; }; done
+		&& $(GO) run ./control/internal/gencalls bin/_fresh \
+		&& for f in $$(cd bin/_fresh && find . -name '*.go' -o -name '*.md'); do cmp -s bin/_fresh/$$f $$f || { echo "check: $$f is not what its definition generates: run make generate"; exit 1; }; done
 	@cmp -s bin/commands.md docs/reference/commands.md || { echo 'check: docs/reference/commands.md differs from the help: run make generate'; exit 1; }
 
 format: bin/tools/comments ## gofmt, and comments wrapped at 100 columns
@@ -219,9 +220,9 @@ bin/tools/comments bin/tools/compat bin/tools/testreport: FORCE
 tools/compat/released/%.txt: | bin/tools/compat
 	bin/tools/compat -record $* >bin/compat-$*.txt && mv bin/compat-$*.txt $@
 
-generate: ## the Go code of api/*.proto, and the reference of commands
+generate: ## the Go code of api/*.proto, and the references of calls and commands
 	cd tools && $(GO) run ./genproto ../api
-	$(GO) run ./control/internal/gencalls
+	$(GO) run ./control/internal/gencalls .
 	$(MAKE) bin/commands.md && cp bin/commands.md docs/reference/
 
 # The help shows defaults that come from the environment, so the programs run without one.

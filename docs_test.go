@@ -233,8 +233,10 @@ func TestNamedFilesExist(t *testing.T) {
 const (
 	manualWords = 70_000
 	pageWords   = 4_000
-	generated   = "docs/reference/commands.md"
 )
+
+// generated has the pages that `make generate` writes.
+var generated = []string{"docs/reference/calls.md", "docs/reference/commands.md"}
 
 // TestManualIsShortAndListed wants each page in the index, and holds the sizes of what people
 // write.
@@ -245,7 +247,7 @@ func TestManualIsShortAndListed(t *testing.T) {
 		if inManual && name != "README.md" && !strings.Contains(index, "]("+name+")") {
 			t.Errorf("docs/README.md has no link to %s", name)
 		}
-		if path == generated {
+		if slices.Contains(generated, path) {
 			continue
 		}
 		words := len(strings.Fields(document(t, path)))

@@ -1,10 +1,12 @@
 // Command gencalls writes control/calls.go, which connects each call of api/control.proto with its
-// handler. The handler is the function of the call's name in a package below control/internal. The
-// command fails if a call of Control or Local lacks a complete rule, or if a call of Control has no
-// handler or several. `make generate` runs it in the root of the repository.
+// handler, and the manual's table of calls. The handler is the function of the call's name in a
+// package below control/internal. The command fails if a call of Control or Local lacks a complete
+// rule, or if a call of Control has no handler or several. It runs in the root of the repository,
+// and writes below the folder that its argument names.
 package main
 
 import (
+	"errors"
 	"fmt"
 	"go/format"
 	"log"
@@ -50,13 +52,15 @@ func main() {
 	log.SetFlags(0)
 	control, local := api.File_control_proto.Services().Get(0), api.File_local_proto.Services().Get(0)
 	rules := callrule.Of(api.File_control_proto, api.File_local_proto)
-	packagesWith, imports, methods := functions(), map[string]bool{}, ""
+	packagesWith, imports, methods, page := functions(), map[string]bool{}, "", pageHead
 	for _, service := range []protoreflect.ServiceDescriptor{control, local} {
 		for i := range service.Methods().Len() {
 			m := service.Methods().Get(i)
-			if rules[fmt.Sprintf("/%s/%s", service.FullName(), m.Name())] == nil {
+			rule := rules[fmt.Sprintf("/%s/%s", service.FullName(), m.Name())]
+			if rule == nil {
 				log.Fatalf("gencalls: the call %s lacks a complete rule: see api/call_rules.proto", m.FullName())
 			}
+			page += pageRow(string(service.Name()+"."+m.Name()), rule)
 			if service == local {
 				continue
 			}
@@ -79,11 +83,16 @@ func main() {
 	}
 	source, err := format.Source([]byte(fmt.Sprintf(head, strings.Join(slices.Sorted(maps.Keys(imports)), "")) + methods))
 	if err == nil {
-		err = os.WriteFile("control/calls.go", source, 0o644)
+		err = errors.Join(write("control/calls.go", source), write("docs/reference/calls.md", []byte(page)))
 	}
 	if err != nil {
 		log.Fatal("gencalls: ", err)
 	}
+}
+
+func write(path string, text []byte) error {
+	path = filepath.Join(os.Args[1], path)
+	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, text, 0o644))
 }
 
 var takesCall = regexp.MustCompile(`(?m)^func (\w+)\([^)]*\*core\.Call`)

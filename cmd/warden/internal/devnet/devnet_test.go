@@ -115,7 +115,7 @@ func TestWhatNodesReach(t *testing.T) {
 
 func TestSettingsOfTheHost(t *testing.T) {
 	got := fmt.Sprint(NameServers("# nameserver 10.0.0.1\nnameserver 127.0.0.53\nnameserver\t192.0.2.1 # x\nnameserver 127.0.0.53\nnameserver x\n"),
-		LoopbackPorts("http://me:pw@localhost:3128/", "127.0.0.1:3128", "", "https://proxy.example:1,ghcr.io=http://[::1]:5000"))
+		LoopbackPorts("http://me:pw@localhost:3128/", "127.0.0.1:3128", "", "https://proxy.example:1,registry.example=http://[::1]:5000"))
 	if want := "[127.0.0.53:53 192.0.2.1:53] [127.0.0.1:3128 [::1]:5000]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
