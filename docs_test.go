@@ -355,6 +355,9 @@ func TestDocumentedCommandsExist(t *testing.T) {
 	}
 	seen := 0
 	for _, path := range documents(t) {
+		if slices.Contains(generated, path) {
+			continue
+		}
 		for _, call := range commandLines(document(t, path)) {
 			if slices.ContainsFunc(call, func(w string) bool { return strings.Contains(w, "…") || w == "COMMAND" }) {
 				continue

@@ -151,7 +151,8 @@ func TestGenericResourcesAreExplained(t *testing.T) {
 	}
 	fresh := storetest.Service("fresh", "default")
 	gpus(fresh)
-	if got, want := explain(fresh), "b 0 true \na 0 false with 0 gpu free, 2 needed\nc 0 false in zone \"pci\", not \"default\""; got != want {
+	want := "b 0 true \na 0 false the node has 0 gpu free, but the task needs 2\nc 0 false the node is in zone \"pci\", not \"default\""
+	if got := explain(fresh); got != want {
 		t.Errorf("Explain() of a service that does not exist =\n%s\nwant\n%s", got, want)
 	}
 	ai := b.service("ai", 2, gpus)
@@ -159,7 +160,7 @@ func TestGenericResourcesAreExplained(t *testing.T) {
 	if waits := b.wanted(ai)[1]; !strings.Contains(b.picture(ai), "1:assigned@b") || waits.Status.ReasonClass != scheduler.ClassGeneric {
 		t.Errorf("tasks: %s, the second waits because of %q", b.picture(ai), waits.Status.Message)
 	}
-	if got, want := explain(b.s.View().Service(ai)), "with 1 gpu free, 2 needed"; !strings.Contains(got, "b 1 false "+want) {
+	if got, want := explain(b.s.View().Service(ai)), "the node has 1 gpu free, but the task needs 2"; !strings.Contains(got, "b 1 false "+want) {
 		t.Errorf("Explain() =\n%s\nwant %q of node b", got, want)
 	}
 }
