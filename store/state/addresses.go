@@ -162,7 +162,7 @@ func (x *tx) nodeHolder(id string) *holder {
 		for _, b := range list[*api.AddressBlock](x.base, api.Kind_KIND_ADDRESS_BLOCK, byNode, id) {
 			h.add(b)
 		}
-		if n := as[*api.Node](x.find(api.Kind_KIND_NODE, id)); n.GetNetwork() != nil {
+		if n := x.node(id); n.GetNetwork() != nil {
 			h.take(n.GetNetwork().GetAddress())
 		}
 		for t := range each[*api.Task](x.base, api.Kind_KIND_TASK, byNode, id) {
@@ -331,10 +331,10 @@ func overlappingBlocks(x *tx, s span, most int) (out []*api.AddressBlock) {
 
 // blockOwner names the node or network that owns the block, for use in messages.
 func blockOwner(x *tx, b *api.AddressBlock) string {
-	if n := as[*api.Node](x.find(api.Kind_KIND_NODE, b.GetNodeId())); n != nil {
+	if n := x.node(b.GetNodeId()); n != nil {
 		return x.mention(n, n.GetHostname())
 	}
-	n := as[*api.Network](x.find(api.Kind_KIND_NETWORK, b.GetNetworkId()))
+	n := x.network(b.GetNetworkId())
 	return x.mention(n, n.GetName())
 }
 

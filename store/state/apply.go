@@ -287,6 +287,26 @@ func (x *tx) find(kind api.Kind, id string) Record {
 	return first[Record](x.base, kind, byID, id)
 }
 
+func (x *tx) service(id string) *api.Service {
+	return as[*api.Service](x.find(api.Kind_KIND_SERVICE, id))
+}
+
+func (x *tx) node(id string) *api.Node { return as[*api.Node](x.find(api.Kind_KIND_NODE, id)) }
+
+func (x *tx) token(id string) *api.Token { return as[*api.Token](x.find(api.Kind_KIND_TOKEN, id)) }
+
+func (x *tx) operator(id string) *api.Operator {
+	return as[*api.Operator](x.find(api.Kind_KIND_OPERATOR, id))
+}
+
+func (x *tx) network(id string) *api.Network {
+	return as[*api.Network](x.find(api.Kind_KIND_NETWORK, id))
+}
+
+func (x *tx) zoneNamed(name string) *api.Zone {
+	return first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, name)
+}
+
 // store replaces old with next, sets the metadata of next, and returns its new version. old is nil
 // for a new record. next must not be shared yet.
 func (x *tx) store(kind api.Kind, old, next Record) uint64 {

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"cmp"
+
 	"warden"
 	"warden/api"
 	"warden/taskspec"
@@ -95,7 +97,7 @@ func checkCluster(c *api.Cluster) error {
 	case len(c.GetDistrustedIssuers())%hashBytes != 0 || len(c.GetDistrustedIssuers()) > distrustedMax*hashBytes:
 		return invalid("the list of distrusted issuers must have up to %d hashes of %d bytes", distrustedMax, hashBytes)
 	}
-	return firstError(
+	return cmp.Or(
 		checkID("the cluster's ID", c.GetId()),
 		checkBytes("the root certificate", c.GetRootCert(), warden.CertBytesMax),
 		checkBytes("the issuing certificate", c.GetIssuingCert(), warden.CertBytesMax),
@@ -117,7 +119,7 @@ func checkNode(n *api.Node) error {
 	if len(n.GetLeaf()) > warden.CertBytesMax {
 		return invalid("its leaf has %d bytes; the limit is %d", len(n.GetLeaf()), warden.CertBytesMax)
 	}
-	return firstError(
+	return cmp.Or(
 		checkID("the node's ID", n.GetId()),
 		warden.CheckText("the host name", n.GetHostname(), warden.HostnameMax),
 		checkRole("its role", n.GetRole()),
@@ -136,7 +138,7 @@ func checkDescription(d *api.NodeDescription) error {
 	if d.GetNanoCpus() < 0 || d.GetNanoCpus() > resourceMax || d.GetMemoryBytes() < 0 || d.GetMemoryBytes() > resourceMax {
 		return invalid("the resources that the node reports are out of range")
 	}
-	return firstError(
+	return cmp.Or(
 		warden.CheckText("the described host name", d.GetHostname(), warden.HostnameMax),
 		warden.CheckText("the operating system", d.GetOs(), warden.NameMax),
 		warden.CheckText("the architecture", d.GetArch(), warden.NameMax),
@@ -155,7 +157,7 @@ func checkTombstone(t *api.Tombstone) error {
 			return err
 		}
 	}
-	return firstError(
+	return cmp.Or(
 		checkID("the node's ID", t.GetId()),
 		warden.CheckText("the host name", t.GetHostname(), warden.HostnameMax),
 		checkRole("its role", t.GetRole()),
@@ -178,7 +180,7 @@ func checkSecretVersion(v *api.SecretVersion) error {
 	if v.GetKeysetGeneration() == 0 {
 		return invalid("generations start at 1")
 	}
-	return firstError(
+	return cmp.Or(
 		checkBytes("the sealed value", v.GetCiphertext(), warden.SecretBytesMax+sealOverheadMax),
 		checkBytes("the sealed data key", v.GetWrappedKey(), wrappedKeyMax))
 }
@@ -199,13 +201,4 @@ func checkTaskSpec(x *tx, s *api.TaskSpec) error {
 		}
 	}
 	return checkTemplates(x, s)
-}
-
-func firstError(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

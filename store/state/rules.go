@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -107,7 +108,7 @@ func (x *tx) room(kind api.Kind, most int) error {
 }
 
 func zoneExists(x *tx, name string) error {
-	if name == "" || first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, name) == nil {
+	if name == "" || x.zoneNamed(name) == nil {
 		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "there is no zone %+q", warden.Clip(name)), "create the zone first: `wardenctl zone create NAME`")
 	}
 	return nil
@@ -149,7 +150,7 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 	if err := ruleShares(x, old, next); err != nil {
 		return err
 	}
-	if err := firstError(ruleAutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next), ruleAPICA(next), ruleBackupRecipients(next), ruleWorkloadCA(next), ruleTrustDomain(x, old, next)); err != nil {
+	if err := cmp.Or(ruleAutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next), ruleAPICA(next), ruleBackupRecipients(next), ruleWorkloadCA(next), ruleTrustDomain(x, old, next)); err != nil {
 		return err
 	}
 	if old == nil {
@@ -244,7 +245,7 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 	if next.GetName() != warden.DefaultZone {
 		revokeTokensOfZone(x, next.GetName())
 	}
-	return firstError(
+	return cmp.Or(
 		checkID("the zone's ID", next.GetId()),
 		x.unique(api.Kind_KIND_ZONE, next.GetName()),
 		x.room(api.Kind_KIND_ZONE, warden.ZonesMax))
@@ -333,7 +334,7 @@ func ruleToken(x *tx, old, next *api.Token) error {
 		return warden.Hint(warden.Errorf(warden.CodeTooLarge, "", "the cluster already has %d usable tokens, which is the limit", outstanding),
 			"revoke some: `wardenctl swarm join-token --rotate ROLE`")
 	}
-	return firstError(
+	return cmp.Or(
 		checkPurpose(x, next),
 		warden.CheckText("the host name", next.GetHostname(), warden.HostnameMax),
 		checkHash("its key", next.GetKey(), false),
@@ -342,7 +343,7 @@ func ruleToken(x *tx, old, next *api.Token) error {
 
 // useToken counts one use of a join token, or returns an error if the token cannot be used.
 func useToken(x *tx, id string) error {
-	old := as[*api.Token](x.find(api.Kind_KIND_TOKEN, id))
+	old := x.token(id)
 	op := "using token " + warden.Clip(id)
 	switch {
 	case old == nil:

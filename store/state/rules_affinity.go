@@ -64,7 +64,7 @@ func checkAntiAffinities(x *tx, node *api.Node, t *api.Task) error {
 func avoids(x *tx, one, other kin) bool {
 	all, known := x.company.bars[one.service]
 	if !known {
-		for _, text := range as[*api.Service](x.find(api.Kind_KIND_SERVICE, one.service)).GetSpec().GetPlacement().GetAntiAffinities() {
+		for _, text := range x.service(one.service).GetSpec().GetPlacement().GetAntiAffinities() {
 			all = append(all, warden.CutAffinity(text))
 		}
 		x.company.bars[one.service] = all
@@ -80,7 +80,7 @@ func avoids(x *tx, one, other kin) bool {
 // be placed somewhere. The rule cannot tell whether the task is the first, because later commands
 // of the same scheduling decision may stop the others.
 func checkAffinities(x *tx, node *api.Node, t *api.Task) error {
-	for _, text := range as[*api.Service](x.find(api.Kind_KIND_SERVICE, t.GetServiceId())).GetSpec().GetPlacement().GetAffinities() {
+	for _, text := range x.service(t.GetServiceId()).GetSpec().GetPlacement().GetAffinities() {
 		a := warden.CutAffinity(text)
 		met := matchesAffinity(x, a, kin{t.GetServiceId(), t.GetSpec()})
 		for other, n := range x.kinOn(node) { // the order of the map does not affect the result
@@ -95,7 +95,7 @@ func checkAffinities(x *tx, node *api.Node, t *api.Task) error {
 
 // matchesAffinity reports whether the affinity selects the tasks of the group k.
 func matchesAffinity(x *tx, a warden.Affinity, k kin) bool {
-	s := as[*api.Service](x.find(api.Kind_KIND_SERVICE, k.service)).GetSpec()
+	s := x.service(k.service).GetSpec()
 	return a.Names(s.GetName(), s.GetLabels(), k.spec.GetLabels())
 }
 

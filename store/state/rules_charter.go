@@ -72,7 +72,7 @@ func ruleCharterItem(x *tx, old, next *api.CharterItem) error {
 	switch {
 	case old != nil:
 		return invalid("an item of a charter never changes")
-	case first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, zone).GetGuard() == nil:
+	case x.zoneNamed(zone).GetGuard() == nil:
 		return invalid("zone %s is not guarded", warden.Clip(zone))
 	case next.GetId() != CharterSpecID(zone, hash[:]) && !strings.HasPrefix(next.GetId(), zone+"/entry/"):
 		return invalid("the ID does not fit the item")

@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -79,7 +80,7 @@ func dropExported(x *tx, o *api.Operator, parentID string, drop func(hash []byte
 func exportKey(x *tx, e *api.ExportKey) error {
 	const op = "exporting a key"
 	actor := x.cmd.GetActor()
-	old := as[*api.Operator](x.find(api.Kind_KIND_OPERATOR, actor.GetId()))
+	old := x.operator(actor.GetId())
 	parent := old.Key(actor.GetKeyId())
 	switch {
 	case actor.GetKind() != policy.KindOperator || parent == nil:
@@ -95,7 +96,7 @@ func exportKey(x *tx, e *api.ExportKey) error {
 	case old.Key(e.GetId()) != nil:
 		return warden.Errorf(warden.CodeExists, op, "the operator has a key with this ID")
 	}
-	if err := firstError(checkID("the key's ID", e.GetId()), checkKeyUnused(x, e.GetHash())); err != nil {
+	if err := cmp.Or(checkID("the key's ID", e.GetId()), checkKeyUnused(x, e.GetHash())); err != nil {
 		return warden.Wrap(op, err)
 	}
 	next := api.Clone(old)

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 
 	"warden"
@@ -16,13 +17,13 @@ import (
 func ruleEndpoint(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
 	task, was := spec.GetTask(), old.GetSpec().GetTask()
-	zone := first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, task.GetZone())
+	zone := x.zoneNamed(task.GetZone())
 	if shares := task.SharesHostNetwork(); shares && zone.GetHostNetworkForbidden() && (old == nil || !was.SharesHostNetwork() || was.GetZone() != task.GetZone() || x.version() >= warden.ContainersVersion && starts(x, old, next)) {
 		return errHostForbidden(zone)
 	}
 	endpoint := spec.Endpoint()
 	endpoint.Replicas, endpoint.ApplyVersion = spec.GetReplicas(), x.version()
-	if err := firstError(
+	if err := cmp.Or(
 		taskspec.CheckEndpoint(endpoint),
 		networksOpen(x, task.GetNetwork().GetNetworks(), task.GetZone()),
 		namesFree(x, next),
@@ -49,7 +50,7 @@ func publishable(x *tx, next *api.Service) error {
 		return nil
 	}
 	if len(in) > 0 && !slices.ContainsFunc(in, func(a *api.NetworkAttachment) bool {
-		return !as[*api.Network](x.find(api.Kind_KIND_NETWORK, a.GetNetworkId())).GetInternal()
+		return !x.network(a.GetNetworkId()).GetInternal()
 	}) {
 		return warden.Hint(invalid("a service whose networks are all internal cannot publish ports"),
 			"add a network that is not internal, or leave out --publish")
@@ -76,7 +77,7 @@ func assignVirtualIPs(x *tx, old, next *api.Service) error {
 			next.VirtualIps = append(next.VirtualIps, old.GetVirtualIps()[i])
 			continue
 		}
-		at, err := assignAddress(x, x.networkHolder(as[*api.Network](x.find(api.Kind_KIND_NETWORK, a.GetNetworkId()))))
+		at, err := assignAddress(x, x.networkHolder(x.network(a.GetNetworkId())))
 		if err != nil {
 			return warden.Wrap("giving it a virtual IP in network "+a.GetNetworkName(), err)
 		}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -65,7 +66,7 @@ func ruleManagerEnters(x *tx, old, next *api.Node) error {
 		if isManager(old) && slices.Contains(zonesOf(old), zone) {
 			continue
 		}
-		if err := firstError(portsUnpublished(x, next, zone), routesUntouched(x, zone)); err != nil {
+		if err := cmp.Or(portsUnpublished(x, next, zone), routesUntouched(x, zone)); err != nil {
 			return err
 		}
 	}
@@ -106,7 +107,7 @@ func routesUntouched(x *tx, zone string) error {
 // network.
 func addressUnused(x *tx, manager *api.Node) error {
 	for _, at := range slices.DeleteFunc(manager.SeenIPs(), netip.Addr.Is6) {
-		n := as[*api.Network](x.find(api.Kind_KIND_NETWORK, blockWith(x.txn, number(at)).GetNetworkId()))
+		n := x.network(blockWith(x.txn, number(at)).GetNetworkId())
 		if n.GetDeployerSubnet() {
 			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "the manager's address %s lies in %s, which a deployer chose as the subnet of %s",
 				at, n.GetSubnet(), x.mention(n, n.GetName())), "remove the network, or give the host another address")

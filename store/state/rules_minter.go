@@ -28,11 +28,11 @@ func checkApprover(x *tx, old, next *api.Node) error {
 		return nil
 	}
 	for _, op := range x.cmd.GetOperations() {
-		t := as[*api.Token](x.find(api.Kind_KIND_TOKEN, op.GetUseToken().GetTokenId()))
+		t := x.token(op.GetUseToken().GetTokenId())
 		if t.GetMinterId() == "" {
 			continue
 		}
-		minter := &guard{operator: as[*api.Operator](x.find(api.Kind_KIND_OPERATOR, t.GetMinterId()))}
+		minter := &guard{operator: x.operator(t.GetMinterId())}
 		// The refusal goes to the node's host, so it names neither the minter nor the grants.
 		if minter.limited() && minter.worker(old) != nil {
 			return warden.Hint(warden.Errorf(warden.CodeDenied, "", "a maintainer's token cannot approve a former manager, or a node that is moving to a zone of others"),
@@ -45,7 +45,7 @@ func checkApprover(x *tx, old, next *api.Node) error {
 // revokeMinted revokes the tokens and invitations that an operator has minted and could not mint
 // again, because the operator, the key or the grant is gone.
 func revokeMinted(x *tx, operatorID string) {
-	o := as[*api.Operator](x.find(api.Kind_KIND_OPERATOR, operatorID))
+	o := x.operator(operatorID)
 	minter := &guard{operator: o}
 	for old := range every[*api.Token](x.txn, api.Kind_KIND_TOKEN) {
 		if old.GetMinterId() != operatorID || !mayAdmit(old, x.now) {

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -17,7 +18,7 @@ import (
 var ReservedNetworks = []string{"host", "none", "bridge"}
 
 func ruleNetwork(x *tx, old, next *api.Network) error {
-	if err := firstError(
+	if err := cmp.Or(
 		checkID("the network's ID", next.GetId()),
 		warden.CheckLabels("labels", next.GetLabels()),
 		zonesExist(x, next.GetZones())); err != nil {
@@ -46,7 +47,7 @@ func ruleNetwork(x *tx, old, next *api.Network) error {
 	if slices.ContainsFunc(ReservedNetworks, func(name string) bool { return x.sameName(name, next.GetName()) }) {
 		return invalid("a network cannot have the name %s, which is reserved", next.GetName())
 	}
-	if err := firstError(x.unique(api.Kind_KIND_NETWORK, next.GetName()), x.room(api.Kind_KIND_NETWORK, warden.NetworksMax)); err != nil {
+	if err := cmp.Or(x.unique(api.Kind_KIND_NETWORK, next.GetName()), x.room(api.Kind_KIND_NETWORK, warden.NetworksMax)); err != nil {
 		return err
 	}
 	h := &holder{networkID: next.GetId(), taken: map[uint32]bool{}, fixed: next.GetSubnet() != ""}
@@ -106,7 +107,7 @@ func freeSubnet(x *tx, text string) (netip.Prefix, error) {
 // networksOpen refuses an attachment to a network that does not exist or is not open to the zone.
 func networksOpen(x *tx, in []*api.NetworkAttachment, zone string) error {
 	for _, a := range in {
-		n := as[*api.Network](x.find(api.Kind_KIND_NETWORK, a.GetNetworkId()))
+		n := x.network(a.GetNetworkId())
 		switch {
 		case n == nil || n.GetName() != a.GetNetworkName():
 			return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "there is no network %s (%s)", warden.Clip(a.GetNetworkName()), warden.Clip(a.GetNetworkId())),

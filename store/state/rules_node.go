@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"strings"
 
@@ -73,7 +74,7 @@ func ruleNode(x *tx, old, next *api.Node) error {
 	} else if x.version() >= warden.ApprovalsVersion {
 		ruleApproval(x, old, next)
 	}
-	if err := firstError(ruleReach(x, old, next), ruleManagerEnters(x, old, next)); err != nil {
+	if err := cmp.Or(ruleReach(x, old, next), ruleManagerEnters(x, old, next)); err != nil {
 		return err
 	}
 	if old.EffectiveRole() == api.Role_ROLE_MANAGER && next.EffectiveRole() != api.Role_ROLE_MANAGER {
@@ -135,7 +136,7 @@ func checkAdmission(x *tx, n *api.Node) error {
 		}
 		return warden.Errorf(warden.CodeDenied, "", "a node needs a token to join")
 	}
-	token := as[*api.Token](x.find(api.Kind_KIND_TOKEN, id))
+	token := x.token(id)
 	if token == nil {
 		return warden.Errorf(warden.CodeUnknownToken, "", "there is no token %s", warden.Clip(id))
 	}
@@ -204,7 +205,7 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 	if err := checkTombstone(next); err != nil {
 		return err
 	}
-	node := as[*api.Node](x.find(api.Kind_KIND_NODE, next.GetId()))
+	node := x.node(next.GetId())
 	if node == nil {
 		return warden.Errorf(warden.CodeNotFound, "", "there is no such node")
 	}
@@ -237,7 +238,7 @@ func ruleTombstone(x *tx, old, next *api.Tombstone) error {
 // The node gets a tombstone, so its key cannot join again.
 func withdrawJoin(x *tx, id string) error {
 	op := "taking back the join of node " + warden.Clip(id)
-	node := as[*api.Node](x.find(api.Kind_KIND_NODE, id))
+	node := x.node(id)
 	switch {
 	case node == nil:
 		return warden.Errorf(warden.CodeNotFound, op, "it does not exist")
@@ -255,7 +256,7 @@ func withdrawJoin(x *tx, id string) error {
 		return warden.Wrap(op, err)
 	}
 	x.remove(api.Kind_KIND_NODE, node)
-	if token := as[*api.Token](x.find(api.Kind_KIND_TOKEN, node.GetTokenId())); token.GetUses() > 0 {
+	if token := x.token(node.GetTokenId()); token.GetUses() > 0 {
 		next := api.Clone(token)
 		next.Uses--
 		x.store(api.Kind_KIND_TOKEN, token, next)
@@ -267,7 +268,7 @@ func withdrawJoin(x *tx, id string) error {
 // node and an invalid description, so that one node cannot fail a command that also carries the
 // reports of other nodes.
 func describeNode(x *tx, d *api.DescribeNode) {
-	old := as[*api.Node](x.find(api.Kind_KIND_NODE, d.GetNodeId()))
+	old := x.node(d.GetNodeId())
 	if old == nil || x.find(api.Kind_KIND_TOMBSTONE, d.GetNodeId()) != nil ||
 		checkDescription(d.GetDescription()) != nil || warden.CheckText("", d.GetIp(), ipMax) != nil {
 		return

@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -49,7 +50,7 @@ func ruleOperator(x *tx, old, next *api.Operator) error {
 			}
 		})
 	}
-	return firstError(
+	return cmp.Or(
 		checkID("the operator's ID", next.GetId()),
 		x.unique(api.Kind_KIND_OPERATOR, next.GetName()),
 		x.room(api.Kind_KIND_OPERATOR, warden.OperatorsMax))
@@ -111,15 +112,15 @@ func checkPurpose(x *tx, t *api.Token) error {
 // expired keys.
 func acceptInvitation(x *tx, a *api.AcceptInvitation) error {
 	const op = "accepting an invitation"
-	token := as[*api.Token](x.find(api.Kind_KIND_TOKEN, a.GetTokenId()))
-	old := as[*api.Operator](x.find(api.Kind_KIND_OPERATOR, token.GetOperatorId()))
+	token := x.token(a.GetTokenId())
+	old := x.operator(token.GetOperatorId())
 	switch actor := x.cmd.GetActor(); {
 	case old == nil:
 		return warden.Errorf(warden.CodeUnknownToken, op, "there is no invitation %s", warden.Clip(a.GetTokenId()))
 	case actor.GetKind() != policy.KindOperator || actor.GetId() != old.GetId():
 		return warden.Errorf(warden.CodeDenied, op, "only the invited operator may accept the invitation")
 	}
-	if err := firstError(useToken(x, token.GetId()), checkKeyUnused(x, a.GetKeyHash())); err != nil {
+	if err := cmp.Or(useToken(x, token.GetId()), checkKeyUnused(x, a.GetKeyHash())); err != nil {
 		return err
 	}
 	next := api.Clone(old)
@@ -143,7 +144,7 @@ func acceptInvitation(x *tx, a *api.AcceptInvitation) error {
 func renewKey(x *tx, r *api.RenewKey) error {
 	const op = "renewing the key"
 	actor := x.cmd.GetActor()
-	old := as[*api.Operator](x.find(api.Kind_KIND_OPERATOR, actor.GetId()))
+	old := x.operator(actor.GetId())
 	switch key := old.Key(actor.GetKeyId()); {
 	case actor.GetKind() != policy.KindOperator || key == nil:
 		return warden.Errorf(warden.CodeDenied, op, "the caller has no operator's key")

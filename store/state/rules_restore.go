@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 
 	"warden"
@@ -45,7 +46,7 @@ func ruleRestoredExposure(e *api.Exposure) error {
 	if e.GetId() != ExposureID(e.GetNodeId(), e.GetSecretId(), e.GetVersion()) {
 		return invalid("its ID does not match its node, secret and version")
 	}
-	return firstError(checkID("the node's ID", e.GetNodeId()), checkID("the secret's ID", e.GetSecretId()))
+	return cmp.Or(checkID("the node's ID", e.GetNodeId()), checkID("the secret's ID", e.GetSecretId()))
 }
 
 // ruleReturn takes the place of ruleApproval for a node that has not been approved since a restore.

@@ -61,7 +61,7 @@ func checkStart(x *tx, t *api.Task) error {
 	if x.version() < warden.RunVersion {
 		return nil
 	}
-	s := as[*api.Service](x.find(api.Kind_KIND_SERVICE, t.GetServiceId()))
+	s := x.service(t.GetServiceId())
 	switch {
 	case !x.isContainer(s):
 		return nil

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -20,7 +21,7 @@ func ruleSecret(x *tx, kind api.Kind, old, next *api.Secret) error {
 	if kind != secretKind(next.GetConfig()) {
 		return errMixed
 	}
-	if err := firstError(checkID("the "+noun+"'s ID", next.GetId()), warden.CheckLabels("labels", next.GetLabels())); err != nil {
+	if err := cmp.Or(checkID("the "+noun+"'s ID", next.GetId()), warden.CheckLabels("labels", next.GetLabels())); err != nil {
 		return err
 	}
 	if len(next.GetZones()) > warden.ZonesMax {
@@ -41,7 +42,7 @@ func ruleSecret(x *tx, kind api.Kind, old, next *api.Secret) error {
 			return err
 		}
 	}
-	if err := firstError(ruleTemplateDriver(x, old, next), ruleRecipe(x, old, next)); err != nil {
+	if err := cmp.Or(ruleTemplateDriver(x, old, next), ruleRecipe(x, old, next)); err != nil {
 		return err
 	}
 	x.after = append(x.after, func(x *tx) error {
@@ -55,7 +56,7 @@ func ruleSecret(x *tx, kind api.Kind, old, next *api.Secret) error {
 		if x.find(secretKind(!next.GetConfig()), next.GetId()) != nil {
 			return errMixed
 		}
-		return firstError(x.unique(kind, next.GetName()), x.room(kind, warden.SecretsMax))
+		return cmp.Or(x.unique(kind, next.GetName()), x.room(kind, warden.SecretsMax))
 	}
 	switch {
 	case old.GetName() != next.GetName():

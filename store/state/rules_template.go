@@ -1,6 +1,8 @@
 package state
 
 import (
+	"cmp"
+
 	"warden"
 	"warden/api"
 	"warden/taskspec"
@@ -36,7 +38,7 @@ func checkTemplates(x *tx, spec *api.TaskSpec) error {
 		}
 		return nil
 	}
-	return firstError(check(api.Kind_KIND_SECRET, spec.GetSecrets()), check(api.Kind_KIND_CONFIG, spec.GetConfigs()),
+	return cmp.Or(check(api.Kind_KIND_SECRET, spec.GetSecrets()), check(api.Kind_KIND_CONFIG, spec.GetConfigs()),
 		warden.CheckLabels("labels of the service", spec.GetServiceLabels()))
 }
 

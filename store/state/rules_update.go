@@ -104,7 +104,7 @@ func mayFallBack(x *tx, old, next *api.Service) bool {
 // version of the service record.
 func rebalance(x *tx, r *api.Rebalance) (uint64, error) {
 	op := "rebalancing service " + warden.Clip(r.GetServiceId())
-	old := as[*api.Service](x.find(api.Kind_KIND_SERVICE, r.GetServiceId()))
+	old := x.service(r.GetServiceId())
 	if err := x.known(old).MayRebalance(); err != nil {
 		return 0, warden.Wrap(op, err)
 	}
@@ -125,7 +125,7 @@ func rebalance(x *tx, r *api.Rebalance) (uint64, error) {
 // tasks. rollBack returns the new version of the service record.
 func rollBack(x *tx, r *api.RollBack) (uint64, error) {
 	op := "rolling back service " + warden.Clip(r.GetServiceId())
-	old := as[*api.Service](x.find(api.Kind_KIND_SERVICE, r.GetServiceId()))
+	old := x.service(r.GetServiceId())
 	spec, err := old.BeforeUpdate(func(id string, version uint64) bool {
 		return x.find(api.Kind_KIND_SECRET_VERSION, SecretVersionID(id, version)) != nil || x.find(api.Kind_KIND_CONFIG_VERSION, SecretVersionID(id, version)) != nil
 	}, x.currentVersion)
@@ -152,7 +152,7 @@ func rollBack(x *tx, r *api.RollBack) (uint64, error) {
 
 // countNodes records how many nodes are eligible for a global service.
 func countNodes(x *tx, c *api.CountNodes) {
-	old := as[*api.Service](x.find(api.Kind_KIND_SERVICE, c.GetServiceId()))
+	old := x.service(c.GetServiceId())
 	if old == nil || old.GetNodes() == c.GetNodes() {
 		return
 	}
@@ -172,7 +172,7 @@ func (x *tx) currentVersion(id string) uint64 {
 // advanceUpdate records the progress of an ongoing update. It ignores a report about any other
 // update.
 func advanceUpdate(x *tx, a *api.AdvanceUpdate) {
-	old := as[*api.Service](x.find(api.Kind_KIND_SERVICE, a.GetServiceId()))
+	old := x.service(a.GetServiceId())
 	status := old.GetUpdateStatus()
 	if !status.GetState().Ongoing() || status.GetIndex() != a.GetIndex() {
 		return

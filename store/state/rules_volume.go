@@ -1,6 +1,8 @@
 package state
 
 import (
+	"cmp"
+
 	"warden"
 	"warden/api"
 	"warden/taskspec"
@@ -25,7 +27,7 @@ func ruleVolume(x *tx, old, next *api.Volume) error {
 		}
 		return frozen(old, next, func(c *api.Volume) { c.Removing = old.GetRemoving() })
 	}
-	node := as[*api.Node](x.find(api.Kind_KIND_NODE, next.GetNodeId()))
+	node := x.node(next.GetNodeId())
 	claimed := x.version() >= warden.LostVolumesVersion && node.ClaimsVolume(next.GetName())
 	switch {
 	case next.GetId() != VolumeID(next.GetNodeId(), next.GetName()):
@@ -44,7 +46,7 @@ func ruleVolume(x *tx, old, next *api.Volume) error {
 			return err
 		}
 	}
-	return firstError(taskspec.CheckVolumeName(next.GetName()), warden.CheckLabels("labels", next.GetLabels()), x.room(api.Kind_KIND_VOLUME, warden.VolumesMax))
+	return cmp.Or(taskspec.CheckVolumeName(next.GetName()), warden.CheckLabels("labels", next.GetLabels()), x.room(api.Kind_KIND_VOLUME, warden.VolumesMax))
 }
 
 // ruleDeleteVolume allows the removal of a volume only after the volume was marked as Removing. The

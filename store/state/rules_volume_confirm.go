@@ -27,7 +27,7 @@ func ruleOwner(x *tx, old, next *api.Volume) error {
 	if old.Confirmed && (old.ServiceName != next.ServiceName || old.Slot != next.Slot) {
 		reopenLosses(x, old)
 	}
-	return confirmVolume(x, as[*api.Node](x.find(api.Kind_KIND_NODE, old.GetNodeId())), next)
+	return confirmVolume(x, x.node(old.GetNodeId()), next)
 }
 
 // reopenLosses takes the confirmed volume v away from the slots that confirmVolume has sent to it.

@@ -130,7 +130,7 @@ func loseVolumes(x *tx, node *api.Node, cause api.LossCause) {
 
 // setLoss stores the loss of the named volume in t's slot. A nil loss removes the stored one.
 func setLoss(x *tx, t *api.Task, name string, loss *api.LostVolume) {
-	if s := as[*api.Service](x.find(api.Kind_KIND_SERVICE, t.GetServiceId())); s != nil {
+	if s := x.service(t.GetServiceId()); s != nil {
 		s = api.Shallow(s)
 		s.LostVolumes = withLoss(s, t, name, loss)
 		x.amend(api.Kind_KIND_SERVICE, s)
@@ -179,9 +179,9 @@ func replaceVolumes(x *tx, node *api.Node, t *api.Task) error {
 	if x.version() < warden.LostVolumesVersion || !t.GetSpec().KeepsVolumes() {
 		return nil
 	}
-	zone := first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, node.GetZone())
+	zone := x.zoneNamed(node.GetZone())
 	for name := range t.Volumes() {
-		s := as[*api.Service](x.find(api.Kind_KIND_SERVICE, t.GetServiceId()))
+		s := x.service(t.GetServiceId())
 		v := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, VolumeID(node.GetId(), name)))
 		if why := s.VolumeWait(zone, t, name, v.GetNodeId()); why != "" {
 			return warden.Errorf(warden.CodeNoFit, "", "the task waits for an operator: %s", why)
@@ -202,7 +202,7 @@ func replaceVolumes(x *tx, node *api.Node, t *api.Task) error {
 // endHold ends the hold of t's service if t is the last replica that lacked a node. A global
 // service stays held, because more of its nodes may join.
 func endHold(x *tx, t *api.Task) {
-	s := as[*api.Service](x.find(api.Kind_KIND_SERVICE, t.GetServiceId()))
+	s := x.service(t.GetServiceId())
 	if !s.GetVolumesHeld() || s.GetSpec().GetMode().Global() {
 		return
 	}
@@ -230,9 +230,9 @@ func reportVolumes(x *tx, old, next *api.Task) {
 	if state != api.TaskState_TASK_ACCEPTED || !slices.Contains(next.GetExpectedVolumes(), name) {
 		next.Status.MissingVolume = ""
 	} else if name != old.GetStatus().GetMissingVolume() && next.GetDesiredState() == api.TaskState_TASK_RUNNING {
-		node := as[*api.Node](x.find(api.Kind_KIND_NODE, next.GetNodeId()))
+		node := x.node(next.GetNodeId())
 		loss := newLoss(next, name, node, api.LossCause_LOSS_CAUSE_MISSING)
-		if !first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, node.GetZone()).GetWaitForLostVolumes() {
+		if !x.zoneNamed(node.GetZone()).GetWaitForLostVolumes() {
 			loss.ReplacedOn, loss.Empty = node.GetHostname(), true
 			giveUp(x, next, name)
 		}
@@ -243,7 +243,7 @@ func reportVolumes(x *tx, old, next *api.Task) {
 	}
 	for name := range next.Volumes() {
 		setFresh(x, next.GetNodeId(), name, false)
-		s := as[*api.Service](x.find(api.Kind_KIND_SERVICE, next.GetServiceId()))
+		s := x.service(next.GetServiceId())
 		if i := s.LossOf(next, name); i >= 0 && s.LostVolumes[i].GetReplacedOn() == "" && s.LostVolumes[i].GetNodeId() == next.GetNodeId() {
 			setLoss(x, next, name, nil)
 		}
@@ -266,7 +266,7 @@ func setFresh(x *tx, nodeID, name string, fresh bool) {
 
 // decideVolumes applies the operation, and returns the new version of the service.
 func decideVolumes(x *tx, d *api.DecideVolumes) (uint64, error) {
-	old := as[*api.Service](x.find(api.Kind_KIND_SERVICE, d.GetServiceId()))
+	old := x.service(d.GetServiceId())
 	if old == nil {
 		return 0, warden.Errorf(warden.CodeNotFound, "deciding on the volumes of service "+warden.Clip(d.GetServiceId()), "it does not exist")
 	}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -14,7 +15,7 @@ import (
 func ruleService(x *tx, old, next *api.Service) error {
 	spec := next.GetSpec()
 	zone := spec.GetTask().GetZone()
-	if err := firstError(
+	if err := cmp.Or(
 		checkID("the service's ID", next.GetId()),
 		warden.CheckLabels("labels", spec.GetLabels()),
 		checkTaskSpec(x, spec.GetTask()),
@@ -59,7 +60,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 	if old == nil {
 		next.SpecVersion = 1
 		ruleUpdate(x, nil, next)
-		return firstError(x.unique(api.Kind_KIND_SERVICE, spec.GetName()), x.room(api.Kind_KIND_SERVICE, warden.ServicesMax))
+		return cmp.Or(x.unique(api.Kind_KIND_SERVICE, spec.GetName()), x.room(api.Kind_KIND_SERVICE, warden.ServicesMax))
 	}
 	if old.GetSpec().GetName() != spec.GetName() {
 		return invalid("the name of a service never changes")
@@ -134,11 +135,11 @@ func ruleTask(x *tx, old, next *api.Task) error {
 		}
 	}
 	if old == nil {
-		service := as[*api.Service](x.find(api.Kind_KIND_SERVICE, next.GetServiceId()))
+		service := x.service(next.GetServiceId())
 		if service == nil || service.GetSpec().GetName() != next.GetServiceName() {
 			return warden.Errorf(warden.CodeNotFound, "", "there is no service %s (%s)", warden.Clip(next.GetServiceName()), warden.Clip(next.GetServiceId()))
 		}
-		if err := firstError(checkID("the task's ID", next.GetId()), checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec())); err != nil {
+		if err := cmp.Or(checkID("the task's ID", next.GetId()), checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec())); err != nil {
 			return err
 		}
 		if x.version() >= warden.NetworksVersion {
@@ -197,7 +198,7 @@ func refreshTask(x *tx, old, next *api.Task) error {
 		proto.Equal(next.GetSpec(), old.GetSpec()) || !api.MayRefresh(old.GetSpec(), next.GetSpec()) {
 		return nil
 	}
-	if err := firstError(checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec()), filesMayEnter(x, next.GetSpec(), next.GetSpec().GetZone())); err != nil {
+	if err := cmp.Or(checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec()), filesMayEnter(x, next.GetSpec(), next.GetSpec().GetZone())); err != nil {
 		return err
 	}
 	next.Refreshes++
@@ -228,7 +229,7 @@ func checkTaskStates(t *api.Task) error {
 // and registry login, and records the exposure of its secrets to the node (invariant I6).
 func placeTask(x *tx, next *api.Task) error {
 	noFit := func(format string, args ...any) error { return warden.Errorf(warden.CodeNoFit, "", format, args...) }
-	node := as[*api.Node](x.find(api.Kind_KIND_NODE, next.GetNodeId()))
+	node := x.node(next.GetNodeId())
 	switch {
 	case next.GetStatus().GetState().Ended():
 		return noFit("the task has ended")
@@ -248,7 +249,7 @@ func placeTask(x *tx, next *api.Task) error {
 		return warden.Errorf(warden.CodeWrongZone, "", "node %s is in zone %s, the task is for zone %s",
 			node.GetHostname(), node.GetZone(), warden.Clip(next.GetSpec().GetZone()))
 	}
-	if err := firstError(checkStart(x, next), checkCapitals(x, node, next), checkTaskIdentity(x, node, next), checkCapacity(x, node, next)); err != nil {
+	if err := cmp.Or(checkStart(x, next), checkCapitals(x, node, next), checkTaskIdentity(x, node, next), checkCapacity(x, node, next)); err != nil {
 		return err
 	}
 	if err := noteNodeFacts(x, node, next); err != nil {
@@ -297,13 +298,13 @@ func placeTask(x *tx, next *api.Task) error {
 
 // taskPolicy returns the zone's restrictions on tasks.
 func taskPolicy(x *tx, zone string) *api.TaskPolicy {
-	return first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, zone).GetTaskPolicy()
+	return x.zoneNamed(zone).GetTaskPolicy()
 }
 
 // joinNetworks checks that the node can provide the task's network. A task with its own network
 // namespace gets one of the node's addresses.
 func joinNetworks(x *tx, node *api.Node, next *api.Task) error {
-	zone := first[*api.Zone](x.txn, api.Kind_KIND_ZONE, byName, node.GetZone())
+	zone := x.zoneNamed(node.GetZone())
 	if zone.GetHostNetworkForbidden() && next.GetSpec().SharesHostNetwork() {
 		return errHostForbidden(zone)
 	}
@@ -372,7 +373,7 @@ func checkGenericResources(x *tx, node *api.Node, t *api.Task) error {
 // checkReplicasPerNode refuses a task if the node already holds the service's maximum number of
 // replicas per node.
 func checkReplicasPerNode(x *tx, node *api.Node, t *api.Task) error {
-	service := as[*api.Service](x.find(api.Kind_KIND_SERVICE, t.GetServiceId()))
+	service := x.service(t.GetServiceId())
 	most := int(service.GetSpec().GetPlacement().GetReplicasMaxPerNode())
 	if most > 0 && x.copies(t.GetServiceId())[node.GetId()] >= most {
 		return warden.Errorf(warden.CodeNoFit, "", "node %s has %d tasks of service %s, which is the service's limit per node", node.GetHostname(), most, t.GetServiceName())

@@ -71,7 +71,7 @@ func noteIdentity(x *tx, t *api.Task) {
 	if t.GetSpec().GetIdentity() == nil || x.version() < warden.IdentityVersion {
 		return
 	}
-	if node := as[*api.Node](x.find(api.Kind_KIND_NODE, t.GetNodeId())); !node.GetHadIdentity() {
+	if node := x.node(t.GetNodeId()); !node.GetHadIdentity() {
 		node = api.Clone(node)
 		node.HadIdentity = true
 		x.amend(api.Kind_KIND_NODE, node)

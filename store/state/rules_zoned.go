@@ -109,7 +109,7 @@ func (g *guard) service(old, next *api.Service) error {
 }
 
 func (g *guard) spec(s *api.ServiceSpec) error {
-	return firstError(g.reach(s), g.taskSpec(s.GetTask()))
+	return cmp.Or(g.reach(s), g.taskSpec(s.GetTask()))
 }
 
 // reach requires the zone of the service, and each zone in which the service publishes a port.
@@ -322,7 +322,7 @@ func (g *guard) tombstone(t *api.Tombstone) error {
 	if n == nil {
 		return nil
 	}
-	if err := firstError(g.worker(n), g.removal(n)); err != nil {
+	if err := cmp.Or(g.worker(n), g.removal(n)); err != nil {
 		return err
 	}
 	foreign := func(h []byte) bool {
