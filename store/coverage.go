@@ -27,11 +27,7 @@ func checkCoverage(dir string, log *sealedlog.Log, snapshots *sealedlog.Snapshot
 	if len(list) > 0 {
 		covered = list[0].Index
 	}
-	first, err := log.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := log.LastIndex()
+	first, last, err := logRange(log)
 	if err != nil {
 		return err
 	}

@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"warden/api"
 	"warden/internal/tally"
 )
@@ -36,24 +34,6 @@ func (c *counts) sawLeader(id string) {
 	}
 }
 
-// timedLogs measures how long each write of log entries takes.
-type timedLogs struct {
-	raft.LogStore
-	took *tally.Histogram
-}
-
-// StoreLogs implements raft.LogStore.
-func (l *timedLogs) StoreLogs(logs []*raft.Log) error {
-	defer func(start time.Time) { l.took.Observe(time.Since(start)) }(time.Now())
-	return l.LogStore.StoreLogs(logs)
-}
-
-// IsMonotonic implements raft.MonotonicLogStore by asking the wrapped store.
-func (l *timedLogs) IsMonotonic() bool {
-	m, ok := l.LogStore.(raft.MonotonicLogStore)
-	return ok && m.IsMonotonic()
-}
-
 // Facts returns raft's statistics on this manager. It reads some counters and the sizes of the
 // files. It lists the snapshots only once after each new snapshot. It holds no lock that applying
 // or proposing needs.
@@ -68,9 +48,7 @@ func (s *Store) Facts() *api.RaftFacts {
 		f.Voters = uint64(voters(members))
 		f.Nonvoters = uint64(len(members)) - f.Voters
 	}
-	first, err := s.stores.Logs.FirstIndex()
-	last, lerr := s.stores.Logs.LastIndex()
-	if err == nil && lerr == nil && first > 0 && last >= first {
+	if first, last, err := logRange(s.stores.Logs); err == nil && first > 0 && last >= first {
 		f.LogEntries = last - first + 1
 	}
 	if s.cfg.Dir != "" {

@@ -46,7 +46,7 @@ func (s *Store) WaitLeader(ctx context.Context) error {
 		select {
 		case <-tick.C:
 		case <-s.done:
-			return warden.Errorf(warden.CodeUnavailable, op, "the store is closed")
+			return closedError(op)
 		case <-ctx.Done():
 			return warden.Wrap(op, ctx.Err())
 		}
@@ -108,7 +108,7 @@ func (s *Store) VerifyLeader(ctx context.Context) error {
 		case <-woken:
 		case <-time.After(beatMax): // count again: a silent manager may have lost its vote
 		case <-s.done:
-			return warden.Errorf(warden.CodeUnavailable, op, "the store is closed")
+			return closedError(op)
 		case <-ctx.Done():
 			return warden.Errorf(warden.CodeTimeout, op, "waiting for a majority: %w", ctx.Err())
 		}

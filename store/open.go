@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"path/filepath"
@@ -92,7 +93,7 @@ func start(cfg Config, stores *Stores) (*Store, error) {
 	s := &Store{cfg: cfg, logger: cfg.Logger, machine: newMachine(stores.Require, cfg.Logger), done: make(chan struct{}), stopped: make(chan struct{}), nudge: make(chan struct{}, 1), witness: newWitness(cfg.Transport), beats: make(chan struct{}, 1)}
 	behind := *stores
 	stores = &behind
-	stores.Logs = newLogCache(watchedLogs{&timedLogs{stores.Logs, &s.counts.appends}, &s.writeFailure})
+	stores.Logs = newLogCache(watchedLogs{stores.Logs, &s.counts.appends, &s.writeFailure})
 	s.stores = stores
 	s.machine.audit = openAudit(cfg, stores, s.machine.applied.Load)
 	snapshots, err := stores.Snapshots.List()
@@ -136,14 +137,8 @@ func raftConfig(cfg Config) *raft.Config {
 	c.PreVoteDisabled = false
 	c.NoLegacyTelemetry = true
 	c.SnapshotInterval = warden.SnapshotInterval
-	c.SnapshotThreshold = warden.SnapshotThreshold
-	if cfg.SnapshotThreshold > 0 {
-		c.SnapshotThreshold = cfg.SnapshotThreshold
-	}
-	c.TrailingLogs = warden.SnapshotTrailing
-	if cfg.TrailingLogs > 0 {
-		c.TrailingLogs = cfg.TrailingLogs
-	}
+	c.SnapshotThreshold = cmp.Or(cfg.SnapshotThreshold, warden.SnapshotThreshold)
+	c.TrailingLogs = cmp.Or(cfg.TrailingLogs, warden.SnapshotTrailing)
 	c.Logger = newRaftLogger(orDiscard(cfg.Logger))
 	return c
 }

@@ -146,12 +146,15 @@ func replay(stores *Stores) (state *State, base *View, term uint64, found Found,
 	return state, base, term, found, nil
 }
 
-func emptyLog(logs raft.LogStore) error {
-	first, err := logs.FirstIndex()
-	if err != nil {
-		return err
+func logRange(logs raft.LogStore) (first, last uint64, err error) {
+	if first, err = logs.FirstIndex(); err == nil {
+		last, err = logs.LastIndex()
 	}
-	last, err := logs.LastIndex()
+	return first, last, err
+}
+
+func emptyLog(logs raft.LogStore) error {
+	first, last, err := logRange(logs)
 	if err != nil || last == 0 {
 		return err
 	}

@@ -13,11 +13,7 @@ type rewindable struct{ *sealedlog.Log }
 // DeleteRange implements raft.LogStore. It deletes the beginning of the log or the whole log. It
 // ignores a request to delete only the end, because the next StoreLogs overwrites those entries.
 func (l rewindable) DeleteRange(low, high uint64) error {
-	first, err := l.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := l.LastIndex()
+	first, last, err := logRange(l)
 	if err != nil {
 		return err
 	}

@@ -141,7 +141,7 @@ func (s *Store) Watch(kinds ...api.Kind) *Watcher { return s.machine.hub.watch(k
 func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, error) {
 	const op = "proposing a command"
 	if s.closed() {
-		return nil, warden.Errorf(warden.CodeUnavailable, op, "the store is closed")
+		return nil, closedError(op)
 	}
 	if !s.IsLeader() {
 		return nil, s.notLeader(op)
@@ -272,7 +272,7 @@ func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 		case <-next:
 		case <-tick.C:
 		case <-s.done:
-			return warden.Errorf(warden.CodeUnavailable, op, "the store is closed")
+			return closedError(op)
 		case <-ctx.Done():
 			return warden.Wrap(op, ctx.Err())
 		}
@@ -289,9 +289,8 @@ func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 //
 // LoggedNode reads the log backwards until it finds the node.
 func (s *Store) LoggedNode(id string) *api.Node {
-	first, err1 := s.stores.Logs.FirstIndex()
-	last, err2 := s.stores.Logs.LastIndex()
-	if errors.Join(err1, err2) != nil {
+	first, last, err := logRange(s.stores.Logs)
+	if err != nil {
 		return nil
 	}
 	for i := last; i >= max(first, 1); i-- {
@@ -339,20 +338,18 @@ func (s *Store) Reseal(ctx context.Context) error {
 	s.resealing.Lock()
 	defer s.resealing.Unlock()
 	if s.closed() {
-		return warden.Errorf(warden.CodeUnavailable, op, "the store is closed")
+		return closedError(op)
 	}
 	if s.stores.Reseal == nil {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stop := make(chan struct{})
-	defer close(stop)
 	go func() {
 		select {
 		case <-s.done:
 			cancel()
-		case <-stop:
+		case <-ctx.Done():
 		}
 	}()
 	err := s.stores.Reseal(ctx)
@@ -361,7 +358,7 @@ func (s *Store) Reseal(ctx context.Context) error {
 	}
 	if err != nil {
 		if s.closed() {
-			return warden.Errorf(warden.CodeUnavailable, op, "the store is closed")
+			return closedError(op)
 		}
 		return warden.Wrap(op, err)
 	}
@@ -452,4 +449,8 @@ func (s *Store) notLeader(op string) error {
 		return warden.Errorf(warden.CodeNotLeader, op, "the leader is %s", id)
 	}
 	return warden.Errorf(warden.CodeNotLeader, op, "this manager is not the leader and does not know the leader")
+}
+
+func closedError(op string) error {
+	return warden.Errorf(warden.CodeUnavailable, op, "the store is closed")
 }

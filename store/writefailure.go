@@ -3,20 +3,32 @@ package store
 import (
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
+
+	"warden/internal/tally"
 )
 
-// watchedLogs records the error of the last write of log entries. raft only logs such an error,
-// while a leader steps down and a follower falls behind.
+// watchedLogs times each write of log entries, and records the error of the last one. raft only
+// logs such an error, while a leader steps down and a follower falls behind.
 type watchedLogs struct {
-	*timedLogs
+	raft.LogStore
+	took    *tally.Histogram
 	failure *atomic.Pointer[error]
+}
+
+// IsMonotonic implements raft.MonotonicLogStore by asking the wrapped store.
+func (l watchedLogs) IsMonotonic() bool {
+	m, ok := l.LogStore.(raft.MonotonicLogStore)
+	return ok && m.IsMonotonic()
 }
 
 // StoreLogs implements raft.LogStore.
 func (l watchedLogs) StoreLogs(logs []*raft.Log) error {
-	err := l.timedLogs.StoreLogs(logs)
+	start := time.Now()
+	err := l.LogStore.StoreLogs(logs)
+	l.took.Observe(time.Since(start))
 	l.failure.Store(&err)
 	if err != nil {
 		return failedWrite{err}

@@ -22,6 +22,7 @@
 package auditlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -111,12 +112,8 @@ func Open(cfg Config) *Log {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if cfg.SegmentBytes == 0 {
-		cfg.SegmentBytes = segmentBytesDefault
-	}
-	if cfg.QueueBytes == 0 {
-		cfg.QueueBytes = queueBytesDefault
-	}
+	cfg.SegmentBytes = cmp.Or(cfg.SegmentBytes, segmentBytesDefault)
+	cfg.QueueBytes = cmp.Or(cfg.QueueBytes, queueBytesDefault)
 	l := &Log{cfg: cfg, first: 1, wake: make(chan struct{}, 1), gapFound: make(chan struct{}, 1), checking: make(chan struct{}, 1)}
 	l.closed, l.stop = context.WithCancel(context.Background())
 	names, err := cfg.Files.List()
