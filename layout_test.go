@@ -97,7 +97,7 @@ var may = map[string]string{
 	"zoneview/feed":        ". api store zoneview",
 	"readapi":              ". api dockerapi executor zoneview internal/durable internal/unixsocket",
 	"network/rules":        ". api network internal/netdump internal/thread",
-	"network/tunnel":       ". api network internal/cgroups internal/systemd",
+	"network/tunnel":       ". api network internal/cgroups internal/systemd internal/unixsocket",
 	"network/names":        ". api network internal/fairshare internal/netns internal/servicehost",
 	"internal/fairshare":   "",
 	"internal/servicehost": "",
@@ -105,13 +105,13 @@ var may = map[string]string{
 	"identity/workloadapi": ". executor executor/confine internal/fairshare internal/sensitive",
 	"network/ready":        ". api internal/netns",
 	"network/plane": ". api guard network network/vetted network/names network/ready network/rules network/tunnel " +
-		"internal/durable internal/hosttasks internal/netns internal/systemd",
+		"internal/durable internal/hosttasks internal/netns internal/systemd internal/unixsocket",
 	"tmpfsmount":       ". taskspec internal/sensitive internal/thread",
 	"executor":         ". taskspec internal/sensitive",
 	"executor/confine": "",
 	"executor/health":  ". executor executor/confine taskspec internal/drain internal/unixsocket",
 	"executor/mounts":  ". executor/confine taskspec internal/durable internal/thread internal/shellword",
-	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/sensitive internal/thread",
+	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/host internal/sensitive internal/thread",
 	"executor/process": ". executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
 		"executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
 		"internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",

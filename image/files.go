@@ -4,6 +4,7 @@ package image
 
 import (
 	"archive/tar"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -249,7 +250,7 @@ func dockerImage(r reference, s shelf) (*found, error) {
 	if f.config, err = read(s, images[at].Config); err != nil {
 		return nil, err
 	}
-	id, _, err := v1.SHA256(strings.NewReader(string(f.config)))
+	id, _, err := v1.SHA256(bytes.NewReader(f.config))
 	if err != nil {
 		return nil, err
 	}
@@ -308,7 +309,7 @@ func ociImage(ctx context.Context, r reference, s shelf) (*found, error) {
 	if err != nil {
 		return nil, err
 	}
-	index, err := v1.ParseIndexManifest(strings.NewReader(string(raw)))
+	index, err := v1.ParseIndexManifest(bytes.NewReader(raw))
 	if err != nil {
 		return nil, warden.Errorf(warden.CodeCorrupt, "", "its index.json is damaged: %w", err)
 	}
@@ -337,7 +338,7 @@ func ociImage(ctx context.Context, r reference, s shelf) (*found, error) {
 		return nil, choose(r, tags)
 	}
 	// The matching entries are builds of one image for several platforms.
-	digest, _, err := v1.SHA256(strings.NewReader(string(raw)))
+	digest, _, err := v1.SHA256(bytes.NewReader(raw))
 	if err != nil {
 		return nil, err
 	}

@@ -92,7 +92,7 @@ func checkDockerFolder(dir, clusterID string) error {
 		case err == nil:
 			return warden.Hint(warden.Errorf(warden.CodeExists, "", "%s exists, and was not exported from this cluster", filepath.Join(dir, name)), "name another folder")
 		case !errors.Is(err, fs.ErrNotExist):
-			return fileError("", err)
+			return durable.InputError("", err)
 		}
 	}
 	return nil

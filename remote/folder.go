@@ -86,7 +86,7 @@ func (f Folder) Names() (names []string, err error) {
 	for _, folder := range slices.Compact([]Folder{f, f.roaming()}) {
 		entries, err := os.ReadDir(filepath.Join(string(folder), "contexts"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, fileError("listing the contexts", err)
+			return nil, durable.InputError("listing the contexts", err)
 		}
 		for _, e := range entries {
 			if name, ok := strings.CutSuffix(e.Name(), ".json"); ok && CheckName(name) == nil {
@@ -114,7 +114,7 @@ func (f Folder) Read(reference string) (*Context, error) {
 	case f == "" || errors.Is(err, fs.ErrNotExist):
 		return nil, noContext(reference)
 	case err != nil:
-		return nil, fileError(op, err)
+		return nil, durable.InputError(op, err)
 	case mode&0o077 != 0 && runtime.GOOS != "windows":
 		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "mode %04o lets other users read the key", mode),
 			"run `chmod 600 "+path+"`; if others could read the file, ask an admin to remove the key and to invite you again")
@@ -130,7 +130,7 @@ func (f Folder) Read(reference string) (*Context, error) {
 func readExported(path string) (*Context, error) {
 	data, _, err := readFile(path, FileMax)
 	if err != nil {
-		return nil, fileError("reading the context", err)
+		return nil, durable.InputError("reading the context", err)
 	}
 	c, err := Parse(data)
 	if err == nil {
@@ -168,16 +168,6 @@ func readFile(path string, limit int64) ([]byte, fs.FileMode, error) {
 	}
 	data, err := io.ReadAll(io.LimitReader(file, limit+1))
 	return data, info.Mode().Perm(), err
-}
-
-func fileError(op string, err error) error {
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return warden.Recode(warden.CodeNotFound, op, err)
-	case errors.Is(err, fs.ErrPermission):
-		return warden.Recode(warden.CodePermissions, op, err)
-	}
-	return warden.Recode(warden.CodeInvalid, op, err)
 }
 
 // write stores a context. The caller holds the context's exclusive lock.
@@ -312,7 +302,7 @@ func (f Folder) Current() (string, error) {
 	}
 	data, _, err := readFile(path, 1<<10)
 	if err != nil {
-		return "", fileError("reading the name of the current context", err)
+		return "", durable.InputError("reading the name of the current context", err)
 	}
 	name := string(bytes.TrimSpace(textfile.Decode(data)))
 	if name != Default && CheckName(name) != nil {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"warden"
+	"warden/internal/durable"
 	"warden/internal/filelock"
 )
 
@@ -32,7 +33,7 @@ func lock(ctx context.Context, path string, mode lockMode) (unlock func(), err e
 		file, err = os.Open(path) // Others may be able to write to a folder that is read-only here.
 	}
 	if err != nil {
-		return nil, fileError(op, err)
+		return nil, durable.InputError(op, err)
 	}
 	return filelock.Take(ctx, file, mode == exclusive)
 }

@@ -78,7 +78,7 @@ func (f Folder) withKey(id string) string {
 func (f Folder) login(ctx context.Context, name, pending string, invitation tokens.Token, at places) (string, error) {
 	der, _, err := readFile(pending, FileMax)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", fileError("reading the key of an earlier attempt", err)
+		return "", durable.InputError("reading the key of an earlier attempt", err)
 	}
 	if _, unusable := ca.ParseKey(der); unusable != nil {
 		if der, err = newKey(); err != nil {

@@ -1,7 +1,6 @@
 package refresh
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"warden"
+	"warden/internal/host"
 	"warden/taskspec"
 )
 
@@ -167,21 +167,9 @@ func Children(pid int) (pids []int, err error) {
 	return pids, nil
 }
 
-// readProcess reads the parent and the start time of a process, which are fields 4 and 22 of
-// proc_pid_stat(5). The process name may contain spaces and parentheses, so the fields are found as
-// the 2nd and the 20th after the name.
-func readProcess(pid int) (p process, err error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return p, err
-	}
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(fields) < 20 {
-		return p, fmt.Errorf("/proc/%d/stat has too few fields", pid)
-	}
-	p.pid = pid
-	_, err = fmt.Sscan(fields[1]+" "+fields[19], &p.parent, &p.start)
-	return p, err
+func readProcess(pid int) (process, error) {
+	parent, start, err := host.Stat(pid)
+	return process{pid, parent, start}, err
 }
 
 // forwarders lists the beginnings of the names of inits that pass every signal on to their child.

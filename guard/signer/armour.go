@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/durable"
 	"warden/internal/textfile"
 )
 
@@ -98,12 +99,12 @@ func ParseProposal(data []byte) (*api.Proposal, error) {
 func readFile(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
-		return nil, fileError("", err)
+		return nil, durable.InputError("", err)
 	}
 	defer file.Close()
 	data, err := io.ReadAll(io.LimitReader(file, fileMax+1))
 	if len(data) > fileMax {
 		return nil, warden.Errorf(warden.CodeTooLarge, "", "the file has more than %d bytes", fileMax)
 	}
-	return data, fileError("", err)
+	return data, durable.InputError("", err)
 }

@@ -20,6 +20,7 @@ import (
 	"slices"
 
 	"warden"
+	"warden/internal/durable"
 )
 
 // Folder holds the charters of guarded zones as text files, which suit version control. Several
@@ -52,7 +53,7 @@ const (
 func Open(dir string) (*Folder, error) {
 	children, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fileError("reading the guard folder", err)
+		return nil, durable.InputError("reading the guard folder", err)
 	}
 	f := &Folder{dir: dir, zones: map[string]*Zone{}}
 	for _, child := range children {
@@ -112,16 +113,6 @@ func damaged(path string, err error) error {
 		return warden.Wrap("reading "+path, err)
 	}
 	return warden.Hint(warden.Recode(warden.CodeCorrupt, "reading "+path, err), "restore the guard folder from version control, or from another signer's copy")
-}
-
-func fileError(op string, err error) error {
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return warden.Recode(warden.CodeNotFound, op, err)
-	case errors.Is(err, fs.ErrPermission):
-		return warden.Recode(warden.CodePermissions, op, err)
-	}
-	return warden.Recode(warden.CodeInvalid, op, err)
 }
 
 func invalid(format string, args ...any) error {

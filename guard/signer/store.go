@@ -150,7 +150,7 @@ func writeEntries(dir string, after uint64, entries []*api.SignedEntry) error {
 
 func rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
-		return fileError("writing to the guard folder", err)
+		return durable.InputError("writing to the guard folder", err)
 	}
 	return durable.SyncDir(filepath.Dir(to))
 }
@@ -161,7 +161,7 @@ func (z *Zone) lock(ctx context.Context) (unlock func(), err error) {
 	}
 	file, err := os.OpenFile(z.path(".lock"), os.O_RDWR|os.O_CREATE, 0o666)
 	if err != nil {
-		return nil, fileError("locking the guard folder", err)
+		return nil, durable.InputError("locking the guard folder", err)
 	}
 	if unlock, err = filelock.Take(ctx, file, true); err != nil || exists(z.path(".gitignore")) {
 		return unlock, err
@@ -186,7 +186,7 @@ func makeDir(dir string) error {
 		return nil
 	}
 	if err := os.MkdirAll(dir, 0o777); err != nil {
-		return fileError("writing to the guard folder", err)
+		return durable.InputError("writing to the guard folder", err)
 	}
 	return durable.SyncDir(filepath.Dir(dir))
 }

@@ -14,6 +14,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/guard"
+	"warden/internal/durable"
 )
 
 // Zone is the part of a folder that belongs to one zone.
@@ -33,7 +34,7 @@ func OpenZone(dir, name string) (*Zone, error) {
 	z := &Zone{dir: filepath.Join(dir, name), charter: guard.New(name)}
 	files, err := os.ReadDir(z.chainDir())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fileError("reading the guard folder", err)
+		return nil, durable.InputError("reading the guard folder", err)
 	}
 	var newest uint64
 	for _, file := range files {

@@ -166,16 +166,12 @@ func Remove(path string) error {
 			}
 		}
 		err := os.Remove(path)
-		if err == nil || errors.Is(err, fs.ErrNotExist) || time.Now().After(deadline) {
-			return ignoreNotExist(err)
+		if err == nil || errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return err
 		}
 		time.Sleep(time.Millisecond)
 	}
-}
-
-func ignoreNotExist(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
 }

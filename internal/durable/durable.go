@@ -261,11 +261,18 @@ func fail(op string, err error) error {
 	if _, ok := errors.AsType[*warden.Error](err); ok {
 		return warden.Wrap(op, err)
 	}
+	return recode(warden.CodeInternal, op, err)
+}
+
+// InputError adds CodeNotFound, CodePermissions or CodeInvalid to an error about a user's file.
+func InputError(op string, err error) error { return recode(warden.CodeInvalid, op, err) }
+
+func recode(code warden.Code, op string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return warden.Recode(warden.CodeNotFound, op, err)
+		code = warden.CodeNotFound
 	case errors.Is(err, fs.ErrPermission):
-		return warden.Recode(warden.CodePermissions, op, err)
+		code = warden.CodePermissions
 	}
-	return warden.Recode(warden.CodeInternal, op, err)
+	return warden.Recode(code, op, err)
 }

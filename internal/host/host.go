@@ -27,20 +27,26 @@ func BootTime() time.Time {
 // tick is the unit of times in /proc. Linux keeps it the same for all configurations of a kernel.
 const tick = 10 * time.Millisecond
 
-// StartTicks returns the start time of a process in clock ticks since boot, which is field 22 of
-// proc_pid_stat(5). The process name may contain spaces and parentheses, so the field is found as
-// the 20th after the name.
-func StartTicks(pid int) (ticks uint64, err error) {
+// Stat returns the parent of a process and its start time in clock ticks since boot, which are
+// fields 4 and 22 of proc_pid_stat(5). The process name may contain spaces and parentheses, so the
+// fields are found as the 2nd and the 20th after the name.
+func Stat(pid int) (parent int, start uint64, err error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
 	if len(fields) < 20 {
-		return 0, fmt.Errorf("/proc/%d/stat has too few fields", pid)
+		return 0, 0, fmt.Errorf("/proc/%d/stat has too few fields", pid)
 	}
-	_, err = fmt.Sscan(fields[19], &ticks)
-	return ticks, err
+	_, err = fmt.Sscan(fields[1]+" "+fields[19], &parent, &start)
+	return parent, start, err
+}
+
+// StartTicks returns the start time that Stat returns.
+func StartTicks(pid int) (uint64, error) {
+	_, start, err := Stat(pid)
+	return start, err
 }
 
 // Exited reports whether the process of a pidfd has exited, without blocking. As the argument of

@@ -12,8 +12,9 @@ import (
 	"net"
 	"net/http"
 	"strconv"
-	"sync"
 	"time"
+
+	"golang.org/x/net/netutil"
 
 	"warden"
 )
@@ -90,49 +91,9 @@ func (p Purpose) Serve(ctx context.Context, l net.Listener, handler http.Handler
 		WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 	}
 	defer context.AfterFunc(ctx, func() { server.Close() })()
-	err := server.Serve(&bounded{Listener: l, room: make(chan struct{}, connsMax), closed: make(chan struct{})})
+	err := server.Serve(netutil.LimitListener(l, connsMax))
 	if errors.Is(err, http.ErrServerClosed) || ctx.Err() != nil {
 		return nil
 	}
 	return warden.Recode(warden.CodeUnavailable, "serving "+p.Name, err)
-}
-
-// bounded is a listener that has at most connsMax connections open.
-type bounded struct {
-	net.Listener
-	room   chan struct{}
-	once   sync.Once
-	closed chan struct{}
-}
-
-// Accept implements net.Listener.
-func (b *bounded) Accept() (net.Conn, error) {
-	select {
-	case b.room <- struct{}{}:
-	case <-b.closed:
-		return nil, net.ErrClosed
-	}
-	c, err := b.Listener.Accept()
-	if err != nil {
-		<-b.room
-		return nil, err
-	}
-	return &conn{Conn: c, leave: sync.OnceFunc(func() { <-b.room })}, nil
-}
-
-// Close implements net.Listener.
-func (b *bounded) Close() error {
-	b.once.Do(func() { close(b.closed) })
-	return b.Listener.Close()
-}
-
-type conn struct {
-	net.Conn
-	leave func()
-}
-
-// Close implements net.Conn.
-func (c *conn) Close() error {
-	defer c.leave()
-	return c.Conn.Close()
 }

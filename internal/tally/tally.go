@@ -7,6 +7,7 @@ package tally
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sort"
 	"sync"
@@ -95,13 +96,8 @@ func (p *Pairs) Read() []Pair {
 // Tasks converts a map of task counts into a list, in the order in which tasks pass through the
 // states.
 func Tasks(n map[api.TaskState]uint64) []*api.TaskCount {
-	states := make([]api.TaskState, 0, len(n))
-	for s := range n {
-		states = append(states, s)
-	}
-	slices.Sort(states)
-	out := make([]*api.TaskCount, 0, len(states))
-	for _, s := range states {
+	out := make([]*api.TaskCount, 0, len(n))
+	for _, s := range slices.Sorted(maps.Keys(n)) {
 		out = append(out, &api.TaskCount{State: s.Word(), Count: n[s]})
 	}
 	return out
