@@ -114,30 +114,30 @@ func (p *containerParser) constraint(e filterExpr, nodes []*api.Node) {
 	case namesZone(e.key):
 		p.refuse(e.flag, "a constraint does not choose the zone", "use --label "+ZoneLabel+"=ZONE")
 	case lower == "node" && warden.ValidID(e.value): // Any node could take an ID as its host name.
-		p.require("node.id", e.op, e.value)
+		p.require("node.id", e)
 	case lower == "node":
-		p.require("node.hostname", e.op, e.value)
+		p.require("node.hostname", e)
 	case !labelled && (strings.HasPrefix(lower, "node.") || strings.HasPrefix(lower, "engine.labels.")):
-		p.require(e.key, e.op, e.value)
+		p.require(e.key, e)
 	case !labelled && standard != "":
-		p.require(standard, e.op, e.value)
+		p.require(standard, e)
 	case !labelled && !reported && isStandard:
 		p.refuse(e.flag, "nodes do not report their distribution, kernel or drivers", "give the nodes such a label with `docker node update --label-add`")
 	case e.op == "!=": // A node that joins later may have either kind of label.
-		p.require("node.labels."+e.key, e.op, e.value)
-		p.require("engine.labels."+e.key, e.op, e.value)
+		p.require("node.labels."+e.key, e)
+		p.require("engine.labels."+e.key, e)
 	case !labelled && reported:
 		p.warn(e.flag, "no operator has given a node of the zone this label, so any node that reports the label itself can get the container",
 			"set the label with `docker node update --label-add`; to accept what nodes report, write engine.labels. before the key")
-		p.require("engine.labels."+e.key, e.op, e.value)
+		p.require("engine.labels."+e.key, e)
 	default:
-		p.require("node.labels."+e.key, e.op, e.value)
+		p.require("node.labels."+e.key, e)
 	}
 }
 
-func (p *containerParser) require(key, op, value string) {
+func (p *containerParser) require(key string, e filterExpr) {
 	place := p.service.TaskTemplate.Placement
-	place.Constraints = append(place.Constraints, key+op+value)
+	place.Constraints = append(place.Constraints, key+e.op+e.value)
 }
 
 func (p *containerParser) affinity(e filterExpr) {
@@ -158,7 +158,7 @@ func (p *containerParser) affinity(e filterExpr) {
 		switch {
 		// An affinity matches all running tasks of a service, and so cannot name these containers.
 		case t.GetNodeId() != "" && (s.GetSpec().GetRun() == nil || t.GetStatus().GetState().Ended()):
-			p.require("node.id", e.op, t.GetNodeId())
+			p.require("node.id", filterExpr{op: e.op, value: t.GetNodeId()})
 			return
 		case s != nil:
 			selector = "service==" + s.GetSpec().GetName()

@@ -91,15 +91,7 @@ func endedNs(t *api.Task) int64 {
 }
 
 func healthOf(t *api.Task) container.HealthStatus {
-	switch t.GetStatus().GetHealth() {
-	case api.Health_HEALTH_STARTING:
-		return container.Starting
-	case api.Health_HEALTH_HEALTHY:
-		return container.Healthy
-	case api.Health_HEALTH_UNHEALTHY:
-		return container.Unhealthy
-	}
-	return container.NoHealthcheck
+	return cmp.Or(container.HealthStatus(t.GetStatus().GetHealth().Word()), container.NoHealthcheck)
 }
 
 // statusText returns the column STATUS of `docker ps`.

@@ -40,6 +40,10 @@ func (f Finding) String() string {
 // Findings holds all findings about a spec.
 type Findings []Finding
 
+func (all *Findings) refuse(field, text, hint string) {
+	*all = append(*all, Finding{Field: field, Text: text, Hint: hint, Refusal: true})
+}
+
 // Err returns an error with CodeInvalid that lists all refusals, or nil if there is none.
 func (all Findings) Err(op string) error {
 	var refusals []string

@@ -14,8 +14,8 @@ import (
 func ParseSecret(spec *swarm.SecretSpec, opt Options) (*api.CreateSecretRequest, Findings) {
 	r, found := parseFile(spec.Annotations, spec.Data, spec.Templating, opt)
 	if d := spec.Driver; d != nil && (d.Name != "" || len(d.Options) > 0) {
-		found = append(found, Finding{Field: "Driver", Refusal: true,
-			Text: "managers store all secrets themselves, and load no plugins", Hint: "pipe the value from your store into `docker secret create NAME -`"})
+		found.refuse("Driver", "managers store all secrets themselves, and load no plugins",
+			"pipe the value from your store into `docker secret create NAME -`")
 	}
 	return r, found
 }
@@ -26,17 +26,17 @@ func ParseConfig(spec *swarm.ConfigSpec, opt Options) (*api.CreateSecretRequest,
 }
 
 func parseFile(a swarm.Annotations, data []byte, templating *swarm.Driver, opt Options) (*api.CreateSecretRequest, Findings) {
-	labels, zones, found := zonesOfNew(a.Labels, opt)
+	labels, zones, found := splitZones(a.Labels, opt)
 	r := &api.CreateSecretRequest{Name: a.Name, Labels: labels, Zones: zones, Data: data}
 	if templating == nil {
 		return r, found
 	}
 	r.TemplateDriver = templating.Name
 	if taskspec.CheckTemplateDriver(templating.Name) != nil {
-		found = append(found, Finding{Field: "Templating.Name", Refusal: true, Text: "there is no such template driver", Hint: "write golang"})
+		found.refuse("Templating.Name", "there is no such template driver", "write golang")
 	}
 	if len(templating.Options) > 0 {
-		found = append(found, Finding{Field: "Templating.Options", Refusal: true, Text: "the template driver has no options", Hint: "leave them out"})
+		found.refuse("Templating.Options", "the template driver has no options", "leave them out")
 	}
 	return r, found
 }
@@ -47,7 +47,7 @@ func parseFile(a swarm.Annotations, data []byte, templating *swarm.Driver, opt O
 func UpdateFile(stored *api.Secret, wanted *api.CreateSecretRequest, namesZones bool) (*api.UpdateSecretRequest, Findings) {
 	var found Findings
 	fixed := func(field, what string) {
-		found = append(found, Finding{Field: field, Refusal: true, Text: what + " cannot change", Hint: "create one with another name, or remove this one first"})
+		found.refuse(field, what+" cannot change", "create one with another name, or remove this one first")
 	}
 	if wanted.Name != "" && wanted.Name != stored.Name {
 		fixed("Name", "the name of a secret or config")

@@ -23,31 +23,30 @@ const HostNetworkID = "host000000000000000000000"
 
 // ParseNetwork returns the request that creates the network.
 func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkRequest, Findings) {
-	labels, zones, found := zonesOfNew(spec.Labels, opt)
+	labels, zones, found := splitZones(spec.Labels, opt)
 	r := &api.CreateNetworkRequest{Name: spec.Name, Labels: labels, Zones: zones, Internal: spec.Internal, Attachable: spec.Attachable}
 	refuse := func(asked bool, field, text, hint string) {
 		if asked {
-			found = append(found, Finding{Field: field, Text: text, Hint: hint, Refusal: true})
+			found.refuse(field, text, hint)
 		}
 	}
-	const leaveOut = "leave it out"
 	refuse(spec.Driver != "" && spec.Driver != networkDriver, "Driver", fmt.Sprintf("all networks use the driver overlay, not %q", warden.Clip(spec.Driver)),
 		"use `--driver overlay`, or `driver: overlay` in a stack file. A service that needs its node's network joins the network `host`")
-	refuse(spec.Scope != "" && spec.Scope != networkScope, "Scope", "all networks have the scope swarm", leaveOut)
-	refuse(spec.EnableIPv4 != nil && !*spec.EnableIPv4, "EnableIPv4", "tasks have IPv4 addresses", leaveOut)
+	refuse(spec.Scope != "" && spec.Scope != networkScope, "Scope", "all networks have the scope swarm", leaveItOut)
+	refuse(spec.EnableIPv4 != nil && !*spec.EnableIPv4, "EnableIPv4", "tasks have IPv4 addresses", leaveItOut)
 	refuse(spec.EnableIPv6 != nil && *spec.EnableIPv6, "EnableIPv6", "tasks have IPv4 addresses only",
-		leaveOut+". A service in the network host has the IPv6 addresses of its node")
-	refuse(spec.Ingress, "Ingress", "published ports need no network", leaveOut)
+		leaveItOut+". A service in the network host has the IPv6 addresses of its node")
+	refuse(spec.Ingress, "Ingress", "published ports need no network", leaveItOut)
 	refuse(spec.ConfigOnly, "ConfigOnly", "networks cannot share a configuration", "give each network its own settings")
 	refuse(spec.ConfigFrom != nil && spec.ConfigFrom.Network != "", "ConfigFrom", "networks cannot share a configuration", "give each network its own settings")
 	if ipam := spec.IPAM; ipam != nil {
 		const fromPools = "tasks get their addresses from their node"
-		refuse(ipam.Driver != "" && ipam.Driver != "default", "IPAM.Driver", "the managers give out all addresses", leaveOut)
+		refuse(ipam.Driver != "" && ipam.Driver != "default", "IPAM.Driver", "the managers give out all addresses", leaveItOut)
 		refuse(len(ipam.Options) > 0, "IPAM.Options", "the managers give out all addresses", "leave them out")
 		for i, c := range ipam.Config {
 			field := fmt.Sprintf("IPAM.Config[%d].", i)
 			refuse(c.Subnet.IsValid() && r.Subnet != "", field+"Subnet", "a network has one subnet, for its virtual IPs", "keep one IPv4 subnet")
-			refuse(c.Gateway.IsValid(), field+"Gateway", "the node of a task is its gateway", leaveOut)
+			refuse(c.Gateway.IsValid(), field+"Gateway", "the node of a task is its gateway", leaveItOut)
 			refuse(c.IPRange.IsValid(), field+"IPRange", fromPools, "choose the addresses of all tasks with `docker swarm init --default-addr-pool`")
 			refuse(len(c.AuxAddress) > 0, field+"AuxiliaryAddresses", fromPools, "keep addresses that others use out of the subnet and the cluster's address pools")
 			if c.Subnet.IsValid() && r.Subnet == "" {
@@ -63,7 +62,7 @@ func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkR
 		case "com.docker.network.driver.mtu":
 			found = append(found, Finding{Field: "Options", Text: "the option " + key + " has no effect, because the MTU follows the routes between the nodes"})
 		default:
-			refuse(true, "Options", fmt.Sprintf("networks have no option %q", warden.Clip(key)), leaveOut)
+			refuse(true, "Options", fmt.Sprintf("networks have no option %q", warden.Clip(key)), leaveItOut)
 		}
 	}
 	if opt.ApplyVersion >= warden.DockerFieldsVersion {

@@ -47,12 +47,15 @@ func FormatNodeSpec(n *api.Node) swarm.NodeSpec {
 
 // FormatNodeResources shows the resources that a node offers.
 func FormatNodeResources(d *api.NodeDescription) swarm.Resources {
-	resources := swarm.Resources{NanoCPUs: d.GetNanoCpus(), MemoryBytes: d.GetMemoryBytes()}
-	for _, kind := range slices.Sorted(maps.Keys(d.GetGenericResources())) {
-		resources.GenericResources = append(resources.GenericResources,
-			swarm.GenericResource{DiscreteResourceSpec: &swarm.DiscreteGenericResource{Kind: kind, Value: d.GetGenericResources()[kind]}})
+	return swarm.Resources{NanoCPUs: d.GetNanoCpus(), MemoryBytes: d.GetMemoryBytes(),
+		GenericResources: formatGeneric(d.GetGenericResources())}
+}
+
+func formatGeneric(counts map[string]int64) (all []swarm.GenericResource) {
+	for _, kind := range slices.Sorted(maps.Keys(counts)) {
+		all = append(all, swarm.GenericResource{DiscreteResourceSpec: &swarm.DiscreteGenericResource{Kind: kind, Value: counts[kind]}})
 	}
-	return resources
+	return all
 }
 
 // Drivers returns the drivers that a spec may name. Docker's clients know them as plugins.
@@ -86,23 +89,23 @@ func Machine(arch string) string {
 // that zone, and without the label the node stays. An empty role or availability changes
 // nothing.
 func ParseNode(spec *swarm.NodeSpec, n *api.Node) (*api.UpdateNodeRequest, Findings) {
-	var refused refusedFields
+	var found Findings
 	r := &api.UpdateNodeRequest{Reference: n.GetId(), Version: n.GetMeta().GetVersion(), LabelsAdd: map[string]string{}}
 	if spec.Name != "" && spec.Name != n.GetHostname() {
-		refused.add("Name", "a node is named after its host", "leave the name out, or start the node's daemon with --hostname")
+		found.refuse("Name", "a node is named after its host", "leave the name out, or start the node's daemon with --hostname")
 	}
-	if availability := refused.availability(spec.Availability); availability != n.GetAvailability() {
+	if availability := found.availability(spec.Availability); availability != n.GetAvailability() {
 		r.Availability = availability
 	}
 	role := api.Role(api.Role_value["ROLE_"+strings.ToUpper(string(spec.Role))])
 	if role == api.Role_ROLE_UNSPECIFIED && spec.Role != "" {
-		refused.add("Role", fmt.Sprintf("%q is not a role", warden.Clip(string(spec.Role))), "use worker or manager")
+		found.refuse("Role", fmt.Sprintf("%q is not a role", warden.Clip(string(spec.Role))), "use worker or manager")
 	} else if role != n.GetDesiredRole() {
 		r.Role = role
 	}
 	if zone, ok := spec.Labels[ZoneLabel]; ok && zone != cmp.Or(n.GetNextZone(), n.GetZone()) {
 		if r.Zone = zone; warden.CheckName("zone", zone) != nil {
-			refused.add("Labels", fmt.Sprintf("the label %s moves the node to a zone, and %q is not the name of a zone", ZoneLabel, warden.Clip(zone)), "`wardenctl zone ls` lists the zones")
+			found.refuse("Labels", fmt.Sprintf("the label %s moves the node to a zone, and %q is not the name of a zone", ZoneLabel, warden.Clip(zone)), "`wardenctl zone ls` lists the zones")
 		}
 	}
 	for name, value := range spec.Labels {
@@ -113,7 +116,7 @@ func ParseNode(spec *swarm.NodeSpec, n *api.Node) (*api.UpdateNodeRequest, Findi
 	// If a misspelt label were stored, the node would silently stay in its zone.
 	for _, name := range slices.Sorted(maps.Keys(r.LabelsAdd)) {
 		if namesZone(name) {
-			refused.add("Labels", "the label "+warden.Clip(name)+" does not move a node to a zone", "write "+ZoneLabel)
+			found.refuse("Labels", "the label "+warden.Clip(name)+" does not move a node to a zone", "write "+ZoneLabel)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.GetLabels())) {
@@ -121,21 +124,14 @@ func ParseNode(spec *swarm.NodeSpec, n *api.Node) (*api.UpdateNodeRequest, Findi
 			r.LabelsRemove = append(r.LabelsRemove, name)
 		}
 	}
-	return r, Findings(refused)
-}
-
-// refusedFields collects the refusals of a node's or the cluster's spec.
-type refusedFields Findings
-
-func (f *refusedFields) add(field, text, hint string) {
-	*f = append(*f, Finding{Field: field, Text: text, Hint: hint, Refusal: true})
+	return r, found
 }
 
 // availability reads the field Availability, which may be empty.
-func (f *refusedFields) availability(word swarm.NodeAvailability) api.Availability {
+func (all *Findings) availability(word swarm.NodeAvailability) api.Availability {
 	availability := api.Availability(api.Availability_value["AVAILABILITY_"+strings.ToUpper(string(word))])
 	if availability == api.Availability_AVAILABILITY_UNSPECIFIED && word != "" {
-		f.add("Availability", fmt.Sprintf("%q is not an availability", warden.Clip(string(word))), "use active, pause or drain")
+		all.refuse("Availability", fmt.Sprintf("%q is not an availability", warden.Clip(string(word))), "use active, pause or drain")
 	}
 	return availability
 }

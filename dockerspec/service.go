@@ -136,7 +136,7 @@ const findingsMax = 100
 
 func (p *serviceParser) refuse(path, text, hint string) {
 	if p.refusals++; p.refusals <= findingsMax {
-		p.findings = append(p.findings, Finding{Field: path, Text: text, Hint: hint, Refusal: true})
+		p.findings.refuse(path, text, hint)
 	}
 }
 

@@ -1,10 +1,10 @@
 package dockerspec
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
-	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
 	"warden"
@@ -91,10 +91,8 @@ func formatNetworks(t *api.TaskSpec) (all []swarm.NetworkAttachmentConfig) {
 		return []swarm.NetworkAttachmentConfig{{Target: HostNetworkID}}
 	}
 	for _, a := range t.GetNetwork().GetNetworks() {
-		target := a.GetNetworkId()
-		if target == "" { // No manager has seen the spec yet.
-			target = a.GetNetworkName()
-		}
+		// The ID is missing until a manager has seen the spec.
+		target := cmp.Or(a.GetNetworkId(), a.GetNetworkName())
 		all = append(all, swarm.NetworkAttachmentConfig{Target: target, Aliases: a.GetAliases()})
 	}
 	return all
@@ -138,13 +136,9 @@ func (p *serviceParser) endpoint(e *swarm.EndpointSpec) {
 // endpoint never returns nil, because the docker command always sends the object and templates rely
 // on that.
 func (f serviceFormat) endpoint(s *api.ServiceSpec) *swarm.EndpointSpec {
-	e := &swarm.EndpointSpec{Mode: swarm.ResolutionModeVIP}
-	if s.GetEndpointMode() == api.EndpointMode_ENDPOINT_MODE_DNSRR {
-		e.Mode = swarm.ResolutionModeDNSRR
-	}
+	e := &swarm.EndpointSpec{Mode: swarm.ResolutionMode(s.GetEndpointMode().Word())}
 	for _, p := range s.GetPorts() {
-		port := swarm.PortConfig{Protocol: network.IPProtocol(p.GetProtocol().Word()), TargetPort: p.GetTarget(), PublishedPort: p.GetPublished(),
-			PublishMode: swarm.PortConfigPublishMode(p.GetMode().Word())}
+		port := publishedPort(p)
 		if len(f.stored) > 0 {
 			port.Name = f.stored[storedPortName(port.PublishedPort, port.TargetPort, string(port.Protocol))]
 		}

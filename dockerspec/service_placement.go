@@ -2,7 +2,6 @@ package dockerspec
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 
@@ -180,10 +179,7 @@ func (f serviceFormat) resources(r *api.Resources) *swarm.ResourceRequirements {
 	}
 	if r.GetReserveNanoCpus() != 0 || r.GetReserveMemoryBytes() != 0 || len(r.GetGeneric()) > 0 || f.has(resourcesPath+".Reservations") {
 		d.Reservations = &swarm.Resources{NanoCPUs: r.GetReserveNanoCpus(), MemoryBytes: r.GetReserveMemoryBytes()}
-		for _, kind := range slices.Sorted(maps.Keys(r.GetGeneric())) {
-			d.Reservations.GenericResources = append(d.Reservations.GenericResources,
-				swarm.GenericResource{DiscreteResourceSpec: &swarm.DiscreteGenericResource{Kind: kind, Value: r.Generic[kind]}})
-		}
+		d.Reservations.GenericResources = formatGeneric(r.GetGeneric())
 	}
 	if f.has(resourcesPath + ".SwapBytes") {
 		d.SwapBytes = new(int64(0))

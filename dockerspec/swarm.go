@@ -58,8 +58,8 @@ type SwarmSpec struct {
 // nothing. A field without a value leaves its setting as it is. If update turns autolock on, the
 // caller must set UnlockRecipient.
 func ParseSwarm(spec *SwarmSpec, c *api.Cluster) (update *api.UpdateClusterRequest, rotate *api.RotateCARequest, _ Findings) {
-	var refused refusedFields
-	refused.fixedSettings("", &spec.Spec)
+	var found Findings
+	found.fixedSettings("", &spec.Spec)
 	shown := FormatSwarmSpec(c)
 	update = &api.UpdateClusterRequest{Version: c.GetMeta().GetVersion()}
 	if expiry := spec.CAConfig.NodeCertExpiry; expiry != shown.CAConfig.NodeCertExpiry {
@@ -77,16 +77,16 @@ func ParseSwarm(spec *SwarmSpec, c *api.Cluster) (update *api.UpdateClusterReque
 	if spec.CAConfig.ForceRotate > shown.CAConfig.ForceRotate {
 		rotate = &api.RotateCARequest{}
 		if c.GetRootPlace() != api.RootPlace_ROOT_PLACE_STATE {
-			refused.add("CAConfig.ForceRotate", "the root key is "+c.RootKeyPlace()+", and this rotation would put a new one into the cluster's state",
+			found.refuse("CAConfig.ForceRotate", "the root key is "+c.RootKeyPlace()+", and this rotation would put a new one into the cluster's state",
 				"say where the new key is to be with `wardenctl swarm ca --rotate`")
 		}
 	}
-	return update, rotate, Findings(refused)
+	return update, rotate, found
 }
 
 // fixedSettings refuses each setting of the spec that Warden lacks, unless the setting is empty or
 // asks for what Warden does anyway. prefix is the path of the spec.
-func (f *refusedFields) fixedSettings(prefix string, spec *swarm.Spec) {
+func (all *Findings) fixedSettings(prefix string, spec *swarm.Spec) {
 	const leaveOut = "leave the setting out"
 	fixed, raft := FormatSwarmSpec(nil), spec.Raft
 	history := spec.Orchestration.TaskHistoryRetentionLimit
@@ -117,7 +117,7 @@ func (f *refusedFields) fixedSettings(prefix string, spec *swarm.Spec) {
 			"the cluster has no default for the logs of tasks", "set --log-opt on each service"},
 	} {
 		if s.changed {
-			f.add(prefix+s.field, s.text, s.hint)
+			all.refuse(prefix+s.field, s.text, s.hint)
 		}
 	}
 }
@@ -131,20 +131,20 @@ const dockerSubnetSize = 24
 // ParseInit returns the request that creates a cluster. If the request has Autolock, the caller
 // must set UnlockRecipient.
 func ParseInit(r *swarm.InitRequest) (*api.InitRequest, Findings) {
-	var refused refusedFields
-	refused.fixedSettings("Spec.", &r.Spec)
-	refused.dataPathAddr(r.DataPathAddr)
+	var found Findings
+	found.fixedSettings("Spec.", &r.Spec)
+	found.dataPathAddr(r.DataPathAddr)
 	if r.ForceNewCluster {
-		refused.add("ForceNewCluster", "a cluster is recovered while its daemons are stopped", "stop this daemon and run `warden recover`")
+		found.refuse("ForceNewCluster", "a cluster is recovered while its daemons are stopped", "stop this daemon and run `warden recover`")
 	}
 	request := &api.InitRequest{
-		Advertise: r.AdvertiseAddr, Listen: askedListenAddr(r.ListenAddr), Availability: refused.availability(r.Availability), DataPathPort: r.DataPathPort,
+		Advertise: r.AdvertiseAddr, Listen: askedListenAddr(r.ListenAddr), Availability: found.availability(r.Availability), DataPathPort: r.DataPathPort,
 		Autolock: r.AutoLockManagers || r.Spec.EncryptionConfig.AutoLockManagers, LeafTtlNs: int64(r.Spec.CAConfig.NodeCertExpiry),
 		HeartbeatNs: int64(r.Spec.Dispatcher.HeartbeatPeriod),
 	}
 	for i, pool := range r.DefaultAddrPool {
 		if !pool.IsValid() {
-			refused.add(fmt.Sprintf("DefaultAddrPool[%d]", i), "the prefix is empty", "give one such as 10.192.0.0/12")
+			found.refuse(fmt.Sprintf("DefaultAddrPool[%d]", i), "the prefix is empty", "give one such as 10.192.0.0/12")
 		}
 		request.AddressPools = append(request.AddressPools, pool.Masked().String())
 	}
@@ -152,39 +152,39 @@ func ParseInit(r *swarm.InitRequest) (*api.InitRequest, Findings) {
 	if len(r.DefaultAddrPool) > 0 || r.SubnetSize != dockerSubnetSize {
 		request.AddressMaskLength = r.SubnetSize
 	}
-	return request, Findings(refused)
+	return request, found
 }
 
 // ParseJoin returns the request that joins a cluster. No finding quotes the token or an address,
 // which could be a misplaced token.
 func ParseJoin(r *swarm.JoinRequest) (*api.LocalJoinRequest, Findings) {
-	var refused refusedFields
-	refused.dataPathAddr(r.DataPathAddr)
+	var found Findings
+	found.dataPathAddr(r.DataPathAddr)
 	request := &api.LocalJoinRequest{
 		Token: strings.TrimSpace(r.JoinToken), Addresses: r.RemoteAddrs,
-		Advertise: r.AdvertiseAddr, Listen: askedListenAddr(r.ListenAddr), Availability: refused.availability(r.Availability),
+		Advertise: r.AdvertiseAddr, Listen: askedListenAddr(r.ListenAddr), Availability: found.availability(r.Availability),
 	}
 	// The refusal does not quote NoToken, because Ansible masks the token's text in errors.
 	if request.Token == "" || request.Token == NoToken {
-		refused.add("JoinToken", "the request has no valid token: Warden stores no join tokens, and shows a new one only for a minute",
+		found.refuse("JoinToken", "the request has no valid token: Warden stores no join tokens, and shows a new one only for a minute",
 			"run `docker swarm join-token --rotate worker` on a manager (with Ansible, set rotate_worker_token), or `wardenctl swarm join-token worker`")
 	}
 	for i, address := range r.RemoteAddrs {
 		if strings.TrimSpace(address) == "" || len(address) > warden.HostnameMax+len(":65535") || strings.Contains(address, "TKN-") {
-			refused.add(fmt.Sprintf("RemoteAddrs[%d]", i), "this is not the address of a manager", "give HOST or HOST:PORT")
+			found.refuse(fmt.Sprintf("RemoteAddrs[%d]", i), "this is not the address of a manager", "give HOST or HOST:PORT")
 			break
 		}
 	}
-	return request, Findings(refused)
+	return request, found
 }
 
 // NoToken stands where Docker shows a join token that Warden does not have. The docker command
 // prints it as part of a command line, so it is one word without a meaning for a shell.
 const NoToken = "not-stored:repeat-join-token-with--rotate"
 
-func (f *refusedFields) dataPathAddr(address string) {
+func (all *Findings) dataPathAddr(address string) {
 	if address != "" {
-		f.add("DataPathAddr", "the tunnels between nodes use the addresses that managers see", "use --advertise-addr, or `wardenctl node update --address-add` for an address to fall back on")
+		all.refuse("DataPathAddr", "the tunnels between nodes use the addresses that managers see", "use --advertise-addr, or `wardenctl node update --address-add` for an address to fall back on")
 	}
 }
 

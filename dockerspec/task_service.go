@@ -17,10 +17,7 @@ func FormatService(line *api.Line, defaults bool) swarm.Service {
 	if previous := s.GetPrevious().GetSpec(); previous != nil {
 		shown.PreviousSpec = new(FormatServiceSpec(previous, false))
 	}
-	if e := shown.Spec.EndpointSpec; e != nil {
-		shown.Endpoint.Spec = *e
-	}
-	shown.Endpoint.Spec.Mode = cmp.Or(shown.Endpoint.Spec.Mode, swarm.ResolutionModeVIP)
+	shown.Endpoint.Spec = *shown.Spec.EndpointSpec
 	for _, p := range s.GetPorts() {
 		shown.Endpoint.Ports = append(shown.Endpoint.Ports, publishedPort(p))
 	}
@@ -41,7 +38,7 @@ func FormatServiceStatus(line *api.Line) *swarm.ServiceStatus {
 	status := &swarm.ServiceStatus{RunningTasks: r.GetRunning(), DesiredTasks: r.GetTotal()}
 	switch spec.GetMode() {
 	case api.ServiceMode_SERVICE_MODE_REPLICATED_JOB:
-		status.CompletedTasks, status.DesiredTasks = r.GetDone(), cmp.Or(spec.GetMaxConcurrent(), spec.GetReplicas())
+		status.CompletedTasks, status.DesiredTasks = r.GetDone(), atOnce(spec)
 	case api.ServiceMode_SERVICE_MODE_GLOBAL_JOB:
 		status.CompletedTasks, status.DesiredTasks = r.GetDone(), r.GetTotal()-min(r.GetTotal(), r.GetDone())
 	}

@@ -9,9 +9,9 @@ import (
 	"warden"
 )
 
-// splitZones separates the labels of a network, secret or config from the sorted zones that
-// ZonesLabel names. zones is empty if there is no such label.
-func splitZones(labels map[string]string) (rest map[string]string, zones []string, found Findings) {
+// splitZones separates the labels of a new network, secret or config from the sorted zones that
+// ZonesLabel names. Without that label, the object gets the zone of the options.
+func splitZones(labels map[string]string, opt Options) (rest map[string]string, zones []string, found Findings) {
 	rest = maps.Clone(labels)
 	delete(rest, ZonesLabel)
 	for zone := range strings.SplitSeq(labels[ZonesLabel], ",") {
@@ -19,23 +19,17 @@ func splitZones(labels map[string]string) (rest map[string]string, zones []strin
 			zones = append(zones, zone)
 		}
 	}
-	// If a misspelt label were stored, the object would silently land in another zone.
-	for _, key := range slices.Sorted(maps.Keys(rest)) {
-		if namesZone(key) {
-			found = append(found, Finding{Field: "Labels", Refusal: true,
-				Text: "the label " + warden.Clip(key) + " does not choose the zones of a network, secret or config", Hint: "write " + ZonesLabel})
-		}
-	}
-	return rest, slices.Compact(slices.Sorted(slices.Values(zones))), found
-}
-
-// zonesOfNew is like splitZones for a new object, which always gets a zone.
-func zonesOfNew(labels map[string]string, opt Options) (map[string]string, []string, Findings) {
-	rest, zones, found := splitZones(labels)
 	if len(zones) == 0 {
 		zones = []string{cmp.Or(opt.Zone, warden.DefaultZone)}
 	}
-	return rest, zones, found
+	// If a misspelt label were stored, the object would silently land in another zone.
+	for _, key := range slices.Sorted(maps.Keys(rest)) {
+		if namesZone(key) {
+			found.refuse("Labels",
+				"the label "+warden.Clip(key)+" does not choose the zones of a network, secret or config", "write "+ZonesLabel)
+		}
+	}
+	return rest, slices.Compact(slices.Sorted(slices.Values(zones))), found
 }
 
 // joinZones is the inverse of splitZones. The result is never nil.
