@@ -55,8 +55,8 @@ func (s *scene) serviceRow(sv *api.Service) serviceRow {
 		row.Mode = "container"
 	}
 	for _, p := range sv.GetPorts() {
-		_, protocol, _ := strings.Cut((&api.HostPort{Protocol: p.GetProtocol()}).Text(), "/")
-		row.Ports = append(row.Ports, portRow{Published: p.GetPublished(), Target: p.GetTarget(), Protocol: protocol, Mode: p.GetMode().Word(), Zones: sv.Answers(p)})
+		row.Ports = append(row.Ports, portRow{Published: p.GetPublished(), Target: p.GetTarget(), Protocol: p.GetProtocol().Word(),
+			Mode: p.GetMode().Word(), Zones: sv.Answers(p)})
 	}
 	var updated uint64
 	waits, lines := map[waitRow]int{}, s.tasks[sv.GetId()]

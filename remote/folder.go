@@ -170,9 +170,7 @@ func readFile(path string, limit int64) ([]byte, fs.FileMode, error) {
 	return data, info.Mode().Perm(), err
 }
 
-// write stores a context. The caller holds the context's exclusive lock.
-func (f Folder) write(name string, c *Context) error { return writeContext(f.path(name, ".json"), c) }
-
+// writeContext stores a context. The caller holds the context's exclusive lock.
 func writeContext(path string, c *Context) error {
 	data, err := Format(c)
 	if err != nil {
@@ -196,7 +194,7 @@ func (f Folder) update(ctx context.Context, name, keyID string, change func(*Con
 	case c.KeyID != keyID:
 		return nil, warden.Errorf(warden.CodeConflict, "", "another login has replaced context %s", name)
 	case change(c):
-		err = f.write(name, c)
+		err = writeContext(f.path(name, ".json"), c)
 	}
 	return c, err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -99,7 +100,7 @@ func (p *planner) zoneOf(s *serviceChange, others []string) (string, bool) {
 }
 
 // references yields the secrets and configs of a spec.
-func references(t *api.TaskSpec) func(func(key, *api.SecretReference) bool) {
+func references(t *api.TaskSpec) iter.Seq2[key, *api.SecretReference] {
 	return func(yield func(key, *api.SecretReference) bool) {
 		for i, r := range t.Files() {
 			kind := api.Kind_KIND_SECRET

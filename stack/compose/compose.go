@@ -68,15 +68,18 @@ type Origin struct {
 // The field is written as in dockerspec.Finding. For an empty or unknown field, Locate returns the
 // nearest enclosing key, or the object's own.
 func (o Origin) Locate(field string) (Position, string) {
-	for {
-		if n := o.fields[field]; n != nil {
-			return n.at, n.path()
-		}
-		if field == "" {
-			return Position{}, o.Key
-		}
+	if n := o.nearest(field); n != nil {
+		return n.at, n.path()
+	}
+	return Position{}, o.Key
+}
+
+// nearest returns the node of a field, or else of the nearest field that encloses it.
+func (o Origin) nearest(field string) *node {
+	for o.fields[field] == nil && field != "" {
 		field = field[:max(0, strings.LastIndexAny(field, ".["))]
 	}
+	return o.fields[field]
 }
 
 // from records that a field has its value from n, and returns n, which may be nil.

@@ -6,10 +6,7 @@ import "strings"
 // message quotes a whole value that depends on a variable, the result quotes the text of the file,
 // such as "${USER}". A message that has only a part of the value, or no quotes, stays as it is.
 func (o Origin) Conceal(field, message string) string {
-	for o.fields[field] == nil && field != "" {
-		field = field[:max(0, strings.LastIndexAny(field, ".["))]
-	}
-	return conceal(o.fields[field], message)
+	return conceal(o.nearest(field), message)
 }
 
 func conceal(n *node, message string) string {

@@ -118,9 +118,7 @@ func (b *builder) extend(f func(*api.ServiceSpec)) { b.extensions = append(b.ext
 // extensionKeys reads the x-warden of the service and of its ports.
 func (b *builder) extensionKeys() {
 	x := b.node.get("x-warden")
-	confinement := map[string]api.Confinement{
-		"ordinary": api.Confinement_CONFINEMENT_ORDINARY, "strict": api.Confinement_CONFINEMENT_STRICT,
-	}[x.get("confinement").str()]
+	confinement := api.Confinement(api.Confinement_value["CONFINEMENT_"+strings.ToUpper(x.get("confinement").str())])
 	if host := x.get("host_program"); host.bool() {
 		if b.node.get("image").str() != warden.HostImage {
 			b.fail(host, "a program of the host has no image of a registry", "write image: host")

@@ -146,7 +146,8 @@ func (l *loader) adopt(all, project *node) {
 			if other := all.get(section, key); other == nil && l.spend(n, 1, 0) {
 				all.keys[section].keys[key] = n
 			} else if other != nil && !equal(other, n) {
-				l.fail(n, fmt.Sprintf("is declared differently at %s:%d", other.at.File, other.at.Line), "rename one of them, or list both files under one path of include to merge them")
+				l.fail(n, "is declared differently at "+other.place(),
+					"rename one of them, or list both files under one path of include to merge them")
 			}
 		}
 	}

@@ -1,7 +1,6 @@
 package compose
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,7 +22,7 @@ func (l *loader) chooseMeaning(roots []*node) {
 			if n.reset || n.override {
 				what = strings.TrimSuffix("the tag on "+what, " on ")
 			}
-			l.compose, l.impliedBy = true, fmt.Sprintf("%s (%s:%d)", what, n.at.File, n.at.Line)
+			l.compose, l.impliedBy = true, what+" ("+n.place()+")"
 			return
 		}
 	}
@@ -43,7 +42,7 @@ func (l *loader) differs(n *node, effect string) {
 // docker command does not have.
 func (l *loader) mergeDiffers(n *node, effect string, earlier *node) {
 	if l.mergingFiles {
-		l.differs(n, fmt.Sprintf("%s %s:%d", effect, earlier.at.File, earlier.at.Line))
+		l.differs(n, effect+" "+earlier.place())
 	}
 }
 

@@ -2,7 +2,6 @@ package compose
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -35,7 +34,7 @@ func (l *loader) mergeZero(base, over *node) *node {
 		l.mergeDiffers(over, "an empty, zero or false value replaces that of", base)
 		return over
 	}
-	l.warn(over, fmt.Sprintf("has no effect: as in docker stack deploy, an empty, zero or false value does not replace that of %s:%d", base.at.File, base.at.Line),
+	l.warn(over, "has no effect: as in docker stack deploy, an empty, zero or false value does not replace that of "+base.place(),
 		"write !override before the value")
 	return base
 }
@@ -119,7 +118,7 @@ func mergeDeclared(l *loader, s *shape, base, over *node) *node {
 		// Losing these weakens the isolation.
 		for _, key := range []string{"internal", "x-warden"} {
 			if lost := base.get(key); lost != nil && lost.text != "false" && over.get(key) == nil {
-				l.warn(lost, fmt.Sprintf("has no effect: as in docker stack deploy, %s:%d replaces the whole declaration", over.at.File, over.at.Line), "repeat the key there")
+				l.warn(lost, "has no effect: as in docker stack deploy, "+over.place()+" replaces the whole declaration", "repeat the key there")
 			}
 		}
 		return over
@@ -152,7 +151,8 @@ func mergeHealthTest(l *loader, _ *shape, base, over *node) *node {
 		return over
 	}
 	if !base.empty() && !over.empty() {
-		l.warn(over, fmt.Sprintf("as in docker stack deploy, the test is appended to that of %s:%d, and does not replace it", base.at.File, base.at.Line), "write !override before the value")
+		l.warn(over, "as in docker stack deploy, the test is appended to that of "+base.place()+", and does not replace it",
+			"write !override before the value")
 	}
 	return l.appendItems(base, over)
 }
@@ -168,7 +168,7 @@ func mergeLogging(l *loader, s *shape, base, over *node) *node {
 			l.mergeDiffers(options, "the options are added to the key logging of", base)
 			return merged
 		}
-		l.warn(options, fmt.Sprintf("has no effect, as in docker stack deploy, because logging at %s:%d has no options", base.at.File, base.at.Line), "write logging: !override")
+		l.warn(options, "has no effect, as in docker stack deploy, because logging at "+base.place()+" has no options", "write logging: !override")
 		delete(merged.keys, "options")
 	}
 	return merged
@@ -263,7 +263,8 @@ func mergePorts(l *loader, _ *shape, base, over *node) *node {
 	}
 	return l.mergeByKey(base, over, key, func(old, by *node) {
 		if protocol(old) != protocol(by) || old.get("published").int() == 0 && old.get("target").str() != by.get("target").str() {
-			l.warn(old, fmt.Sprintf("has no effect: as in docker stack deploy, merging files keeps one port for each published number, here that of %s:%d", by.at.File, by.at.Line), composeHint)
+			l.warn(old, "has no effect: as in docker stack deploy, merging files keeps one port for each published number, here that of "+
+				by.place(), composeHint)
 		}
 	})
 }

@@ -186,6 +186,9 @@ func (n *node) path() string {
 	return above + "." + printable(n.name)
 }
 
+// place returns FILE:LINE.
+func (n *node) place() string { return n.at.File + ":" + strconv.Itoa(n.at.Line) }
+
 // shown quotes a scalar for a message, without the value of any variable.
 func (n *node) shown() string {
 	if n.variable {
