@@ -223,13 +223,8 @@ An imported context keeps its list of managers up to date; a file that WARDEN_CO
 		Example:           "  wardenctl context import ci ci.json\n  wardenctl --context ci service ls",
 		Args:              opt.Takes(2, 2),
 		ValidArgsFunction: opt.FileNames,
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			var data []byte
-			if args[1] == "-" {
-				data, err = ui.ReadLimited("reading the context from standard input", c.Stdin, remote.FileMax)
-			} else {
-				data, err = ui.ReadFile("reading the context", args[1], remote.FileMax)
-			}
+		RunE: func(cmd *cobra.Command, args []string) error {
+			data, err := c.ReadInput("reading the context", args[1], remote.FileMax)
 			if err == nil {
 				err = remote.UserFolder().Import(cmd.Context(), args[0], data)
 			}

@@ -132,7 +132,7 @@ An operator's key renews itself. With --static, the key never changes, so "warde
 				if err != nil {
 					return err
 				}
-				c.Changed(&api.ChangeReply{Warnings: reply.GetWarnings()})
+				c.WarnAll(reply.GetWarnings())
 				line := reply.GetInvitation()
 				if !quiet {
 					fmt.Fprintf(c.Stderr, "Send this command to %s. It works once, until %s.\n", ui.Clean(args[0]),

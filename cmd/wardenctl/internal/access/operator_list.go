@@ -64,7 +64,6 @@ func operators(ctx context.Context, d *cli.Daemon, local bool, references ...str
 // operatorListing returns the table of operators, sorted by name. Pure.
 func operatorListing(operators []*api.Operator, invited map[string][]*api.Token, f opt.Filters, id func(string) string,
 	now time.Time) ui.Listing {
-	columns := []string{"ID", "Name", "Grants", "Keys", "CreatedAt"}
 	var rows []ui.Row
 	for _, o := range slices.SortedFunc(slices.Values(operators), func(a, b *api.Operator) int {
 		return cmp.Compare(a.GetName(), b.GetName())
@@ -80,7 +79,7 @@ func operatorListing(operators []*api.Operator, invited map[string][]*api.Token,
 			})
 		}
 	}
-	return ui.Listing{Fields: columns, Shown: columns, Rows: ui.RowsOf(rows)}
+	return ui.Table(rows, "ID", "Name", "Grants", "Keys", "CreatedAt")
 }
 
 // keysText counts an operator's keys by their state, such as "1 renewing, 1 invited".

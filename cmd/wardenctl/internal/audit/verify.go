@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -106,10 +107,7 @@ func verifyExport(ctx context.Context, c *cli.Run, path string, keys []audit.Key
 		return warden.Errorf(warden.CodeUnavailable, op, "interrupted")
 	}
 	if p, ok := errors.AsType[*audit.Problem](err); ok {
-		hint := exportHints[p.Fault]
-		if hint == "" {
-			hint = "keep the file, and compare it with a new export: `wardenctl audit export`"
-		}
+		hint := cmp.Or(exportHints[p.Fault], "keep the file, and compare it with a new export: `wardenctl audit export`")
 		if result.Last != nil && result.First <= result.Last.Size {
 			c.Printf("Only records %d to %d are verified.\n", result.First, result.Last.Size)
 		}

@@ -177,18 +177,8 @@ func serviceTasks(ctx context.Context, d *cli.Daemon, id string) (*api.Service, 
 	if err != nil {
 		return nil, nil, err
 	}
-	tasks, err := d.Browse(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{id}})
-	if err != nil {
-		return nil, nil, err
-	}
-	var all []*api.Line
-	for line, err := range tasks.Each() {
-		if err != nil {
-			return nil, nil, err
-		}
-		all = append(all, line)
-	}
-	return s, all, nil
+	tasks, err := d.AllLines(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_TASK, Services: []string{id}})
+	return s, tasks, err
 }
 
 // PauseHint says what the operator can do about the paused update of s, which may be a line of a

@@ -62,12 +62,10 @@ Either all recipients are post-quantum keys, like those of "wardenctl backup key
 			return warden.Wrap("reading the recipient", err)
 		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			reply, err := d.Control.AddBackupRecipient(ctx, request)
-			if err != nil {
+			if err := c.Outcome(d.Control.AddBackupRecipient(ctx, request)); err != nil {
 				return err
 			}
-			c.Changed(reply)
-			_, err = c.Println(api.BackupKeyID(request.Key))
+			_, err := c.Println(api.BackupKeyID(request.Key))
 			return ui.WriteFailed(err)
 		}),
 	}
@@ -79,12 +77,9 @@ Either all recipients are post-quantum keys, like those of "wardenctl backup key
 func recipientListCommand(c *cli.Run) *cobra.Command {
 	var flags cli.ListFlags
 	keys := []string{"id", "name"}
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	return flags.Ls(&cobra.Command{
 		Short:   "List the recipients of backups",
 		Example: "  wardenctl backup recipient ls\n  wardenctl backup recipient ls --format '{{.Key}}'",
-		Args:    opt.Takes(0, 0),
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			f, err := opt.ParseFilters(flags.Filters, keys...)
 			if err != nil {
@@ -103,9 +98,7 @@ func recipientListCommand(c *cli.Run) *cobra.Command {
 			return flags.Print(c,
 				ui.Listing{Fields: []string{"ID", "Name", "Type", "Key"}, Shown: []string{"ID", "Name", "Type"}, Rows: ui.RowsOf(rows)})
 		}),
-	}
-	flags.Add(cmd, keys...)
-	return cmd
+	}, keys...)
 }
 
 func recipientRemoveCommand(c *cli.Run) *cobra.Command {

@@ -25,11 +25,8 @@ import (
 	"warden/internal/durable"
 )
 
-// The minimum length of a new passphrase in characters, and the maximum length of any passphrase in
-// bytes.
-const (
-	passphraseMin = 8
-)
+// passphraseMin is the minimum length of a new passphrase, in characters.
+const passphraseMin = 8
 
 // KeyFiles reads and writes the files of CA keys. A root key that is offline is opened here and
 // never reaches a daemon.

@@ -109,8 +109,7 @@ func writeIdentityStatus(out io.Writer, st *api.IdentityStatusReply, now time.Ti
 		return nil
 	}
 	fmt.Fprintln(out)
-	fields := []string{"OutsideHost", "Status", "Expires", "DNS"}
-	return ui.Listing{Fields: fields, Shown: fields, Rows: ui.RowsOf(rows)}.Write(out, "")
+	return ui.Table(rows, "OutsideHost", "Status", "Expires", "DNS").Write(out, "")
 }
 
 // rotationStep describes the last step that the rotation of w has taken. Pure.

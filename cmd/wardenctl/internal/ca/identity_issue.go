@@ -78,17 +78,14 @@ before its expiry. Only admins may issue certificates, and the audit log records
 // that a private key in the file never leaves this machine.
 func readCSR(c *ui.Console, path string) (csr *x509.CertificateRequest, err error) {
 	const op = "reading the CSR"
-	var data []byte
-	if path == "-" {
-		path = "standard input"
-		data, err = ui.ReadLimited(op+" from "+path, c.Stdin, pemfile.BytesMax)
-	} else {
-		data, err = ui.ReadFile(op, path, pemfile.BytesMax)
-	}
+	data, err := c.ReadInput(op, path, pemfile.BytesMax)
 	if err != nil {
 		return nil, err
 	}
 	defer clear(data)
+	if path == "-" {
+		path = "standard input"
+	}
 	csr, err = pemfile.Request(data)
 	return csr, warden.Wrap(op+" from "+path, err)
 }

@@ -68,12 +68,12 @@ func writeCAStatus(ctx context.Context, c *cli.Run, d *cli.Daemon, now *api.Clus
 	}
 	c.Println()
 	fields := []string{"ID", "Hostname", "Status", "Certificate", "Error"}
-	return new(cli.ListFlags).Print(c, ui.Listing{Fields: fields, Shown: fields, Rows: found.Rows(func(l *api.Line) ui.Row {
+	return ui.Listing{Fields: fields, Shown: fields, Rows: found.Rows(func(l *api.Line) ui.Row {
 		r := nodes.Row(l, "", true)
 		r["Certificate"], r["Error"] = string(clusterhealth.CertificateOf(now, l.GetObject().GetNode(), l.GetNode())),
 			l.GetNode().GetRenewError()
 		return r
-	})})
+	})}.Write(c.Stdout, "")
 }
 
 // progress is a snapshot of a root rotation.

@@ -28,14 +28,6 @@ func parseDataPathPort(text string) (uint32, error) {
 	return api.DataPathOf(uint32(port)).Ports()[0], nil
 }
 
-// knowsDataPath refuses to create a cluster with a data path port that the daemon would ignore.
-func knowsDataPath(ctx context.Context, d *cli.Daemon, port uint32) error {
-	if api.DataPathOf(port) == warden.TunnelPort {
-		return nil
-	}
-	return knows(ctx, d, warden.DataPathVersion, "--data-path-port")
-}
-
 // knows refuses a flag that the daemon would ignore, because it is older than the apply version.
 func knows(ctx context.Context, d *cli.Daemon, version uint32, flag string) error {
 	info, err := d.Info(ctx)

@@ -67,8 +67,10 @@ on 51820.`,
 			if len(request.AddressPools) > 0 { // As in Docker, one flag may list several pools.
 				request.AddressPools = strings.Split(strings.Join(request.AddressPools, ","), ",")
 			}
-			if err := knowsDataPath(ctx, d, request.DataPathPort); err != nil {
-				return err
+			if api.DataPathOf(request.DataPathPort) != warden.TunnelPort {
+				if err := knows(ctx, d, warden.DataPathVersion, "--data-path-port"); err != nil {
+					return err
+				}
 			}
 			if request.HeartbeatNs = int64(beat); beat != 0 && beat != warden.HeartbeatPeriod {
 				if err := knows(ctx, d, warden.SilenceVersion, "--dispatcher-heartbeat"); err != nil {

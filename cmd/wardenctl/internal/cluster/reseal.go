@@ -42,13 +42,9 @@ func managerSeals(ctx context.Context, d *cli.Daemon) (out []managerSeal, err er
 
 // needs describes what a manager still needs to complete the rotation.
 func (m managerSeal) needs(oldKey string) string {
-	why := "has not renewed and resealed all of its keys yet"
-	if !m.state.GetReachable() {
-		why = "does not answer"
-	}
-	what := "it renews its keys when it is back"
+	why, what := "does not answer", "it renews its keys when it is back"
 	if m.state.GetReachable() {
-		what = "it continues on its own"
+		why, what = "has not renewed and resealed all of its keys yet", "it continues on its own"
 	}
 	if oldKey != "" {
 		what += "; if it restarts before that, it needs the old unlock key " + cmp.Or(m.state.GetUnlockKeyId(), oldKey) +
@@ -59,7 +55,6 @@ func (m managerSeal) needs(oldKey string) string {
 
 // sealListing is the table of the managers. Pure.
 func sealListing(managers []managerSeal, now *api.Cluster) ui.Listing {
-	shown := []string{"ID", "Hostname", "SealedUnder", "State", "DEK"}
 	var rows []ui.Row
 	for _, m := range managers {
 		state := cmp.Or(m.state.GetLockState(), "unknown")
@@ -79,7 +74,7 @@ func sealListing(managers []managerSeal, now *api.Cluster) ui.Listing {
 		}
 		rows = append(rows, ui.Row{"ID": ui.ShortID(m.GetId()), "Hostname": m.GetHostname(), "SealedUnder": under, "State": state, "DEK": dek})
 	}
-	return ui.Listing{Fields: shown, Shown: shown, Rows: ui.RowsOf(rows)}
+	return ui.Table(rows, "ID", "Hostname", "SealedUnder", "State", "DEK")
 }
 
 // awaitResealed waits until every reachable manager has adopted the cluster's lock and DEK

@@ -306,9 +306,9 @@ func (h *health) writeNodes(w io.Writer, st *api.StatusReply) error {
 		rows[i] = nodes.Row(l, h.info.GetNodeId(), true)
 		rows[i]["ID"], rows[i]["Lock"] = ui.ShortID(l.GetObject().GetNode().GetId()), cmp.Or(l.GetNode().GetLockState(), "-")
 	}
-	shown := []string{"ID", "Hostname", "Status", "Availability", "ManagerStatus", "Lock", "Zone", "Message"}
+	table := ui.Table(rows, "ID", "Hostname", "Status", "Availability", "ManagerStatus", "Lock", "Zone", "Message")
 	fmt.Fprintln(w)
-	if err := (ui.Listing{Fields: shown, Shown: shown, Rows: ui.RowsOf(rows)}).Write(w, ""); err != nil || h.more == 0 {
+	if err := table.Write(w, ""); err != nil || h.more == 0 {
 		return err
 	}
 	_, err := fmt.Fprintf(w, "and %s: see `wardenctl node ls`\n", ui.Plural(h.more, "other node", "other nodes"))

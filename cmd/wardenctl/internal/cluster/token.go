@@ -175,7 +175,6 @@ func tokenListCommand(c *cli.Run) *cobra.Command {
 
 // TokenListing returns the table of join tokens, sorted by expiry. It leaves out invitations. Pure.
 func TokenListing(tokens []*api.Token, f opt.Filters, now time.Time) ui.Listing {
-	columns := []string{"ID", "Role", "Zone", "Uses", "BoundTo", "Status", "ExpiresAt", "CreatedAt"}
 	tokens = slices.SortedFunc(slices.Values(tokens), func(a, b *api.Token) int {
 		return cmp.Or(cmp.Compare(a.GetExpiresNs(), b.GetExpiresNs()), cmp.Compare(a.GetId(), b.GetId()))
 	})
@@ -196,7 +195,7 @@ func TokenListing(tokens []*api.Token, f opt.Filters, now time.Time) ui.Listing 
 			"CreatedAt": ui.Ago(t.GetMeta().GetCreatedNs(), now),
 		})
 	}
-	return ui.Listing{Fields: columns, Shown: columns, Rows: ui.RowsOf(rows)}
+	return ui.Table(rows, "ID", "Role", "Zone", "Uses", "BoundTo", "Status", "ExpiresAt", "CreatedAt")
 }
 
 // guardFlagsFor returns the flags that `swarm join` needs for a guarded zone, or "" for another

@@ -29,12 +29,9 @@ func Command(c *cli.Run) *cobra.Command {
 
 func listCommand(c *cli.Run) *cobra.Command {
 	var flags cli.ListFlags
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
+	return flags.Ls(&cobra.Command{
 		Short:   "List nodes",
 		Example: "  wardenctl node ls\n  wardenctl node ls --filter role=manager --format '{{.Hostname}} {{.ManagerStatus}}'",
-		Args:    opt.Takes(0, 0),
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			r, err := flags.Request(api.Kind_KIND_NODE)
 			if err != nil {
@@ -59,9 +56,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 			noteWaiting(c, waiting)
 			return err
 		}),
-	}
-	flags.Add(cmd, api.FilterKeys(api.Kind_KIND_NODE)...)
-	return cmd
+	}, api.FilterKeys(api.Kind_KIND_NODE)...)
 }
 
 // NodeListing returns the table of nodes. Unless bare is set, it marks the local node and shows a
@@ -115,32 +110,25 @@ func managerStatus(n *api.Node, st *api.NodeState) string {
 }
 
 func inspectCommand(c *cli.Run) *cobra.Command {
-	var format string
-	cmd := &cobra.Command{
-		Use:               "inspect NODE...",
-		Short:             "Show nodes as JSON or text",
-		Long:              `Show all details of one or more nodes as JSON. "self" is the node that wardenctl is connected to.`,
-		Example:           "  wardenctl node inspect --pretty self\n  wardenctl node inspect --format '{{.Certificate.NotAfter}}' worker-1",
-		Args:              opt.Takes(1, -1),
-		ValidArgsFunction: c.Names(api.Kind_KIND_NODE),
-		RunE: c.Reading(c.Inspecting(&format, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
-			n, st, err := d.Node(ctx, ref, false)
-			if err != nil {
+	return c.Inspect(api.Kind_KIND_NODE, &cobra.Command{
+		Use:     "inspect NODE...",
+		Short:   "Show nodes as JSON or text",
+		Long:    `Show all details of one or more nodes as JSON. "self" is the node that wardenctl is connected to.`,
+		Example: "  wardenctl node inspect --pretty self\n  wardenctl node inspect --format '{{.Certificate.NotAfter}}' worker-1",
+	}, func(ctx context.Context, d *cli.Daemon, ref string) (dockerview.Object, error) {
+		n, st, err := d.Node(ctx, ref, false)
+		if err != nil {
+			return nil, err
+		}
+		var blocks []*api.AddressBlock
+		// otherwise the node has no address blocks, and the manager may be too old to list them
+		if n.GetNetwork() != nil {
+			if blocks, err = cli.Listed(ctx, d, api.Kind_KIND_ADDRESS_BLOCK, false, (*api.Object).GetAddressBlock, n.GetId()); err != nil {
 				return nil, err
 			}
-			var blocks []*api.AddressBlock
-			// otherwise the node has no address blocks, and the manager may be too old to list them
-			if n.GetNetwork() != nil {
-				if blocks, err = cli.Listed(ctx, d, api.Kind_KIND_ADDRESS_BLOCK, false, (*api.Object).GetAddressBlock, n.GetId()); err != nil {
-					return nil, err
-				}
-			}
-			return dockerview.Node(n, st, blocks), nil
-		}, ui.NodeFacts...)),
-	}
-	ui.FormatFlag(cmd, &format)
-	ui.PrettyFlag(cmd, &format, "show what matters most as text")
-	return cmd
+		}
+		return dockerview.Node(n, st, blocks), nil
+	}, ui.NodeFacts...)
 }
 
 func tasksCommand(c *cli.Run) *cobra.Command {

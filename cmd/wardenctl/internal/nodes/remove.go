@@ -113,9 +113,7 @@ func removeNodes(c *cli.Run, cmd *cobra.Command, args []string, f *removeFlags) 
 				reply.Warnings = count.changed(reply.GetWarnings())
 			}
 			c.Silent(reply.GetSilentManagers())
-			for _, warning := range reply.GetWarnings() {
-				c.Warn("%s", ui.Clean(warning))
-			}
+			c.WarnAll(reply.GetWarnings())
 			c.Println(ref)
 			return "", WriteRemoval(c.Stdout, reply, f.compromised, f.rotate)
 		})

@@ -73,8 +73,7 @@ func printStays(c *cli.Run, stays []signer.Stay) error {
 		}
 		rows = append(rows, ui.Row{"Stays": s.Line, "Reason": s.Why})
 	}
-	columns := []string{"Stays", "Reason"}
-	err := ui.Listing{Fields: columns, Shown: columns, Rows: ui.RowsOf(rows)}.Write(c.Stdout, "")
+	err := ui.Table(rows, "Stays", "Reason").Write(c.Stdout, "")
 	if claimed > 0 {
 		c.Warn("the charter keeps %s that the managers report as in use: repeat the command when the updates have finished, or add --force",
 			ui.Plural(claimed, "older line", "older lines"))

@@ -59,7 +59,7 @@ func (c *Console) NoteAfter(d time.Duration, text string) (stop func()) {
 // Each calls f for every target and prints the result. It continues after a failure and returns all
 // errors.
 func (c *Console) Each(targets []string, f func(target string) (string, error)) error {
-	var failed Several
+	var failed []error
 	for _, target := range targets {
 		line, err := f(target)
 		if err != nil {
@@ -70,13 +70,7 @@ func (c *Console) Each(targets []string, f func(target string) (string, error)) 
 			c.Println(line)
 		}
 	}
-	if len(failed) == 1 {
-		return failed[0]
-	}
-	if len(failed) > 1 {
-		return failed
-	}
-	return nil
+	return Join(failed...)
 }
 
 // Changed prints the warnings of a change.

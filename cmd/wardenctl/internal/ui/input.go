@@ -19,11 +19,15 @@ import (
 // if path is "-". At a terminal it prompts without echo. Errors: CodeTooLarge, CodeNotFound,
 // CodeInvalid. No error contains the data.
 func (c *Console) readSecret(ctx context.Context, what, path string, limit int) ([]byte, error) {
-	op := "reading the " + what
+	if path == "-" && c.Terminal() != nil {
+		return c.Terminal().Ask(ctx, what, limit)
+	}
+	return c.ReadInput("reading the "+what, path, limit)
+}
+
+// ReadInput is like ReadFile, but reads standard input if path is "-".
+func (c *Console) ReadInput(op, path string, limit int) ([]byte, error) {
 	if path == "-" {
-		if t := c.Terminal(); t != nil {
-			return t.Ask(ctx, what, limit)
-		}
 		return ReadLimited(op+" from standard input", c.Stdin, limit)
 	}
 	return ReadFile(op, path, limit)
@@ -52,13 +56,7 @@ func (c *Console) ReadValue(ctx context.Context, what, path string) ([]byte, err
 // ReadConfig reads the content of a config, byte for byte. At a terminal, the input is echoed and
 // ends at end of file.
 func (c *Console) ReadConfig(_ context.Context, what, path string) ([]byte, error) {
-	op := "reading the " + what
-	value, err := []byte(nil), error(nil)
-	if path == "-" {
-		value, err = ReadLimited(op+" from standard input", c.Stdin, warden.ConfigBytesMax)
-	} else {
-		value, err = ReadFile(op, path, warden.ConfigBytesMax)
-	}
+	value, err := c.ReadInput("reading the "+what, path, warden.ConfigBytesMax)
 	c.warnOfMark(value)
 	return value, err
 }

@@ -27,15 +27,7 @@ func WriteObjects(w io.Writer, objects []dockerview.Object, format string, facts
 		if objects == nil {
 			objects = []dockerview.Object{}
 		}
-		var b bytes.Buffer
-		enc := json.NewEncoder(&b)
-		enc.SetEscapeHTML(false)
-		enc.SetIndent("", "    ")
-		if err := enc.Encode(objects); err != nil {
-			return warden.Errorf(warden.CodeInternal, "writing JSON", "%w", err)
-		}
-		_, err := w.Write(b.Bytes())
-		return WriteFailed(err)
+		return WriteObject(w, objects)
 	}
 	if format == "json" {
 		for _, o := range objects {
@@ -64,8 +56,8 @@ func WriteObjects(w io.Writer, objects []dockerview.Object, format string, facts
 	return nil
 }
 
-// WriteObject prints one object as indented JSON.
-func WriteObject(w io.Writer, o dockerview.Object) error {
+// WriteObject prints one object, or a list of them, as indented JSON.
+func WriteObject[T dockerview.Object | []dockerview.Object](w io.Writer, o T) error {
 	text, err := dockerview.JSON(o)
 	if err != nil {
 		return warden.Errorf(warden.CodeInternal, "writing JSON", "%w", err)

@@ -26,6 +26,11 @@ type Listing struct {
 	Wide   bool // do not fit the default table to a terminal
 }
 
+// Table returns a listing that shows all its fields.
+func Table(rows []Row, fields ...string) Listing {
+	return Listing{Fields: fields, Shown: fields, Rows: RowsOf(rows)}
+}
+
 // RowsOf returns a sequence that yields all rows as one piece.
 func RowsOf(rows []Row) iter.Seq2[[]Row, error] {
 	return func(yield func([]Row, error) bool) { yield(rows, nil) }
@@ -169,10 +174,7 @@ func (l Listing) badPlaceholder(err error) error {
 }
 
 func WriteFailed(err error) error {
-	if err != nil {
-		return warden.Errorf(warden.CodeInternal, "writing the output", "%w", err)
-	}
-	return nil
+	return warden.Recode(warden.CodeInternal, "writing the output", err)
 }
 
 // headerOf returns the column header for a placeholder: "MANAGER STATUS" for "ManagerStatus", and

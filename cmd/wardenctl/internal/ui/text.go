@@ -9,18 +9,15 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/docker/go-units"
+
 	"warden"
 )
 
 // shortIDLength is how many characters of an ID tables show, as Docker's do.
 const shortIDLength = 12
 
-func ShortID(id string) string {
-	if len(id) > shortIDLength {
-		return id[:shortIDLength]
-	}
-	return id
-}
+func ShortID(id string) string { return id[:min(len(id), shortIDLength)] }
 
 // Clean replaces what could drive a terminal or break a table (control and format characters,
 // invalid UTF-8) by escapes. Host names, versions and messages are reported by nodes, which are not
@@ -86,30 +83,10 @@ func Ago(ns int64, now time.Time) string {
 
 // Span returns a rounded length of time in Docker's words. Pure.
 func Span(d time.Duration) string {
-	seconds, minutes, hours := int(d.Seconds()), int(d.Minutes()), int(d.Hours()+0.5)
-	switch {
-	case seconds < 1:
-		return "less than a second"
-	case seconds == 1:
-		return "1 second"
-	case seconds < 60:
-		return fmt.Sprintf("%d seconds", seconds)
-	case minutes == 1:
-		return "about a minute"
-	case minutes < 60:
-		return fmt.Sprintf("%d minutes", minutes)
-	case hours == 1:
-		return "about an hour"
-	case hours < 48:
-		return fmt.Sprintf("%d hours", hours)
-	case hours < 24*7*2:
-		return fmt.Sprintf("%d days", hours/24)
-	case hours < 24*30*2:
-		return fmt.Sprintf("%d weeks", hours/24/7)
-	case hours < 24*365*2:
-		return fmt.Sprintf("%d months", hours/24/30)
+	if d > 24*time.Hour { // HumanDuration would call ten years less a second "9 years".
+		d = d.Round(time.Hour)
 	}
-	return fmt.Sprintf("%d years", hours/24/365)
+	return strings.ToLower(units.HumanDuration(d))
 }
 
 // Moment returns a time for people: UTC, whole seconds; "" for 0. Pure.
