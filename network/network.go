@@ -132,15 +132,7 @@ func (s *State) take(in *api.NetworkScope, d *Delta) {
 	}()
 	if in.GetDropped() || in.GetWhole() || old == nil {
 		if old != nil {
-			for k := range old.Peers {
-				d.Peers = append(d.Peers, Entry{id, k})
-			}
-			for k := range old.Services {
-				d.Services = append(d.Services, Entry{id, k})
-			}
-			for k := range old.Tasks {
-				d.Tasks = append(d.Tasks, Entry{id, k})
-			}
+			d.addEntries(id, old)
 		}
 		if old != nil || !in.GetDropped() {
 			d.Networks = append(d.Networks, id)
@@ -201,17 +193,21 @@ func (s *State) Everything() Delta {
 	d := Delta{Settings: true}
 	for id, scope := range s.Scopes {
 		d.Networks = append(d.Networks, id)
-		for k := range scope.Peers {
-			d.Peers = append(d.Peers, Entry{Scope: id, ID: k})
-		}
-		for k := range scope.Services {
-			d.Services = append(d.Services, Entry{Scope: id, ID: k})
-		}
-		for k := range scope.Tasks {
-			d.Tasks = append(d.Tasks, Entry{Scope: id, ID: k})
-		}
+		d.addEntries(id, scope)
 	}
 	return d
+}
+
+func (d *Delta) addEntries(id string, scope *Scope) {
+	for k := range scope.Peers {
+		d.Peers = append(d.Peers, Entry{id, k})
+	}
+	for k := range scope.Services {
+		d.Services = append(d.Services, Entry{id, k})
+	}
+	for k := range scope.Tasks {
+		d.Tasks = append(d.Tasks, Entry{id, k})
+	}
 }
 
 // Peers returns the scope of the node's peers, or an empty scope if s has none.

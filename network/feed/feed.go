@@ -101,12 +101,7 @@ func (f *Feed) Run(ctx context.Context) error {
 		if !f.take(changes) {
 			continue // no node is affected, so there is no need to pause
 		}
-		timer := time.NewTimer(p.next(time.Now()))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
-		}
+		warden.Sleep(ctx, p.next(time.Now()))
 	}
 }
 

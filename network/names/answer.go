@@ -3,7 +3,6 @@ package names
 import (
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/miekg/dns"
@@ -129,11 +128,6 @@ func backwards(name string) (netip.Addr, bool) {
 		return netip.Addr{}, false
 	}
 	slices.Reverse(parts)
-	for _, p := range parts {
-		if n, err := strconv.Atoi(p); err != nil || strconv.Itoa(n) != p {
-			return netip.Addr{}, false
-		}
-	}
 	a, err := netip.ParseAddr(strings.Join(parts, "."))
-	return a, err == nil
+	return a, err == nil && a.Is4()
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"warden"
 )
 
 // datagrams answers queries over UDP. Forwarded queries run in their own goroutines. If too many of
@@ -42,10 +44,7 @@ func (t *client) datagrams(conn *net.UDPConn) {
 func (t *client) rest(began time.Time) {
 	now := time.Now()
 	if d := t.pace.done(now.Sub(began), now); d > 0 {
-		select {
-		case <-time.After(d):
-		case <-t.ctx.Done():
-		}
+		warden.Sleep(t.ctx, d)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -160,10 +161,7 @@ func needed(s *network.State) (nodes []string) {
 		}
 	}
 	delete(need, "")
-	for id := range need {
-		nodes = append(nodes, id)
-	}
-	return nodes
+	return slices.Collect(maps.Keys(need))
 }
 
 // blocks maps the address blocks of nodes to node IDs.

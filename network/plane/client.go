@@ -25,6 +25,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/durable"
+	"warden/internal/unixsocket"
 	"warden/network"
 )
 
@@ -306,10 +307,7 @@ func (c *Client) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 			if status, err = stream.Recv(); err != nil {
 				break
 			}
-			select {
-			case heard <- struct{}{}:
-			default:
-			}
+			poke(heard)
 			c.trimLog()
 			if status.GetBeat() {
 				continue
@@ -333,10 +331,7 @@ func (c *Client) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 			c.cfg.Logger.Warn("the network process ended; starting it again", "error", why)
 		}
 		f(&api.PlaneStatus{Report: &api.NetworkReport{Trouble: "the network process does not run: " + trouble}})
-		select {
-		case <-ctx.Done():
-		case <-time.After(retryPause):
-		}
+		warden.Sleep(ctx, retryPause)
 	}
 }
 
@@ -347,13 +342,8 @@ func (c *Client) call(ctx context.Context, f func(context.Context) error) error 
 	defer cancel()
 	for {
 		err := api.FromError(f(ctx))
-		if warden.CodeOf(err) != warden.CodeUnavailable || ctx.Err() != nil {
+		if warden.CodeOf(err) != warden.CodeUnavailable || !warden.Sleep(ctx, retryPause) {
 			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(retryPause):
 		}
 	}
 }
@@ -372,15 +362,12 @@ func (c *Client) dial(ctx context.Context, _ string) (net.Conn, error) {
 	return c.connect(ctx)
 }
 
-// connect dials the process's socket through a file descriptor of its folder, because a socket path
-// is limited to 107 bytes.
-func (c *Client) connect(ctx context.Context) (net.Conn, error) {
-	dir, err := os.Open(c.dir)
-	if err != nil {
-		return nil, err
-	}
-	defer dir.Close()
-	return new(net.Dialer).DialContext(ctx, "unix", fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), socketFile))
+func (c *Client) connect(ctx context.Context) (conn net.Conn, err error) {
+	err = unixsocket.Within("unix", c.dir, socketFile, func(at *net.UnixAddr) error {
+		conn, err = new(net.Dialer).DialContext(ctx, at.Net, at.Name)
+		return err
+	})
+	return conn, err
 }
 
 // trimLog empties the process's log if it is larger than logMax. The process has opened the file

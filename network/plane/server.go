@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -44,7 +45,7 @@ func (s *server) serve(ctx context.Context, l net.Listener) error {
 	for {
 		select {
 		case <-first.C:
-			if callers.count() > 0 {
+			if callers.open.Load() > 0 {
 				continue
 			}
 		case <-callers.gone:
@@ -58,7 +59,7 @@ func (s *server) serve(ctx context.Context, l net.Listener) error {
 		case err := <-served:
 			return err
 		}
-		if callers.count() == 0 && s.keeper.idle() {
+		if callers.open.Load() == 0 && s.keeper.idle() {
 			s.stop()
 		}
 	}
@@ -70,9 +71,7 @@ func (s *server) stop() { s.once.Do(func() { close(s.end) }) }
 type callers struct {
 	net.Listener
 	gone chan struct{} // signals that a connection was closed
-
-	mu   sync.Mutex // guards open
-	open int
+	open atomic.Int64
 }
 
 func (c *callers) Accept() (net.Conn, error) {
@@ -80,26 +79,11 @@ func (c *callers) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.add(1)
+	c.open.Add(1)
 	return &caller{Conn: conn, end: sync.OnceFunc(func() {
-		c.add(-1)
-		select {
-		case c.gone <- struct{}{}:
-		default:
-		}
+		c.open.Add(-1)
+		poke(c.gone)
 	})}, nil
-}
-
-func (c *callers) add(n int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.open += n
-}
-
-func (c *callers) count() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.open
 }
 
 type caller struct {

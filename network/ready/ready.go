@@ -24,6 +24,7 @@ package ready
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -151,10 +152,7 @@ func (w *Watcher) Stop(taskID string) {
 // Close stops watching all tasks.
 func (w *Watcher) Close() {
 	w.mu.Lock()
-	var all []string
-	for id := range w.tasks {
-		all = append(all, id)
-	}
+	all := slices.Collect(maps.Keys(w.tasks))
 	w.mu.Unlock()
 	for _, id := range all {
 		w.Stop(id)
@@ -181,12 +179,7 @@ func (w *Watcher) wait(ctx context.Context, t *watched, p *progress) {
 		t.done = p.isComplete() && samePorts(ports, t.ports)
 		done := t.done
 		w.mu.Unlock()
-		if done {
-			return
-		}
-		select {
-		case <-time.After(p.pause(age)):
-		case <-ctx.Done():
+		if done || !warden.Sleep(ctx, p.pause(age)) {
 			return
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"syscall"
 
 	"github.com/google/nftables"
@@ -208,9 +209,7 @@ type element struct {
 
 // elements adds elements to a set or deletes them, depending on the message type kind.
 func (t *batch) elements(kind uint16, s *set, all []element) {
-	for len(all) > 0 {
-		part := all[:min(len(all), perMessage)]
-		all = all[len(part):]
+	for part := range slices.Chunk(all, perMessage) {
 		t.message(kind, unix.NLM_F_CREATE, table, func() {
 			t.text(unix.NFTA_SET_ELEM_LIST_TABLE, table.Name)
 			t.text(unix.NFTA_SET_ELEM_LIST_SET, s.name)

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -23,13 +24,7 @@ const (
 type exprs []expr.Any
 
 // rule concatenates expressions into one rule.
-func rule(parts ...exprs) exprs {
-	var all exprs
-	for _, p := range parts {
-		all = append(all, p...)
-	}
-	return all
-}
+func rule(parts ...exprs) exprs { return slices.Concat(parts...) }
 
 // native encodes v in host byte order, which the kernel uses for marks and for the results of
 // numgen and fib.
@@ -69,11 +64,11 @@ func proto(register uint32) expr.Any { return &expr.Meta{Key: expr.MetaKeyL4PROT
 func called() exprs { return exprs{proto(r0), dport(r1)} }
 
 func protocol(p byte) exprs {
-	return exprs{proto(r0), &expr.Cmp{Op: expr.CmpOpEq, Register: r0, Data: []byte{p}}}
+	return exprs{proto(r0), equalTo([]byte{p})}
 }
 
 func udpPort(port uint16) exprs {
-	return append(protocol(unix.IPPROTO_UDP), dport(r0), &expr.Cmp{Op: expr.CmpOpEq, Register: r0, Data: binary.BigEndian.AppendUint16(nil, port)})
+	return append(protocol(unix.IPPROTO_UDP), dport(r0), equalTo(binary.BigEndian.AppendUint16(nil, port)))
 }
 
 // in matches if the set contains the key that is stored in the registers from r0 on.
@@ -98,6 +93,10 @@ func isHost(source bool) exprs {
 	return exprs{&expr.Fib{Register: r0, ResultADDRTYPE: true, FlagSADDR: source, FlagDADDR: !source}, equal(r0, unix.RTN_LOCAL)}
 }
 
+// equalTo and notEqualTo compare the first bytes of r0 with data.
+func equalTo(data []byte) expr.Any    { return &expr.Cmp{Op: expr.CmpOpEq, Register: r0, Data: data} }
+func notEqualTo(data []byte) expr.Any { return &expr.Cmp{Op: expr.CmpOpNeq, Register: r0, Data: data} }
+
 func equal(register, value uint32) expr.Any {
 	return &expr.Cmp{Op: expr.CmpOpEq, Register: register, Data: native(value)}
 }
@@ -114,8 +113,9 @@ func ct(key expr.CtKey) exprs { return exprs{&expr.Ct{Key: key, Register: r0}} }
 
 func state(bits uint32) exprs { return rule(ct(expr.CtKeySTATE), masked(expr.CmpOpNeq, bits, 0)) }
 func notOpen() exprs          { return rule(ct(expr.CtKeySTATE), masked(expr.CmpOpEq, open, 0)) }
+func translated() exprs       { return rule(ct(expr.CtKeySTATUS), masked(expr.CmpOpNeq, statusDNAT, 0)) }
 func direction(d byte) exprs {
-	return append(ct(expr.CtKeyDIRECTION), &expr.Cmp{Op: expr.CmpOpEq, Register: r0, Data: []byte{d}})
+	return append(ct(expr.CtKeyDIRECTION), equalTo([]byte{d}))
 }
 
 // open matches the conntrack states of connections that were accepted earlier, and of related

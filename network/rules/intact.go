@@ -166,13 +166,7 @@ func decode(kinds []kind, b []byte, parts []uint32) {
 // now returns the generation of the ruleset, which the kernel increments with every nftables
 // transaction of any program.
 func (f *filter) now() (generation uint32, err error) {
-	err = f.ask(unix.NFT_MSG_GETGEN, 0, unix.AF_UNSPEC, nil, func(m []byte) {
-		for kind, data := range attributes(m) {
-			if kind == unix.NFTA_GEN_ID {
-				generation = binary.BigEndian.Uint32(data)
-			}
-		}
-	})
+	err = f.ask(unix.NFT_MSG_GETGEN, 0, unix.AF_UNSPEC, nil, func(m []byte) { generation = numberOf(m, unix.NFTA_GEN_ID) })
 	if err == nil && generation == 0 {
 		err = errors.New("the kernel did not report the generation of its ruleset")
 	}

@@ -98,16 +98,7 @@ func (h *Host) applyPeers(s *network.State, d network.Delta, ways Ways) {
 		in := scope.Peers[e.ID]
 		p := peer{number: in.GetNumber(), blocks: prefixes(in.GetBlocks())}
 		p.address, _ = parse4(in.GetAddress())
-		for _, s := range in.GetIps() {
-			if ip, ok := parse4(s); ok { // only tunnel traffic uses IPv6
-				p.ips = append(p.ips, ip)
-			}
-		}
-		for _, s := range in.GetSaidIps() {
-			if ip, ok := parse4(s); ok {
-				p.said = append(p.said, ip)
-			}
-		}
+		p.ips, p.said = addresses4(in.GetIps()), addresses4(in.GetSaidIps()) // only tunnel traffic uses IPv6
 		if p.number != h.own.number && p.address != 0 && ways != nil {
 			p.device = ways(e.ID)
 		}

@@ -3,10 +3,12 @@ package rules
 import (
 	"fmt"
 	"math/bits"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
 	"warden"
 )
 
@@ -136,7 +138,7 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			// Leave other loopback addresses alone, such as systemd's resolver at 127.0.0.53:
 			//
 			//	ip daddr 127.0.0.0/8 ip daddr != 127.0.0.1 return
-			rule(loopback(), exprs{daddr(r0), &expr.Cmp{Op: expr.CmpOpNeq, Register: r0, Data: []byte{127, 0, 0, 1}}}, back()),
+			rule(loopback(), exprs{daddr(r0), notEqualTo([]byte{127, 0, 0, 1})}, back()),
 			rule(isHost(false), called(), find(setPorts, unix.NFT_REG_VERDICT)),
 		}},
 		{hook("way", nftables.ChainTypeFilter, pre, dstnat+1), []exprs{
@@ -193,7 +195,7 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			//
 			//	iifname "wdt*" oifname "wdf*" ct status dnat ip daddr @gateways
 			//	  ip saddr != @internal accept
-			rule(iif(tasks), oif(tunnels), ct(expr.CtKeySTATUS), masked(expr.CmpOpNeq, statusDNAT, 0), to(setGateways), notFrom(setInternal), accept()),
+			rule(iif(tasks), oif(tunnels), translated(), to(setGateways), notFrom(setInternal), accept()),
 			rule(iif(tasks), jump("sender")),         // nft: iifname "wdt*" jump sender
 			rule(oif(tasks), goTo("receiver")),       // nft: oifname "wdt*" goto receiver
 			rule(iif(tasks), oif(tunnels), accept()), // nft: iifname "wdt*" oifname "wdf*" accept
@@ -238,7 +240,7 @@ func ruleset(own [4]byte, isBlind, isZoneless bool) []chain {
 			// Handle a task that connects to itself through its service:
 			//
 			//	ct status dnat ip saddr . ip daddr @self snat to 169.254.1.1
-			rule(ct(expr.CtKeySTATUS), masked(expr.CmpOpNeq, statusDNAT, 0), exprs{saddr(r0), daddr(r1)}, in(setSelf), snat(gateway[:])),
+			rule(translated(), exprs{saddr(r0), daddr(r1)}, in(setSelf), snat(gateway[:])),
 			// nft: oifname { "wdf*", "wdt*" } ip saddr != own fib saddr type local snat to own
 			rule(oif(tunnels), notOwn(own), isHost(true), snat(own[:])),
 			rule(oif(tasks), notOwn(own), isHost(true), snat(own[:])),
@@ -317,11 +319,7 @@ func draws(k int) []uint32 {
 	if k == 0 {
 		return []uint32{1}
 	}
-	var n []uint32
-	for range tries {
-		n = append(n, 1<<k)
-	}
-	return append(n, 1<<(k-1))
+	return append(slices.Repeat([]uint32{1 << k}, tries), 1<<(k-1))
 }
 
 func draw(register, n uint32) expr.Any {
@@ -363,20 +361,20 @@ func priority(isWritten bool, register uint32) expr.Any {
 func index(key expr.MetaKey) exprs { return exprs{&expr.Meta{Key: key, Register: r0}} }
 
 func loopback() exprs {
-	return exprs{ipHeader(r0, 16, 1), &expr.Cmp{Op: expr.CmpOpEq, Register: r0, Data: []byte{127}}}
+	return exprs{ipHeader(r0, 16, 1), equalTo([]byte{127})}
 }
 
 func to16(prefix uint32) exprs {
-	return exprs{ipHeader(r0, 16, 2), &expr.Cmp{Op: expr.CmpOpEq, Register: r0, Data: []byte{byte(prefix >> 24), byte(prefix >> 16)}}}
+	return exprs{ipHeader(r0, 16, 2), equalTo([]byte{byte(prefix >> 24), byte(prefix >> 16)})}
 }
 
 // isOursBack matches packets whose reply would leave through one of Warden's devices.
 func isOursBack() exprs {
-	return exprs{&expr.Fib{Register: r0, ResultOIFNAME: true, FlagSADDR: true}, &expr.Cmp{Op: expr.CmpOpEq, Register: r0, Data: []byte(ours[:2])}}
+	return exprs{&expr.Fib{Register: r0, ResultOIFNAME: true, FlagSADDR: true}, equalTo([]byte(ours[:2]))}
 }
 
 func notOwn(own [4]byte) exprs {
-	return exprs{saddr(r0), &expr.Cmp{Op: expr.CmpOpNeq, Register: r0, Data: own[:]}}
+	return exprs{saddr(r0), notEqualTo(own[:])}
 }
 
 // deviceAndSource loads the name of the input device, which takes four registers, and the source
@@ -391,7 +389,7 @@ func target() exprs { return exprs{daddr(r0), proto(r1), dport(r2)} }
 // senderMAC matches frames whose source MAC address does not have the prefix of a node's VXLAN
 // device.
 func senderMAC() exprs {
-	return exprs{frame(r0, 6, 3), &expr.Cmp{Op: expr.CmpOpNeq, Register: r0, Data: []byte{passPrefix >> 8, passPrefix & 0xff, markPassed}}}
+	return exprs{frame(r0, 6, 3), notEqualTo([]byte{passPrefix >> 8, passPrefix & 0xff, markPassed})}
 }
 
 // senderNumber loads the last four bytes of the source MAC address, which equal the sending node's
@@ -413,7 +411,7 @@ func passed() exprs {
 // fromProgram matches packets that a user-space socket sends. The kernel's own sockets have no
 // owner.
 func fromProgram() exprs {
-	return exprs{&expr.Meta{Key: expr.MetaKeySKUID, Register: r0}, &expr.Cmp{Op: expr.CmpOpNeq, Register: r0, Data: native(^uint32(0))}}
+	return exprs{&expr.Meta{Key: expr.MetaKeySKUID, Register: r0}, notEqualTo(native(^uint32(0)))}
 }
 
 // nowhere matches packets for an unused address in the pools, such as a virtual IP without a ready
@@ -428,7 +426,7 @@ func segmentSize() exprs {
 	return rule(protocol(unix.IPPROTO_TCP), exprs{
 		transport(r0, 13, 1),
 		&expr.Bitwise{SourceRegister: r0, DestRegister: r0, Len: 1, Mask: []byte{2}, Xor: []byte{0}},
-		&expr.Cmp{Op: expr.CmpOpNeq, Register: r0, Data: []byte{0}},
+		notEqualTo([]byte{0}),
 		&expr.Rt{Register: r0, Key: expr.RtTCPMSS},
 		&expr.Byteorder{SourceRegister: r0, DestRegister: r0, Op: expr.ByteorderHton, Len: 2, Size: 2},
 		&expr.Exthdr{SourceRegister: r0, Type: 2, Offset: 2, Len: 2, Op: expr.ExthdrOpTcpopt},

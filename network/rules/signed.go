@@ -54,12 +54,12 @@ func signedRuleset(chains []chain) []chain {
 		// to a program of the host, past any firewall in front of the host.
 		chain{hook("signed_input", nftables.ChainTypeFilter, nftables.ChainHookInput, afterFilter), []exprs{
 			// nft: ct mark 0xd6 ct direction original ct status dnat drop
-			rule(ctMark(markPort), direction(original), ct(expr.CtKeySTATUS), masked(expr.CmpOpNeq, statusDNAT, 0), drop()),
+			rule(ctMark(markPort), direction(original), translated(), drop()),
 		}},
 		chain{hook("signed_out", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, afterFilter), []exprs{
 			// nft: oifname != { "wd*", "lo" } ip daddr @pools ct direction original ct status dnat
 			// drop
-			rule(escapes, direction(original), ct(expr.CtKeySTATUS), masked(expr.CmpOpNeq, statusDNAT, 0), drop()),
+			rule(escapes, direction(original), translated(), drop()),
 			// nft: oifname != { "wd*", "lo" } ip daddr @pools udp dport 7790 drop
 			rule(escapes, udpPort(passPort), drop()),
 			// nft: oifname "wdt*" ct mark 0xd6 ct direction original goto signed_ports

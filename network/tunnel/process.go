@@ -20,6 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 	wireguard "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun"
+
+	"warden/internal/unixsocket"
 )
 
 // verb is the hidden command that runs warden as the process of one device. Its arguments are the
@@ -241,16 +243,10 @@ func (m maker) startUserspace(d *device, mtu int) (*userspace, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	short, done, err := shorten(path)
+	l, err := unixsocket.ListenWithin("unix", m.dir, name)
 	if err != nil {
 		return nil, err
 	}
-	defer done()
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: short})
-	if err != nil {
-		return nil, err
-	}
-	l.SetUnlinkOnClose(false)
 	defer l.Close()
 	socket, err := l.File()
 	if err != nil {
@@ -327,23 +323,12 @@ func attachTUN(name string) (*os.File, error) {
 	return f, nil
 }
 
-// shorten returns an equivalent of path that fits the length limit of socket addresses. The result
-// is valid until done is called.
-func shorten(path string) (short string, done func(), err error) {
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return "", nil, err
-	}
-	return fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(path)), func() { dir.Close() }, nil
-}
-
-func (u *userspace) dial() (net.Conn, error) {
-	short, done, err := shorten(u.socket)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	return net.Dial("unix", short)
+func (u *userspace) dial() (conn net.Conn, err error) {
+	err = unixsocket.Within("unix", filepath.Dir(u.socket), filepath.Base(u.socket), func(at *net.UnixAddr) error {
+		conn, err = net.Dial(at.Net, at.Name)
+		return err
+	})
+	return conn, err
 }
 
 func (u *userspace) isDead() bool {

@@ -620,10 +620,7 @@ func (t *Tunnels) Check(ctx context.Context, nodeID string) *api.NetworkFinding 
 		finding.PeerId = nodeID
 	}
 	for (finding.GetClass() == api.FindingSilent || finding.GetClass() == noRoute) && time.Since(began) < checkTime && ctx.Err() == nil {
-		select {
-		case <-time.After(checkPause):
-		case <-ctx.Done():
-		}
+		warden.Sleep(ctx, checkPause)
 		if t.speaks(nodeID) {
 			return nil
 		}
