@@ -54,7 +54,7 @@ func (d *Daemon) autoJoinNote() string {
 
 // joinByItself tries to join as a worker, until the node is in a cluster or ctx ends.
 func (d *Daemon) joinByItself(ctx context.Context) {
-	defer d.autoJoined.note(nil, nil, "")
+	defer d.autoJoined.set(nil)
 	var request join.Request
 	var last tokens.Token
 	var due time.Time

@@ -300,6 +300,23 @@ func (d *Daemon) load() error {
 	return d.start(id, nil)
 }
 
+// parts returns the node's identity, manager and agent as of one moment. Each may be nil.
+func (d *Daemon) parts() (*identity, *manager.Manager, *agent.Agent) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.identity, d.manager, d.agent
+}
+
+// background runs each job in a goroutine. stop ends their context and waits for them.
+func background(ctx context.Context, jobs ...func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	for _, job := range jobs {
+		running.Go(func() { job(ctx) })
+	}
+	return func() { cancel(); running.Wait() }
+}
+
 func (d *Daemon) set(f func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -464,28 +481,23 @@ func (d *Daemon) startAgent() {
 		Killed:      d.whyKilled,
 		WorkloadAPI: workloadapi.New(d.logger.With("part", "workload-api")),
 	})
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	stop := background(context.Background(), func(ctx context.Context) {
 		if err := a.Run(ctx); err != nil && ctx.Err() == nil && warden.CodeOf(err) != warden.CodeEvicted {
 			d.fail(warden.Wrap("running the agent", err))
 		}
-	}()
-	var reconnecting sync.WaitGroup
-	reconnecting.Go(func() { d.keepReconnecting(ctx, i, func() string { id, _ := a.Session(); return id }) })
+	}, func(ctx context.Context) {
+		d.keepReconnecting(ctx, i, func() string { id, _ := a.Session(); return id })
+	})
 	d.set(func() {
 		d.agent = a
-		d.stop = func() { cancel(); <-done; reconnecting.Wait(); offline.save() }
+		d.stop = func() { stop(); offline.save() }
 	})
 }
 
 // install stores a renewed leaf. If the leaf changes the node's role, the manager is started or
 // stopped in the background, so that the reply is not held up.
 func (d *Daemon) install(r *api.InstallRequest) error {
-	d.mu.Lock()
-	i := d.identity
-	d.mu.Unlock()
+	i, _, _ := d.parts()
 	if i == nil {
 		return warden.Errorf(warden.CodeUninitialized, "installing a leaf", "the node has left its cluster")
 	}
@@ -551,9 +563,7 @@ func (d *Daemon) evicted(r *api.EvictRequest) { d.evicting.Go(func() { d.evict(r
 func (d *Daemon) evict(r *api.EvictRequest) {
 	d.op.Lock()
 	defer d.op.Unlock()
-	d.mu.Lock()
-	i := d.identity
-	d.mu.Unlock()
+	i, _, _ := d.parts()
 	if i == nil {
 		return // The node has left the cluster meanwhile.
 	}
@@ -579,9 +589,7 @@ func (d *Daemon) evict(r *api.EvictRequest) {
 
 // describe returns the description that the node sends to its manager.
 func (d *Daemon) describe() *api.NodeDescription {
-	d.mu.Lock()
-	i := d.identity
-	d.mu.Unlock()
+	i, _, _ := d.parts()
 	var si unix.Sysinfo_t
 	memory := int64(0)
 	if err := unix.Sysinfo(&si); err == nil {

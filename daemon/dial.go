@@ -23,9 +23,7 @@ const ownTime = 3 * time.Second
 // dial tries the node door of each known manager in turn. It returns the first connection and that
 // manager's node ID. silent is the ID of a manager that has stopped answering.
 func (d *Daemon) dial(ctx context.Context, silent string) (net.Conn, string, error) {
-	d.mu.Lock()
-	i, m := d.identity, d.manager
-	d.mu.Unlock()
+	i, m, _ := d.parts()
 	if i == nil {
 		return nil, "", warden.Errorf(warden.CodeUninitialized, "dialling a manager", "the node has left its cluster")
 	}

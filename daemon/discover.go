@@ -119,14 +119,10 @@ func (o *outcome) get() error {
 // startDiscovery runs the jobs that use Config.Discovery, until stop is called. Nothing else in the
 // daemon waits for the back end.
 func (d *Daemon) startDiscovery(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var jobs sync.WaitGroup
-	if d.cfg.Discovery != nil {
-		jobs.Go(func() { d.scout(ctx) })
-		jobs.Go(func() { d.stayRegistered(ctx) })
-		jobs.Go(func() { d.joinByItself(ctx) })
+	if d.cfg.Discovery == nil {
+		return func() {}
 	}
-	return func() { cancel(); jobs.Wait() }
+	return background(ctx, d.scout, d.stayRegistered, d.joinByItself)
 }
 
 // scout searches for managers whenever the node is lost, until ctx ends. It also moves a session
@@ -134,9 +130,7 @@ func (d *Daemon) startDiscovery(ctx context.Context) (stop func()) {
 func (d *Daemon) scout(ctx context.Context) {
 	var due time.Time
 	for pause := searchMin; warden.Sleep(ctx, searchMin); {
-		d.mu.Lock()
-		i, m, a := d.identity, d.manager, d.agent
-		d.mu.Unlock()
+		i, m, a := d.parts()
 		var session string
 		if i == nil || a == nil {
 			d.leads.drop(func(lead) bool { return true })
@@ -145,7 +139,7 @@ func (d *Daemon) scout(ctx context.Context) {
 		}
 		lost := i != nil && a != nil && d.lost(session, m)
 		if !lost {
-			d.searched.note(nil, nil, "")
+			d.searched.set(nil)
 		}
 		detour := d.leads.used()
 		direct := ""
@@ -247,7 +241,7 @@ func (d *Daemon) stayRegistered(ctx context.Context) {
 			d.registered.note(err, d.logger, "failed to update this manager's entry in discovery")
 		})
 		end()
-		d.registered.note(nil, nil, "")
+		d.registered.set(nil)
 	}
 }
 

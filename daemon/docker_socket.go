@@ -28,13 +28,9 @@ func (d *Daemon) serveDocker(ctx context.Context, l net.Listener) (stop func()) 
 			caller := dockerapi.LocalCaller(fmt.Sprint("uid:", who.(socketCaller).uid), conn)
 			return peer.NewContext(ctx, &peer.Peer{AuthInfo: who}), caller, nil
 		}})
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() { // ends with ctx
-		defer close(done)
+	return background(ctx, func(ctx context.Context) {
 		if err := server.Serve(ctx, l); err != nil {
 			d.fail(err)
 		}
-	}()
-	return func() { cancel(); <-done }
+	})
 }

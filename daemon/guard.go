@@ -14,12 +14,10 @@ import (
 
 // ledger returns the node's ledger, or nil unless the node is guarded and in a cluster.
 func (d *Daemon) ledger() *ledger.Ledger {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.identity == nil {
-		return nil
+	if i, _, _ := d.parts(); i != nil {
+		return i.ledger
 	}
-	return d.identity.ledger
+	return nil
 }
 
 // refuse puts a refusal of a guarded host into the log and into the node's report.
@@ -89,10 +87,7 @@ func (d *Daemon) setGuard(r *api.GuardSettings) error {
 	}
 	if l := d.ledger(); l != nil {
 		l.Repin(pin)
-		d.mu.Lock()
-		a := d.agent
-		d.mu.Unlock()
-		if a != nil {
+		if _, _, a := d.parts(); a != nil {
 			a.Redial() // A manager asks only a new session how much of the chain the node has.
 		}
 	}
@@ -162,9 +157,7 @@ func (d *Daemon) removeVolume(ctx context.Context, name string) error {
 	if d.hostGuard() == nil {
 		return warden.Hint(errNotGuarded, "run `wardenctl volume rm` on a manager")
 	}
-	d.mu.Lock()
-	a := d.agent
-	d.mu.Unlock()
+	_, _, a := d.parts()
 	// A missing volume is removed too, which completes an interrupted removal.
 	existed := d.dir.has(path.Join(volumesDir, name))
 	if a != nil {

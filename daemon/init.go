@@ -13,6 +13,7 @@ import (
 	"warden/clusterkeys"
 	"warden/internal/durable"
 	"warden/manager"
+	"warden/store"
 )
 
 // Init creates a cluster with this node as its first manager. The key file is written last, so an
@@ -91,8 +92,7 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	if node.Availability == api.Availability_AVAILABILITY_UNSPECIFIED {
 		node.Availability = api.Availability_AVAILABILITY_DRAIN
 	}
-	host, _, _ := net.SplitHostPort(address)
-	node.Ip = host
+	node.Ip, _, _ = net.SplitHostPort(address)
 	id, err := firstLeaf(authority, node, ttl, now)
 	if err != nil {
 		return nil, warden.Wrap(op, err)
@@ -107,16 +107,10 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 	if err := durable.MkdirPrivate(d.dir.file(raftDir)); err != nil {
 		return nil, err
 	}
-	put := func(o *api.Object) *api.Operation {
-		return &api.Operation{Of: &api.Operation_Put{Put: &api.Put{Object: o}}}
-	}
 	err = manager.Bootstrap(ctx, manager.Config{
 		ClusterID: id.ClusterID, NodeID: id.NodeID, Dir: d.dir.file(raftDir), Sealer: id.Keyring, Logger: d.logger,
-	}, &api.Command{Actor: actor, RequestId: warden.NewID(), Action: "create cluster", Operations: []*api.Operation{
-		put(&api.Object{Of: &api.Object_Cluster{Cluster: cluster}}),
-		put(&api.Object{Of: &api.Object_Zone{Zone: &api.Zone{Id: warden.NewID(), Name: warden.DefaultZone}}}),
-		put(&api.Object{Of: &api.Object_Node{Node: node}}),
-	}})
+	}, store.NamedCommand("create cluster", actor,
+		store.Put(cluster, 0), store.Put(&api.Zone{Id: warden.NewID(), Name: warden.DefaultZone}, 0), store.Put(node, 0)))
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}

@@ -39,9 +39,7 @@ func (d *Daemon) awaitReady(ctx context.Context) error {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		d.mu.Lock()
-		m := d.manager
-		d.mu.Unlock()
+		_, m, _ := d.parts()
 		if m != nil && m.Ready() {
 			return nil
 		}
@@ -229,37 +227,23 @@ func (l *local) Info(_ context.Context, r *api.InfoRequest) (*api.InfoReply, err
 		info.Facts = l.d.facts()
 	}
 	if r.GetHost() {
-		info.Description, info.Managers = l.d.describe(), l.d.knownManagers()
-		if to := l.d.sealedTo(); to != nil {
-			info.UnlockRecipient, info.UnlockShares = to[:], l.d.dir.readShares()
+		info.Description = l.d.describe()
+		if i, _, _ := l.d.parts(); i != nil {
+			list, _ := i.known()
+			info.Managers = list.GetManagers()
+			if to := i.sealedTo(); to != nil {
+				info.UnlockRecipient, info.UnlockShares = to[:], l.d.dir.readShares()
+			}
 		}
 	}
 	return info, nil
 }
 
-// sealedTo returns the recipient of a running manager's key file, or nil if there is none.
-func (d *Daemon) sealedTo() *autolock.Recipient {
-	d.mu.Lock()
-	i := d.identity
-	d.mu.Unlock()
-	if i == nil {
-		return nil
-	}
+// sealedTo returns the recipient of the key file, or nil if there is none.
+func (i *identity) sealedTo() *autolock.Recipient {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.recipient
-}
-
-// knownManagers returns the managers that this node would dial.
-func (d *Daemon) knownManagers() []*api.ManagerInfo {
-	d.mu.Lock()
-	i := d.identity
-	d.mu.Unlock()
-	if i == nil {
-		return nil
-	}
-	list, _ := i.known()
-	return list.GetManagers()
 }
 
 func (d *Daemon) info() *api.InfoReply {

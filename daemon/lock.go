@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
@@ -178,7 +177,7 @@ func at(name string) {
 // unlock.
 func (d *Daemon) askLock(i *identity) (forbidden bool) {
 	known, stale := i.known()
-	if id, _ := i.now(); !slices.ContainsFunc(known.GetManagers(), func(m *api.ManagerInfo) bool { return m.NodeId == id.NodeID }) {
+	if id, _ := i.now(); infoOf(known, id.NodeID) == nil {
 		// The node has just joined and got the lock state with its grant. The other managers would
 		// refuse the request, because the node has not had a session yet.
 		return false
@@ -206,9 +205,7 @@ func (d *Daemon) askLock(i *identity) (forbidden bool) {
 // lockStatus reports how this manager's keys are sealed, compared with the cluster's lock settings
 // in its replica.
 func (d *Daemon) lockStatus(i *identity) *api.ManagerLock {
-	d.mu.Lock()
-	m := d.manager
-	d.mu.Unlock()
+	_, m, _ := d.parts()
 	i.mu.Lock()
 	id, to := i.id, i.recipient
 	i.mu.Unlock()
@@ -257,9 +254,7 @@ type lockKeeper struct {
 	caughtUp func(since time.Time) bool // Manager.CaughtUpSince
 
 	done chan struct{} // closed when run has returned
-
-	mu  sync.Mutex // guards err
-	err error      // result of the last attempt
+	last outcome       // of the last attempt
 }
 
 func newLockKeeper(d *Daemon, m *manager.Manager, i *identity, s *autolock.Sealer) *lockKeeper {
@@ -284,12 +279,11 @@ func (k *lockKeeper) end() {
 
 // trouble returns why the last attempt to apply the lock settings failed, or "" if it succeeded.
 func (k *lockKeeper) trouble() string {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.err == nil {
+	err := k.last.get()
+	if err == nil {
 		return ""
 	}
-	return "this manager could not apply the cluster's lock settings and tries again: " + k.err.Error()
+	return "this manager could not apply the cluster's lock settings and tries again: " + err.Error()
 }
 
 // run applies every change of the cluster's record until end is called or the manager stops. A
@@ -319,9 +313,7 @@ func (k *lockKeeper) run() {
 		if errors.Is(err, errReplaced) || k.ctx.Err() != nil {
 			return
 		}
-		k.mu.Lock()
-		k.err = err
-		k.mu.Unlock()
+		k.last.set(err)
 		if !proto.Equal(k.d.lockStatus(k.i), before) {
 			k.m.LockChanged()
 		}

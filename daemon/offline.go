@@ -204,8 +204,6 @@ func (o *offline) save() {
 // guardTasks ends the tasks of a locked manager when the offline limit runs out. It runs an agent
 // only at that moment. Until then, the tasks only get the Workload API, which needs no key.
 func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
 	offline := d.openOffline()
 	a := agent.New(agent.Config{
 		NodeID: kf.NodeID, ClusterID: kf.ClusterID, Executor: d.cfg.Executor, Network: d.network,
@@ -219,23 +217,19 @@ func (d *Daemon) guardTasks(kf *autolock.KeyFile) {
 			return nil, "", ctx.Err()
 		},
 	})
-	go func() {
-		defer close(done)
-		var serving sync.WaitGroup
-		before, reached := context.WithCancel(ctx)
-		serving.Go(func() {
+	stop := background(context.Background(), func(ctx context.Context) {
+		stopServing := background(ctx, func(before context.Context) {
 			if err := a.ServeIdentities(before); err != nil && before.Err() == nil {
 				d.logger.Warn("failed to serve the Workload API while this manager is locked", "error", err)
 			}
 		})
 		cut := offline.Await(ctx, nil)
-		reached()
-		if serving.Wait(); cut == nil {
+		if stopServing(); cut == nil {
 			return
 		}
 		if err := a.Run(ctx); err != nil && ctx.Err() == nil {
 			d.logger.Error("failed to end the tasks of this locked manager", "error", err)
 		}
-	}()
-	d.set(func() { d.stop = func() { cancel(); <-done; offline.save() } })
+	})
+	d.set(func() { d.stop = func() { stop(); offline.save() } })
 }

@@ -93,9 +93,7 @@ func (l *revocationList) get() ([]byte, error) {
 	if time.Since(l.made) <= listAge {
 		return l.der, l.err
 	}
-	l.d.mu.Lock()
-	m := l.d.manager
-	l.d.mu.Unlock()
+	_, m, _ := l.d.parts()
 	if m == nil {
 		return nil, warden.Errorf(warden.CodeNotManager, "", "this daemon is no manager, or is locked")
 	}

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -33,15 +34,11 @@ func poolsFor(asked []string) []string {
 // freePool returns the first of the pools that overlaps none of the routes; "" if there is none.
 // Pure.
 func freePool(pools []string, routes []netip.Prefix) string {
-next:
 	for _, text := range pools {
 		pool := netip.MustParsePrefix(text)
-		for _, r := range routes {
-			if r.Bits() >= widestRoute && r.Overlaps(pool) {
-				continue next
-			}
+		if !slices.ContainsFunc(routes, func(r netip.Prefix) bool { return r.Bits() >= widestRoute && r.Overlaps(pool) }) {
+			return text
 		}
-		return text
 	}
 	return ""
 }

@@ -28,9 +28,7 @@ func (d *Daemon) hostNotes() (notes []string) {
 		}
 		notes = append(notes, "the daemon's memory can be swapped, so keys and secrets can reach the disk: "+remedy)
 	}
-	d.mu.Lock()
-	m := d.manager
-	d.mu.Unlock()
+	_, m, _ := d.parts()
 	if m == nil || !m.Ready() {
 		return notes
 	}

@@ -115,9 +115,7 @@ func (d *Daemon) follows(i *identity, to *api.ManagerInfo) error {
 func (d *Daemon) keepReconnecting(ctx context.Context, i *identity, session func() string) {
 	p := i.pendingAddresses
 	for pause := searchMin; p.await(ctx) && warden.Sleep(ctx, pause); {
-		d.mu.Lock()
-		m := d.manager
-		d.mu.Unlock()
+		_, m, _ := d.parts()
 		var err error
 		switch kept, with := p.get(), session(); {
 		case len(kept.Addresses) == 0:

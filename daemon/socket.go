@@ -94,12 +94,10 @@ func (d *Daemon) actorOf(ctx context.Context) (*api.Actor, error) {
 		return nil, warden.Errorf(warden.CodeDenied, "authenticating caller", "no credentials")
 	}
 	a := &api.Actor{Kind: "uid", Name: strconv.FormatUint(uint64(c.uid), 10)}
-	d.mu.Lock()
-	if d.identity != nil {
-		id, _ := d.identity.now()
+	if i, _, _ := d.parts(); i != nil {
+		id, _ := i.now()
 		a.Via = id.NodeID
 	}
-	d.mu.Unlock()
 	return a, nil
 }
 

@@ -79,9 +79,7 @@ func (d *Daemon) troubles() []error {
 // obstacle returns the problem that keeps this manager from leading or from following a leader, or
 // nil. While such a problem exists, the usual advice for a lost majority would be misleading.
 func (d *Daemon) obstacle() error {
-	d.mu.Lock()
-	i, m := d.identity, d.manager
-	d.mu.Unlock()
+	i, m, _ := d.parts()
 	if i == nil || m == nil {
 		return nil
 	}

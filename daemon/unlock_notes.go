@@ -46,9 +46,7 @@ func numbersField(name string, numbers []uint32) []*api.AuditField {
 // The caller holds d.op.
 func (d *Daemon) noteUnlock(actor *api.Actor, err error, fields ...*api.AuditField) {
 	d.noteLocked(actor, "unlock manager", err, fields...)
-	d.mu.Lock()
-	m, identity := d.manager, d.identity
-	d.mu.Unlock()
+	identity, m, _ := d.parts()
 	if err != nil || m == nil {
 		return
 	}
