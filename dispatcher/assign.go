@@ -49,10 +49,6 @@ type assignment struct {
 	secrets map[version]int
 }
 
-func newAssignment(zone string) assignment {
-	return assignment{zone: zone, tasks: map[string]*api.Task{}, secrets: map[version]int{}}
-}
-
 // holding is what a node has been sent. It is like assignment, but keeps no records of tasks,
 // because the store replaces each record as soon as the node reports on the task.
 type holding struct {
@@ -85,7 +81,7 @@ type refusal struct{ taskID, reason string }
 // is also empty for a node that is moving to another zone, once its tasks have ended.
 func wanted(v view, nodeID, leafZone string, broken map[version]string) (assignment, []refusal) {
 	node := v.Node(nodeID)
-	want := newAssignment(node.GetZone())
+	want := assignment{zone: node.GetZone(), tasks: map[string]*api.Task{}, secrets: map[version]int{}}
 	if node == nil || node.GetZone() != leafZone || leaving(v, nodeID) != nil {
 		return want, nil
 	}

@@ -36,22 +36,16 @@ type watched struct {
 	closed func()
 }
 
-func watch(conn net.Conn, closed func()) *watched { return &watched{Conn: conn, closed: closed} }
-
 // Close closes the connection.
 func (w *watched) Close() error {
 	w.once.Do(w.closed)
 	return w.Conn.Close()
 }
 
-// ended interprets the error of a stream's Recv. It reports whether the stream has ended, and
-// returns a nil error for an orderly end (io.EOF).
-func ended(err error) (bool, error) {
-	switch {
-	case err == nil:
-		return false, nil
-	case errors.Is(err, io.EOF):
-		return true, nil
+// cutShort returns the error for a stream that the node must not end. err is the result of Recv.
+func cutShort(err error) error {
+	if err == nil || errors.Is(err, io.EOF) {
+		return errStreamEnded
 	}
-	return true, api.FromError(err)
+	return api.FromError(err)
 }

@@ -282,12 +282,7 @@ const describedBytesMax = 1 << 20
 // postpone storing it. If the descriptions do not fit into one report, successive calls rotate
 // through them.
 func (d *Dispatcher) Claims() []*api.SessionClaim {
-	d.mu.Lock()
-	all := make([]*session, 0, len(d.sessions))
-	for _, s := range d.sessions {
-		all = append(all, s)
-	}
-	d.mu.Unlock()
+	all := d.of(nil, true)
 	claims := make([]*api.SessionClaim, 0, len(all))
 	for _, s := range all {
 		if c := s.claim(); c != nil {

@@ -89,6 +89,7 @@ func (d *Dispatcher) serving(nodeID string) (*session, error) {
 }
 
 // bind returns a context for a call to the node. The context ends with ctx or with the session.
+// On a dead connection, the call would otherwise block until the caller gives up.
 func (s *session) bind(ctx context.Context) (bound context.Context, unbind func()) {
 	bound, cancel := context.WithCancelCause(s.link.with(ctx))
 	stop := context.AfterFunc(s.ctx, func() { cancel(warden.Errorf(warden.CodeUnavailable, "", "the node's session has ended")) })

@@ -188,14 +188,12 @@ func (b *linkBalancer) UpdateClientConnState(balancer.ClientConnState) error {
 	return nil
 }
 
-// ResolverError implements balancer.Balancer.
+// The other methods of balancer.Balancer have nothing to do.
+
 func (*linkBalancer) ResolverError(error) {}
 
-// UpdateSubConnState implements balancer.Balancer.
 func (*linkBalancer) UpdateSubConnState(balancer.SubConn, balancer.SubConnState) {}
 
-// Close implements balancer.Balancer.
 func (*linkBalancer) Close() {}
 
-// ExitIdle implements balancer.Balancer.
 func (*linkBalancer) ExitIdle() {}

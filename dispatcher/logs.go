@@ -2,6 +2,8 @@ package dispatcher
 
 import (
 	"context"
+	"errors"
+	"io"
 
 	"warden"
 	"warden/api"
@@ -36,11 +38,8 @@ func (d *Dispatcher) Logs(ctx context.Context, nodeID string, req *api.LogsReque
 	defer done()
 	req = api.Clone(req)
 	req.Reader = ""
-	ctx, cancel := context.WithCancel(s.link.with(ctx))
-	defer cancel()
-	// Cancel the call when the session ends. On a dead connection it would otherwise block until
-	// the caller gives up.
-	defer context.AfterFunc(s.ctx, cancel)()
+	ctx, unbind := s.bind(ctx)
+	defer unbind()
 	over := func(err error) error {
 		if err != nil && s.ctx.Err() != nil {
 			err = warden.Errorf(warden.CodeUnavailable, "", "the session with node %s has ended", nodeID)
@@ -53,8 +52,10 @@ func (d *Dispatcher) Logs(ctx context.Context, nodeID string, req *api.LogsReque
 	}
 	for {
 		chunk, err := stream.Recv()
-		if done, err := ended(err); done {
-			return over(err)
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return over(api.FromError(err))
 		}
 		// The node is not trusted to set these.
 		chunk.NodeId, chunk.TaskId = nodeID, req.GetTaskId()

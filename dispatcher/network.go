@@ -1,7 +1,6 @@
 package dispatcher
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -45,23 +44,28 @@ type feeder struct {
 	late    *time.Timer        // ends the stream if the acknowledgement does not come
 }
 
-// feed sends the network state to the node until the session ends. It retries after an error, which
-// does not affect the session or its tasks.
+// feed sends the network state to the node until the session ends.
 func (s *session) feed(ctx context.Context) error {
 	s.awaitRoutes(ctx)
+	s.keepStreaming(ctx, s.feedOnce, "the node takes no sets of the network at present")
+	return nil
+}
+
+// keepStreaming calls serve until ctx ends, or until the node's version turns out to lack the
+// stream. Any other error is logged with the message, and does not affect the session or its tasks.
+func (s *session) keepStreaming(ctx context.Context, serve func(context.Context) error, message string) {
 	for backoff := networkBackoffMin; ctx.Err() == nil; backoff = min(2*backoff, networkBackoffMax) {
 		start := time.Now()
-		err := s.feedOnce(ctx)
+		err := serve(ctx)
 		if warden.CodeOf(err) == warden.CodeUnsupported || ctx.Err() != nil {
-			return nil // The node's version has no networks, or the session has ended.
+			return
 		}
 		if time.Since(start) > networkBackoffMax {
 			backoff = networkBackoffMin
 		}
-		s.d.cfg.Logger.Info("the node takes no sets of the network at present", "node_id", s.peer.NodeID, "error", err)
+		s.d.cfg.Logger.Info(message, "node_id", s.peer.NodeID, "error", err)
 		warden.Sleep(ctx, backoff)
 	}
-	return nil
 }
 
 // feedOnce serves one stream, until it ends.
@@ -109,8 +113,7 @@ func streamEnd(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	_, err = ended(err)
-	return cmp.Or(err, errStreamEnded)
+	return cutShort(err)
 }
 
 // wake sends the next set. If a set is in flight, the next one is sent after its acknowledgement.
@@ -197,7 +200,7 @@ func (d *Dispatcher) CheckNetwork(ctx context.Context, nodeID string, req *api.C
 	if err != nil {
 		return nil, warden.Wrap("checking the network of node "+nodeID, err)
 	}
-	return checkFindings(reply), nil
+	return &api.CheckNetworkReply{Findings: cutFindings(reply.GetFindings()), Notes: cutFindings(reply.GetNotes())}, nil
 }
 
 // Limits on the findings of a node's network check.
@@ -206,11 +209,7 @@ const (
 	findingTextMax = 1 << 10
 )
 
-// checkFindings cuts the number and the length of findings to their limits.
-func checkFindings(reply *api.CheckNetworkReply) *api.CheckNetworkReply {
-	return &api.CheckNetworkReply{Findings: cutFindings(reply.GetFindings()), Notes: cutFindings(reply.GetNotes())}
-}
-
+// cutFindings cuts the number and the length of findings to their limits.
 func cutFindings(all []*api.NetworkFinding) (out []*api.NetworkFinding) {
 	for _, f := range all[:min(len(all), findingsMax)] {
 		out = append(out, &api.NetworkFinding{Class: warden.Cut(f.GetClass(), warden.NameMax), Text: warden.Cut(f.GetText(), findingTextMax),

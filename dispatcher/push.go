@@ -1,7 +1,6 @@
 package dispatcher
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -32,8 +31,6 @@ type pusher struct {
 	tookOver   time.Time   // when the node acknowledged the first set, and so left its last session
 	identifier *identifier // nil until the node has a task with an identity
 }
-
-func newPusher(s *session) *pusher { return &pusher{s: s, have: newHolding()} }
 
 // run sends sets until the node's assignment is up to date. Each set is computed from the latest
 // view. The stream is closed when run returns, so an idle session has no such stream.
@@ -140,15 +137,14 @@ func (p *pusher) send(ctx context.Context, set *api.AssignmentSet) error {
 	}
 	if err := p.stream.Send(set); err != nil {
 		_, err = p.stream.Recv() // Send only reports that the stream has ended. Recv says why.
-		_, err = ended(err)
-		return cmp.Or(err, errStreamEnded)
+		return cutShort(err)
 	}
 	ack, err := p.stream.Recv()
-	switch done, err := ended(err); {
+	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case done:
-		return cmp.Or(err, errStreamEnded)
+	case err != nil:
+		return cutShort(err)
 	case ack.GetSequence() != set.GetSequence():
 		return warden.Errorf(warden.CodeInvalid, "", "the node acknowledged set %d instead of %d", ack.GetSequence(), set.GetSequence())
 	}

@@ -86,7 +86,7 @@ func (d *Dispatcher) Serve(ctx context.Context, conn net.Conn, p Peer) error {
 	outer := ctx
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	w := watch(conn, func() { end(warden.Errorf(warden.CodeUnavailable, op, "the node closed the session")) })
+	w := &watched{Conn: conn, closed: func() { end(warden.Errorf(warden.CodeUnavailable, op, "the node closed the session")) }}
 	defer w.Close()
 	links, release, err := d.useLinks()
 	if err != nil {
@@ -115,7 +115,7 @@ func (d *Dispatcher) Serve(ctx context.Context, conn net.Conn, p Peer) error {
 		told: map[string]*api.TaskReport{}, flips: map[string]int{},
 		readers: fairshare.Share{Each: logsPerReader, Total: logsOfReaders}}
 	if !p.RenewOnly {
-		s.pusher = newPusher(s)
+		s.pusher = &pusher{s: s, have: newHolding()}
 	}
 	defer d.unregister(s)
 	d.cfg.Logger.Info("opened session", "node_id", p.NodeID, "session_id", s.id, "ip", p.IP, "renew_only", p.RenewOnly)
@@ -295,16 +295,15 @@ func (s *session) watch(ctx context.Context) error {
 	// The first message opens the stream. If Send fails, Recv reports the cause.
 	if err := stream.Send(&api.WatchRequest{}); err != nil {
 		_, err = stream.Recv()
-		_, err = ended(err)
-		return warden.Wrap(op, cmp.Or(err, errStreamEnded))
+		return warden.Wrap(op, cutShort(err))
 	}
 	quiet := s.beat(stream)
 	defer quiet()
 	repeats, since := 0, time.Now()
 	for {
 		reply, err := stream.Recv()
-		if done, err := ended(err); done {
-			return warden.Wrap(op, cmp.Or(err, errStreamEnded))
+		if err != nil {
+			return warden.Wrap(op, cutShort(err))
 		}
 		wasted := len(reply.GetReports()) - s.d.reports.addAll(s.peer.NodeID, s.news(reply.GetReports()))
 		if told := s.part(ctx, reply); told && reply.GetLeft() {

@@ -36,21 +36,10 @@ func (p *pusher) showView(on bool) {
 	}
 }
 
-// sendView sends the view of the node's zone until ctx ends. It retries after an error, which does
-// not affect the session or its tasks.
+// sendView sends the view of the node's zone until ctx ends. A node that is too old for the view
+// rejects the tasks that need it.
 func (s *session) sendView(ctx context.Context) {
-	for backoff := networkBackoffMin; ; backoff = min(2*backoff, networkBackoffMax) {
-		start := time.Now()
-		err := s.sendViewOnce(ctx)
-		if warden.CodeOf(err) == warden.CodeUnsupported || ctx.Err() != nil {
-			return // A node of an older version rejects the tasks that need the view.
-		}
-		if time.Since(start) > networkBackoffMax {
-			backoff = networkBackoffMin
-		}
-		s.d.cfg.Logger.Info("failed to send the node the view of its zone; trying again", "node_id", s.peer.NodeID, "error", err)
-		warden.Sleep(ctx, backoff)
-	}
+	s.keepStreaming(ctx, s.sendViewOnce, "failed to send the node the view of its zone; trying again")
 }
 
 // sendViewOnce serves one stream, until it ends. Only one set is on its way at a time.

@@ -22,9 +22,8 @@ func (d *Dispatcher) DeleteVolume(ctx context.Context, nodeID, name string) erro
 	if err != nil {
 		return warden.Errorf(warden.CodeUnavailable, op, "node %s has no session with this manager", nodeID)
 	}
-	ctx, cancel := context.WithCancel(s.link.with(ctx))
-	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
+	ctx, unbind := s.bind(ctx)
+	defer unbind()
 	_, err = s.client.DeleteVolume(ctx, &api.DeleteVolumeRequest{Name: name}, recvMax(ackMessageMax))
 	if err != nil && s.ctx.Err() != nil {
 		return warden.Errorf(warden.CodeUnavailable, op, "the session with node %s has ended", nodeID)
