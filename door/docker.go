@@ -73,9 +73,7 @@ func (s *Server) greetDocker(ctx context.Context, c *Conn, p DockerPort, shaking
 		if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && header.Conn != nil {
 			io.WriteString(c.raw, plainAnswer) // The client may be gone.
 		}
-		if err = broken(err, ""); err != nil && s.cfg.Refused != nil {
-			s.cfg.Refused(c.Door, c.ID, c.Remote, err)
-		}
+		s.refused(c, broken(err, ""))
 		return nil
 	}
 	e := entrance{shaking: shaking, handle: p.Handle, refuse: p.Refuse, admit: func() (Operator, error) {

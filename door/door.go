@@ -24,7 +24,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"net"
 	"net/netip"
 	"os"
@@ -187,19 +186,13 @@ type Server struct {
 	cfg       Config
 	shaking   handshakes
 	turns     turns
-	operators operatorConns
-
-	mu   sync.Mutex // guards live and n; never held during I/O or Judge
-	live map[string]map[*Conn]struct{}
-	n    int
+	nodes     table
+	operators table
 }
 
 // New returns a server. Call Serve to start it.
 func New(cfg Config) *Server {
-	return &Server{
-		cfg: cfg, live: map[string]map[*Conn]struct{}{}, turns: turns{free: runtime.GOMAXPROCS(0)},
-		operators: operatorConns{live: map[string]map[*Conn]struct{}{}},
-	}
+	return &Server{cfg: cfg, turns: turns{free: runtime.GOMAXPROCS(0)}}
 }
 
 // Serve accepts from l until ctx ends, then closes l and every connection and waits for the
@@ -302,18 +295,23 @@ func (s *Server) greet(ctx context.Context, c *Conn) (serve func()) {
 		if refusal == nil {
 			refusal = broken(err, c.Door)
 		}
-		if refusal != nil && s.cfg.Refused != nil {
-			s.cfg.Refused(c.Door, c.ID, c.Remote, refusal)
-		}
+		s.refused(c, refusal)
 		return nil
 	}
 	c.wasRecorded = recorded != nil && policies[c.Door].certificate && recorded(c.ID)
 	return func() { s.serve(ctx, c, first) }
 }
 
+// refused passes err to Config.Refused, unless one of them is nil.
+func (s *Server) refused(c *Conn, err error) {
+	if err != nil && s.cfg.Refused != nil {
+		s.cfg.Refused(c.Door, c.ID, c.Remote, err)
+	}
+}
+
 // serve handles one connection after its handshake. ctx is the context of Serve.
 func (s *Server) serve(ctx context.Context, c *Conn, first *bounded) {
-	defer s.remove(c)
+	defer s.nodes.remove(c.ID.NodeID, c)
 	if c.Door == warden.DoorControl {
 		s.serveOperator(ctx, c, first, entrance{shaking: &s.shaking, handle: s.cfg.Handlers[c.Door], refuse: s.cfg.Operators.Refuse,
 			admit: func() (Operator, error) { return s.cfg.Operators.Admit(c.ctx, c.Operator.KeyHash, c.Remote) }})
@@ -325,9 +323,7 @@ func (s *Server) serve(ctx context.Context, c *Conn, first *bounded) {
 			if c.wasRecorded && warden.CodeOf(err) == warden.CodeWrongKey {
 				err = errRenewed
 			}
-			if s.cfg.Refused != nil {
-				s.cfg.Refused(c.Door, c.ID, c.Remote, err)
-			}
+			s.refused(c, err)
 			return
 		}
 	}
@@ -516,8 +512,8 @@ func (s *Server) verify(c *Conn, p policy, cs tls.ConnectionState) error {
 // exchanged. It adds the connection to the table before it checks the record, so that Rejudge finds
 // the connection if the record changes concurrently.
 func (s *Server) enter(c *Conn) error {
-	if err := s.add(c); err != nil {
-		return err
+	if own, all, added := s.nodes.add(c.ID.NodeID, c, connsPerNode, connsMax); !added {
+		return warden.Errorf(warden.CodeLimited, "accepting", "%d connections are open, %d of them from this node", all, own)
 	}
 	if err := s.judge(c); err != nil {
 		return err
@@ -554,50 +550,6 @@ func (s *Server) trusted(c *Conn, t ca.Trust) error {
 	return t.Read(c.chain).Current(at)
 }
 
-func (s *Server) add(c *Conn) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	m := s.live[c.ID.NodeID]
-	if s.n >= connsMax || len(m) >= connsPerNode {
-		return warden.Errorf(warden.CodeLimited, "accepting", "%d connections are open, %d of them from this node", s.n, len(m))
-	}
-	if m == nil {
-		m = map[*Conn]struct{}{}
-		s.live[c.ID.NodeID] = m
-	}
-	m[c] = struct{}{}
-	s.n++
-	return nil
-}
-
-func (s *Server) remove(c *Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	m := s.live[c.ID.NodeID]
-	if _, ok := m[c]; !ok {
-		return
-	}
-	delete(m, c)
-	s.n--
-	if len(m) == 0 {
-		delete(s.live, c.ID.NodeID)
-	}
-}
-
-// of returns the live connections of a node, or of all nodes if nodeID is "".
-func (s *Server) of(nodeID string) []*Conn {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if nodeID != "" {
-		return slices.Collect(maps.Keys(s.live[nodeID]))
-	}
-	var out []*Conn
-	for _, m := range s.live {
-		out = slices.AppendSeq(out, maps.Keys(m))
-	}
-	return out
-}
-
 // Rejudge checks the live connections of a node or an operator again, and cuts those that have lost
 // their access. Call it after each change of the record with this ID has become visible. An empty
 // id means everybody, which is needed after a restore or a change of the trusted issuers.
@@ -606,7 +558,7 @@ func (s *Server) Rejudge(id string) {
 		s.keep(c)
 	}
 	trust := s.cfg.Trust()
-	for _, c := range s.of(id) {
+	for _, c := range s.nodes.of(id) {
 		err := s.cfg.Judge(c.Door, c.ID, true)
 		if err == nil {
 			err = s.trusted(c, trust)
@@ -624,14 +576,14 @@ func (s *Server) Rejudge(id string) {
 
 // Cut closes the live connections of a node with the given reason. An empty nodeID means all nodes.
 func (s *Server) Cut(nodeID string, why error) {
-	for _, c := range s.of(nodeID) {
+	for _, c := range s.nodes.of(nodeID) {
 		c.cut(why)
 	}
 }
 
 // CutDoor closes the live connections at one door.
 func (s *Server) CutDoor(door string, why error) {
-	for _, c := range slices.Concat(s.of(""), s.operators.of("")) {
+	for _, c := range slices.Concat(s.nodes.of(""), s.operators.of("")) {
 		if c.Door == door {
 			c.cut(why)
 		}
@@ -639,19 +591,12 @@ func (s *Server) CutDoor(door string, why error) {
 }
 
 // Live returns the number of live connections of nodes.
-func (s *Server) Live() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.n
-}
+func (s *Server) Live() int { return s.nodes.count() }
 
 func addrOf(a net.Addr) netip.Addr {
 	if t, ok := a.(*net.TCPAddr); ok {
 		return t.AddrPort().Addr().Unmap()
 	}
-	ap, err := netip.ParseAddrPort(a.String())
-	if err != nil {
-		return netip.Addr{}
-	}
+	ap, _ := netip.ParseAddrPort(a.String()) // zero if a has no IP address
 	return ap.Addr().Unmap()
 }

@@ -8,10 +8,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"maps"
 	"math/big"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
@@ -93,12 +91,11 @@ type entrance struct {
 // serveOperator handles a connection at the operators' door from the end of its handshake until it
 // closes. first is the reader that has limited the handshake, and ctx is the context of Serve.
 func (s *Server) serveOperator(ctx context.Context, c *Conn, first *bounded, e entrance) {
-	defer s.operators.remove(c)
+	leave := func() { s.operators.remove(c.Operator.ID, c) }
+	defer leave()
 	if c.Refusal = s.enterOperator(c, e.admit); c.Refusal != nil {
-		s.operators.remove(c)
-		if s.cfg.Refused != nil {
-			s.cfg.Refused(c.Door, c.ID, c.Remote, c.Refusal)
-		}
+		leave()
+		s.refused(c, c.Refusal)
 		first.left = refusalBytes
 		defer time.AfterFunc(refusalTime, func() { c.Close() }).Stop()
 		e.refuse(c.ctx, c)
@@ -133,7 +130,7 @@ func (s *Server) enterOperator(c *Conn, admit func() (Operator, error)) error {
 		return err
 	}
 	c.Operator, c.server = o, s
-	if err := s.operators.add(c); err != nil {
+	if err := s.addOperator(c); err != nil {
 		return err
 	}
 	_, err = s.cfg.Operators.Keep(o)
@@ -168,63 +165,17 @@ func (c *Conn) Hold() (release func()) {
 }
 
 // Operators returns the number of live connections of operators.
-func (s *Server) Operators() int {
-	s.operators.mu.Lock()
-	defer s.operators.mu.Unlock()
-	return s.operators.n
-}
+func (s *Server) Operators() int { return s.operators.count() }
 
-// operatorConns is the table of the live connections of operators. Safe for concurrent use.
-type operatorConns struct {
-	mu   sync.Mutex                    // guards the fields below; held for map access only
-	live map[string]map[*Conn]struct{} // by the operator's ID
-	n    int
-}
-
-func (t *operatorConns) add(c *Conn) error {
+func (s *Server) addOperator(c *Conn) error {
 	const op, hint = "accepting the connection", "wait until other commands have ended"
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	own := t.live[c.Operator.ID]
+	own, all, added := s.operators.add(c.Operator.ID, c, connsPerOperator, operatorConnsMax)
 	switch {
-	case len(own) >= connsPerOperator:
-		return warden.Hint(warden.Errorf(warden.CodeLimited, op, "operator %s has %d connections to this manager, which is the limit", c.Operator.Name, len(own)), hint)
-	case t.n >= operatorConnsMax:
-		return warden.Hint(warden.Errorf(warden.CodeLimited, op, "operators have %d connections to this manager, which is the limit", t.n), hint)
-	case own == nil:
-		own = map[*Conn]struct{}{}
-		t.live[c.Operator.ID] = own
+	case added:
+		return nil
+	case own >= connsPerOperator:
+		return warden.Hint(warden.Errorf(warden.CodeLimited, op, "operator %s has %d connections to this manager, which is the limit",
+			c.Operator.Name, own), hint)
 	}
-	own[c] = struct{}{}
-	t.n++
-	return nil
-}
-
-// remove takes c out of the table, if it is present.
-func (t *operatorConns) remove(c *Conn) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	own := t.live[c.Operator.ID]
-	if _, ok := own[c]; !ok {
-		return
-	}
-	delete(own, c)
-	t.n--
-	if len(own) == 0 {
-		delete(t.live, c.Operator.ID)
-	}
-}
-
-// of returns the live connections of an operator, or of all operators if id is "".
-func (t *operatorConns) of(id string) []*Conn {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if id != "" {
-		return slices.Collect(maps.Keys(t.live[id]))
-	}
-	var out []*Conn
-	for _, own := range t.live {
-		out = slices.AppendSeq(out, maps.Keys(own))
-	}
-	return out
+	return warden.Hint(warden.Errorf(warden.CodeLimited, op, "operators have %d connections to this manager, which is the limit", all), hint)
 }
