@@ -106,39 +106,35 @@ type group struct {
 }
 
 func newCluster(in Input) *cluster {
-	nodes, secrets := make(map[string]*api.Node, len(in.Nodes)), make(map[string]*api.Secret, len(in.Secrets))
-	for _, n := range in.Nodes {
-		nodes[n.GetId()] = n
-	}
-	for _, s := range in.Secrets {
-		secrets[s.GetId()] = s
-	}
-	zones, services := make(map[string]*api.Zone, len(in.Zones)), make(map[string]*api.Service, len(in.Services))
-	for _, z := range in.Zones {
-		zones[z.GetName()] = z
-	}
-	for _, s := range in.Services {
-		services[s.GetId()] = s
-	}
+	nodes, services := index(in.Nodes, (*api.Node).GetId), index(in.Services, (*api.Service).GetId)
+	secrets, zones := index(in.Secrets, (*api.Secret).GetId), index(in.Zones, (*api.Zone).GetName)
+	names := index(in.Services, func(s *api.Service) string { return s.GetSpec().GetName() })
 	byNode := make(map[string][]*api.Task)
 	for _, t := range in.Tasks {
 		byNode[t.GetNodeId()] = append(byNode[t.GetNodeId()], t)
-	}
-	names := make(map[string]*api.Service, len(in.Services))
-	for _, s := range in.Services {
-		names[s.GetSpec().GetName()] = s
 	}
 	volumes := make(map[string][]*api.Volume)
 	for _, v := range in.Volumes {
 		volumes[v.GetName()] = append(volumes[v.GetName()], v)
 	}
-	ids := func() []string { return slices.Sorted(maps.Keys(nodes)) }
-	return &cluster{ids: ids, volumes: func(name string) []*api.Volume { return volumes[name] }, tasks: func(id string) []*api.Task { return byNode[id] }, addresses: in.Addresses, zone: func(name string) *api.Zone { return zones[name] }, strategy: in.Strategy, services: func() []*api.Service { return in.Services }, service: func(id string) *api.Service { return services[id] }, opens: in.Opens,
-		named: func(name string) *api.Service { return names[name] },
-		live:  contacts(in.Liveness, in.Absence), record: func(id string) *api.Node { return nodes[id] },
-		secret: func(id string) *api.Secret { return secrets[id] },
-		exists: in.Versions, present: func() []*api.Task { return in.Tasks }, version: in.ApplyVersion}
+	return &cluster{
+		ids:    func() []string { return slices.Sorted(maps.Keys(nodes)) },
+		record: lookup(nodes), secret: lookup(secrets), zone: lookup(zones), service: lookup(services), named: lookup(names),
+		volumes: lookup(volumes), tasks: lookup(byNode), live: contacts(in.Liveness, in.Absence),
+		services: func() []*api.Service { return in.Services }, present: func() []*api.Task { return in.Tasks },
+		addresses: in.Addresses, strategy: in.Strategy, opens: in.Opens, exists: in.Versions, version: in.ApplyVersion,
+	}
 }
+
+func index[T any](all []T, key func(T) string) map[string]T {
+	m := make(map[string]T, len(all))
+	for _, x := range all {
+		m[key(x)] = x
+	}
+	return m
+}
+
+func lookup[T any](m map[string]T) func(string) T { return func(key string) T { return m[key] } }
 
 // host returns the host for the node ID, or nil if there is no such node.
 func (c *cluster) host(id string) *host {
@@ -226,6 +222,7 @@ func (c *cluster) group(t *api.Task) *group {
 		return g
 	}
 	spec := t.GetSpec()
+	zone := c.zone(spec.GetZone())
 	g := &group{Group: scheduler.Group{ServiceID: t.GetServiceId(), Zone: spec.GetZone(),
 		Needs:    needsOf(spec),
 		NanoCPUs: spec.GetResources().GetReserveNanoCpus(), MemoryBytes: spec.GetResources().GetReserveMemoryBytes()}}
@@ -233,7 +230,7 @@ func (c *cluster) group(t *api.Task) *group {
 	if c.service(t.GetServiceId()).GetSpec().GetRun().GetAwaitClient() {
 		g.Needs |= scheduler.Attach
 	}
-	if c.zone(spec.GetZone()).GetGuard() != nil {
+	if zone.GetGuard() != nil {
 		g.Needs |= scheduler.FollowCharter
 	}
 	if t.NeedsCapitals() {
@@ -246,11 +243,11 @@ func (c *cluster) group(t *api.Task) *group {
 	if why := neverRuns(g.Needs); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassAbility, why)
 	}
-	if why := c.offPolicy(c.zone(spec.GetZone()), spec); why != "" {
+	if why := c.offPolicy(zone, spec); why != "" {
 		g.refused = scheduler.Unfit(scheduler.ClassZone, why)
-	} else if c.zone(spec.GetZone()).GetTaskPolicy().GivesReadAPI(spec) {
+	} else if zone.GetTaskPolicy().GivesReadAPI(spec) {
 		g.Needs |= scheduler.ReadAPI
-	} else if c.zone(spec.GetZone()).GetTaskPolicy().At(warden.PrivilegesVersion-1).Check(spec, nil) != nil {
+	} else if zone.GetTaskPolicy().At(warden.PrivilegesVersion-1).Check(spec, nil) != nil {
 		g.Needs |= scheduler.NewSettings // an older node would reject the task
 	}
 	c.choose(g, t)

@@ -169,9 +169,7 @@ func (o *Orchestrator) refused(ctx context.Context, step Step, err error) {
 // nodeByNode groups many consecutive placements of one service by node. A node's tasks then usually
 // share a command, and the node gets one assignment instead of one for each task.
 func nodeByNode(steps []Step) {
-	places := func(s Step) bool {
-		return len(s) == 1 && s.task().GetStatus().GetState() == api.TaskState_TASK_ASSIGNED && s.task().GetDesiredState() == api.TaskState_TASK_RUNNING
-	}
+	places := func(s Step) bool { return len(s) == 1 && placement(s[0]) }
 	for len(steps) > batchOps {
 		service := steps[0].task().GetServiceId()
 		n := slices.IndexFunc(steps, func(s Step) bool { return !places(s) || s.task().GetServiceId() != service })

@@ -35,7 +35,6 @@ func Explain(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Se
 	g, volumes := c.group(t), c.findVolumes(in.Tasks)
 	asks := g.Group
 	asks.Volumes = volumes.needs[t.GetId()]
-	c.addresses = in.Addresses
 	nodes := c.list(in.nodeIDs, in.Tasks, nil, true, volumes)
 	tasks := make(map[string]int, len(nodes))
 	for _, n := range nodes {

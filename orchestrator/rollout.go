@@ -242,17 +242,15 @@ func compareBool(a, b bool) int {
 
 // whyFailed says how the task failed, and why.
 func (r *reconciler) whyFailed(t *api.Task) string {
-	how := "failed before it ran"
-	switch {
-	case !t.GetStatus().GetState().Ended():
-		how = fmt.Sprintf("takes no connections after %v", time.Duration(r.in.Now-t.GetMeta().GetCreatedNs()).Truncate(time.Second))
-		if t.GetStatus().GetState() != api.TaskState_TASK_RUNNING {
-			how = fmt.Sprintf("is still %s after %v", t.GetStatus().GetState().Word(), time.Duration(r.in.Now-t.GetMeta().GetCreatedNs()).Truncate(time.Second))
-		}
+	s, how := t.GetStatus(), "failed before it ran"
+	switch age := time.Duration(r.in.Now - t.GetMeta().GetCreatedNs()).Truncate(time.Second); {
+	case s.GetState() == api.TaskState_TASK_RUNNING:
+		how = fmt.Sprintf("takes no connections after %v", age)
+	case !s.GetState().Ended():
+		how = fmt.Sprintf("is still %s after %v", s.GetState().Word(), age)
 	case t.GetRunningNs() != 0:
 		how = fmt.Sprintf("ended after %v", ran(t).Truncate(100*time.Millisecond))
 	}
-	s := t.GetStatus()
 	why := cmp.Or(s.GetError(), s.GetMessage())
 	if s.GetState() == api.TaskState_TASK_COMPLETE || s.GetError() == "" && s.GetExitCode() != 0 {
 		why = fmt.Sprintf("exit code %d", s.GetExitCode())
