@@ -153,40 +153,22 @@ func (r *Registrar) Admit(ctx context.Context, a join.Admission) (*api.JoinGrant
 	if err != nil {
 		return nil, err
 	}
+	zone, availability := cmp.Or(t.Zone, warden.DefaultZone), api.Availability_AVAILABILITY_ACTIVE
 	n := &api.Node{
-		Id: warden.NewID(), Hostname: a.Hostname, Role: t.Role, DesiredRole: t.Role, Zone: t.Zone, Ip: a.IP.String(),
-		Availability: a.Availability, TokenId: t.Id, KeyHash: a.KeyHash[:], JoinKeyHash: a.KeyHash[:],
-		LeafRole: t.Role,
-	}
-	if n.Zone == "" {
-		n.Zone = warden.DefaultZone
-	}
-	n.LeafZone = n.Zone
-	if n.Role == api.Role_ROLE_MANAGER {
-		n.LeafDekGeneration = v.Cluster().DekGeneration
-	}
-	if n.Availability == api.Availability_AVAILABILITY_UNSPECIFIED {
-		n.Availability = api.Availability_AVAILABILITY_ACTIVE
-		if n.Role == api.Role_ROLE_MANAGER {
-			n.Availability = api.Availability_AVAILABILITY_DRAIN
-		}
+		Id: warden.NewID(), Hostname: a.Hostname, Role: t.Role, DesiredRole: t.Role, Zone: zone, Ip: a.IP.String(),
+		TokenId: t.Id, KeyHash: a.KeyHash[:], JoinKeyHash: a.KeyHash[:], LeafRole: t.Role, LeafZone: zone,
 	}
 	if n.Role == api.Role_ROLE_MANAGER {
+		n.LeafDekGeneration, availability = v.Cluster().DekGeneration, api.Availability_AVAILABILITY_DRAIN
 		n.Address = a.Advertise // The join door has checked and completed the address.
 	}
+	n.Availability = cmp.Or(a.Availability, availability)
 	if err := r.issueFirst(authority, n, a, v); err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	res, err := r.cfg.Propose(ctx, &api.Command{
-		Actor:  r.joiner(n, a),
-		Action: "join node",
-		// A concurrent repeat of this join is detected by its key, which no two nodes can share.
-		RequestId: warden.NewID(),
-		Operations: []*api.Operation{
-			{Of: &api.Operation_UseToken{UseToken: &api.UseToken{TokenId: t.Id}}},
-			store.Put(n, 0),
-		},
-	})
+	// A concurrent repeat of this join is detected by its key, which no two nodes can share.
+	res, err := r.cfg.Propose(ctx, store.NamedCommand("join node", r.joiner(n, a),
+		&api.Operation{Of: &api.Operation_UseToken{UseToken: &api.UseToken{TokenId: t.Id}}}, store.Put(n, 0)))
 	code := warden.CodeOf(err)
 	if err != nil && code != warden.CodeWrongKey && code != warden.CodeUsedUp {
 		return nil, warden.Wrap(op, err)
@@ -221,12 +203,8 @@ func (r *Registrar) withdraw(ctx context.Context, n *api.Node, a join.Admission)
 	if r.cfg.Store.View().ApplyVersion() < warden.WithdrawVersion {
 		return nil, warden.Errorf(warden.CodeUnsupported, "taking back the join of node "+n.Id, "a manager runs an earlier version, which does not support this")
 	}
-	_, err := r.cfg.Propose(ctx, &api.Command{
-		Actor:      r.joiner(n, a),
-		Action:     "withdraw join",
-		RequestId:  warden.NewID(),
-		Operations: []*api.Operation{{Of: &api.Operation_WithdrawJoin{WithdrawJoin: &api.WithdrawJoin{NodeId: n.Id}}}},
-	})
+	_, err := r.cfg.Propose(ctx, store.NamedCommand("withdraw join", r.joiner(n, a),
+		&api.Operation{Of: &api.Operation_WithdrawJoin{WithdrawJoin: &api.WithdrawJoin{NodeId: n.Id}}}))
 	if err != nil {
 		return nil, err
 	}

@@ -17,10 +17,9 @@ func (r *Registrar) Login(ctx context.Context, a join.Admission) (*api.JoinGrant
 	if grant, err := loggedIn(r.cfg.Store.View(), a); grant != nil || err != nil {
 		return grant, err
 	}
-	cmd := store.Command(r.Invited(a), &api.Operation{Of: &api.Operation_AcceptInvitation{
+	cmd := store.NamedCommand("log in", r.Invited(a), &api.Operation{Of: &api.Operation_AcceptInvitation{
 		AcceptInvitation: &api.AcceptInvitation{TokenId: a.TokenID, KeyHash: a.KeyHash[:]},
 	}})
-	cmd.Action = "log in"
 	res, refusal := r.cfg.Propose(ctx, cmd)
 	if api.Transient(refusal) {
 		return nil, refusal

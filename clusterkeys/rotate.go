@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"warden"
@@ -196,7 +195,7 @@ func (k *Keys) finishKeyset(ctx context.Context, actor *api.Actor) (versions int
 				}
 			}
 		}
-		for sv := range slices.Values(due) {
+		for _, sv := range due {
 			next := api.Clone(sv)
 			if next.WrappedKey, err = secrets.Rewrap(ks, v.Cluster().Id, sv.SecretId, sv.Version, sv.WrappedKey); err != nil {
 				return versions, err

@@ -135,19 +135,16 @@ func (s *Server) answer(ctx context.Context, t *attempt) error {
 		s.Logger.Warn("failed to send the reply to a join", append(about, "error", err)...)
 		return err
 	}
-	if t.a.Login {
+	switch {
+	case t.a.Login:
 		s.Logger.Info("logged an operator in", about...)
-		return nil
-	}
-	if grant.GetApproved() {
+	case grant.GetApproved():
 		s.Logger.Info("approved a node by its token", about...)
-		return nil
-	}
-	if grant.GetWithdrawn() {
+	case grant.GetWithdrawn():
 		s.Logger.Info("took a join back", about...)
-		return nil
+	default:
+		s.Logger.Info("admitted node", about...)
 	}
-	s.Logger.Info("admitted node", about...)
 	return nil
 }
 
@@ -295,9 +292,6 @@ func remoteIP(conn *tls.Conn) netip.Addr {
 	if a, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		return a.AddrPort().Addr().Unmap().WithZone("")
 	}
-	ap, err := netip.ParseAddrPort(conn.RemoteAddr().String())
-	if err != nil {
-		return netip.Addr{}
-	}
+	ap, _ := netip.ParseAddrPort(conn.RemoteAddr().String()) // zero without an IP address
 	return ap.Addr().Unmap().WithZone("")
 }

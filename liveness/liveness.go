@@ -135,12 +135,13 @@ func bounded(p *api.KeyProtection) *api.KeyProtection {
 func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if old, ok := t.managers[from]; ok {
-		close(old.next)
+	last, ok := t.managers[from]
+	if ok {
+		close(last.next)
 	}
 	_, wasSilent := t.missed(from, now)
 	// The first report after a silence may leave the sessions out. They follow within LeasePush.
-	woke := t.managers[from].woke
+	woke := last.woke
 	if wasSilent {
 		woke = now
 	}
@@ -152,10 +153,8 @@ func (t *Table) Take(from string, req *api.ReportRequest, now time.Time) (closes
 		lock: &api.ManagerLock{NodeId: from, LockState: req.LockState, UnlockKeyId: req.UnlockKeyId, DekGeneration: req.DekGeneration}, protection: bounded(req.Protection)}
 	if len(req.Tasks) > 0 && req.LockState == "" { // a report of tasks only
 		// Keep the values of the previous report. They are nil if there was none.
-		r.lock, r.protection, r.alarms = t.managers[from].lock, t.managers[from].protection, t.managers[from].alarms
-		r.writeFailure = t.managers[from].writeFailure
-		r.backupTrouble = t.managers[from].backupTrouble
-		r.auditTrouble, r.AuditHeld = t.managers[from].auditTrouble, t.managers[from].AuditHeld
+		r.lock, r.protection, r.alarms, r.AuditHeld = last.lock, last.protection, last.alarms, last.AuditHeld
+		r.writeFailure, r.backupTrouble, r.auditTrouble = last.writeFailure, last.backupTrouble, last.auditTrouble
 	} else {
 		r.writeFailure = warden.Cut(req.WriteFailure, 512)
 		r.backupTrouble = warden.Cut(req.BackupTrouble, 1024)

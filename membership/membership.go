@@ -286,13 +286,11 @@ func (m *Members) AwaitManagers(ctx context.Context, index uint64) (silent []str
 			if !ok {
 				next = nil
 			}
-			retry := time.NewTimer(warden.ReportPeriod / 2)
 			select {
 			case <-next:
-			case <-retry.C:
+			case <-time.After(warden.ReportPeriod / 2):
 			case <-ctx.Done():
 			}
-			retry.Stop()
 			if ctx.Err() != nil {
 				silent = append(silent, n.Hostname)
 				break
