@@ -127,7 +127,7 @@ var may = map[string]string{
 	"control": ". api store" +
 		belowControl("core secrets networks volumes tasks audits nodes services access reads zones cluster authority status"),
 	"control/internal/report":  ". api internal/namelist",
-	"control/internal/needs":   ". api store",
+	"control/internal/needs":   ".",
 	"control/internal/lookup":  ". api secrets store taskspec" + belowControl("needs"),
 	"control/internal/guarded": ". api guard store" + belowControl("lookup"),
 	"control/internal/core": ". api audit guard internal/callrule internal/fairshare internal/pasted internal/sensitive " +

@@ -26,7 +26,7 @@ func CreateOperator(ctx context.Context, s *core.Call, r *api.CreateOperatorRequ
 	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		id := s.Request.NewID(s.ClusterID, api.Kind_KIND_OPERATOR)
 		c := core.Change{Kind: api.Kind_KIND_OPERATOR, ID: id, Action: s.Rule.Action, Name: r.Name, Create: true}
-		if err := needs.DockerTLS(v, op); err != nil {
+		if err := needs.DockerTLS.Check(op, v.ApplyVersion()); err != nil {
 			return c, err
 		}
 		switch o := v.OperatorByName(r.Name); {
@@ -63,7 +63,7 @@ func changedSubjects(s *core.Call, v *store.View, o *api.Operator, add, remove [
 	if max(len(add), len(remove)) > subjectsAsked {
 		return nil, warden.Errorf(warden.CodeTooLarge, "", "the request has more than %d subjects", subjectsAsked)
 	}
-	if err := needs.DockerTLS(v, ""); err != nil {
+	if err := needs.DockerTLS.Check("", v.ApplyVersion()); err != nil {
 		return nil, err
 	}
 	next := slices.Clone(o.Subjects)
@@ -101,7 +101,7 @@ func ExportKey(ctx context.Context, s *core.Call, r *api.ExportKeyRequest) (*api
 		return core.Change{
 			Kind: api.Kind_KIND_OPERATOR, ID: s.Actor.Id, Name: s.Actor.Name, Action: s.Rule.Action,
 			Ops: []*api.Operation{{Of: &api.Operation_ExportKey{ExportKey: export}}},
-		}, needs.DockerTLS(v, op)
+		}, needs.DockerTLS.Check(op, v.ApplyVersion())
 	})
 	if err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ func InviteOperator(ctx context.Context, s *core.Call, r *api.InviteOperatorRequ
 	var token tokens.Token
 	_, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		c := s.ChangeOf(r.Name)
-		if err := needs.Operators(v, op); err != nil {
+		if err := needs.Operators.Check(op, v.ApplyVersion()); err != nil {
 			return c, err
 		}
 		o, err := invited(s, v, r)

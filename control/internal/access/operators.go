@@ -25,7 +25,7 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 		c := s.ChangeOf(r.Reference)
 		var err error
 		if c.ID, err = v.Resolve(c.Kind, r.Reference); err != nil {
-			return c, cmp.Or(needs.Operators(v, op), err)
+			return c, cmp.Or(needs.Operators.Check(op, v.ApplyVersion()), err)
 		}
 		now := v.Operator(c.ID)
 		next := api.Clone(now)

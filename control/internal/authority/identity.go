@@ -85,7 +85,7 @@ func changeWorkloadCA(ctx context.Context, s *core.Call, op, action string,
 	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		c := api.Clone(v.Cluster())
 		ch := core.Change{Kind: api.Kind_KIND_CLUSTER, ID: c.Id, Action: action}
-		if err := needs.Identities(op, c); err != nil {
+		if err := needs.Identities.Check(op, c.GetApplyVersion()); err != nil {
 			return ch, err
 		}
 		if s.Request.Effect(v) != nil {

@@ -25,7 +25,7 @@ func IdentityStatus(ctx context.Context, s *core.Call, _ *api.IdentityStatusRequ
 		return nil, err
 	}
 	c := v.Cluster()
-	if err := needs.Identities("reading the workload CA", c); err != nil {
+	if err := needs.Identities.Check("reading the workload CA", c.GetApplyVersion()); err != nil {
 		return nil, err
 	}
 	r := &api.IdentityStatusReply{TrustDomain: identity.TrustDomain(c), TtlNs: int64(identity.TTL(c, nil)), Ca: shownWorkloadCA(v)}

@@ -19,7 +19,7 @@ func setIdentities(op string, c *api.Cluster, r *api.UpdateClusterRequest) (chan
 	if ttl == 0 && r.TrustDomain == "" {
 		return false, nil, nil
 	}
-	if err := needs.Identities(op, c); err != nil {
+	if err := needs.Identities.Check(op, c.GetApplyVersion()); err != nil {
 		return false, nil, err
 	}
 	if ttl != 0 && ttl != identity.TTL(c, nil) {

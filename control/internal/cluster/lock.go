@@ -84,7 +84,7 @@ func UpdateCluster(ctx context.Context, s *core.Call, r *api.UpdateClusterReques
 			changed = true
 		}
 		for _, pool := range r.AddressPoolsAdd {
-			if err := needs.Networks(op, c.ApplyVersion); err != nil {
+			if err := needs.Networks.Check(op, c.ApplyVersion); err != nil {
 				return false, err
 			}
 			if !slices.Contains(c.AddressPools, pool) {
@@ -204,7 +204,7 @@ func RotateDEK(ctx context.Context, s *core.Call, _ *api.RotateDEKRequest) (*api
 func RotateTunnelKeys(ctx context.Context, s *core.Call, _ *api.RotateTunnelKeysRequest) (*api.ChangeReply, error) {
 	return Change(ctx, s, s.Rule.Action, func(c *api.Cluster) (bool, error) {
 		c.TunnelEpoch++
-		return true, needs.Networks("rotating the keys between nodes", c.ApplyVersion)
+		return true, needs.Networks.Check("rotating the keys between nodes", c.ApplyVersion)
 	})
 }
 

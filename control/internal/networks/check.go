@@ -63,7 +63,7 @@ func DiagnoseNetwork(ctx context.Context, s *core.Call, r *api.DiagnoseNetworkRe
 // diagnosisOf diagnoses the current state.
 func diagnosisOf(ctx context.Context, s *core.Call, references []string) (*diagnosis, error) {
 	v := s.Seen()
-	if err := needs.Networks("", v.ApplyVersion()); err != nil {
+	if err := needs.Networks.Check("", v.ApplyVersion()); err != nil {
 		return nil, err
 	}
 	var services []*api.Service

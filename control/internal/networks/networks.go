@@ -42,7 +42,7 @@ func CreateNetwork(ctx context.Context, s *core.Call, r *api.CreateNetworkReques
 	id := s.Request.NewID(s.ClusterID, api.Kind_KIND_NETWORK)
 	hidesManager := SparesManagers(ctx, s, r.Subnet)
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		if err := needs.Networks(op, v.ApplyVersion()); err != nil {
+		if err := needs.Networks.Check(op, v.ApplyVersion()); err != nil {
 			return core.Change{Kind: api.Kind_KIND_NETWORK, Action: op, Audited: s.Rule.Action, Name: r.Name}, err
 		}
 		c, err := core.Create(v, op, r.Name,

@@ -64,7 +64,7 @@ func CreateFile(ctx context.Context, s *core.Call, kind api.Kind, r *api.CreateS
 		if err := checkTemplate(v, op, record, r.Data); err != nil {
 			return core.Change{}, err
 		}
-		if err := needs.Configs(v, op, record.Config); err != nil {
+		if err := needs.Configs.CheckIf(record.Config, op, v.ApplyVersion()); err != nil {
 			return core.Change{}, err
 		}
 		c, err := core.Create(v, op, r.Name, record)

@@ -263,7 +263,7 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if v.Zone(t.Zone) == nil {
 		return lookup.NoZone(op, t.Zone)
 	}
-	if err := needs.Configs(v, op, len(t.Configs) > 0); err != nil {
+	if err := needs.Configs.CheckIf(len(t.Configs) > 0, op, v.ApplyVersion()); err != nil {
 		return err
 	}
 	for _, kind := range []api.Kind{api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
@@ -273,12 +273,12 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	}
 	servicespec.Normalize(spec, v.ApplyVersion()) // Only now is it known which files are templates.
 	if t.Network != nil || len(spec.Ports) > 0 || spec.EndpointMode != api.EndpointMode_ENDPOINT_MODE_UNSPECIFIED {
-		if err := needs.Networks(op, v.ApplyVersion()); err != nil {
+		if err := needs.Networks.Check(op, v.ApplyVersion()); err != nil {
 			return err
 		}
 	}
 	if t.Container != nil || t.Health != nil || t.Resources.GetLimitPids() != 0 || len(t.Mounts) > 0 {
-		if err := needs.Containers(op, v.ApplyVersion()); err != nil {
+		if err := needs.Containers.Check(op, v.ApplyVersion()); err != nil {
 			return err
 		}
 	}

@@ -99,7 +99,7 @@ func (e *execution) locate(v *store.View) error {
 // checkExec finds the task, and returns why the command cannot run in it according to v.
 func (e *execution) checkExec(v *store.View) error {
 	if v.ApplyVersion() < e.call.Rule.Since || e.call.OpenExec == nil {
-		return needs.Exec("")
+		return needs.Exec.Refusal("")
 	}
 	if err := e.locate(v); err != nil {
 		return err

@@ -22,7 +22,7 @@ func AcceptEmptyVolumes(ctx context.Context, s *core.Call, r *api.ReferenceReque
 	op := "accepting empty volumes for service " + warden.Clip(r.Reference)
 	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		if v.ApplyVersion() < s.Rule.Since {
-			return s.ChangeOf(r.Reference), needs.LostVolumes(op)
+			return s.ChangeOf(r.Reference), needs.LostVolumes.Refusal(op)
 		}
 		c, now, err := s.ChangeOfService(v, op, r.Reference)
 		if err != nil {

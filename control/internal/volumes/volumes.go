@@ -61,7 +61,7 @@ func CreateVolume(ctx context.Context, s *core.Call, r *api.CreateVolumeRequest)
 			return c, warden.Hint(warden.Errorf(warden.CodeInUse, op, "node %s still has the last one, which is being removed", node.Hostname),
 				finishRemoval(was, node))
 		case r.Claimed && v.ApplyVersion() < warden.LostVolumesVersion:
-			return c, needs.LostVolumes(op)
+			return c, needs.LostVolumes.Refusal(op)
 		case was != nil:
 			c.Already = was.Meta
 		case v.Whole().Volume(node.Id, r.Name) != nil:

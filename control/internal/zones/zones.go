@@ -3,6 +3,7 @@
 package zones
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -44,24 +45,18 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 			return c, warden.Hint(warden.Errorf(warden.CodeExists, op, "a zone with this name exists"), "use it, or choose another name")
 		case len(v.Zones()) >= warden.ZonesMax:
 			return c, warden.Errorf(warden.CodeTooLarge, op, "a cluster has at most %d zones", warden.ZonesMax)
-		case z.OfflineLimitNs != 0 && v.ApplyVersion() < warden.OfflineVersion:
-			return c, needs.Offline(op)
-		case z.WaitForLostVolumes && v.ApplyVersion() < warden.LostVolumesVersion:
-			return c, needs.LostVolumes(op)
-		case z.TaskPolicy.GetExecForbidden() && v.ApplyVersion() < warden.ExecVersion:
-			return c, needs.Exec(op)
-		case z.TaskPolicy.GetSetuidAllowed() && v.ApplyVersion() < warden.PrivilegesVersion:
-			return c, needs.Setuid(op)
-		case z.TaskPolicy.GetReadApi() && v.ApplyVersion() < warden.ReadAPIVersion:
-			return c, needs.ReadAPI(op)
-		case len(z.TaskPolicy.GetIdentityDns()) > 0 && v.ApplyVersion() < warden.IdentityVersion:
-			return c, needs.IdentityDNS(op)
-		case z.TaskPolicy != nil:
-			return c, needs.Containers(op, v.ApplyVersion())
-		case z.HostNetworkForbidden || len(z.HostPorts) > 0:
-			return c, needs.Networks(op, v.ApplyVersion())
 		}
-		return c, nil
+		version := v.ApplyVersion()
+		return c, cmp.Or(
+			needs.Offline.CheckIf(z.OfflineLimitNs != 0, op, version),
+			needs.LostVolumes.CheckIf(z.WaitForLostVolumes, op, version),
+			needs.Exec.CheckIf(policy.GetExecForbidden(), op, version),
+			needs.Setuid.CheckIf(policy.GetSetuidAllowed(), op, version),
+			needs.ReadAPI.CheckIf(policy.GetReadApi(), op, version),
+			needs.IdentityDNS.CheckIf(len(policy.GetIdentityDns()) > 0, op, version),
+			needs.Containers.CheckIf(policy != nil, op, version),
+			needs.Networks.CheckIf(z.HostNetworkForbidden || len(z.HostPorts) > 0, op, version),
+		)
 	})
 }
 
@@ -73,7 +68,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		c := core.Change{Kind: api.Kind_KIND_ZONE, ID: r.Reference, Action: s.Rule.Action, Name: r.Reference}
 		id, err := v.Resolve(api.Kind_KIND_ZONE, r.Reference)
 		if err == nil {
-			err = needs.Networks(op, v.ApplyVersion())
+			err = needs.Networks.Check(op, v.ApplyVersion())
 		}
 		if err != nil {
 			return c, err
@@ -87,37 +82,24 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		if z.TaskPolicy, err = now.TaskPolicy.Changed(r); err != nil {
 			return c, warden.Wrap(op, err)
 		}
-		if !proto.Equal(now.TaskPolicy, z.TaskPolicy) {
-			if err := needs.Containers(op, v.ApplyVersion()); err != nil {
-				return c, err
-			}
-		}
-		if r.GetExecForbidden() && v.ApplyVersion() < warden.ExecVersion {
-			return c, needs.Exec(op)
-		}
-		if z.TaskPolicy.GetSetuidAllowed() && v.ApplyVersion() < warden.PrivilegesVersion {
-			return c, needs.Setuid(op)
-		}
-		if r.GetReadApi() && v.ApplyVersion() < warden.ReadAPIVersion {
-			return c, needs.ReadAPI(op)
-		}
-		if len(r.IdentityDnsAdd) > 0 && v.ApplyVersion() < warden.IdentityVersion {
-			return c, needs.IdentityDNS(op)
-		}
 		if r.WaitForLostVolumes != nil {
 			z.WaitForLostVolumes = *r.WaitForLostVolumes
-		}
-		if z.WaitForLostVolumes && v.ApplyVersion() < warden.LostVolumesVersion {
-			return c, needs.LostVolumes(op)
 		}
 		if r.OfflineLimitNs != nil {
 			z.OfflineLimitNs = *r.OfflineLimitNs
 		}
-		if now.OfflineLimitNs != z.OfflineLimitNs && v.ApplyVersion() < warden.OfflineVersion {
-			return c, needs.Offline(op)
-		}
-		if err := api.CheckOfflineLimit(z.OfflineLimitNs); err != nil {
-			return c, warden.Wrap(op, err)
+		version := v.ApplyVersion()
+		if err := cmp.Or(
+			needs.Containers.CheckIf(!proto.Equal(now.TaskPolicy, z.TaskPolicy), op, version),
+			needs.Exec.CheckIf(r.GetExecForbidden(), op, version),
+			needs.Setuid.CheckIf(z.TaskPolicy.GetSetuidAllowed(), op, version),
+			needs.ReadAPI.CheckIf(r.GetReadApi(), op, version),
+			needs.IdentityDNS.CheckIf(len(r.IdentityDnsAdd) > 0, op, version),
+			needs.LostVolumes.CheckIf(z.WaitForLostVolumes, op, version),
+			needs.Offline.CheckIf(now.OfflineLimitNs != z.OfflineLimitNs, op, version),
+			warden.Wrap(op, api.CheckOfflineLimit(z.OfflineLimitNs)),
+		); err != nil {
+			return c, err
 		}
 		if proto.Equal(now, z) {
 			c.Already = now.Meta
