@@ -68,7 +68,7 @@ func UpdateOperator(ctx context.Context, s *core.Call, r *api.UpdateOperatorRequ
 
 // RemoveOperator removes an operator with all keys and invitations.
 func RemoveOperator(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	reply, err := s.Remove(ctx, api.Kind_KIND_OPERATOR, r.Reference)
+	reply, err := s.Remove(ctx, r.Reference)
 	if err != nil {
 		return nil, err
 	}

@@ -27,7 +27,7 @@ func RotateIdentity(ctx context.Context, s *core.Call, r *api.RotateIdentityRequ
 	case r.OverlapNs == nil && !r.Compromised:
 		overlap = warden.IdentityOverlap
 	}
-	reply, err := changeWorkloadCA(ctx, s, op, "rotate workload CA", func(c *api.Cluster, index uint64) error {
+	reply, err := changeWorkloadCA(ctx, s, op, func(c *api.Cluster, index uint64) error {
 		rotation := &api.IdentityRotation{Reason: "requested by " + s.Actor.Kind + " " + warden.Clip(s.Actor.Name),
 			OverlapNs: int64(overlap), Compromised: r.Compromised}
 		return identity.Rotate(c, rotation, index, time.Now())
@@ -49,7 +49,7 @@ func IssueIdentity(ctx context.Context, s *core.Call, r *api.IssueIdentityReques
 	core.Kept[issuing](s).Lock()
 	defer core.Kept[issuing](s).Unlock()
 	var der []byte
-	reply, err := changeWorkloadCA(ctx, s, op, "issue identity", func(c *api.Cluster, index uint64) (err error) {
+	reply, err := changeWorkloadCA(ctx, s, op, func(c *api.Cluster, index uint64) (err error) {
 		der, err = identity.IssueExternal(c, r, index, time.Now())
 		return err
 	})
@@ -80,11 +80,11 @@ func hasRecord(w *api.WorkloadCA, der []byte) bool {
 
 // changeWorkloadCA is like cluster.Change, but plan also gets the index of the view that c comes
 // from. plan does not run if the request is known to have had its effect.
-func changeWorkloadCA(ctx context.Context, s *core.Call, op, action string,
+func changeWorkloadCA(ctx context.Context, s *core.Call, op string,
 	plan func(c *api.Cluster, index uint64) error) (*api.ChangeReply, error) {
 	return s.Commit(ctx, func(v *store.View) (core.Change, error) {
 		c := api.Clone(v.Cluster())
-		ch := core.Change{Kind: api.Kind_KIND_CLUSTER, ID: c.Id, Action: action}
+		ch := core.Change{Kind: api.Kind_KIND_CLUSTER, ID: c.Id, Action: s.Rule.Action}
 		if err := needs.Identities.Check(op, c.GetApplyVersion()); err != nil {
 			return ch, err
 		}

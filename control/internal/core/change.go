@@ -46,9 +46,12 @@ type Change struct {
 	Check func(v *store.View) bool
 }
 
+// Kind returns the kind of object in the call's rule.
+func (s *Call) Kind() api.Kind { return AttemptOf(s.Rule).Kind }
+
 // ChangeOf begins the change of the named object, with the kind and the action in the call's rule.
 func (s *Call) ChangeOf(name string) Change {
-	return Change{Kind: AttemptOf(s.Rule).Kind, Action: s.Rule.Action, Name: name}
+	return Change{Kind: s.Kind(), Action: s.Rule.Action, Name: name}
 }
 
 // ChangeOfService is like ChangeOf for the service that ref names, which it also returns. It
@@ -180,8 +183,8 @@ func Create(v *store.View, op, name string, record store.Record, more ...*api.Op
 }
 
 // Remove deletes the object that ref names. The store's rules refuse if the object is in use.
-func (s *Call) Remove(ctx context.Context, kind api.Kind, ref string) (*api.ChangeReply, error) {
-	return s.RemoveFound(ctx, kind, ref, func(v *store.View) (string, error) { return v.Resolve(kind, ref) })
+func (s *Call) Remove(ctx context.Context, ref string) (*api.ChangeReply, error) {
+	return s.RemoveFound(ctx, s.Kind(), ref, func(v *store.View) (string, error) { return v.Resolve(s.Kind(), ref) })
 }
 
 // RemoveFound is like Remove, but calls find to resolve the reference. find returns an error if the

@@ -74,7 +74,7 @@ func CreateNetwork(ctx context.Context, s *core.Call, r *api.CreateNetworkReques
 
 // RemoveNetwork removes a network that no service is in.
 func RemoveNetwork(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	return s.Remove(ctx, api.Kind_KIND_NETWORK, r.Reference)
+	return s.Remove(ctx, r.Reference)
 }
 
 // ResolveNetworks finds each network that the service names.

@@ -22,20 +22,17 @@ import (
 	"warden/store"
 )
 
-// Secrets and configs differ only in how their values are handled. The parameter kind selects one
-// of the two.
-
-func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
-	return CreateFile(ctx, s, api.Kind_KIND_SECRET, r)
-}
+// Secrets and configs differ only in how their values are handled. The call's rule selects one of
+// the two.
 
 func CreateConfig(ctx context.Context, s *core.Call, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
-	return CreateFile(ctx, s, api.Kind_KIND_CONFIG, r)
+	return CreateSecret(ctx, s, r)
 }
 
-// CreateFile stores a given or generated value as version 1. The value of a secret is sealed under
-// a data key of its own, and is in no reply, log or error.
-func CreateFile(ctx context.Context, s *core.Call, kind api.Kind, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
+// CreateSecret stores a given or generated value as version 1. The value of a secret is sealed
+// under a data key of its own, and is in no reply, log or error.
+func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
+	kind := s.Kind()
 	noun := store.Noun(kind)
 	if err := warden.CheckNameAnyCase(noun, r.Name); err != nil {
 		return nil, err
@@ -138,18 +135,15 @@ func seal(v *store.View, of *api.Secret, version uint64, data []byte) (*api.Secr
 	}, nil
 }
 
-func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
-	return RotateFile(ctx, s, api.Kind_KIND_SECRET, r)
-}
-
 func RotateConfig(ctx context.Context, s *core.Call, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
-	return RotateFile(ctx, s, api.Kind_KIND_CONFIG, r)
+	return RotateSecret(ctx, s, r)
 }
 
-// RotateFile stores a value as the next version and makes it the current one, in one command. The
+// RotateSecret stores a value as the next version and makes it the current one, in one command. The
 // orchestrator replaces the tasks of the services that follow it, or has their nodes replace the
 // file; services that pin a version keep that. The value of a secret is in no reply, log or error.
-func RotateFile(ctx context.Context, s *core.Call, kind api.Kind, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
+func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
+	kind := s.Kind()
 	op := "rotating " + store.Noun(kind) + " " + r.Reference
 	if err := checkSource(op, kind, r.Data, r.Generate); err != nil {
 		return nil, err
@@ -157,7 +151,7 @@ func RotateFile(ctx context.Context, s *core.Call, kind api.Kind, r *api.RotateS
 	full := "" // the secret's ID, if it has reached the limit of versions
 	var pruned *api.SecretVersion
 	done, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: kind, Action: "rotate " + store.Noun(kind), Name: r.Reference}
+		c := s.ChangeOf(r.Reference)
 		id, err := v.Resolve(kind, r.Reference)
 		if err != nil {
 			return c, err
@@ -320,27 +314,27 @@ func follows(sv *api.Service, secretID string) bool {
 }
 
 func RemoveSecret(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	return removeFile(ctx, s, api.Kind_KIND_SECRET, api.Kind_KIND_SECRET_VERSION, r)
+	return removeFile(ctx, s, api.Kind_KIND_SECRET_VERSION, r)
 }
 
 func RemoveConfig(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	return removeFile(ctx, s, api.Kind_KIND_CONFIG, api.Kind_KIND_CONFIG_VERSION, r)
+	return removeFile(ctx, s, api.Kind_KIND_CONFIG_VERSION, r)
 }
 
 // removeFile removes a secret or config and all its versions, or with "NAME@VERSION" that version.
 // Refused while a service or task uses it; the error names the users. Stopping tasks hold only
 // single versions.
-func removeFile(ctx context.Context, s *core.Call, kind, versions api.Kind, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	op := "removing " + store.Noun(kind) + " " + r.Reference
+func removeFile(ctx context.Context, s *core.Call, versions api.Kind, r *api.ReferenceRequest) (*api.ChangeReply, error) {
+	op := "removing " + store.Noun(s.Kind()) + " " + r.Reference
 	name, n, err := CutVersion(op, r.Reference)
 	if err != nil {
 		return nil, err
 	}
 	if n == 0 {
-		return s.Remove(ctx, kind, r.Reference)
+		return s.Remove(ctx, r.Reference)
 	}
 	return s.RemoveFound(ctx, versions, r.Reference, func(v *store.View) (string, error) {
-		version, err := FindVersion(v, op, kind, name, n)
+		version, err := FindVersion(v, op, s.Kind(), name, n)
 		if err != nil {
 			return "", err
 		}

@@ -13,17 +13,14 @@ import (
 	"warden/store"
 )
 
-func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
-	return updateFile(ctx, s, api.Kind_KIND_SECRET, r)
-}
-
 func UpdateConfig(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
-	return updateFile(ctx, s, api.Kind_KIND_CONFIG, r)
+	return UpdateSecret(ctx, s, r)
 }
 
-// updateFile sets the labels of a secret or config, and rotates it if the value differs from the
+// UpdateSecret sets the labels of a secret or config, and rotates it if the value differs from the
 // current version. Both changes are one command.
-func updateFile(ctx context.Context, s *core.Call, kind api.Kind, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
+func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
+	kind := s.Kind()
 	noun := store.Noun(kind)
 	op := "updating " + noun + " " + warden.Clip(r.Reference)
 	if err := lookup.CheckLabels(op, r.Labels); err != nil {

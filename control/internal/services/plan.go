@@ -2,6 +2,7 @@ package services
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -153,26 +154,17 @@ func (p *rehearsal) try(ctx context.Context, step *api.PlanStep) outcome {
 	}
 	var reply *api.ChangeReply
 	var err error
-	create := func(kind api.Kind, r *api.CreateSecretRequest) {
-		r = api.Shallow(r)
-		r.Data = value(r.Data, r.Generate)
-		reply, err = secrets.CreateFile(ctx, s, kind, r)
-	}
-	rotate := func(kind api.Kind, r *api.RotateSecretRequest) {
-		_, err = secrets.RotateFile(ctx, s, kind,
-			&api.RotateSecretRequest{Reference: r.Reference, Data: value(r.Data, r.Generate), Generate: r.Generate})
-	}
+	create, rotate := cmp.Or(step.GetCreateSecret(), step.GetCreateConfig()), cmp.Or(step.GetRotateSecret(), step.GetRotateConfig())
 	switch {
 	case step.GetCreateNetwork() != nil:
 		reply, err = networks.CreateNetwork(ctx, s, step.GetCreateNetwork())
-	case step.GetCreateSecret() != nil:
-		create(api.Kind_KIND_SECRET, step.GetCreateSecret())
-	case step.GetCreateConfig() != nil:
-		create(api.Kind_KIND_CONFIG, step.GetCreateConfig())
-	case step.GetRotateSecret() != nil:
-		rotate(api.Kind_KIND_SECRET, step.GetRotateSecret())
-	case step.GetRotateConfig() != nil:
-		rotate(api.Kind_KIND_CONFIG, step.GetRotateConfig())
+	case create != nil:
+		create = api.Shallow(create)
+		create.Data = value(create.Data, create.Generate)
+		reply, err = secrets.CreateSecret(ctx, s, create)
+	case rotate != nil:
+		_, err = secrets.RotateSecret(ctx, s,
+			&api.RotateSecretRequest{Reference: rotate.Reference, Data: value(rotate.Data, rotate.Generate), Generate: rotate.Generate})
 	case step.GetCreateService() != nil:
 		reply, err = CreateService(ctx, s, step.GetCreateService())
 	case step.GetUpdateService() != nil:

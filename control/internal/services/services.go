@@ -220,7 +220,7 @@ func RebalanceService(ctx context.Context, s *core.Call, r *api.ReferenceRequest
 
 // RemoveService removes a service. Its tasks are shut down and removed by the orchestrator.
 func RemoveService(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	return s.Remove(ctx, api.Kind_KIND_SERVICE, r.Reference)
+	return s.Remove(ctx, r.Reference)
 }
 
 // checkService normalizes spec in place, resolves the objects that it names, and refuses values

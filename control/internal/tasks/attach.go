@@ -33,7 +33,7 @@ func Attach(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
 				return warden.Hint(warden.Errorf(warden.CodeLimited, "", "%d clients are attached through this manager already; that is the limit",
 					attachesMax), "detach one of these clients, or use another manager")
 			}
-			if err := e.admit(ctx, e.checkAttach, "attach",
+			if err := e.admit(ctx, e.checkAttach,
 				&api.AuditField{Name: "stdin", Values: []string{strconv.FormatBool(e.start.GetStdin())}}); err != nil {
 				return err
 			}

@@ -25,7 +25,7 @@ func Exec(s *core.Call, from core.ExecStream, asked *api.ExecStart) error {
 				s.Shares.Execs.Each, s.Shares.Execs.Total), "end one of these commands, or use another manager")
 		}
 		// The record leaves out the command, whose arguments may be secret.
-		if err := e.admit(ctx, e.checkExec, "exec"); err != nil {
+		if err := e.admit(ctx, e.checkExec); err != nil {
 			return err
 		}
 		return e.offer(ctx, e.checkExec, "the command has not run; see `wardenctl node ls`")

@@ -23,7 +23,7 @@ func SignalTask(ctx context.Context, s *core.Call, r *api.SignalRequest) (*api.S
 	if err := cmp.Or(err, req.Check()); err != nil {
 		return nil, warden.Wrap(t.op, err)
 	}
-	err = t.admit(ctx, t.checkSignal, "signal task",
+	err = t.admit(ctx, t.checkSignal,
 		&api.AuditField{Name: "signal", Values: []string{cmp.Or(req.Signal, "stop signal")}},
 		&api.AuditField{Name: "stop", Values: []string{strconv.FormatBool(req.Stop)}})
 	if err == nil {

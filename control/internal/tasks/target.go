@@ -73,7 +73,7 @@ func (t *target) checkAlive(version uint32, feature string) error {
 
 // admit checks the request against the newest state, and records it in the audit log. The record
 // names the task and its service, and the task has the details as fields.
-func (t *target) admit(ctx context.Context, check func(*store.View) error, action string, details ...*api.AuditField) error {
+func (t *target) admit(ctx context.Context, check func(*store.View) error, details ...*api.AuditField) error {
 	s := t.call
 	// An old replica may not know that the zone has forbidden exec.
 	if err := s.CatchUp(ctx); err != nil {
@@ -86,7 +86,7 @@ func (t *target) admit(ctx context.Context, check func(*store.View) error, actio
 		details = append([]*api.AuditField{{Name: "node", Values: []string{t.node.GetId()}}}, details...)
 	}
 	zones := []string{t.task.GetSpec().GetZone()}
-	return s.NoteRead(ctx, action,
+	return s.NoteRead(ctx, s.Rule.Action,
 		&api.AuditObject{Kind: api.Kind_KIND_SERVICE, Id: t.task.GetServiceId(), Name: t.task.GetServiceName(), Zones: zones},
 		&api.AuditObject{Kind: api.Kind_KIND_TASK, Id: t.task.GetId(), Name: t.task.Name(), Zones: zones, Fields: details})
 }

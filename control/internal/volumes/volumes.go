@@ -117,7 +117,7 @@ func RemoveVolume(ctx context.Context, s *core.Call, r *api.RemoveVolumeRequest)
 	var node *api.Node
 	name, away := "", false
 	reply, err := s.Commit(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_VOLUME, ID: r.Reference, Action: s.Rule.Action, Name: r.Reference}
+		c := s.ChangeOf(r.Reference)
 		found, err := lookup.VolumesOf(v, r.Reference, r.Node)
 		if err != nil {
 			return c, err

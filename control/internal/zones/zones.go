@@ -65,7 +65,7 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*api.ChangeReply, error) {
 	op := "updating zone " + r.Reference
 	return s.Alter(ctx, func(v *store.View) (core.Change, error) {
-		c := core.Change{Kind: api.Kind_KIND_ZONE, ID: r.Reference, Action: s.Rule.Action, Name: r.Reference}
+		c := s.ChangeOf(r.Reference)
 		id, err := v.Resolve(api.Kind_KIND_ZONE, r.Reference)
 		if err == nil {
 			err = needs.Networks.Check(op, v.ApplyVersion())
@@ -153,7 +153,7 @@ func unlimited(v *store.View, z *api.Zone) []string {
 
 // RemoveZone removes a zone that no object refers to.
 func RemoveZone(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
-	reply, err := s.Remove(ctx, api.Kind_KIND_ZONE, r.Reference)
+	reply, err := s.Remove(ctx, r.Reference)
 	if err != nil {
 		return nil, err
 	}
