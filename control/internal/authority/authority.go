@@ -16,6 +16,7 @@ import (
 	"warden/clusterhealth"
 	"warden/control/internal/cluster"
 	"warden/control/internal/core"
+	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
 	"warden/store"
@@ -75,14 +76,8 @@ func RotateCA(ctx context.Context, s *core.Call, r *api.RotateCARequest) (*api.C
 }
 
 // rootBound returns the host names of the nodes that would refuse another root. Pure.
-func rootBound(v *store.View) (names []string) {
-	for _, n := range v.Nodes() {
-		if d := n.GetDescription(); d != nil && d.GetApplyVersion() < warden.RootsVersion {
-			names = append(names, n.Hostname)
-		}
-	}
-	slices.Sort(names)
-	return names
+func rootBound(v *store.View) []string {
+	return lookup.OlderNodes(v.Nodes(), warden.RootsVersion, func(*api.Node) bool { return true })
 }
 
 // Report says where the root key is, and what has to be done about the CA.

@@ -116,11 +116,7 @@ func ReportOutsideHosts(r report.Status, w *api.WorkloadCA, now time.Time) {
 		}
 	}
 	const advice = "; renew them with `wardenctl identity issue`"
-	if len(ending) > 0 {
-		r.Notes = append(r.Notes,
-			"the certificates of these outside hosts end within "+warden.FormatSpan(clusterhealth.ExternalWarning)+": "+report.Some(ending)+advice)
-	}
-	if len(replaced) > 0 {
-		r.Notes = append(r.Notes, "the certificates of these outside hosts are from an old workload CA: "+report.Some(replaced)+advice)
-	}
+	r.Notes = slices.Concat(r.Notes,
+		report.Line("the certificates of these outside hosts end within "+warden.FormatSpan(clusterhealth.ExternalWarning)+": ", ending, advice),
+		report.Line("the certificates of these outside hosts are from an old workload CA: ", replaced, advice))
 }

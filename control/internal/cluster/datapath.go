@@ -6,6 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
 )
@@ -17,14 +18,8 @@ func moveDataPath(op string, c *api.Cluster, nodes []*api.Node, port uint32) err
 	if c.ApplyVersion < warden.DataPathVersion {
 		return needs.Upgrade(op, "older managers would ignore the data path port")
 	}
-	var old []string
-	for _, n := range nodes {
-		if d := n.GetDescription(); d.GetNetwork() != nil && d.GetApplyVersion() < warden.DataPathVersion {
-			old = append(old, n.Hostname)
-		}
-	}
-	if len(old) > 0 {
-		slices.Sort(old)
+	hasTunnel := func(n *api.Node) bool { return n.Description.Network != nil }
+	if old := lookup.OlderNodes(nodes, warden.DataPathVersion, hasTunnel); len(old) > 0 {
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, op,
 			"these nodes run a version that would ignore the data path port: %s", report.Some(old)),
 			"upgrade or remove the nodes first")
@@ -54,12 +49,7 @@ func TunnelNotes(c *api.Cluster, nodes []*api.Node) (notes []string) {
 		notes = append(notes, fmt.Sprintf("tasks with networks or published ports cannot run on %s: %s", report.Some(names), why))
 	}
 	slices.Sort(notes)
-	notes = report.AtMost(notes)
-	if len(elsewhere) > 0 {
-		slices.Sort(elsewhere)
-		notes = append(notes,
-			fmt.Sprintf("not all nodes have moved to UDP ports %s; keep the old ports open for %s. "+
-				"If this lasts for minutes, run `wardenctl network check`", path, report.Some(elsewhere)))
-	}
-	return notes
+	slices.Sort(elsewhere)
+	return append(report.AtMost(notes), report.Line("not all nodes have moved to UDP ports "+path.String()+"; keep the old ports open for ",
+		elsewhere, ". If this lasts for minutes, run `wardenctl network check`")...)
 }

@@ -42,9 +42,7 @@ func setIdentities(op string, c *api.Cluster, r *api.UpdateClusterRequest) (chan
 		for _, e := range c.WorkloadCa.Externals {
 			hosts = append(hosts, e.Name)
 		}
-		if len(hosts) > 0 {
-			warnings = append(warnings, "these outside hosts need a new certificate: "+report.Some(hosts))
-		}
+		warnings = append(warnings, report.Line("these outside hosts need a new certificate: ", hosts, "")...)
 	}
 	c.TrustDomain, c.WorkloadCa = r.TrustDomain, nil
 	return true, warnings, nil

@@ -36,7 +36,7 @@ func Resume(ctx context.Context, s *core.Call, r *api.ResumeRequest) (*api.Resum
 	})
 	if len(busy) > 0 && !r.DryRun && !r.Force {
 		return nil, warden.Hint(warden.Errorf(warden.CodeInUse, "resuming the cluster",
-			"some nodes are not ready, so their tasks would start again elsewhere: %s", someHosts(busy)),
+			"some nodes are not ready, so their tasks would start again elsewhere: %s", report.Hosts(busy)),
 			"approve these nodes with `wardenctl node approve`, remove them with `wardenctl node rm --force`, or resume without them with --force")
 	}
 	unpushed, err := checkPushed(ctx, s, v, absent, r)
@@ -48,7 +48,7 @@ func Resume(ctx context.Context, s *core.Call, r *api.ResumeRequest) (*api.Resum
 		var silent []*api.Node
 		if reply, silent = s.Forecast(ctx, v); len(silent) > 0 {
 			reply.Warnings = []string{"the list lacks the newer tasks of these nodes, which run an older version or did not answer: " +
-				someHosts(silent)}
+				report.Hosts(silent)}
 		}
 	}
 	reply.Held = true
@@ -56,7 +56,7 @@ func Resume(ctx context.Context, s *core.Call, r *api.ResumeRequest) (*api.Resum
 		reply.Effects, reply.Omitted = reply.Effects[:effectsMax], uint32(n-effectsMax)
 	}
 	if len(absent) > 0 {
-		reply.Warnings = append(reply.Warnings, "these nodes are not approved or not connected, and count as down: "+someHosts(absent))
+		reply.Warnings = append(reply.Warnings, "these nodes are not approved or not connected, and count as down: "+report.Hosts(absent))
 	}
 	reply.Warnings = slices.Concat(reply.Warnings, unpushed, Outdated(v), volumes.ClaimWarnings(v))
 	if r.DryRun {
@@ -92,16 +92,6 @@ func endHold(ctx context.Context, s *core.Call) error {
 		return true, nil
 	})
 	return err
-}
-
-// someHosts names the first few nodes in the order of their host names, and counts the rest.
-func someHosts(nodes []*api.Node) string {
-	var names []string
-	for _, n := range nodes {
-		names = append(names, n.Hostname)
-	}
-	slices.Sort(names)
-	return report.Some(names)
 }
 
 // Outdated names the secrets and configs whose newest values the restore has lost, and that have

@@ -14,6 +14,7 @@ import (
 	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/guarded"
+	"warden/control/internal/report"
 	"warden/control/internal/zones"
 	"warden/guard"
 	"warden/store"
@@ -48,7 +49,7 @@ func checkPushed(ctx context.Context, s *core.Call, v *store.View, absent []*api
 		switch {
 		case gap == "" && len(away) > 0:
 			warnings = append(warnings, fmt.Sprintf("the managers cannot ask some guarded nodes whether they have newer entries. "+
-				"If the signers have not pushed since the restore, let one run %s before you approve these nodes: %s", push, someHosts(away)))
+				"If the signers have not pushed since the restore, let one run %s before you approve these nodes: %s", push, report.Hosts(away)))
 		case gap == "":
 		case r.DryRun || slices.Contains(r.WithoutPush, zone.Name):
 			warnings = append(warnings, text+": until a signer runs "+push+", its tasks may stop, or start with old secrets")

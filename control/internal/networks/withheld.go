@@ -97,13 +97,8 @@ func withholdings(v *store.View, services []*api.Service) (all []*withholding) {
 // WithheldPorts returns a line for each group of nodes on which a service does not answer. Pure.
 func WithheldPorts(v *store.View, services []*api.Service) (lines []string) {
 	for _, w := range withholdings(v, services) {
-		var names []string
-		for _, n := range w.nodes {
-			names = append(names, n.GetHostname())
-		}
-		slices.Sort(names)
 		lines = append(lines, fmt.Sprintf("service %s does not answer on %s: %s; %s",
-			w.service.GetSpec().GetName(), report.Some(names), w.holder.Text(w.ports), w.holder.Hint(w.ports)))
+			w.service.GetSpec().GetName(), report.Hosts(w.nodes), w.holder.Text(w.ports), w.holder.Hint(w.ports)))
 	}
 	return report.AtMost(lines)
 }

@@ -166,10 +166,7 @@ func StaleFolders(v *store.View, now time.Time) []string {
 			}
 		}
 	}
-	if len(stale) == 0 {
-		return nil
-	}
 	slices.Sort(stale)
-	return []string{"these Docker folders were exported before the API CA was replaced: " + report.Some(stale) +
-		". Export each again with `wardenctl context export --docker`, or remove its key with `wardenctl operator update NAME --key-rm ID`"}
+	return report.Line("these Docker folders were exported before the API CA was replaced: ", stale,
+		". Export each again with `wardenctl context export --docker`, or remove its key with `wardenctl operator update NAME --key-rm ID`")
 }

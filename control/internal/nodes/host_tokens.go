@@ -105,15 +105,12 @@ func checkJoiners(v *store.View, n *api.Node) []string {
 		t := cmp.Or(v.Token(o.TokenId), &api.Token{Id: o.TokenId})
 		return o.TokenId == "" || o.Meta.GetCreatedNs() < n.Meta.GetCreatedNs() || !has(t)
 	})
-	if len(joiners) == 0 {
-		return nil
-	}
 	slices.SortStableFunc(joiners, func(a, b *api.Node) int { return cmp.Compare(b.Meta.GetCreatedNs(), a.Meta.GetCreatedNs()) })
 	var names []string
 	for _, o := range joiners {
 		names = append(names, fmt.Sprintf("%s (%s, from %s)", o.Hostname, o.Id, cmp.Or(o.Ip, "an unknown address")))
 	}
-	return []string{"check the nodes that joined with a token that the host can have, " +
-		"and remove each that is not yours with `--compromised --rotate`. " +
-		"The newest come first: " + report.Some(names)}
+	return report.Line("check the nodes that joined with a token that the host can have, "+
+		"and remove each that is not yours with `--compromised --rotate`. "+
+		"The newest come first: ", names, "")
 }

@@ -53,12 +53,9 @@ func inUse(v *store.View, s *api.Secret, version uint64) bool {
 
 // ReportKept adds a note that names the secrets of a node that is down.
 func ReportKept(r report.Status, v *store.View, n *api.Node, state *api.NodeState) {
-	if !IsDown(state) {
-		return
-	}
-	if names := KeptSecrets(v, n); len(names) > 0 {
-		r.Notes = append(r.Notes, clusterhealth.AboutNode(n)+": is down, and may still have these secrets: "+report.Some(names)+
-			clusterhealth.RemoveIfStolen(n.Id))
+	if IsDown(state) {
+		r.Notes = append(r.Notes, report.Line(clusterhealth.AboutNode(n)+": is down, and may still have these secrets: ",
+			KeptSecrets(v, n), clusterhealth.RemoveIfStolen(n.Id))...)
 	}
 }
 
@@ -69,12 +66,8 @@ func secretsLeft(s *core.Call, v *store.View, n *api.Node) []string {
 	if !slices.ContainsFunc(s.Cluster.NodeStates([]string{n.Id}), IsDown) {
 		return nil
 	}
-	names := KeptSecrets(v, n)
-	if len(names) == 0 {
-		return nil
-	}
-	return []string{"node " + n.Hostname + " was down, and may still have these secrets: " +
-		report.Some(names) + clusterhealth.RemoveIfStolen(n.Id)}
+	return report.Line("node "+n.Hostname+" was down, and may still have these secrets: ",
+		KeptSecrets(v, n), clusterhealth.RemoveIfStolen(n.Id))
 }
 
 // AddKeptSecrets fills in the secrets of the nodes that are down.

@@ -4,6 +4,7 @@ package report
 
 import (
 	"fmt"
+	"slices"
 
 	"warden"
 	"warden/api"
@@ -35,13 +36,35 @@ const HeldText = "the cluster is held after a restore, so no task starts, stops 
 // Some joins the first few names and counts the rest.
 func Some(names []string) string { return namelist.Some(names, 5) }
 
-// AtMost truncates the per-node lines, so that they stay readable and fit into one message.
-func AtMost(lines []string) []string {
-	const shown = 100
+// Hosts names the first few nodes in the order of their host names, and counts the rest.
+func Hosts(nodes []*api.Node) string {
+	var names []string
+	for _, n := range nodes {
+		names = append(names, n.GetHostname())
+	}
+	slices.Sort(names)
+	return Some(names)
+}
+
+// Line returns a line that has some of the names between two texts, or nil if there are no names.
+func Line(before string, names []string, after string) []string {
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{before + Some(names) + after}
+}
+
+// First keeps at most shown lines. A last line, made by format, counts the others.
+func First(lines []string, shown int, format string) []string {
 	if len(lines) <= shown {
 		return lines
 	}
-	return append(lines[:shown:shown], fmt.Sprintf("and %d more such lines: see `wardenctl node ls`", len(lines)-shown))
+	return append(lines[:shown:shown], fmt.Sprintf(format, len(lines)-shown))
+}
+
+// AtMost truncates the per-node lines, so that they stay readable and fit into one message.
+func AtMost(lines []string) []string {
+	return First(lines, 100, "and %d more such lines: see `wardenctl node ls`")
 }
 
 // Status gathers a StatusReply.

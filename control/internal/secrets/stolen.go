@@ -104,10 +104,7 @@ func ReportStolen(r report.Status, v *store.View) {
 		}
 	}
 	slices.Sort(pins)
-	if rest := len(pins) - report.ProblemsMax; rest > 0 {
-		pins = append(pins[:report.ProblemsMax],
-			fmt.Sprintf("and %d more pins of stolen values, which appear once you remove the pins above", rest))
-	}
+	pins = report.First(pins, report.ProblemsMax, "and %d more pins of stolen values, which appear once you remove the pins above")
 	r.Unwell = append(r.Unwell, pins...)
 	note := func(names map[string]bool, format string) {
 		if len(names) > 0 {

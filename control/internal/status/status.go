@@ -164,12 +164,11 @@ func oldManagers(v *store.View) []string {
 			old = append(old, n.Hostname)
 		}
 	}
-	if len(old) == 0 || v.ApplyVersion() >= warden.ApplyVersion {
+	if v.ApplyVersion() >= warden.ApplyVersion {
 		return nil
 	}
 	slices.Sort(old)
-	return []string{fmt.Sprintf("an upgrade is under way: new features become available when all managers are upgraded; not upgraded yet: %s",
-		report.Some(old))}
+	return report.Line("an upgrade is under way: new features become available when all managers are upgraded; not upgraded yet: ", old, "")
 }
 
 // recovery names the nodes that have not connected since the cluster was recovered from the loss of
@@ -228,11 +227,8 @@ func sharedRoots(v *store.View) []string {
 			names = append(names, s.Spec.Name)
 		}
 	}
-	if len(names) == 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("root of a container is root of its node for service %s: the Docker Engine does not remap users (userns-remap). "+
-		"`wardenctl service update --confinement strict` takes root away", report.Some(names))}
+	return report.Line("root of a container is root of its node for service ", names,
+		": the Docker Engine does not remap users (userns-remap). `wardenctl service update --confinement strict` takes root away")
 }
 
 // reportNode counts one node and reports its problems. state is nil if it is unknown.

@@ -106,11 +106,7 @@ func lossesText(s *api.Service, losses []*api.LostVolume) string {
 
 // firstLines keeps the lines about volumes within one screen.
 func firstLines(lines []string) []string {
-	if len(lines) <= report.ProblemsMax {
-		return lines
-	}
-	return append(lines[:report.ProblemsMax],
-		fmt.Sprintf("and %d more lines about volumes, which appear when you have dealt with those above", len(lines)-report.ProblemsMax))
+	return report.First(lines, report.ProblemsMax, "and %d more lines about volumes, which appear when you have dealt with those above")
 }
 
 // confirmCommand returns a `volume confirm` command for the node, which ends with args.
@@ -256,11 +252,8 @@ func ClaimWarnings(v *store.View) []string {
 	for _, s := range claimedServices(v) {
 		names = append(names, s.Spec.Name)
 	}
-	if len(names) == 0 {
-		return nil
-	}
-	return []string{"nodes claim to have volumes that are newer than the backup, so these services create no volumes until you decide: " +
-		report.Some(names) + "; see `wardenctl status`"}
+	return report.Line("nodes claim to have volumes that are newer than the backup, so these services create no volumes until you decide: ",
+		names, "; see `wardenctl status`")
 }
 
 // VolumeLosses returns one line for each service that loses volumes when the node leaves its zone.
@@ -381,8 +374,5 @@ func LossLines(v *store.View, byService map[string][]*api.LostVolume, wait bool,
 			name, report.Some(slices.Compact(volumes)), afterLoss(v, v.ServiceByName(name), losses, wait, gone)))
 	}
 	const shown = 1000 // fits into one message
-	if len(lines) > shown {
-		return append(lines[:shown], fmt.Sprintf("%d more services lose volumes", len(lines)-shown))
-	}
-	return lines
+	return report.First(lines, shown, "%d more services lose volumes")
 }

@@ -17,6 +17,7 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
+	"warden/internal/namelist"
 	"warden/internal/shellword"
 	"warden/policy"
 	"warden/store"
@@ -239,10 +240,10 @@ func forgetVolume(ctx context.Context, s *core.Call, op, nodeID, name string) er
 // hostsOf names the nodes of the first report.VolumesShown volumes.
 func hostsOf(v *store.View, volumes []*api.Volume) string {
 	var hosts []string
-	for _, o := range volumes[:min(len(volumes), report.VolumesShown)] {
+	for _, o := range volumes {
 		hosts = append(hosts, v.Node(o.NodeId).GetHostname())
 	}
-	return strings.Join(hosts, ", ") + report.More(len(volumes)-report.VolumesShown)
+	return namelist.Some(hosts, report.VolumesShown)
 }
 
 // VolumeServices returns the names of the services whose tasks use the volume, and of the service

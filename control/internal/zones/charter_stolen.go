@@ -1,7 +1,6 @@
 package zones
 
 import (
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -42,12 +41,9 @@ func (k *keyEntries) stolen(v *store.View, c *guard.Charter) []string {
 			hosts = append(hosts, t.Hostname)
 		}
 	}
-	if len(hosts) == 0 {
-		return nil
-	}
 	slices.Sort(hosts)
-	return []string{fmt.Sprintf("the key of zone %s counts as stolen, because these nodes may have it and were removed as compromised: %s. "+
-		"An owner replaces the key with `wardenctl zone rotate-key FILE` and the steps that the command prints", c.Zone(), report.Some(hosts))}
+	return report.Line("the key of zone "+c.Zone()+" counts as stolen, because these nodes may have it and were removed as compromised: ",
+		hosts, ". An owner replaces the key with `wardenctl zone rotate-key FILE` and the steps that the command prints")
 }
 
 // since returns the time from which the zone's nodes may have had a key, or 0 if that time is

@@ -1,8 +1,6 @@
 package zones
 
 import (
-	"slices"
-
 	"warden"
 	"warden/api"
 	"warden/control/internal/report"
@@ -16,28 +14,19 @@ func setuidWarnings(v *store.View, now, next *api.Zone) (warnings []string) {
 	if allowed == now.GetTaskPolicy().GetSetuidAllowed() {
 		return nil
 	}
-	var services, nodes []string
-	for _, sv := range v.Services() {
-		if t := sv.GetSpec().GetTask(); t.GetZone() == next.GetName() &&
-			t.GetContainer().GetConfinement() == api.Confinement_CONFINEMENT_ORDINARY && !t.GetContainer().GetNoNewPrivileges() {
-			services = append(services, sv.GetSpec().GetName())
-		}
+	services := servicesWhere(v, func(sv *api.Service) bool {
+		t := sv.GetSpec().GetTask()
+		return t.GetZone() == next.GetName() &&
+			t.GetContainer().GetConfinement() == api.Confinement_CONFINEMENT_ORDINARY && !t.GetContainer().GetNoNewPrivileges()
+	})
+	warnings = report.Line("running tasks keep the former rule for set-uid programs until `wardenctl service update --force` replaces them: ",
+		services, "")
+	if !allowed {
+		return warnings
 	}
-	for _, n := range v.Nodes() {
-		if d := n.GetDescription(); allowed && n.GetZone() == next.GetName() && d != nil && d.GetApplyVersion() < warden.PrivilegesVersion {
-			nodes = append(nodes, n.GetHostname())
-		}
-	}
-	slices.Sort(services)
-	slices.Sort(nodes)
-	if len(services) > 0 {
-		warnings = append(warnings,
-			"running tasks keep the former rule for set-uid programs until `wardenctl service update --force` replaces them: "+report.Some(services))
-	}
-	if len(nodes) > 0 {
-		warnings = append(warnings, "set-uid programs do not work on these nodes until they are upgraded: "+report.Some(nodes))
-	}
-	if allowed && next.GetTaskPolicy().Values().Strict {
+	nodes := olderNodes(v, next, warden.PrivilegesVersion)
+	warnings = append(warnings, report.Line("set-uid programs do not work on these nodes until they are upgraded: ", nodes, "")...)
+	if next.GetTaskPolicy().Values().Strict {
 		warnings = append(warnings, "the zone allows only strict confinement, with which set-uid programs never work")
 	}
 	return warnings

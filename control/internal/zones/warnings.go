@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/control/internal/lookup"
 	"warden/control/internal/report"
 	"warden/store"
 	"warden/taskspec"
@@ -54,13 +55,7 @@ func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []str
 	warn("the zone allows the Docker Engine's own socket as a bind mount. "+
 		"Until --bind-mount-rm removes that path, these services keep the Docker Engine's own socket", keep)
 	if is.GetReadApi() && !was.GetReadApi() {
-		var old []string
-		for _, n := range v.Nodes() {
-			if d := n.GetDescription(); n.GetZone() == next.GetName() && d != nil && d.GetApplyVersion() < warden.ReadAPIVersion {
-				old = append(old, n.GetHostname())
-			}
-		}
-		warn("these nodes get no tasks with the read-only API until they are upgraded", old)
+		warn("these nodes get no tasks with the read-only API until they are upgraded", olderNodes(v, next, warden.ReadAPIVersion))
 	}
 	return warnings, nil
 }
@@ -99,15 +94,22 @@ func identityDNSWarnings(v *store.View, now, next *api.Zone, removed []string) (
 	loses := func(t *api.TaskSpec) bool {
 		return t.GetZone() == next.GetName() && slices.ContainsFunc(t.GetIdentity().GetDnsNames(), lost)
 	}
-	var names []string
+	names := servicesWhere(v, func(sv *api.Service) bool { return slices.ContainsFunc(specsInUse(v, sv), loses) })
+	return append(warnings, report.Line("the certificates of these services lose a DNS name at their next renewal: ", names, "")...)
+}
+
+// servicesWhere returns the sorted names of the services that meet the condition.
+func servicesWhere(v *store.View, meets func(*api.Service) bool) (names []string) {
 	for _, sv := range v.Services() {
-		if slices.ContainsFunc(specsInUse(v, sv), loses) {
+		if meets(sv) {
 			names = append(names, sv.GetSpec().GetName())
 		}
 	}
-	if len(names) == 0 {
-		return warnings
-	}
 	slices.Sort(names)
-	return append(warnings, "the certificates of these services lose a DNS name at their next renewal: "+report.Some(names))
+	return names
+}
+
+// olderNodes is lookup.OlderNodes for the nodes of a zone.
+func olderNodes(v *store.View, z *api.Zone, version uint32) []string {
+	return lookup.OlderNodes(v.Nodes(), version, func(n *api.Node) bool { return n.Zone == z.Name })
 }

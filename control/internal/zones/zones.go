@@ -110,8 +110,9 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		}
 		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets,
 			identityDNSWarnings(v, now, z, r.IdentityDnsRemove))
-		if z.OfflineLimitNs != now.OfflineLimitNs {
-			c.Warnings = append(c.Warnings, unlimited(v, z)...)
+		if z.OfflineLimitNs != now.OfflineLimitNs && z.OfflineLimitNs != 0 {
+			c.Warnings = append(c.Warnings,
+				report.Line("these nodes ignore the offline limit until they are upgraded: ", olderNodes(v, z, warden.OfflineVersion), "")...)
 		}
 		c.ID, c.Name, c.Ops = id, z.Name, []*api.Operation{store.Put(z, now.Meta.Version)}
 		return c, nil
@@ -123,32 +124,11 @@ func shutOut(v *store.View, now, next *api.Zone) []string {
 	forbids := func(z *api.Zone, t *api.TaskSpec) bool {
 		return z.HostNetworkForbidden && t.SharesHostNetwork() || z.TaskPolicy.At(v.ApplyVersion()).Check(t, nil) != nil
 	}
-	var names []string
-	for _, sv := range v.Services() {
-		if t := sv.GetSpec().GetTask(); t.GetZone() == next.Name && forbids(next, t) && !forbids(now, t) {
-			names = append(names, sv.GetSpec().GetName())
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	slices.Sort(names)
-	return []string{"running tasks stay as they are, but these services cannot start new ones: " + report.Some(names)}
-}
-
-// unlimited warns about the nodes that are too old to enforce their zone's offline limit.
-func unlimited(v *store.View, z *api.Zone) []string {
-	var names []string
-	for _, n := range v.Nodes() {
-		if d := n.GetDescription(); z.OfflineLimitNs != 0 && n.GetZone() == z.Name && d != nil && d.GetApplyVersion() < warden.OfflineVersion {
-			names = append(names, n.GetHostname())
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	slices.Sort(names)
-	return []string{"these nodes ignore the offline limit until they are upgraded: " + report.Some(names)}
+	names := servicesWhere(v, func(sv *api.Service) bool {
+		t := sv.GetSpec().GetTask()
+		return t.GetZone() == next.Name && forbids(next, t) && !forbids(now, t)
+	})
+	return report.Line("running tasks stay as they are, but these services cannot start new ones: ", names, "")
 }
 
 // RemoveZone removes a zone that no object refers to.
