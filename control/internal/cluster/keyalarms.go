@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"warden/api"
 	"warden/control/internal/core"
 	"warden/control/internal/report"
 	"warden/store"
@@ -13,12 +12,11 @@ import (
 // KeyAlarms names the operators whose replaced key a manager has seen recently. The leader keeps
 // such an alarm like a node's, under the ID of the key. Removing the key ends the alarm.
 func KeyAlarms(ctx context.Context, s *core.Call, v *store.View) []string {
-	var keys []*api.Node // StatesOf reads only the IDs
-	var owners []string
+	var keys, owners []string
 	for _, o := range v.Operators() {
 		for _, k := range o.Keys {
 			if len(k.Replaced) > 0 {
-				keys, owners = append(keys, &api.Node{Id: k.Id}), append(owners, o.Name)
+				keys, owners = append(keys, k.Id), append(owners, o.Name)
 			}
 		}
 	}
@@ -34,7 +32,7 @@ func KeyAlarms(ctx context.Context, s *core.Call, v *store.View) []string {
 		if state.Message != "" {
 			alarms = append(alarms,
 				fmt.Sprintf("operator %s: %s, so the operator's context was copied. Remove the key with `wardenctl operator update %[1]s --key-rm %[3]s`",
-					owners[i], state.Message, keys[i].Id))
+					owners[i], state.Message, keys[i]))
 		}
 	}
 	return report.AtMost(alarms)

@@ -63,7 +63,7 @@ func StatesAt(ctx context.Context, ids []string,
 // NodeStates asks the leader for the states of the nodes. If no leader answers, it returns this
 // manager's own view together with the error.
 func (s *Call) NodeStates(ctx context.Context, v *store.View) ([]*api.NodeState, error) {
-	return s.StatesOf(ctx, v.Nodes())
+	return s.StatesOf(ctx, NodeIDs(v.Nodes()))
 }
 
 func NodeIDs(nodes []*api.Node) []string {
@@ -75,8 +75,7 @@ func NodeIDs(nodes []*api.Node) []string {
 }
 
 // StatesOf is like NodeStates, for some of the nodes.
-func (s *Call) StatesOf(ctx context.Context, nodes []*api.Node) ([]*api.NodeState, error) {
-	ids := NodeIDs(nodes)
+func (s *Call) StatesOf(ctx context.Context, ids []string) ([]*api.NodeState, error) {
 	local := s.Cluster.NodeStates(ids)
 	if s.Store.IsLeader() {
 		_, err := s.Fresh(ctx)

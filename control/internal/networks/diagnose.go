@@ -66,12 +66,8 @@ func diagnose(v *store.View, states map[string]*api.NodeState, services []*api.S
 	// misleading reasons.
 	barred := len(d.findings) > 0
 	callers, called := onePerNode(from), onePerNode(slices.DeleteFunc(to, func(t *api.Task) bool { return !t.GetStatus().GetReady() }))
-	seen := map[string]bool{}
-	for _, t := range append(slices.Clone(callers), called...) {
-		if !seen[t.NodeId] {
-			seen[t.NodeId] = true
-			d.node(v.Node(t.NodeId))
-		}
+	for _, t := range onePerNode(slices.Concat(callers, called)) {
+		d.node(v.Node(t.NodeId))
 	}
 	if barred || len(callers) == 0 || len(called) == 0 {
 		return d
@@ -161,17 +157,15 @@ func (d *diagnosis) service(s *api.Service, called bool) (tasks []*api.Task) {
 			tasks = append(tasks, task)
 		}
 	}
+	connect := fmt.Sprintf("put it into a network: `wardenctl service update --network-add NAME %s`", name)
 	see := fmt.Sprintf("see `wardenctl service ps %s`", name)
 	switch {
 	case t.GetNetwork() == nil:
-		d.find(nil, "no-network", fmt.Sprintf("put it into a network: `wardenctl service update --network-add NAME %s`", name),
-			"service %s is from before the upgrade and has no network", name)
+		d.find(nil, "no-network", connect, "service %s is from before the upgrade and has no network", name)
 	case t.SharesHostNetwork():
-		d.find(nil, "host-network", fmt.Sprintf("put it into a network: `wardenctl service update --network-add NAME %s`", name),
-			"service %s uses the host network, so it has no virtual IP and no name in DNS", name)
+		d.find(nil, "host-network", connect, "service %s uses the host network, so it has no virtual IP and no name in DNS", name)
 	case !t.OwnNetwork():
-		d.find(nil, "no-network", fmt.Sprintf("put it into a network: `wardenctl service update --network-add NAME %s`", name),
-			"service %s has no network", name)
+		d.find(nil, "no-network", connect, "service %s has no network", name)
 	case s.GetSpec().GetRun().GetStopped():
 		d.find(nil, "no-task", fmt.Sprintf("`docker start %s`", name), "container %s is stopped", name)
 	case s.Wanted() == 0:

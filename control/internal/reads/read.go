@@ -74,31 +74,26 @@ func List(ctx context.Context, s *core.Call, r *api.ListRequest) (*api.ListReply
 			nodes.AddKeptSecrets(v, reply.Nodes)
 		}
 	case api.Kind_KIND_SECRET:
-		var of []*api.Secret
-		for _, o := range objects {
-			of = append(of, o.GetSecret())
-		}
-		if reply.Uses = secrets.SecretUses(v, of); len(r.References) > 0 {
+		if reply.Uses = secrets.SecretUses(v, unwrap(objects, (*api.Object).GetSecret)); len(r.References) > 0 {
 			nodes.AddDownNodes(s, v, reply.Uses)
 		}
 	case api.Kind_KIND_CONFIG:
-		var of []*api.Secret
-		for _, o := range objects {
-			of = append(of, o.GetConfig())
-		}
-		reply.Uses = secrets.SecretUses(v, of)
+		reply.Uses = secrets.SecretUses(v, unwrap(objects, (*api.Object).GetConfig))
 	case api.Kind_KIND_NETWORK:
-		var of []*api.Network
-		for _, o := range objects {
-			of = append(of, o.GetNetwork())
-		}
-		reply.Networks = networks.NetworkUses(v, of)
+		reply.Networks = networks.NetworkUses(v, unwrap(objects, (*api.Object).GetNetwork))
 	}
 	if n := proto.Size(reply); n > warden.MessageMax {
 		return nil, warden.Hint(warden.Errorf(warden.CodeTooLarge, "listing", "the answer has %d bytes; the limit is %d", n, warden.MessageMax),
 			"name the objects that you want to see")
 	}
 	return reply, nil
+}
+
+func unwrap[R any](objects []*api.Object, get func(*api.Object) R) (records []R) {
+	for _, o := range objects {
+		records = append(records, get(o))
+	}
+	return records
 }
 
 // visibleStates empties the states of the nodes that the view hides, so that they look like the

@@ -289,13 +289,10 @@ func mayRotate(v *store.View, op string, secret *api.Secret, size uint64) error 
 			refs = sv.Spec.Task.Configs
 		}
 		for _, ref := range refs {
-			switch n := ref.Version; {
-			case n == 0 && ref.SecretId == secret.Id:
+			if ref.Version == 0 && ref.SecretId == secret.Id {
 				total += size
-			case n == 0:
-				total += v.FileVersion(ref.SecretId, v.File(ref.SecretId).GetCurrentVersion()).GetSizeBytes()
-			default:
-				total += v.FileVersion(ref.SecretId, n).GetSizeBytes()
+			} else {
+				total += v.FileVersion(ref.SecretId, cmp.Or(ref.Version, v.File(ref.SecretId).GetCurrentVersion())).GetSizeBytes()
 			}
 		}
 		if total > bytesMax {

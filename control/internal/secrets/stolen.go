@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"warden/api"
-	"warden/control/internal/core"
 	"warden/control/internal/report"
 	"warden/store"
 )
@@ -134,15 +133,10 @@ func (t thefts) lags(sv *api.Service) bool {
 	return false
 }
 
-// WarnOfTheft adds the pins of stolen versions to the reply of a call that has changed a service.
-func WarnOfTheft(s *core.Call, reply **api.ChangeReply) {
-	r := *reply
-	if r == nil {
-		return
-	}
-	v := s.Seen()
-	sv := v.Service(r.Id)
+// StolenPins returns a warning for each stolen version that the service pins. sv may be nil.
+func StolenPins(v *store.View, sv *api.Service) []string {
 	if slices.ContainsFunc(sv.GetSpec().GetTask().GetSecrets(), func(ref *api.SecretReference) bool { return ref.Version != 0 }) {
-		r.Warnings = append(r.Warnings, theftsOf(v).pinned(sv)...)
+		return theftsOf(v).pinned(sv)
 	}
+	return nil
 }

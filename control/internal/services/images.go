@@ -151,24 +151,24 @@ func Images(ctx context.Context, s *core.Call, r *api.NodeImagesRequest) (*api.I
 		return nil, err
 	}
 	v := s.Seen()
-	id, err := v.Resolve(api.Kind_KIND_NODE, r.Reference)
+	n, err := lookup.NodeOf(v, r.Reference)
 	if err != nil {
 		return nil, err
 	}
-	op, ask := "listing the images of node "+v.Node(id).Hostname, &api.ImagesRequest{Prune: r.Prune}
+	op, ask := "listing the images of node "+n.Hostname, &api.ImagesRequest{Prune: r.Prune}
 	if r.Prune {
-		op, ask.Keep = "removing images of node "+v.Node(id).Hostname, NeededImages(v, v.Node(id))
-		if err := s.Owns(v, v.Node(id)); err != nil {
+		op, ask.Keep = "removing images of node "+n.Hostname, NeededImages(v, n)
+		if err := s.Owns(v, n); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
 		// No command records a pruning, because it changes nothing in the state. The pruning does
 		// not depend on its note, because a leader with a full disk can commit nothing.
-		note := &api.AuditNote{Action: "prune images", Objects: []*api.AuditObject{lookup.DescribeStored(store.Wrap(v.Node(id)))}}
+		note := &api.AuditNote{Action: "prune images", Objects: []*api.AuditObject{lookup.DescribeStored(store.Wrap(n))}}
 		if err := s.SendNote(ctx, note, true); err != nil {
 			return nil, warden.Wrap(op, err)
 		}
 	}
-	reply, err := s.Cluster.NodeImages(ctx, id, ask)
+	reply, err := s.Cluster.NodeImages(ctx, n.Id, ask)
 	return reply, warden.Wrap(op, err)
 }
 

@@ -5,22 +5,12 @@ import (
 	"slices"
 
 	"warden/api"
-	"warden/control/internal/core"
 	"warden/scheduler"
 	"warden/store"
 )
 
 // This file tells operators what a mount of the engine's socket gives a task: the read-only API,
 // the socket itself, or nothing.
-
-// warnOfSocket adds the socketWarnings of a service to the reply of a call that has changed the
-// service, unless the call has failed. before is the state from before the call.
-func warnOfSocket(s *core.Call, before *store.View, reply **api.ChangeReply) {
-	if r := *reply; r != nil {
-		v := s.Seen()
-		r.Warnings = append(r.Warnings, socketWarnings(v, v.Service(r.Id).GetSpec().GetTask(), before.Service(r.Id).GetSpec().GetTask())...)
-	}
-}
 
 // socketWarnings says which socket the tasks of a service get for a mount of the engine's socket,
 // if the service's author may expect the other one. had is the service's former spec, or nil.

@@ -36,8 +36,7 @@ const specMax = warden.CommandBytes/2 - 16<<10
 // names a secret without a version, each task gets the version that is current when the task is
 // created.
 func CreateService(ctx context.Context, s *core.Call, r *api.CreateServiceRequest) (reply *api.ChangeReply, err error) {
-	defer warnOfSocket(s, s.Seen(), &reply)
-	defer secrets.WarnOfTheft(s, &reply)
+	defer addWarnings(s, s.Seen(), &reply)
 	if r.Spec == nil || r.Spec.Task == nil {
 		return nil, warden.Errorf(warden.CodeInvalid, "creating a service", "the spec is missing")
 	}
@@ -77,8 +76,7 @@ func CreateService(ctx context.Context, s *core.Call, r *api.CreateServiceReques
 // update. Unless an update is paused, an unchanged spec creates no new version. A refused update
 // changes nothing. Errors: CodeConflict if the version has changed, and those of CreateService.
 func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceRequest) (reply *api.ChangeReply, err error) {
-	defer warnOfSocket(s, s.Seen(), &reply)
-	defer secrets.WarnOfTheft(s, &reply)
+	defer addWarnings(s, s.Seen(), &reply)
 	op := "updating service " + r.Reference
 	if r.Spec == nil || r.Spec.Task == nil {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the spec is missing")
@@ -161,8 +159,7 @@ func ScaleService(ctx context.Context, s *core.Call, r *api.ScaleServiceRequest)
 
 // RollBackService restores the spec that worked before the service's last update.
 func RollBackService(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (reply *api.ChangeReply, err error) {
-	defer warnOfSocket(s, s.Seen(), &reply)
-	defer secrets.WarnOfTheft(s, &reply)
+	defer addWarnings(s, s.Seen(), &reply)
 	op := "rolling back service " + r.Reference
 	id := ""
 	reply, err = s.Commit(ctx, func(v *store.View) (core.Change, error) {
@@ -221,6 +218,16 @@ func RebalanceService(ctx context.Context, s *core.Call, r *api.ReferenceRequest
 // RemoveService removes a service. Its tasks are shut down and removed by the orchestrator.
 func RemoveService(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	return s.Remove(ctx, r.Reference)
+}
+
+// addWarnings adds the warnings about a service's spec to the reply of a call that has changed the
+// service, unless the call has failed. before is the state from before the call.
+func addWarnings(s *core.Call, before *store.View, reply **api.ChangeReply) {
+	if r := *reply; r != nil {
+		v := s.Seen()
+		r.Warnings = slices.Concat(r.Warnings, secrets.StolenPins(v, v.Service(r.Id)),
+			socketWarnings(v, v.Service(r.Id).GetSpec().GetTask(), before.Service(r.Id).GetSpec().GetTask()))
+	}
 }
 
 // checkService normalizes spec in place, resolves the objects that it names, and refuses values

@@ -12,8 +12,5 @@ func checkTaskIdentity(v *store.View, op string, spec *api.ServiceSpec) error {
 	if spec.Task.Identity != nil && v.ApplyVersion() < warden.IdentityVersion {
 		return needs.Upgrade(op, "older managers would run its tasks without an identity")
 	}
-	if err := spec.Task.CheckIdentity(spec.Name); err != nil {
-		return warden.Wrap(op, err)
-	}
-	return nil
+	return warden.Wrap(op, spec.Task.CheckIdentity(spec.Name))
 }

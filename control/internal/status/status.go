@@ -48,16 +48,14 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 			}
 		}
 	}
-	if n := v.Whole().Node(r.LeaderId); n != nil {
-		r.LeaderHostname = n.Hostname
-	}
+	r.LeaderHostname = v.Whole().Node(r.LeaderId).GetHostname()
 	if v.Held() {
 		r.Unwell = append([]string{report.HeldText + "; `wardenctl swarm resume --dry-run` shows what is left to do"}, cluster.Outdated(v)...)
 	} else {
 		r.Notes = cluster.Outdated(v)
 	}
 	visible, hidden := v.Nodes(), hiddenManagers(v)
-	states, err := s.StatesOf(ctx, slices.Concat(visible, hidden))
+	states, err := s.StatesOf(ctx, core.NodeIDs(slices.Concat(visible, hidden)))
 	if err != nil {
 		r.Unwell = append(r.Unwell, "no leader answers: "+err.Error())
 		// Otherwise the daemon names the cause, and these guesses would mislead.
@@ -313,11 +311,9 @@ func reportProblem(r report.Status, t *api.Task) {
 	if len(r.Problems) >= report.ProblemsMax {
 		return
 	}
-	why := t.GetStatus().GetError()
+	why := cmp.Or(t.GetStatus().GetError(), t.GetStatus().GetMessage())
 	if t.Absent() {
 		why = t.Reason()
-	} else if why == "" {
-		why = t.GetStatus().GetMessage()
 	}
 	r.Problems = append(r.Problems, &api.TaskProblem{
 		TaskId: t.Id, ServiceName: t.ServiceName, Slot: t.Slot, State: t.ShownState(), Reason: why,
