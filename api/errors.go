@@ -7,6 +7,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -27,8 +28,7 @@ func Error(err error) error {
 			return err
 		}
 	}
-	code := warden.CodeOf(err)
-	st, derr := status.New(grpcCode(code), err.Error()).WithDetails(&ErrorDetail{Code: string(code), Text: err.Error(), Hint: warden.HintOf(err)})
+	st, derr := status.New(grpcCode(warden.CodeOf(err)), err.Error()).WithDetails(Detail(err))
 	if derr != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
@@ -70,10 +70,7 @@ func FromError(err error) error {
 
 // Err converts the detail to an error. An empty code becomes CodeInternal.
 func (e *ErrorDetail) Err() error {
-	code := warden.Code(e.GetCode())
-	if code == "" {
-		code = warden.CodeInternal
-	}
+	code := cmp.Or(warden.Code(e.GetCode()), warden.CodeInternal)
 	return &warden.Error{Code: code, Err: errors.New(e.GetText()), HintText: e.GetHint()}
 }
 

@@ -92,16 +92,12 @@ func changeImages(now, remove, add []string) ([]string, error) {
 	return slices.Compact(next), nil
 }
 
-func hasPort(ports []*HostPort, p *HostPort) bool {
-	return slices.ContainsFunc(ports, func(q *HostPort) bool { return q.GetProtocol() == p.GetProtocol() && q.GetPort() == p.GetPort() })
-}
-
 // ChangeHostPorts returns the ports after the removals and then the additions, sorted, each once.
 func ChangeHostPorts(now, remove, add []*HostPort) []*HostPort {
-	kept := slices.DeleteFunc(slices.Clone(now), func(p *HostPort) bool { return hasPort(remove, p) })
+	kept := slices.DeleteFunc(slices.Clone(now), func(p *HostPort) bool { return p.In(remove) })
 	var out []*HostPort
 	for _, p := range append(kept, add...) {
-		if !hasPort(out, p) {
+		if !p.In(out) {
 			out = append(out, p)
 		}
 	}
