@@ -1,6 +1,7 @@
 package taskspec
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -55,10 +56,7 @@ func (f Facts) value(p piece) (text string, ok bool) {
 	case nodeOS:
 		return f.NodeOS, true
 	case nodeArch:
-		if machine, differs := machines[f.NodeArch]; differs {
-			return machine, true
-		}
-		return f.NodeArch, true
+		return cmp.Or(machines[f.NodeArch], f.NodeArch), true
 	case taskID:
 		return f.TaskID, true
 	case taskName:

@@ -315,23 +315,13 @@ func CheckAsked(s Spec, now *Spec) error {
 		}
 	}
 	for _, f := range slices.Concat(s.Files, s.Configs) {
-		if f.UID >= idsMax || f.GID >= idsMax {
-			if !has(now.Files, f.UID, f.GID) {
-				return warden.Hint(invalid("uid %d and gid %d of %q: tasks only have ids below %d", f.UID, f.GID, f.Secret, idsMax),
-					"leave out uid and gid: the file then belongs to the task")
-			}
+		sameOwner := func(o File) bool { return o.UID == f.UID && o.GID == f.GID }
+		if max(f.UID, f.GID) >= idsMax && !slices.ContainsFunc(now.Files, sameOwner) {
+			return warden.Hint(invalid("uid %d and gid %d of %q: tasks only have ids below %d", f.UID, f.GID, f.Secret, idsMax),
+				"leave out uid and gid: the file then belongs to the task")
 		}
 	}
 	return checkLimits(s, now)
-}
-
-func has(files []File, uid, gid uint32) bool {
-	for _, f := range files {
-		if f.UID == uid && f.GID == gid {
-			return true
-		}
-	}
-	return false
 }
 
 // checkLimits refuses resource limits that are too low for a task to start.
