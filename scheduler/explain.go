@@ -53,7 +53,7 @@ func (p *placer) explain(g *Group) warden.Reason {
 	// If inactive is the last filter that rejected a node, the zone has no active node to use.
 	if remedy == "" && last.by == inactive {
 		remedy = ": let one take tasks with `wardenctl node update --availability active " +
-			shellword.Quote(p.nodes[p.zones[g.Zone].first()].Hostname) + "`"
+			shellword.Quote(p.nodes[p.zones[g.Zone].nth(0)].Hostname) + "`"
 	}
 	if len(reason.Text)+len(remedy) <= ReasonMax {
 		reason.Text += remedy
@@ -162,26 +162,24 @@ func (p *placer) refusals(g *Group, left set, all []refused) []refused {
 	for i := range g.Generic {
 		rooms = append(rooms, refused{by: noGeneric, at: i})
 	}
-	for w, word := range left {
-		for ; word != 0; word &= word - 1 {
-			n := &p.nodes[w<<6|bits.TrailingZeros64(word)]
-			by := n.room(g)
-			if by == fits {
-				continue
-			}
-			at, free, total := int(by-portTaken), n.cpu, n.NanoCPUs
-			switch by {
-			case noMemory:
-				free, total = n.memory, n.MemoryBytes
-			case noGeneric:
-				kind := slices.IndexFunc(g.Generic, n.lacks)
-				at += kind
-				free = n.left(g.Generic[kind].Kind)
-			}
-			r := &rooms[at]
-			r.nodes++
-			r.free, r.total = max(r.free, free), max(r.total, total)
+	for i := range left.all {
+		n := &p.nodes[i]
+		by := n.room(g)
+		if by == fits {
+			continue
 		}
+		at, free, total := int(by-portTaken), n.cpu, n.NanoCPUs
+		switch by {
+		case noMemory:
+			free, total = n.memory, n.MemoryBytes
+		case noGeneric:
+			kind := slices.IndexFunc(g.Generic, n.lacks)
+			at += kind
+			free = n.left(g.Generic[kind].Kind)
+		}
+		r := &rooms[at]
+		r.nodes++
+		r.free, r.total = max(r.free, free), max(r.total, total)
 	}
 	for _, r := range rooms {
 		if r.nodes > 0 {

@@ -63,14 +63,15 @@ func (s set) empty() bool {
 	return true
 }
 
-// first returns the lowest node index in the set, or -1 if the set is empty.
-func (s set) first() int {
+// all yields the nodes of the set in ascending order.
+func (s set) all(yield func(int) bool) {
 	for w, word := range s {
-		if word != 0 {
-			return w<<6 | bits.TrailingZeros64(word)
+		for ; word != 0; word &= word - 1 {
+			if !yield(w<<6 | bits.TrailingZeros64(word)) {
+				return
+			}
 		}
 	}
-	return -1
 }
 
 func (s set) size() int {

@@ -3,7 +3,6 @@ package scheduler
 import (
 	"cmp"
 	"fmt"
-	"math/bits"
 	"slices"
 	"strings"
 
@@ -64,9 +63,7 @@ func (v *volume) put(node int, use VolumeUse) {
 func (p *placer) bind(s set, g *Group, need *Volume) (bound set) {
 	v := p.volumes[need.Name]
 	if v != nil {
-		for w := range s {
-			s[w] &^= v[VolumeClosed][w]
-		}
+		s.without(v[VolumeClosed])
 	}
 	if bound = p.home(need); bound != nil {
 		// If the home volume is being removed, s becomes empty. The task gets no other volume until
@@ -122,7 +119,7 @@ func (p *placer) keep(g *Group) {
 			continue
 		}
 		if bound := p.bind(newSet(len(p.nodes)), g, need); bound != nil {
-			k := kept{p.volumes[need.Name], bound.first()}
+			k := kept{p.volumes[need.Name], bound.nth(0)}
 			k.volume.put(k.node, VolumeTaken)
 			if p.waits == nil {
 				p.waits = make(map[*Group][]kept)
@@ -161,17 +158,13 @@ func (p *placer) apart(s set, g *Group) {
 	alone := slices.Clone(s)
 	for i := range g.Volumes {
 		if v := p.volumes[g.Volumes[i].Name]; v != nil {
-			for w := range alone {
-				alone[w] &^= v[VolumeTaken][w]
-			}
+			alone.without(v[VolumeTaken])
 		}
 	}
-	for w, word := range alone {
-		for ; word != 0; word &= word - 1 {
-			if i := w<<6 | bits.TrailingZeros64(word); p.nodes[i].room(g) == fits {
-				copy(s, alone)
-				return
-			}
+	for i := range alone.all {
+		if p.nodes[i].room(g) == fits {
+			copy(s, alone)
+			return
 		}
 	}
 }
@@ -188,10 +181,8 @@ func (p *placer) whereabouts(name string, bound set) string {
 }
 
 func (p *placer) hostnames(s set) (all []string) {
-	for w, word := range s {
-		for ; word != 0; word &= word - 1 {
-			all = append(all, p.nodes[w<<6|bits.TrailingZeros64(word)].Hostname)
-		}
+	for i := range s.all {
+		all = append(all, p.nodes[i].Hostname)
 	}
 	return all
 }
