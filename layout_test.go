@@ -70,7 +70,7 @@ var may = map[string]string{
 	"scheduler":           ". internal/shellword",
 	"servicespec":         ". api scheduler taskspec",
 	"convergence":         ". api internal/shellword",
-	"clusterhealth":       ". api",
+	"clusterhealth":       ". api internal/namelist",
 	"store/sealedlog":     ".",
 	"store/auditlog":      ". api audit store/sealedlog internal/durable internal/keyset",
 	"store/rafttransport": ".",

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"warden/api"
+	"warden/internal/namelist"
 )
 
 // folderOwnersMax bounds the operators that FolderOwners names.
@@ -37,10 +38,7 @@ func FolderOwners(c *api.Cluster, operators []*api.Operator, now time.Time) stri
 		}
 	}
 	slices.Sort(owners)
-	if rest := len(owners) - folderOwnersMax; rest > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(owners[:folderOwnersMax], ", "), rest)
-	}
-	return strings.Join(owners, ", ")
+	return namelist.Some(owners, folderOwnersMax)
 }
 
 func keyCount(n int, kind string) []string {
