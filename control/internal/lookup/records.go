@@ -18,21 +18,8 @@ import (
 
 // NameOf returns the name of a zone, service, secret, config, network or operator.
 func NameOf(o *api.Object) string {
-	switch o := o.GetOf().(type) {
-	case *api.Object_Zone:
-		return o.Zone.GetName()
-	case *api.Object_Service:
-		return o.Service.GetSpec().GetName()
-	case *api.Object_Secret:
-		return o.Secret.GetName()
-	case *api.Object_Config:
-		return o.Config.GetName()
-	case *api.Object_Network:
-		return o.Network.GetName()
-	case *api.Object_Operator:
-		return o.Operator.GetName()
-	}
-	return ""
+	return cmp.Or(o.GetZone().GetName(), o.GetService().GetSpec().GetName(), o.GetSecret().GetName(),
+		o.GetConfig().GetName(), o.GetNetwork().GetName(), o.GetOperator().GetName())
 }
 
 // Wrap returns the records as objects.

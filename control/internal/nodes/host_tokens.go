@@ -90,10 +90,8 @@ func reportTokens(reply *api.RemoveNodeReply, v *store.View, e *eviction) {
 		reply.Todo = append(reply.Todo, "give hosts that are still to join a new token from `wardenctl swarm join-token --zone "+e.node.Zone+" "+
 			e.node.Role.Word()+"`, and keep that token where the removed host cannot read it")
 	}
-	if left := validJoinTokens(v); len(left) > 0 {
-		reply.Todo = append(reply.Todo, "if you ever put one of the other valid join tokens on that host, "+
-			"revoke it with `wardenctl swarm token revoke`: "+report.Some(TokenIDs(left)))
-	}
+	reply.Todo = append(reply.Todo, report.Line("if you ever put one of the other valid join tokens on that host, "+
+		"revoke it with `wardenctl swarm token revoke`: ", TokenIDs(validJoinTokens(v)), "")...)
 }
 
 // checkJoiners returns an instruction that names the nodes which the attacker may have joined

@@ -65,22 +65,19 @@ func UpdateNode(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*a
 		if c.Warnings, err = relabel(n, r); err != nil {
 			return c, err
 		}
-		w, err := rezone(v, n, r.Zone)
+		zone, err := rezone(v, n, r.Zone)
 		if err != nil {
 			return c, err
 		}
-		c.Warnings = append(c.Warnings, w...)
-		w, err = readdress(v, n, r)
+		addresses, err := readdress(v, n, r)
 		if err != nil {
 			return c, err
 		}
-		c.Warnings = append(c.Warnings, w...)
-		w, err = rerole(ctx, s, v, n, r.Role)
+		role, err := rerole(ctx, s, v, n, r.Role)
 		if err != nil {
 			return c, err
 		}
-		c.Warnings = append(c.Warnings, w...)
-		c.Warnings = append(c.Warnings, networks.SubnetWarnings(v, now, n)...)
+		c.Warnings = slices.Concat(c.Warnings, zone, addresses, role, networks.SubnetWarnings(v, now, n))
 		if proto.Equal(now, n) {
 			c.Already = now.Meta
 		}
@@ -422,10 +419,8 @@ func evicted(ctx context.Context, s *core.Call, ref string, gone error) (*evicti
 // exposures merges the lists and removes duplicates.
 func exposures(lists ...[]*api.Exposure) []*api.Exposure {
 	byID := map[string]*api.Exposure{}
-	for _, l := range lists {
-		for _, e := range l {
-			byID[e.Id] = e
-		}
+	for _, e := range slices.Concat(lists...) {
+		byID[e.Id] = e
 	}
 	return slices.SortedFunc(maps.Values(byID), func(a, b *api.Exposure) int { return cmp.Compare(a.Id, b.Id) })
 }

@@ -3,7 +3,6 @@ package secrets
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -73,11 +72,8 @@ func LogIn(ctx context.Context, s *core.Call, r *api.LogInRequest) (*api.ChangeR
 		reply.Warnings = append(reply.Warnings, warning)
 	}
 	reply.Warnings = append(reply.Warnings, effects...)
-	if nodes := knewLogin(s.Seen(), registry); len(nodes) > 0 {
-		reply.Warnings = append(reply.Warnings,
-			fmt.Sprintf("a password for this registry was on nodes that were removed as compromised (%s): if it was this one, change it at the registry",
-				report.Some(nodes)))
-	}
+	reply.Warnings = append(reply.Warnings, report.Line("a password for this registry was on nodes that were removed as compromised (",
+		knewLogin(s.Seen(), registry), "): if it was this one, change it at the registry")...)
 	if v := s.Seen(); len(v.Secret(reply.Id).GetZones()) == 0 && slices.ContainsFunc(v.Operators(), deploysInZones) {
 		reply.Warnings = append(reply.Warnings, "the login names no zone, so in zones without a login of their own, "+
 			"only admins can deploy images of this registry: "+

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"warden"
@@ -162,12 +163,12 @@ type logCall struct {
 	chosen logChoice
 	merge  *merge
 	reads  sync.WaitGroup
+	open   atomic.Int32 // logs that are being followed; only followTasks raises it
 
 	mu     sync.Mutex      // guards the fields below
 	told   map[string]bool // subjects of the notices sent, to avoid repeats
 	failed []failedLog     // unreadable logs, if the call does not follow
 	read   int             // logs that were read to their end
-	open   int             // logs that are being read
 }
 
 type failedLog struct {
@@ -375,7 +376,7 @@ func (l *logCall) followTasks(ctx context.Context) {
 				}
 				break
 			}
-			if !l.take() {
+			if l.open.Load() >= logStreamsMax {
 				done()
 				if l.once("room") {
 					l.tell(ctx, t, fmt.Sprintf("one call follows at most %d tasks: the logs of other tasks are missing until some of these tasks end",
@@ -384,13 +385,14 @@ func (l *logCall) followTasks(ctx context.Context) {
 				break
 			}
 			known[t.Id] = true
+			l.open.Add(1)
 			log := taskLog{id: t.Id, follow: true, tail: -1, since: l.r.SinceNs}
 			if first {
 				log.tail = l.r.Tail
 			}
 			out := l.merge.add()
 			l.reads.Go(func() {
-				defer l.leave()
+				defer l.open.Add(-1)
 				defer done()
 				defer out.end()
 				l.followTask(ctx, t, &log, out)
@@ -417,23 +419,6 @@ func (l *logCall) followTasks(ctx context.Context) {
 			return
 		}
 	}
-}
-
-// take reserves one of the logStreamsMax streams, and reports whether one was free.
-func (l *logCall) take() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.open >= logStreamsMax {
-		return false
-	}
-	l.open++
-	return true
-}
-
-func (l *logCall) leave() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.open--
 }
 
 // over reports whether all followed tasks have ended and no new ones will appear. ended records

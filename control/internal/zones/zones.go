@@ -137,8 +137,7 @@ func RemoveZone(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*ap
 	if err != nil {
 		return nil, err
 	}
-	if revoked := nodes.RevokedAt(s.Seen(), reply.Index); len(revoked) > 0 {
-		reply.Warnings = append(reply.Warnings, "the join tokens of the zone are revoked: "+report.Some(nodes.TokenIDs(revoked)))
-	}
+	revoked := nodes.TokenIDs(nodes.RevokedAt(s.Seen(), reply.Index))
+	reply.Warnings = append(reply.Warnings, report.Line("the join tokens of the zone are revoked: ", revoked, "")...)
 	return reply, nil
 }
