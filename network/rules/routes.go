@@ -98,7 +98,8 @@ func (h *Host) applyPeers(s *network.State, d network.Delta, ways Ways) {
 		in := scope.Peers[e.ID]
 		p := peer{number: in.GetNumber(), blocks: prefixes(in.GetBlocks())}
 		p.address, _ = parse4(in.GetAddress())
-		p.ips, p.said = addresses4(in.GetIps()), addresses4(in.GetSaidIps()) // only tunnel traffic uses IPv6
+		// only tunnel traffic uses IPv6
+		p.ips, p.said = addresses4(in.GetIps()), addresses4(in.GetSaidIps())
 		if p.number != h.own.number && p.address != 0 && ways != nil {
 			p.device = ways(e.ID)
 		}
