@@ -29,11 +29,14 @@ var header = regexp.MustCompile(`^ *[A-Z][A-Z ]*(\t[A-Z][A-Z ]*)+\n?$`)
 var listingType = regexp.MustCompile(`^(ui\.)?[Ll]isting$`)
 
 // readTables finds the tables in the source of wardenctl. It reads the values that each function
-// gives to the fields "fields" and "shown" of a listing. A value that it cannot evaluate is an
-// error, so that no table escapes the check.
+// gives to the fields "fields" and "shown" of a listing, or to ui.Table. A value that it cannot
+// evaluate is an error, so that no table escapes the check.
 func readTables(src source) (tables, error) {
 	found := tables{}
 	for _, f := range src.functions("wardenctl") {
+		if f.Name.Name == "Table" {
+			continue // Its callers name the columns.
+		}
 		r := tableReader{lists: map[string][]string{}}
 		for n := range ast.Preorder(f) {
 			if !r.read(n) {
@@ -79,6 +82,11 @@ func (r *tableReader) read(n ast.Node) bool {
 					return false
 				}
 			}
+		}
+	case *ast.CallExpr:
+		if types.ExprString(n.Fun) == "ui.Table" {
+			columns := &ast.CompositeLit{Elts: n.Args[1:]}
+			return r.set("fields", columns) && r.set("shown", columns)
 		}
 	case *ast.AssignStmt:
 		for i, value := range n.Rhs {
