@@ -102,8 +102,11 @@ func whyNotUp(ctx context.Context, d *cli.Daemon, s *stack.Watched) (why, hint s
 	case s.Service == nil:
 		return "no manager has answered", "see `wardenctl status`"
 	case verdict == convergence.Paused, verdict == convergence.RebalancePaused:
-		return "the update is paused: " + message, "the other tasks keep running; " + await.PauseHint(ctx, d, s.Service) +
-			"; correct the stack file too, because the next deploy applies it again"
+		hint = "the other tasks keep running; " + await.PauseHint(ctx, d, s.Service)
+		if verdict == convergence.Paused {
+			hint += "; correct the stack file too, because the next deploy applies it again"
+		}
+		return "the update is paused: " + message, hint
 	case verdict == convergence.RolledBack:
 		return "the update failed and was rolled back: " + message, "the service runs the version that worked before: see " + logs + " and " + ps
 	case verdict == convergence.Ended:

@@ -1,11 +1,15 @@
 package stacks
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
+
 	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
 	"warden/convergence"
 	"warden/stack"
 )
@@ -33,6 +37,23 @@ func TestContextBeforeStack(t *testing.T) {
 	} {
 		if got := strings.Join(ContextBeforeStack(strings.Fields(typed)), " "); got != want {
 			t.Errorf("contextBeforeStack(%s) = %s, want %s", typed, got, want)
+		}
+	}
+}
+
+// emptyCluster is a manager that has no records.
+type emptyCluster struct{ api.ControlClient }
+
+func (emptyCluster) List(context.Context, *api.ListRequest, ...grpc.CallOption) (*api.ListReply, error) {
+	return &api.ListReply{}, nil
+}
+
+// A paused rebalance has nothing to do with the stack file.
+func TestOnlyAPausedUpdateBlamesTheFile(t *testing.T) {
+	for verdict, want := range map[convergence.Verdict]bool{convergence.Paused: true, convergence.RebalancePaused: false} {
+		s := &stack.Watched{Change: &stack.Change{Name: "web"}, Service: &api.Service{}, Progress: convergence.Progress{Verdict: verdict}}
+		if _, hint := whyNotUp(t.Context(), &cli.Daemon{Control: emptyCluster{}}, s); strings.Contains(hint, "stack file") != want {
+			t.Errorf("the hint for %s = %q, want the stack file in it: %t", verdict, hint, want)
 		}
 	}
 }
