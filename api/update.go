@@ -205,10 +205,10 @@ func (s *Service) PauseHint(guarded bool) string {
 	default:
 		hint += "there is no version to go back to, so "
 	}
-	hint += "correct the service with " + command("update") + ", which tries again if you change nothing"
+	hint += "correct the service with " + command("update") + "; without flags, that command tries the same version again"
 	if guarded {
 		// A manager can put escape sequences into logs, and so forge what a signer is shown.
-		hint += "; the zone is guarded, so a signer must make any change, and not in the terminal that showed the logs"
+		hint += "; the zone is guarded, so a signer must make the change; sign in another terminal, because logs can forge what one shows"
 	}
 	return hint
 }
