@@ -180,13 +180,8 @@ type gateConn struct {
 }
 
 func newGateConn(conn *net.UnixConn) (*gateConn, error) {
-	raw, err := conn.SyscallConn()
+	cred, err := unixsocket.Peer(conn)
 	if err != nil {
-		return nil, err
-	}
-	var cred *unix.Ucred
-	credErr := raw.Control(func(fd uintptr) { cred, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	if err := errors.Join(credErr, err); err != nil {
 		return nil, err
 	}
 	if cred.Pid <= 0 {

@@ -5,19 +5,22 @@ import (
 	"net"
 )
 
-// PeerUID asks the kernel for the user ID of the process that has connected. It returns
-// errors.ErrUnsupported on a system that cannot tell.
-func PeerUID(c net.Conn) (uid int, err error) {
+// ask calls f with the file descriptor of c.
+func ask[T any](c net.Conn, f func(fd int) (T, error)) (answer T, err error) {
 	u, ok := c.(*net.UnixConn)
 	if !ok {
-		return 0, errors.New("not a Unix socket")
+		return answer, errors.New("not a Unix socket")
 	}
 	raw, err := u.SyscallConn()
 	if err != nil {
-		return 0, err
+		return answer, err
 	}
-	if closed := raw.Control(func(fd uintptr) { uid, err = peerOf(fd) }); closed != nil {
-		return 0, closed
+	if closed := raw.Control(func(fd uintptr) { answer, err = f(int(fd)) }); closed != nil {
+		return answer, closed
 	}
-	return uid, err
+	return answer, err
 }
+
+// PeerUID asks the kernel for the user ID of the process that has connected. It returns
+// errors.ErrUnsupported on a system that cannot tell.
+func PeerUID(c net.Conn) (int, error) { return ask(c, uidOf) }

@@ -2,8 +2,8 @@ package unixsocket
 
 import "golang.org/x/sys/unix"
 
-func peerOf(fd uintptr) (uid int, err error) {
-	cred, err := unix.GetsockoptXucred(int(fd), unix.SOL_LOCAL, unix.LOCAL_PEERCRED)
+func uidOf(fd int) (int, error) {
+	cred, err := unix.GetsockoptXucred(fd, unix.SOL_LOCAL, unix.LOCAL_PEERCRED)
 	if err != nil {
 		return 0, err
 	}

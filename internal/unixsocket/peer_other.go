@@ -4,4 +4,4 @@ package unixsocket
 
 import "errors"
 
-func peerOf(uintptr) (uid int, err error) { return 0, errors.ErrUnsupported }
+func uidOf(int) (int, error) { return 0, errors.ErrUnsupported }

@@ -3,11 +3,10 @@ package plane
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"warden/internal/unixsocket"
 )
 
 const (
@@ -64,14 +63,9 @@ func (c *Client) find() (*os.Process, error) {
 		return nil, nil
 	}
 	defer conn.Close()
-	raw, err := conn.(*net.UnixConn).SyscallConn()
+	peer, err := unixsocket.Peer(conn)
 	if err != nil {
-		return nil, err
-	}
-	var peer *unix.Ucred
-	var failed error
-	if err := raw.Control(func(fd uintptr) { peer, failed = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); err != nil || failed != nil {
-		return nil, fmt.Errorf("finding the process that listens on the socket: %v, %w", err, failed)
+		return nil, fmt.Errorf("finding the process that listens on the socket: %w", err)
 	}
 	process, err := os.FindProcess(int(peer.Pid))
 	if err != nil {

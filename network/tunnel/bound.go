@@ -12,10 +12,9 @@ import (
 	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"warden/internal/cgroups"
 	"warden/internal/systemd"
+	"warden/internal/unixsocket"
 )
 
 // groupMax is the memory limit of a tunnel's process in bytes, including kernel memory. Above the
@@ -64,13 +63,8 @@ func unbound(dir, name string) error {
 // processAt returns the PID at the other end of c. It fails unless that process is the tunnel
 // process of the named device.
 func processAt(c net.Conn, name string) (int, error) {
-	raw, err := c.(*net.UnixConn).SyscallConn()
+	peer, err := unixsocket.Peer(c)
 	if err != nil {
-		return 0, err
-	}
-	var peer *unix.Ucred
-	var failed error
-	if err := errors.Join(raw.Control(func(fd uintptr) { peer, failed = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }), failed); err != nil {
 		return 0, err
 	}
 	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", peer.Pid))
