@@ -13,12 +13,13 @@ import (
 
 // may lists, for each package of the product, the packages of this module that it may import. "."
 // is the root. The package fuzz and the packages below test/ have no row: they may import anything,
-// and no row names them. Test files may import more, too.
+// and no row names them. Test files may import more, too. Every package may import internal/chans.
 var may = map[string]string{
 	".":                  "",
 	"taskspec":           ". internal/shellword",
 	"api":                ". internal/fieldrule taskspec internal/callrule internal/shellword",
 	"internal/callrule":  "",
+	"internal/chans":     "",
 	"internal/fieldrule": ".",
 	"internal/sensitive": ".",
 	"internal/durable":   ".",
@@ -272,7 +273,7 @@ func TestImports(t *testing.T) {
 			if dep != "warden" && !strings.HasPrefix(dep, "warden/") {
 				continue
 			}
-			if d := short(dep); !strings.Contains(" "+ok+" ", " "+d+" ") {
+			if d := short(dep); d != "internal/chans" && !strings.Contains(" "+ok+" ", " "+d+" ") {
 				t.Errorf("%s must not import %s", pkg, d)
 			}
 		}

@@ -39,6 +39,7 @@ import (
 	"warden/executor"
 	"warden/guard/ledger"
 	"warden/identity/keeper"
+	"warden/internal/chans"
 	"warden/internal/sensitive"
 	"warden/readapi"
 )
@@ -423,24 +424,7 @@ func (w *watcher) add(t *task) {
 }
 
 // poke wakes the stream, which then sends the pending updates.
-func (w *watcher) poke() { notify(w.wake) }
-
-// notify puts a value into c, unless c is full.
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
+func (w *watcher) poke() { chans.Notify(w.wake) }
 
 // reportable returns s as valid UTF-8 of at most textMax bytes, for use in a report.
 func reportable(s string) string {

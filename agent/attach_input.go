@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"warden/executor"
+	"warden/internal/chans"
 )
 
 // cutOffFor is how long the input of a lost client stays open while its program is being killed.
@@ -43,7 +44,7 @@ func (in *onlyInput) killIfCutOff(life context.Context) {
 	// A daemon that is stopping still sends the signal.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(life), cutOffFor)
 	defer cancel()
-	if executor.Await(ctx, t.begun) != nil || t.exec == nil || isClosed(t.exited) {
+	if executor.Await(ctx, t.begun) != nil || t.exec == nil || chans.IsClosed(t.exited) {
 		return
 	}
 	t.a.mu.Lock()

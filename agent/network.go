@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/executor"
+	"warden/internal/chans"
 )
 
 // Network connects the tasks of this node to their networks. The client of the network process
@@ -86,7 +87,7 @@ func (s *session) Network(stream grpc.BidiStreamingServer[api.NetworkSet, api.Ne
 		s.a.cfg.Logger.Error("refused network state", "manager_id", s.manager, "error", refused)
 		return warden.Wrap(op, refused)
 	}
-	if isClosed(s.over) {
+	if chans.IsClosed(s.over) {
 		return nil
 	}
 	return warden.Wrap(op, err)
@@ -155,7 +156,7 @@ func (c *checkedSets) Recv() (*api.NetworkSet, error) {
 
 // refusal returns why a set was refused, or nil if no set was refused.
 func (c *checkedSets) refusal() error {
-	if isClosed(c.done) {
+	if chans.IsClosed(c.done) {
 		return c.refused
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/internal/chans"
 )
 
 // refreshPatience is the longest that a refresh normally takes. After that, the agent reports that
@@ -18,7 +19,7 @@ func (t *task) poke() {
 		t.startFollow = nil
 		start()
 	}
-	notify(t.news)
+	chans.Notify(t.news)
 }
 
 // followLater runs follow in wg once the task's record asks for a refresh. After cancel, follow is

@@ -16,6 +16,7 @@ import (
 	"warden/api"
 	"warden/executor"
 	"warden/guard/ledger"
+	"warden/internal/chans"
 )
 
 // callsMax limits the concurrent calls of a manager. It exceeds the number of logs, commands and
@@ -82,9 +83,7 @@ func (s *session) fellSilent() bool {
 func (s *session) endedWell() bool { return s.endedHere() || time.Since(s.since) > dialBackoffMax }
 
 // endedHere reports whether this node has ended or renewed the session.
-func (s *session) endedHere() bool {
-	return isClosed(s.renewed) || isClosed(s.over)
-}
+func (s *session) endedHere() bool { return chans.IsClosed(s.renewed) || chans.IsClosed(s.over) }
 
 // enter makes s the current session. If there already is one, s becomes its successor and takes
 // over when it delivers its first assignment set.
@@ -438,7 +437,7 @@ func (s *session) Watch(stream grpc.BidiStreamingServer[api.WatchRequest, api.Wa
 			}
 			if req.GetTimeNs() != 0 {
 				s.redial.Store(&redial{time.Now(), time.Duration(req.GetRedialSpreadNs())})
-				notify(asked)
+				chans.Notify(asked)
 			}
 		}
 	}()
@@ -508,7 +507,7 @@ func report(pending map[string]*api.TaskStatus, stream grpc.BidiStreamingServer[
 // leaf. Otherwise a manager that missed the answer to Install would replace that leaf's key in the
 // node's record, and the node has no older leaf to fall back on.
 func (s *session) Renew(_ context.Context, req *api.RenewRequest) (*api.RenewReply, error) {
-	if isClosed(s.renewed) {
+	if chans.IsClosed(s.renewed) {
 		return nil, warden.Errorf(warden.CodeConflict, "creating a key for the next leaf", "this session has already delivered a certificate")
 	}
 	csr, err := s.a.cfg.Renew()
@@ -554,7 +553,7 @@ func (s *session) Logs(req *api.LogsRequest, stream grpc.ServerStreamingServer[a
 		return stream.Send(&api.LogChunk{TaskId: req.GetTaskId(), NodeId: s.a.cfg.NodeID, TimeNs: l.Time.UnixNano(), Stderr: l.Stderr, Data: l.Data, End: api.LineEnd(l.End)})
 	})
 	// the log is not finished, and can be resumed in the next session
-	if isClosed(s.over) && err != nil {
+	if chans.IsClosed(s.over) && err != nil {
 		return warden.Errorf(warden.CodeUnavailable, "", "the session has ended")
 	}
 	return err
@@ -578,7 +577,7 @@ func (s *session) Evict(ctx context.Context, req *api.EvictRequest) (*api.EvictR
 		return nil, ctx.Err()
 	}
 	// An eviction also ends the session, so both channels may be closed.
-	if isClosed(s.evicted) {
+	if chans.IsClosed(s.evicted) {
 		return &api.EvictReply{}, nil
 	}
 	return nil, warden.Errorf(warden.CodeUnavailable, "evicting", "the session has ended")

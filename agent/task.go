@@ -16,6 +16,7 @@ import (
 	"warden/executor"
 	"warden/guard/ledger"
 	"warden/identity/keeper"
+	"warden/internal/chans"
 	"warden/taskspec"
 )
 
@@ -98,7 +99,7 @@ func (t *task) order(drop bool) {
 }
 
 // told reports whether the task has been told to stop.
-func (t *task) told() bool { return isClosed(t.stop) }
+func (t *task) told() bool { return chans.IsClosed(t.stop) }
 
 // live drives the task from its current state to its end, and wipes it once it is dropped. It
 // returns when the task is removed or ctx ends. If ctx ends, the task stays as it is (invariant

@@ -13,6 +13,7 @@ import (
 	"warden/api"
 	"warden/autolock"
 	"warden/clusterkeys"
+	"warden/internal/chans"
 	"warden/manager"
 )
 
@@ -264,12 +265,7 @@ func newLockKeeper(d *Daemon, m *manager.Manager, i *identity, s *autolock.Seale
 }
 
 // kick wakes run, which then checks the lock settings again.
-func (k *lockKeeper) kick() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
-}
+func (k *lockKeeper) kick() { chans.Notify(k.wake) }
 
 // end stops run and waits until it has returned.
 func (k *lockKeeper) end() {
@@ -317,10 +313,7 @@ func (k *lockKeeper) run() {
 		if !proto.Equal(k.d.lockStatus(k.i), before) {
 			k.m.LockChanged()
 		}
-		select {
-		case followed <- struct{}{}:
-		default:
-		}
+		chans.Notify(followed)
 		var again <-chan time.Time
 		switch {
 		case err != nil:

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"warden/internal/chans"
 	"warden/internal/durable"
 )
 
@@ -69,10 +70,7 @@ func (p *pendingAddresses) add(address string, why error) error {
 	}
 	p.list = next
 	p.last.set(why)
-	select {
-	case p.added <- struct{}{}:
-	default:
-	}
+	chans.Notify(p.added)
 	return nil
 }
 

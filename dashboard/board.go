@@ -4,6 +4,8 @@ import (
 	"reflect"
 	"sync"
 	"time"
+
+	"warden/internal/chans"
 )
 
 // picture is all that a page shows at one moment. It never changes.
@@ -89,7 +91,7 @@ func (b *board) watch() (leave func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.viewers++
-	nudge(b.opened)
+	chans.Notify(b.opened)
 	return func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -106,12 +108,4 @@ func (b *board) deserted() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.viewers == 0 && time.Since(b.left) > linger
-}
-
-// nudge puts a value into a channel of capacity 1, unless the channel has one.
-func nudge(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

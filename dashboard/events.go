@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 )
 
 // changes says which records must be read again.
@@ -88,7 +89,7 @@ func openInbox(ctx context.Context, control Reader, group *sync.WaitGroup) (*inb
 			in.mu.Lock()
 			in.changes.add(e)
 			in.mu.Unlock()
-			nudge(in.filled)
+			chans.Notify(in.filled)
 		}
 	})
 	first, err := in.take(ctx, 0, callMax)

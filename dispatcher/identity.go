@@ -11,6 +11,7 @@ import (
 	"warden/api"
 	"warden/identity"
 	"warden/internal/allowance"
+	"warden/internal/chans"
 	"warden/store"
 )
 
@@ -80,10 +81,7 @@ func (p *pusher) identify(want assignment) {
 		p.s.mu.Unlock()
 	}
 	p.identifier.needed.Store(needed)
-	select {
-	case p.identifier.news <- struct{}{}:
-	default:
-	}
+	chans.Notify(p.identifier.news)
 }
 
 // run calls the node after each change and when an SVID is due, until the session ends. A failed

@@ -12,6 +12,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 )
 
 // Limits on reports.
@@ -65,10 +66,7 @@ func (r *reports) back(batch []*api.NodeTaskReport) {
 			r.pending[key] = b.GetReport()
 		}
 	}
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	chans.Notify(r.wake)
 }
 
 // addAll calls add for several reports of one node, and returns len(all).
@@ -88,10 +86,7 @@ func (r *reports) addAll(nodeID string, all []*api.TaskReport) int {
 		}
 	}
 	r.mu.Unlock()
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	chans.Notify(r.wake)
 	return len(all)
 }
 

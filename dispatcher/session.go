@@ -11,6 +11,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 	"warden/internal/fairshare"
 )
 
@@ -210,10 +211,7 @@ func (s *session) kick(record bool) {
 	if record {
 		s.checkRecord()
 		s.checkRenewal()
-		select {
-		case s.renewKick <- struct{}{}:
-		default:
-		}
+		chans.Notify(s.renewKick)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 )
 
 // relay starts a call that the node has accepted, and passes input, terminal sizes and output on
@@ -75,10 +76,7 @@ func (t *terminal) set(size *api.TerminalSize) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.size = size
-	select {
-	case t.changed <- struct{}{}:
-	default:
-	}
+	chans.Notify(t.changed)
 }
 
 // terminalSize returns the size in the query of a resize request.

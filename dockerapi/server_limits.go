@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/internal/chans"
 )
 
 // Limits of one request. docs/reference/docker-api.md lists them.
@@ -115,10 +116,7 @@ func (all *accounts) admit(ctx context.Context, c *Caller, patience time.Duratio
 // disconnect counts the end of a connection.
 func (a *account) disconnect() {
 	a.give(heldConnections)
-	select {
-	case a.closed <- struct{}{}:
-	default:
-	}
+	chans.Notify(a.closed)
 }
 
 // crowded reports whether the caller holds more than half of the connections that it may have. The

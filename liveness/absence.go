@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 	"warden/store"
 )
 
@@ -27,7 +28,7 @@ func (t *Table) judge(v *store.View) {
 	t.setHeartbeat(v.Cluster(), now)
 	offline := t.pastOfflineLimit(v, nodes, now)
 	if t.brake.judge(t.workers(nodes, now), historyIn(v), time.Unix(0, v.Cluster().GetBrakeReleasedNs()), now) || !maps.Equal(offline, t.offline) {
-		signal(t.change)
+		chans.Notify(t.change)
 	}
 	t.offline = offline
 	t.noticeAll(now)

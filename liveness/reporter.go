@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 	"warden/store"
 )
 
@@ -104,14 +105,7 @@ const settleTime = 200 * time.Millisecond
 func (r *Reporter) Opened() { r.settled.Reset(settleTime) }
 
 // Ask makes Run send a report soon. It does not block.
-func (r *Reporter) Ask() { signal(r.due) }
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (r *Reporter) Ask() { chans.Notify(r.due) }
 
 // reportGap is the minimum time between two reports of Run.
 const reportGap = 20 * time.Millisecond

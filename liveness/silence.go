@@ -5,6 +5,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 )
 
 const (
@@ -166,7 +167,7 @@ func later(a, b time.Time) time.Time {
 func (t *Table) notice(nodeID string, now time.Time) {
 	if s := t.at(nodeID, now); t.last[nodeID] != s {
 		t.last[nodeID] = s
-		signal(t.change)
+		chans.Notify(t.change)
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 	"warden/liveness"
 	"warden/store"
 )
@@ -59,12 +60,7 @@ func New(cfg Config) *Members {
 }
 
 // Ask makes Run check the membership soon. It does not block.
-func (m *Members) Ask() {
-	select {
-	case m.due <- struct{}{}:
-	default:
-	}
-}
+func (m *Members) Ask() { chans.Notify(m.due) }
 
 // Run keeps raft's configuration in line with the records until ctx ends. A new manager becomes a
 // non-voter, and then a voter once it has caught up. A demoted manager is removed from raft, and

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"warden"
+	"warden/internal/chans"
 )
 
 // IsLeader reports whether this manager believes that it is the leader. VerifyLeader confirms the
@@ -76,10 +77,7 @@ func (s *Store) observe() func() {
 			s.counts.sawLeader(s.Leader())
 			s.leaderMu.Lock()
 			for _, ch := range s.leaderSubs {
-				select {
-				case ch <- struct{}{}:
-				default:
-				}
+				chans.Notify(ch)
 			}
 			s.leaderMu.Unlock()
 		}

@@ -26,6 +26,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 	"warden/store/auditlog"
 	"warden/store/sealedlog"
 	"warden/store/state"
@@ -165,10 +166,7 @@ func (s *Store) Propose(ctx context.Context, cmd *api.Command) (*api.Result, err
 	var f raft.ApplyFuture
 	err = s.ask(ctx, func() raft.Future { f = s.raft.Apply(data, applyQueueTimeout); return f })
 	if s.inFlight.Add(-1) == 0 && err == nil {
-		select {
-		case s.nudge <- struct{}{}:
-		default:
-		}
+		chans.Notify(s.nudge)
 	}
 	if err != nil {
 		return nil, s.raftError(op, err)
@@ -385,14 +383,7 @@ func (s *Store) Stale() (int, error) {
 	return n + segments, err
 }
 
-func (s *Store) closed() bool {
-	select {
-	case <-s.done:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Store) closed() bool { return chans.IsClosed(s.done) }
 
 // ask sends a request to raft and waits until raft answers, ctx ends or raft has stopped. The last
 // case is needed because a stopping raft never answers for an entry that is committed but not yet

@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 )
 
 // Changes lists the records that changed since the last call of Next or Take. Changes are
@@ -149,10 +150,7 @@ func (h *hub) publish(index uint64, keys []Key, resync bool) {
 			continue
 		}
 		w.index = index
-		select {
-		case w.signal <- struct{}{}:
-		default:
-		}
+		chans.Notify(w.signal)
 	}
 }
 

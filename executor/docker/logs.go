@@ -16,6 +16,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/internal/chans"
 	"warden/taskspec"
 )
 
@@ -92,14 +93,7 @@ func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.
 // sinceText formats a time for the engine's "since" option.
 func sinceText(t time.Time) string { return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond()) }
 
-func (t *task) hasEnded() bool {
-	select {
-	case <-t.done:
-		return true
-	default:
-		return false
-	}
-}
+func (t *task) hasEnded() bool { return chans.IsClosed(t.done) }
 
 // logReader reads one container's log, across several streams if a stream breaks.
 type logReader struct {

@@ -16,6 +16,7 @@ import (
 	"warden/executor"
 	"warden/executor/health"
 	"warden/executor/refresh"
+	"warden/internal/chans"
 	"warden/internal/host"
 	"warden/internal/netns"
 )
@@ -43,14 +44,7 @@ type task struct {
 func (t *task) ID() string { return t.id }
 
 // hasEnded reports whether the supervisor has exited.
-func (t *task) hasEnded() bool {
-	select {
-	case <-t.done:
-		return true
-	default:
-		return false
-	}
-}
+func (t *task) hasEnded() bool { return chans.IsClosed(t.done) }
 
 // Exposed returns the ports that the image declares; see executor.Exposer. It returns none for a
 // task that an older version started.

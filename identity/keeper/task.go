@@ -7,6 +7,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/internal/chans"
 	"warden/internal/keystore"
 	"warden/internal/sensitive"
 )
@@ -150,10 +151,7 @@ func (t *Task) wake() {
 		return
 	}
 	t.told = t.trouble
-	select {
-	case t.news <- struct{}{}:
-	default:
-	}
+	chans.Notify(t.news)
 }
 
 func (f files) contents() executor.IdentityFiles {

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"warden/executor"
+	"warden/internal/chans"
 	"warden/internal/sensitive"
 )
 
@@ -86,10 +87,7 @@ func (t *table) update(id string, files executor.IdentityFiles) *delivery {
 
 func (t *table) markStale(id string) {
 	t.stale[id] = true
-	select {
-	case t.changed <- struct{}{}:
-	default:
-	}
+	chans.Notify(t.changed)
 }
 
 // next returns the request for one stale task, or nil. The caller must clear the request's files,

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"warden/internal/chans"
 	"warden/internal/hosttasks"
 	"warden/network/ready"
 )
@@ -88,14 +89,7 @@ func threadTime() time.Duration {
 	return time.Duration(used.Nano())
 }
 
-func (c *census) isDone() bool {
-	select {
-	case <-c.done:
-		return true
-	default:
-		return false
-	}
-}
+func (c *census) isDone() bool { return chans.IsClosed(c.done) }
 
 // count sets the result. before has the sockets of the previous census. count searches the tasks
 // only if the owner of a listener is still unknown.

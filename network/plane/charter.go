@@ -10,6 +10,7 @@ import (
 
 	"warden/api"
 	"warden/guard"
+	"warden/internal/chans"
 )
 
 // Ledger has the verified charter and the zone keys of a guarded node. Package guard/ledger
@@ -43,7 +44,7 @@ type delivered struct {
 // deliverCharters gives each new charter to the process, and the charter to each new process, until
 // ctx ends.
 func (c *Client) deliverCharters(ctx context.Context) {
-	defer c.cfg.Guard.Watch(func() { poke(c.delivery.due) })()
+	defer c.cfg.Guard.Watch(func() { chans.Notify(c.delivery.due) })()
 	for {
 		var again <-chan time.Time
 		if err := c.call(ctx, c.deliverCharter); err != nil && ctx.Err() == nil {

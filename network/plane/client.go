@@ -24,6 +24,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 	"warden/internal/durable"
 	"warden/internal/unixsocket"
 	"warden/network"
@@ -307,7 +308,7 @@ func (c *Client) Watch(ctx context.Context, f func(*api.PlaneStatus)) {
 			if status, err = stream.Recv(); err != nil {
 				break
 			}
-			poke(heard)
+			chans.Notify(heard)
 			c.trimLog()
 			if status.GetBeat() {
 				continue
@@ -351,7 +352,7 @@ func (c *Client) call(ctx context.Context, f func(context.Context) error) error 
 // dial connects to the process. It starts the process if none is running.
 func (c *Client) dial(ctx context.Context, _ string) (net.Conn, error) {
 	c.delivery.dials.Add(1)
-	poke(c.delivery.due)
+	chans.Notify(c.delivery.due)
 	conn, err := c.connect(ctx)
 	if err == nil {
 		return conn, nil

@@ -15,6 +15,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 	"warden/network"
 	"warden/network/names"
 	"warden/network/ready"
@@ -125,14 +126,7 @@ func (k *keeper) beat() {
 }
 
 // call asks run to check the host soon.
-func (k *keeper) call() { poke(k.wake) }
-
-func poke(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (k *keeper) call() { chans.Notify(k.wake) }
 
 // run checks and repairs the host's network until the keeper is closed.
 func (k *keeper) run() {
@@ -187,7 +181,7 @@ func (k *keeper) revive() {
 		return
 	}
 	if k.made.tunnel.Revive() != nil { // the next call of look reports the error
-		poke(k.died)
+		chans.Notify(k.died)
 		k.call()
 	}
 }
@@ -252,7 +246,7 @@ func (k *keeper) claim() error {
 		m.rules, err = rules.New(rules.Config{Signed: k.guarded != nil})
 	}
 	if err == nil {
-		m.tunnel, err = tunnel.New(tunnel.Config{Dir: dir, Logger: k.logger, Prepare: m.rules.Tunnel, Died: func() { poke(k.died) }})
+		m.tunnel, err = tunnel.New(tunnel.Config{Dir: dir, Logger: k.logger, Prepare: m.rules.Tunnel, Died: func() { chans.Notify(k.died) }})
 	}
 	if k.isStuck = err != nil; k.isStuck {
 		m.close()

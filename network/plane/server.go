@@ -13,6 +13,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 )
 
 // server implements the gRPC service that the daemon calls.
@@ -82,7 +83,7 @@ func (c *callers) Accept() (net.Conn, error) {
 	c.open.Add(1)
 	return &caller{Conn: conn, end: sync.OnceFunc(func() {
 		c.open.Add(-1)
-		poke(c.gone)
+		chans.Notify(c.gone)
 	})}, nil
 }
 

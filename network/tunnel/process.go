@@ -21,6 +21,7 @@ import (
 	wireguard "golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun"
 
+	"warden/internal/chans"
 	"warden/internal/unixsocket"
 )
 
@@ -331,24 +332,10 @@ func (u *userspace) dial() (conn net.Conn, err error) {
 	return conn, err
 }
 
-func (u *userspace) isDead() bool {
-	select {
-	case <-u.dead:
-		return true
-	default:
-		return false
-	}
-}
+func (u *userspace) isDead() bool { return chans.IsClosed(u.dead) }
 
 // isBounded reports whether the attempt to put the process into a cgroup has finished.
-func (u *userspace) isBounded() bool {
-	select {
-	case <-u.bounded:
-		return true
-	default:
-		return false
-	}
-}
+func (u *userspace) isBounded() bool { return chans.IsClosed(u.bounded) }
 
 // await waits for the process to exit, for at most endTime.
 func (u *userspace) await() {

@@ -220,10 +220,3 @@ func (l *Log) resize(size uint64) {
 func errClosed(op string) error {
 	return warden.Errorf(warden.CodeUnavailable, op, "the manager is stopping")
 }
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}

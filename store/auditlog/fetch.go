@@ -9,6 +9,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/audit"
+	"warden/internal/chans"
 )
 
 // A gap is filled from its end, because this manager knows the tree there. Each answer of another
@@ -115,7 +116,7 @@ func (l *Log) Fetch(ctx context.Context, g Gap, source Source) (err error) {
 	l.changes++
 	l.sweepDue = true
 	l.report()
-	signal(l.wake)
+	chans.Notify(l.wake)
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"warden/api"
+	"warden/internal/chans"
 )
 
 // Gap is a range of records that this manager should have on disk and lacks.
@@ -119,7 +120,7 @@ func (l *Log) fail(err error) {
 	switch {
 	case err != nil && before == nil:
 		l.cfg.Logger.Error("failed to write the audit log; the raft log keeps the records meanwhile", "error", err)
-		signal(l.wake)
+		chans.Notify(l.wake)
 	case err == nil && before != nil:
 		l.cfg.Logger.Info("the audit log has caught up")
 	}
@@ -139,7 +140,7 @@ func (l *Log) report() {
 		if i := slices.IndexFunc(l.health.Gaps, func(old Gap) bool { return old.To == to }); i >= 0 {
 			g.Lost, g.Obstacle = l.health.Gaps[i].Lost, l.health.Gaps[i].Obstacle
 		} else {
-			signal(l.gapFound)
+			chans.Notify(l.gapFound)
 		}
 		gaps = append(gaps, g)
 	}

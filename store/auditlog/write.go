@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/audit"
+	"warden/internal/chans"
 )
 
 // Reset makes the log end with tree, which is the tree of a snapshot. It cuts off later records,
@@ -48,7 +49,7 @@ func (l *Log) Append(lines [][]byte, first uint64) {
 	if drain {
 		_ = l.Flush() // Health reports the error.
 	}
-	signal(l.wake)
+	chans.Notify(l.wake)
 }
 
 // enqueue adds the record queued+1 to the queue. The caller holds l.mu.
@@ -294,7 +295,7 @@ func (l *Log) rewind() {
 	l.mu.Lock()
 	l.queue, l.waiting, l.queued = nil, 0, end
 	l.mu.Unlock()
-	signal(l.wake)
+	chans.Notify(l.wake)
 }
 
 // completeCut makes the last rewind durable. No record may be written until then, because the

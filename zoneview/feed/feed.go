@@ -17,6 +17,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 	"warden/store"
 	"warden/zoneview"
 )
@@ -169,10 +170,7 @@ func (z *zone) change(update func(*view)) {
 				w.dirty = nil
 			}
 		}
-		select {
-		case w.wake <- struct{}{}:
-		default:
-		}
+		chans.Notify(w.wake)
 	}
 }
 

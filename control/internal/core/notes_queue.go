@@ -12,6 +12,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/chans"
 	"warden/store"
 )
 
@@ -154,12 +155,7 @@ func (b *notes) retry(cmd *api.Command) bool {
 	return true
 }
 
-func (b *notes) signal() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
-}
+func (b *notes) signal() { chans.Notify(b.wake) }
 
 // next removes the notes that the budgets allow and returns them as a command, or nil if there are
 // none. The actors take turns. waiting reports whether notes are left.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"warden/api"
+	"warden/internal/chans"
 )
 
 // Timing of the merge of followed logs.
@@ -52,12 +53,7 @@ type source struct {
 	goesOn [2]int
 }
 
-func (m *merge) poke() {
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
-}
+func (m *merge) poke() { chans.Notify(m.wake) }
 
 // add adds a log. After seal, it may be called only while another log is still open.
 func (m *merge) add() *source {

@@ -17,6 +17,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/internal/chans"
 	"warden/internal/unixsocket"
 )
 
@@ -147,12 +148,7 @@ func (s *session) follow(ctx context.Context) (r result, err error) {
 }
 
 // noteTaken lets sendInput send the next input.
-func (s *session) noteTaken() {
-	select {
-	case s.taken <- struct{}{}:
-	default:
-	}
-}
+func (s *session) noteTaken() { chans.Notify(s.taken) }
 
 // sendInput sends the standard input, and then its end. A failed read counts as the end.
 func (s *session) sendInput(ctx context.Context) {
