@@ -19,8 +19,7 @@ const (
 
 // entry is a scheduled backup, as its name describes it. The schedule stores nothing else.
 //
-// The name is warden-CLUSTER-TIME-NODE-KEY-MARK.age, with the time in UTC, and with "-change"
-// before ".age" after a change.
+// The name is warden-CLUSTER-TIME-NODE-KEY-MARK[-change].age, with the time in UTC.
 type entry struct {
 	time   time.Time
 	keyID  string // of the first recipient

@@ -38,7 +38,8 @@ func Write(ctx context.Context, w io.Writer, from Source) (*api.BackupSummary, e
 		return nil, err
 	}
 	frames := backupfile.NewFrameWriter(sealed)
-	frames.Message(backupfile.FrameManifest, &api.BackupManifest{ClusterId: c.Id, NodeId: from.NodeID, TimeNs: now.UnixNano(), Local: from.Local})
+	frames.Message(backupfile.FrameManifest,
+		&api.BackupManifest{ClusterId: c.Id, NodeId: from.NodeID, TimeNs: now.UnixNano(), Local: from.Local})
 	if err := from.View.Write(frames); err != nil {
 		return nil, err
 	}

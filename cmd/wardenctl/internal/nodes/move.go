@@ -14,9 +14,9 @@ import (
 )
 
 // awaitMove waits until a node has moved to the zone, and shows what blocks the move. It waits
-// under the same conditions as awaiting.service. At a terminal it gives up if the node is down,
-// because the outage may be long. Errors: CodeTimeout and CodeUnavailable, which name the blocker;
-// CodeConflict if the node was sent to another zone.
+// under the same conditions as [await.Flags.Service]. At a terminal it gives up if the node is
+// down, because the outage may be long. Errors: CodeTimeout and CodeUnavailable, which name the
+// blocker; CodeConflict if the node was sent to another zone.
 func awaitMove(ctx context.Context, a *await.Flags, d *cli.Daemon, id, name, zone string) error {
 	w := a.Begin(ctx, d)
 	if w == nil {

@@ -70,6 +70,7 @@ func NodeListing(nodes *cli.Lines, self string, bare bool) ui.Listing {
 	}
 }
 
+// Row returns the row of one node. See NodeListing for bare.
 func Row(line *api.Line, self string, bare bool) ui.Row {
 	n, st := line.GetObject().GetNode(), line.GetNode()
 	id := n.GetId()
@@ -275,11 +276,11 @@ remaining managers would have no majority.`
 }
 
 // managerCount holds back the warning about an even number of managers. A command that changes
-// several nodes passes through such numbers, and only the last one matters.
+// several nodes may pass through even numbers, and only the final number matters.
 type managerCount struct{ warning string }
 
-// changed takes the warnings of a call that has changed the number of managers, and returns those
-// to print at once.
+// changed takes the warnings of a call that has changed the number of managers. It keeps the
+// warning about the number, and returns the others.
 func (m *managerCount) changed(warnings []string) (others []string) {
 	m.warning = ""
 	for _, w := range warnings {

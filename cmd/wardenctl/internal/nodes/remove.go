@@ -177,10 +177,6 @@ func WriteRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates 
 	return nil
 }
 
-// This file says what the removal of a node will stop, before the node is removed. The client works
-// that out from the records, because an older manager would take a request for a dry run as a
-// request to remove the node.
-
 // stoppages lists what stops working when a node that is or was a manager is removed. folders is
 // true if Docker folders are among them. It reads the manager's own copy, and so needs no leader.
 func stoppages(ctx context.Context, d *cli.Daemon) (lines []string, folders bool, err error) {
@@ -231,7 +227,9 @@ func askAboutFolders(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string,
 	return c.Confirm(ctx, "Remove the node now?")
 }
 
-// previewRemoval prints what the removal of the node would stop.
+// previewRemoval prints what the removal of the node would stop. The client works that out from the
+// records, because an older manager would take a request for a dry run as a request to remove the
+// node.
 func previewRemoval(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string, compromised bool) error {
 	n, state, err := d.Node(ctx, ref, false)
 	if err != nil {

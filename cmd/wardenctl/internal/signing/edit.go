@@ -17,7 +17,7 @@ import (
 	"warden/remote"
 )
 
-// Edit is a change in a guarded zone. Only the signer's folder decides whether a command makes one.
+// Edit is a change in a guarded zone.
 type Edit struct {
 	*deploy.Edit
 	Zone *signer.Zone
@@ -117,6 +117,7 @@ func SignEdit(ctx context.Context, c *cli.Run, d *cli.Daemon, e *Edit) (signed b
 	return signed, err
 }
 
+// Proposes reports whether --propose was given.
 func Proposes(c *cli.Run) bool { return c.Signing.Propose != "" }
 
 // RefusePropose refuses --propose for a change that needs no signature, which would take effect at

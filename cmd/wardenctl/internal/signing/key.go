@@ -151,10 +151,9 @@ func CreateKeyFile(path string, keys *guard.Keys) error {
 	return warden.Recode(warden.CodeInternal, op, err)
 }
 
-// This file remembers which zone keys "zone rotate-key" has outdated on this machine. Each has a
-// note among the user's settings. The note is named after the public ID of the outdated key, so it
-// stops counting when the owners sign another key. It holds the path of the key file.
-
+// Each zone key that "zone rotate-key" has outdated on this machine has a note among the user's
+// settings. The note is named after the public ID of the outdated key, so it stops counting when
+// the owners sign another key. It holds the path of the key file.
 const (
 	rotatedKeysDir = "rotated-keys"
 	rotatedNoteMax = 4096

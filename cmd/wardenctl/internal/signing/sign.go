@@ -17,7 +17,7 @@ import (
 )
 
 // Sign shows a draft, signs it, stores the entry in the folder, and pushes the charter. The caller
-// then makes the ordinary calls. With --propose, sign only writes a file, and reports false. An
+// then makes the ordinary calls. With --propose, Sign only writes a file, and reports false. An
 // empty draft needs no signature, but an earlier entry may still need the push.
 func Sign(ctx context.Context, c *cli.Run, d *cli.Daemon, z *signer.Zone, draft *guard.Draft) (signed bool, err error) {
 	if draft.Empty() {
