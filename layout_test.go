@@ -228,7 +228,7 @@ var ctlMay = map[string]string{
 	"audit":    "opt ui cli",
 	"backup":   "opt ui cli",
 	"ca":       "opt ui cli await nodes",
-	"cluster":  "opt ui cli signing nodes backup ca",
+	"cluster":  "opt ui cli signing nodes ca",
 	"docker":   "opt ui cli access",
 }
 

@@ -4,7 +4,6 @@ package backup
 import (
 	"context"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +12,6 @@ import (
 	"warden/backup/backupkey"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/cmd/wardenctl/internal/ui"
 	"warden/internal/backupcmd"
 	"warden/internal/keyio"
 )
@@ -108,16 +106,4 @@ func publicHalf(key *keyio.NewKey) (recipient string, _ error) {
 		return err
 	})
 	return recipient, err
-}
-
-// LastBackupText returns the line of `status` about backups. It returns "" if the cluster has never
-// used backups, or if the caller may not know.
-func LastBackupText(f *api.ClusterFacts, now time.Time) string {
-	switch last := f.GetLastBackupNs(); {
-	case last != 0:
-		return ui.Ago(last, now) + " (" + ui.Moment(last) + ")"
-	case f.GetBackupRecipients() > 0:
-		return "none"
-	}
-	return ""
 }

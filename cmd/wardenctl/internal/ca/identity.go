@@ -98,7 +98,7 @@ func writeIdentityStatus(out io.Writer, st *api.IdentityStatusReply, now time.Ti
 		}
 	}
 	line("Tasks", fmt.Sprintf("%d with an identity", st.GetTasks()))
-	line("SVIDs", SvidExpiryText(st.GetExpiresNs(), now))
+	line("SVIDs", SVIDExpiryText(st.GetExpiresNs(), now))
 	line("Late nodes", lateText(st.GetLateNodes()))
 	var rows []ui.Row
 	for e, state := range clusterhealth.Externals(w, now) {
@@ -137,8 +137,8 @@ func lateText(nodes []*api.LateNode) string {
 	return namelist.Some(names, 10)
 }
 
-// SvidExpiryText describes the earliest expiry of an SVID, or returns "" for 0. Pure.
-func SvidExpiryText(ns int64, now time.Time) string {
+// SVIDExpiryText describes the earliest expiry of an SVID, or returns "" for 0. Pure.
+func SVIDExpiryText(ns int64, now time.Time) string {
 	switch end := time.Unix(0, ns); {
 	case ns == 0:
 		return ""

@@ -102,17 +102,13 @@ const onlyFreshHosts = "only a fresh host can become guarded, with `wardenctl sw
 
 // readKeysForHost returns the keys of a zone key file in the form that a daemon takes. The caller
 // clears the result.
-func readKeysForHost(c *cli.Run, path string) (data []byte, err error) {
+func readKeysForHost(c *cli.Run, path string) ([]byte, error) {
 	const op = "reading the zone key"
-	switch {
-	case guard.QuotesKey(path):
+	if guard.QuotesKey(path) {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, op, "the value is a key, not the name of a file"),
 			"name the file, or \"-\" for standard input")
-	case path == "-":
-		data, err = ui.ReadLimited(op, c.Stdin, guard.KeyFileMax)
-	default:
-		data, err = ui.ReadFile(op, path, guard.KeyFileMax)
 	}
+	data, err := c.ReadInput(op, path, guard.KeyFileMax)
 	if err != nil {
 		return nil, err
 	}

@@ -106,7 +106,7 @@ on 51820.`,
 					return err
 				},
 				announce: func(string) { writeInit(c.Stdout, reply, firstToken(ctx, d), takesTasks()) },
-			}.run(c, ctx)
+			}.run(ctx, c)
 		}),
 	}
 	flags := cmd.Flags()

@@ -80,7 +80,7 @@ func sealListing(managers []managerSeal, now *api.Cluster) ui.Listing {
 // awaitResealed waits until every reachable manager has adopted the cluster's lock and DEK
 // generations, and prints the remaining steps. oldKey is the ID of the previous unlock key, which a
 // manager may still need, or "" if there was none.
-func awaitResealed(c *cli.Run, ctx context.Context, d *cli.Daemon, oldKey string, quiet bool) error {
+func awaitResealed(ctx context.Context, c *cli.Run, d *cli.Daemon, oldKey string, quiet bool) error {
 	deadline := time.Now().Add(resealPatience)
 	tick := time.NewTicker(resealLook)
 	defer tick.Stop()
@@ -145,7 +145,7 @@ key does not change. Managers also do this on their own every 90 days.
 				return err
 			}
 			c.Println("Every manager is creating a new DEK and a new node key, and resealing its state. The unlock key does not change.")
-			return awaitResealed(c, ctx, d, "", false)
+			return awaitResealed(ctx, c, d, "", false)
 		}),
 	}
 }

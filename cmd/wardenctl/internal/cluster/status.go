@@ -16,7 +16,6 @@ import (
 	"warden"
 	"warden/api"
 	"warden/clusterhealth"
-	"warden/cmd/wardenctl/internal/backup"
 	"warden/cmd/wardenctl/internal/ca"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/nodes"
@@ -227,9 +226,9 @@ func (h *health) write(w io.Writer, now time.Time) error {
 	}
 	if st := h.cluster; st != nil {
 		h.writeCounts(line, st)
-		line("Last backup", "%s", backup.LastBackupText(st.GetFacts().GetCluster(), now))
+		line("Last backup", "%s", lastBackupText(st.GetFacts().GetCluster(), now))
 	}
-	line("SVIDs", "%s", ca.SvidExpiryText(h.identityExpires(), now))
+	line("SVIDs", "%s", ca.SVIDExpiryText(h.identityExpires(), now))
 	if err := tw.Flush(); err != nil {
 		return ui.WriteFailed(err)
 	}
@@ -249,6 +248,18 @@ func (h *health) write(w io.Writer, now time.Time) error {
 // worker knows only its own tasks.
 func (h *health) identityExpires() int64 {
 	return clusterhealth.Earlier(h.cluster.GetIdentityExpiresNs(), h.info.GetFacts().GetNode().GetIdentityExpiresNs())
+}
+
+// lastBackupText returns the line of `status` about backups. It returns "" if the cluster has never
+// used backups, or if the caller may not know.
+func lastBackupText(f *api.ClusterFacts, now time.Time) string {
+	switch last := f.GetLastBackupNs(); {
+	case last != 0:
+		return ui.Ago(last, now) + " (" + ui.Moment(last) + ")"
+	case f.GetBackupRecipients() > 0:
+		return "none"
+	}
+	return ""
 }
 
 func leafText(info *api.InfoReply, now time.Time) string {

@@ -89,6 +89,9 @@ Tasks that run stay where they are.`,
 		PreRunE: func(cmd *cobra.Command, _ []string) error { return checkSplit(cmd, &split, lock, "--autolock") },
 	}
 	cmd.RunE = c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+		if domain == "" && cmd.Flags().Changed("trust-domain") {
+			return opt.Usage(cmd, "--trust-domain is empty")
+		}
 		if err := d.NeedsAll(ctx, []cli.Feature{
 			{auto != nil, warden.AutoUnlockVersion, "--auto-unlock"},
 			{insist != nil, warden.SharesRequiredVersion, "--unlock-shares"},
@@ -96,13 +99,6 @@ Tasks that run stay where they are.`,
 			{place != 0, warden.ContainersVersion, "--placement-strategy"},
 			{port != 0, warden.DataPathVersion, "--data-path-port"},
 			{keep != 0, warden.AuditVersion, "--audit-retention"},
-		}); err != nil {
-			return err
-		}
-		if domain == "" && cmd.Flags().Changed("trust-domain") {
-			return opt.Usage(cmd, "--trust-domain is empty")
-		}
-		if err := d.NeedsAll(ctx, []cli.Feature{
 			{domain != "", warden.IdentityVersion, "--trust-domain"},
 			{ttl != 0, warden.IdentityVersion, "--identity-ttl"},
 			// Every version has the default period, so that value needs no upgrade.
@@ -114,7 +110,7 @@ Tasks that run stay where they are.`,
 			DataPathPort: port, AuditRetentionNs: int64(keep), AutoUnlock: auto, SharesRequired: insist, TrustDomain: domain,
 			IdentityTtlNs: int64(ttl), HeartbeatNs: int64(beat)}
 		if cmd.Flags().Changed("autolock") {
-			return updateAutolock(c, ctx, d, request, lock, &split)
+			return updateAutolock(ctx, c, d, request, lock, &split)
 		}
 		if proto.Size(request) == 0 {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"),
@@ -126,7 +122,7 @@ Tasks that run stay where they are.`,
 		}
 		c.Println("Swarm updated.")
 		if auto != nil {
-			return afterAutoUnlock(c, ctx, d, *auto)
+			return afterAutoUnlock(ctx, c, d, *auto)
 		}
 		return nil
 	})

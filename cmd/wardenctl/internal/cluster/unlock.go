@@ -55,7 +55,7 @@ down.`,
 				}
 				defer pasted.Wipe(texts)
 				act = func(ctx context.Context, d *cli.Daemon, info *api.InfoReply) (string, error) {
-					return unlock(c, ctx, d, info, texts)
+					return unlock(ctx, c, d, info, texts)
 				}
 			}
 			return c.OnHosts(cmd, hosts, func(ctx context.Context, d *cli.Daemon) (string, error) {
@@ -116,7 +116,7 @@ func forgetShares(ctx context.Context, d *cli.Daemon, info *api.InfoReply) (stri
 
 // unlock sends keys and shares to a manager until the manager is unlocked, and returns the line to
 // print. It continues after a refusal. If the manager then unlocks, the refusal is only a warning.
-func unlock(c *cli.Run, ctx context.Context, d *cli.Daemon, info *api.InfoReply, texts [][]byte) (line string, _ error) {
+func unlock(ctx context.Context, c *cli.Run, d *cli.Daemon, info *api.InfoReply, texts [][]byte) (line string, _ error) {
 	if err := knowsShares(info); err != nil && slices.ContainsFunc(texts, shares.Is) {
 		return "", err
 	}
@@ -177,11 +177,11 @@ func describeProgress(p *api.UnlockProgress) string {
 
 // afterAutoUnlock tells the operator what follows from a change of --auto-unlock. After "forbid",
 // it waits until the managers have replaced their keys.
-func afterAutoUnlock(c *cli.Run, ctx context.Context, d *cli.Daemon, allowed bool) error {
+func afterAutoUnlock(ctx context.Context, c *cli.Run, d *cli.Daemon, allowed bool) error {
 	if !allowed {
 		c.Println("Managers do not unlock themselves. An unlock program still opens the copies of a disk that were made while automatic " +
 			"unlock was allowed.")
-		return awaitResealed(c, ctx, d, "", false)
+		return awaitResealed(ctx, c, d, "", false)
 	}
 	_, err := c.Println("Each manager that runs with --unlock-program prepares to unlock itself: `wardenctl status` shows which ones are ready.\n" +
 		"Keep the unlock key. You need it whenever a program fails.")

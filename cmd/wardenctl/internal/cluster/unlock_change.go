@@ -42,7 +42,7 @@ type keyChange struct {
 // whole key is printed after the change, and not after a definite refusal, because scripts rely on
 // that. If the outcome is unknown, the key is printed with a warning, because the cluster may be
 // sealed under it.
-func (k keyChange) run(c *cli.Run, ctx context.Context) error {
+func (k keyChange) run(ctx context.Context, c *cli.Run) error {
 	key, err := k.split.New(keyio.Unlock)
 	if err != nil {
 		return err

@@ -59,9 +59,9 @@ also works on a locked manager.`,
 				case !now.GetAutolock():
 					return errNoUnlockKey
 				case rotate:
-					return rotateUnlockKey(c, ctx, d, now, &split, quiet)
+					return rotateUnlockKey(ctx, c, d, now, &split, quiet)
 				default:
-					return showUnlockKey(c, ctx, d, now, quiet)
+					return showUnlockKey(ctx, c, d, now, quiet)
 				}
 			})(cmd, args)
 		},
@@ -76,7 +76,7 @@ also works on a locked manager.`,
 	return cmd
 }
 
-func rotateUnlockKey(c *cli.Run, ctx context.Context, d *cli.Daemon, now *api.Cluster, split *keyio.Flags, quiet bool) error {
+func rotateUnlockKey(ctx context.Context, c *cli.Run, d *cli.Daemon, now *api.Cluster, split *keyio.Flags, quiet bool) error {
 	if split.Given() && now.GetApplyVersion() < warden.SharesVersion {
 		return cli.NotUpgraded("--shares")
 	}
@@ -89,7 +89,7 @@ func rotateUnlockKey(c *cli.Run, ctx context.Context, d *cli.Daemon, now *api.Cl
 		announce: func(id string) {
 			c.Printf("Successfully rotated the unlock key: %s replaces %s.\n", id, ui.Clean(now.GetUnlockKeyId()))
 		},
-	}.run(c, ctx)
+	}.run(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -97,14 +97,14 @@ func rotateUnlockKey(c *cli.Run, ctx context.Context, d *cli.Daemon, now *api.Cl
 		c.Warn("the old key was split into shares, but the new key is whole; for new shares, rotate again with --shares %d --threshold %d",
 			len(old.GetDigests()), old.GetThreshold())
 	}
-	return awaitResealed(c, ctx, d, now.GetUnlockKeyId(), quiet)
+	return awaitResealed(ctx, c, d, now.GetUnlockKeyId(), quiet)
 }
 
 func describeSplit(record *api.KeyShares) string {
 	return fmt.Sprintf("Unlocking takes %d of the key's %d shares.", record.GetThreshold(), len(record.GetDigests()))
 }
 
-func showUnlockKey(c *cli.Run, ctx context.Context, d *cli.Daemon, now *api.Cluster, quiet bool) error {
+func showUnlockKey(ctx context.Context, c *cli.Run, d *cli.Daemon, now *api.Cluster, quiet bool) error {
 	if quiet {
 		_, err := c.Println(ui.Clean(now.GetUnlockKeyId()))
 		return ui.WriteFailed(err)
@@ -128,7 +128,7 @@ while the managers are running.
 }
 
 // updateAutolock implements "swarm update --autolock". request holds the other changes.
-func updateAutolock(c *cli.Run, ctx context.Context, d *cli.Daemon, request *api.UpdateClusterRequest, on bool, split *keyio.Flags) error {
+func updateAutolock(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api.UpdateClusterRequest, on bool, split *keyio.Flags) error {
 	now, err := d.Cluster(ctx)
 	if err != nil {
 		return err
@@ -165,11 +165,11 @@ func updateAutolock(c *cli.Run, ctx context.Context, d *cli.Daemon, request *api
 			return c.Outcome(d.Control.UpdateCluster(ctx, request))
 		},
 		announce: func(string) { c.Println("Swarm updated.") },
-	}.run(c, ctx)
+	}.run(ctx, c)
 	if err != nil {
 		return err
 	}
-	return awaitResealed(c, ctx, d, "", false)
+	return awaitResealed(ctx, c, d, "", false)
 }
 
 // rotationReach is the help text about what a new unlock key or DEK does and does not protect.

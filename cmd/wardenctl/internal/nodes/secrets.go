@@ -92,7 +92,7 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 				"change it at the registry, then run `"+s.Secret.RenewCommand()+"`"))
 			continue
 		}
-		value, random, err := newValue(c, cmd.Context(), name, generate)
+		value, random, err := newValue(cmd.Context(), c, name, generate)
 		if random && s.Secret.GetTemplateDriver() != "" {
 			failed = append(failed,
 				warden.Hint(warden.Errorf(warden.CodeDenied, "", "secret %s is a template, which a random value would destroy", name),
@@ -157,7 +157,7 @@ func regenerate(c *cli.Run, cmd *cobra.Command, seen []*clusterhealth.SeenSecret
 
 // newValue prompts for a value at the terminal. It generates a random value if generate is set or
 // the answer is empty.
-func newValue(c *cli.Run, ctx context.Context, name string, generate bool) (value []byte, random bool, err error) {
+func newValue(ctx context.Context, c *cli.Run, name string, generate bool) (value []byte, random bool, err error) {
 	if !generate {
 		// The managers chose the name, and could make it look like that of a guarded secret.
 		if folder, err := c.Guarded(); folder != nil || err != nil {
