@@ -70,7 +70,7 @@ const devKeeper = "internal-dev"
 func devKeeperCommand() *cobra.Command {
 	var o devOptions
 	cmd := &cobra.Command{Use: devKeeper, Hidden: true, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-		// The reader of the output may end first.
+		// The reader of the output may end first. A failed write must not kill the keeper.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 		return o.run(cmd.Context(), cmd.OutOrStdout())
 	}}
@@ -149,7 +149,7 @@ func (o devOptions) run(ctx context.Context, out io.Writer) (err error) {
 	if err := joinAll(ctx, nodes, o.managers); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "cluster of %d managers and %d workers is up; talk to it with\n\n", o.managers, o.workers)
+	fmt.Fprintf(out, "cluster of %s and %s is up; talk to it with\n\n", counted(o.managers, "manager"), counted(o.workers, "worker"))
 	fmt.Fprintf(out, "  export WARDEN_HOST=unix://%s\n  wardenctl status\n\n", nodes[0].socket)
 	for _, n := range nodes {
 		fmt.Fprintf(out, "%-10s  pid %-7d  %s  log %s  address %s\n", n.name, n.cmd.Process.Pid, n.socket, n.log, n.address.Addr())
@@ -161,6 +161,14 @@ func (o devOptions) run(ctx context.Context, out io.Writer) (err error) {
 	fmt.Fprintln(out, "\nCtrl-C ends it.")
 	<-ctx.Done()
 	return nil
+}
+
+// counted returns a text such as "1 manager" or "2 workers".
+func counted(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
 }
 
 // network returns the namespaces of the nodes, or nil if the nodes share the host's loopback.
@@ -187,13 +195,14 @@ func (o devOptions) node(i int, network *devnet.Network) *devNode {
 	if i >= o.managers {
 		name = fmt.Sprint("worker-", i-o.managers+1)
 	}
-	dir, onLoopback := filepath.Join(o.dir, name), netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, byte(11 + i)}), 2377)
+	dir := filepath.Join(o.dir, name)
+	onLoopback := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, byte(11 + i)}), 2377)
 	n := &devNode{name: name, dir: dir, socket: filepath.Join(dir, "warden.sock"), log: filepath.Join(dir, "log"),
 		address: onLoopback, inNetwork: func(f func() error) error { return f() }}
 	if network != nil {
 		n.address = netip.AddrPortFrom(network.Address(i), onLoopback.Port())
 		n.inNetwork = func(f func() error) error { return network.Do(i, f) }
-		// Scripts may dial a manager on the loopback. If the port is taken, only they lose.
+		// Scripts may dial a manager on the loopback. The cluster itself does not need that port.
 		_ = network.Forward(onLoopback, n.address)
 	}
 	return n

@@ -29,7 +29,8 @@ type devNode struct {
 	conn   *grpc.ClientConn
 }
 
-// start runs the daemon as a child process, in a session of its own.
+// start runs the daemon as a child process, in a session of its own. A second start continues the
+// log of the first.
 func (n *devNode) start() error {
 	op := "starting " + n.name
 	if err := os.MkdirAll(n.dir, 0o700); err != nil {
@@ -48,13 +49,14 @@ func (n *devNode) start() error {
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
-	cmd, exited := exec.Command(self, "run", "--state-dir", filepath.Join(n.dir, "state"), "--socket", n.socket,
-		"--listen", n.address.String(), "--hostname", n.name, "--executor", "process"), make(chan struct{})
+	cmd := exec.Command(self, "run", "--state-dir", filepath.Join(n.dir, "state"), "--socket", n.socket,
+		"--listen", n.address.String(), "--hostname", n.name, "--executor", "process")
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := n.inNetwork(cmd.Start); err != nil {
 		return warden.Recode(warden.CodeInternal, op, err)
 	}
+	exited := make(chan struct{})
 	go func() { _ = cmd.Wait(); close(exited) }()
 	n.cmd, n.exited = cmd, exited
 	if n.conn == nil {
@@ -94,7 +96,7 @@ func lastLine(path string) (last string) {
 }
 
 // stop makes the node leave the cluster, which ends its tasks and its network, and stops the
-// daemon. A user may have killed or paused the daemon, to see what the cluster does then.
+// daemon. If a user has paused or killed the daemon, stop first resumes or restarts it.
 func (n *devNode) stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
