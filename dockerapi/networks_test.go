@@ -62,6 +62,9 @@ func TestNetworks(t *testing.T) {
 	reader.fails("POST /networks/prune", nil, 403)
 	w.fails("DELETE /networks/front", nil, 400, "network front", "service web")
 	w.fails("DELETE /networks/host", nil, 403)
+	for _, filter := range []string{`{"until":[""]}`, `{"until":["yesterday"]}`} {
+		w.fails("POST /networks/prune?filters="+url.QueryEscape(filter), nil, 400, "until")
+	}
 	for _, c := range [][2]string{{`{"until":["1h"]}`, "[]"}, {`{"label":["warden.zones="]}`, "[]"}, {`{"label!":["keep"]}`, "[host0]"}} {
 		if got := ask[network.PruneReport](w.client, "POST /networks/prune?filters="+url.QueryEscape(c[0]), nil); fmt.Sprint(got.NetworksDeleted) != c[1] {
 			t.Errorf("pruning with %s = %v, want %s", c[0], got, c[1])
