@@ -187,13 +187,16 @@ func (s *scene) findUpdates(f findings, ids []string, services map[string]servic
 		row := findingRow{Order: orderUpdate, Service: id, Text: strings.TrimSuffix(clusterhealth.AboutUpdates+services[id].Name+" is paused: "+u.Message, ": "),
 			Steps: []step{s.onService(id, policy.View, "See why its tasks have failed", "service ps"),
 				s.onService(id, policy.Read, "Read what the tasks have printed", "service logs --tail 50")}}
-		sv, back, again := s.services[id], "Go back to the last version that worked", "service update"
-		if slices.Contains(s.guardedZones(), sv.GetSpec().GetTask().GetZone()) {
-			back += ", as a signer of the zone and in another terminal"
-		}
+		sv := s.services[id]
 		if sv.PausedWithWayBack() {
+			back := "Go back to the last version that worked"
+			if slices.Contains(s.guardedZones(), sv.GetSpec().GetTask().GetZone()) {
+				// Logs can hold escape sequences that forge what the terminal shows a signer.
+				back += ", as a signer of the zone and in another terminal"
+			}
 			row.Steps = append(row.Steps, s.onService(id, policy.Deploy, back, "service rollback"))
 		}
+		again := "service update"
 		if sv.GetUpdateStatus().GetRebalances() {
 			again = "service rebalance"
 		}
