@@ -129,7 +129,8 @@ func (f *KeyFile) Recipient() *Recipient {
 // keys, so wiping one result wipes all. Errors: CodeLocked.
 func (f *KeyFile) Identity() (Identity, error) {
 	if f.Locked {
-		return Identity{}, warden.Hint(warden.Errorf(warden.CodeLocked, "reading the keys of node "+f.NodeID, "they are locked with the unlock key whose ID is %s", f.KeyID), unlockHint)
+		return Identity{}, warden.Hint(warden.Errorf(warden.CodeLocked, "reading the keys of node "+f.NodeID,
+			"they are locked with the unlock key whose ID is %s", f.KeyID), unlockHint)
 	}
 	return f.identity, nil
 }

@@ -169,7 +169,8 @@ func (d *Daemon) controlFor(ctx context.Context) (api.ControlServer, error) {
 	case d.manager != nil:
 		return d.manager.Control().As(actor), nil
 	case d.state == StateLocked:
-		return nil, warden.Hint(warden.Errorf(warden.CodeLocked, op, "it is locked and needs the unlock key whose ID is %s", d.locked.KeyID), "run `wardenctl swarm unlock`")
+		return nil, warden.Hint(warden.Errorf(warden.CodeLocked, op,
+			"it is locked and needs the unlock key whose ID is %s", d.locked.KeyID), "run `wardenctl swarm unlock`")
 	case d.identity != nil:
 		return nil, warden.Hint(warden.Errorf(warden.CodeNotManager, op, "this node is a worker"), "run the command on a manager")
 	}

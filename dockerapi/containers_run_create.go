@@ -53,7 +53,9 @@ func (r engineRequest) containerSpec(op, name string, posted *dockercontainer.Cr
 	if spec.Name == "" {
 		spec.Name = servicespec.ChooseName(spec.Task, warden.NewID())
 	}
-	spec, reasons, err := servicespec.Complete(r.ctx, spec, servicespec.Options{ApplyVersion: opt.ApplyVersion, Images: clusterOf{r.request}, Nodes: clusterOf{r.request}})
+	cluster := clusterOf{r.request}
+	spec, reasons, err := servicespec.Complete(r.ctx, spec,
+		servicespec.Options{ApplyVersion: opt.ApplyVersion, Images: cluster, Nodes: cluster})
 	if err != nil {
 		return nil, nil, warden.Wrap(op, err)
 	}

@@ -105,7 +105,8 @@ func ParseNode(spec *swarm.NodeSpec, n *api.Node) (*api.UpdateNodeRequest, Findi
 	}
 	if zone, ok := spec.Labels[ZoneLabel]; ok && zone != cmp.Or(n.GetNextZone(), n.GetZone()) {
 		if r.Zone = zone; warden.CheckName("zone", zone) != nil {
-			found.refuse("Labels", fmt.Sprintf("the label %s moves the node to a zone, and %q is not the name of a zone", ZoneLabel, warden.Clip(zone)), "`wardenctl zone ls` lists the zones")
+			found.refuse("Labels", fmt.Sprintf("the label %s moves the node to a zone, and %q is not the name of a zone",
+				ZoneLabel, warden.Clip(zone)), "`wardenctl zone ls` lists the zones")
 		}
 	}
 	for name, value := range spec.Labels {

@@ -184,7 +184,8 @@ const NoToken = "not-stored:repeat-join-token-with--rotate"
 
 func (all *Findings) dataPathAddr(address string) {
 	if address != "" {
-		all.refuse("DataPathAddr", "the tunnels between nodes use the addresses that managers see", "use --advertise-addr, or `wardenctl node update --address-add` for an address to fall back on")
+		all.refuse("DataPathAddr", "the tunnels between nodes use the addresses that managers see",
+			"use --advertise-addr, or `wardenctl node update --address-add` for an address to fall back on")
 	}
 }
 

@@ -169,7 +169,8 @@ func testExec(t *testing.T, s suite, init string) {
 	}
 
 	adopted := s.adoptOnly(t)
-	last := converse(t, adopted, script("for p in "+pids+"; do while grep -qs sleeping /proc/$p/status; do sleep 0.05; done; done; echo killed; exec sleep 1000"))
+	last := converse(t, adopted, script("for p in "+pids+"; do while grep -qs sleeping /proc/$p/status; do sleep 0.05; done; done; "+
+		"echo killed; exec sleep 1000"))
 	if got := last.line(); got != "killed" {
 		t.Errorf("the processes of a canceled command live on: %q", got)
 	}

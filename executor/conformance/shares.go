@@ -58,9 +58,7 @@ func testShares(t *testing.T, s suite) {
 	if _, err := again.e.Start(t.Context(), twin); warden.CodeOf(err) != warden.CodeInvalid || !strings.Contains(err.Error(), "service files has") {
 		t.Errorf("Start(a service whose ids another service has) = %v, want %s", err, warden.CodeInvalid)
 	}
-	if left := s.Residue(t, again.e, twin.TaskID); len(left) > 0 {
-		t.Errorf("Start(a service whose ids another service has) left %q", left)
-	}
+	again.leftNothing(t, "Start(a service whose ids another service has)", twin.TaskID)
 	must(t, first.Stop(t.Context(), 0))
 	last := of("files", share, "cat /data/dir/file")
 	last.Mounts[0].ReadOnly = true

@@ -43,7 +43,9 @@ func TestTakenPort(t *testing.T) {
 		testcluster.Until(t, "the nodes have keys", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return len(n.last.GetReport().GetKeys()) == 1 })
 	}
 	c.start(b, 2, web)
-	testcluster.Until(t, "the other node answers the published port", func() bool { return strings.HasPrefix(call(t, client.Netns, b.IP()+":80")(), "task22 sees ") })
+	testcluster.Until(t, "the other node answers the published port", func() bool {
+		return strings.HasPrefix(call(t, client.Netns, b.IP()+":80")(), "task22 sees ")
+	})
 	for _, from := range []string{client.Netns, a.Netns} {
 		if got := call(t, from, a.IP()+":80")(); got != "the program" {
 			t.Errorf("a call to the port that a program of the host had first = %q", got)
