@@ -552,7 +552,7 @@ func (s *session) Logs(req *api.LogsRequest, stream grpc.ServerStreamingServer[a
 	err := exec.Logs(ctx, options, func(l executor.Line) error {
 		return stream.Send(&api.LogChunk{TaskId: req.GetTaskId(), NodeId: s.a.cfg.NodeID, TimeNs: l.Time.UnixNano(), Stderr: l.Stderr, Data: l.Data, End: api.LineEnd(l.End)})
 	})
-	// the log is not finished, and can be resumed in the next session
+	// The log is not finished, and can be resumed in the next session.
 	if chans.IsClosed(s.over) && err != nil {
 		return warden.Errorf(warden.CodeUnavailable, "", "the session has ended")
 	}

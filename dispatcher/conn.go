@@ -45,7 +45,7 @@ func (w *watched) Close() error {
 // cutShort returns the error for a stream that the node must not end. err is the result of Recv.
 func cutShort(err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
-		return errStreamEnded
+		return warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream")
 	}
 	return api.FromError(err)
 }

@@ -349,5 +349,3 @@ func (s *session) hold(ctx context.Context) {
 		warden.Sleep(ctx, holdPeriod)
 	}
 }
-
-var errStreamEnded = warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream")

@@ -150,7 +150,8 @@ func ruleCluster(x *tx, old, next *api.Cluster) error {
 	if err := ruleShares(x, old, next); err != nil {
 		return err
 	}
-	if err := cmp.Or(ruleAutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next), ruleAPICA(next), ruleBackupRecipients(next), ruleWorkloadCA(next), ruleTrustDomain(x, old, next)); err != nil {
+	if err := cmp.Or(ruleAutoUnlock(old, next), ruleDataPath(x, old, next), ruleRetention(old, next), ruleAuditKey(old, next),
+		ruleAPICA(next), ruleBackupRecipients(next), ruleWorkloadCA(next), ruleTrustDomain(x, old, next)); err != nil {
 		return err
 	}
 	if old == nil {

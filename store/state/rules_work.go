@@ -198,7 +198,8 @@ func refreshTask(x *tx, old, next *api.Task) error {
 		proto.Equal(next.GetSpec(), old.GetSpec()) || !api.MayRefresh(old.GetSpec(), next.GetSpec()) {
 		return nil
 	}
-	if err := cmp.Or(checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec()), filesMayEnter(x, next.GetSpec(), next.GetSpec().GetZone())); err != nil {
+	if err := cmp.Or(checkTaskSpec(x, next.GetSpec()), checkResolved(x, next.GetSpec()),
+		filesMayEnter(x, next.GetSpec(), next.GetSpec().GetZone())); err != nil {
 		return err
 	}
 	next.Refreshes++
