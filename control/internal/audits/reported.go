@@ -23,14 +23,13 @@ func ReportRefusal(_ context.Context, s *core.Call, r *api.ReportRefusalRequest)
 	if code := warden.Code(r.Code); !rule.GetReportable() || code != warden.CodeDenied && code != warden.CodeInvalid {
 		return nil, warden.Errorf(warden.CodeInvalid, "reporting a refusal", "Docker's API does not refuse this method with this code")
 	}
-	a := core.AttemptOf(rule)
-	note := &api.AuditNote{Action: a.Action, Code: r.Code}
-	if a.Kind != api.Kind_KIND_UNSPECIFIED {
+	note := &api.AuditNote{Action: rule.Action, Code: r.Code}
+	if kind := core.KindOf(rule); kind != api.Kind_KIND_UNSPECIFIED {
 		var req any = r
 		if r.Method == api.Control_CreateService_FullMethodName {
 			req = &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: r.Reference, Task: &api.TaskSpec{Zone: r.Zone}}}
 		}
-		o := s.Named(a.Kind, req)
+		o := s.Named(kind, req)
 		settings := slices.Clone(r.Settings[:min(len(r.Settings), settingsMax)])
 		if settings = slices.DeleteFunc(settings, func(name string) bool { return !settingPattern.MatchString(name) }); len(settings) > 0 {
 			o.Fields = []*api.AuditField{{Name: "refused", Values: settings}}

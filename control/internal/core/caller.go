@@ -72,7 +72,7 @@ func Serve[S grpc.ServerStream](c Caller, method string, client S, do func(*Call
 func (c Caller) run(method string, req any, do func(*Call) error) error {
 	s, err := c.server.decide(c.actor, method, req)
 	if err == nil {
-		err = s.recordDenial(method, req, do(s))
+		err = s.recordDenial(req, do(s))
 	}
 	return api.Error(err)
 }

@@ -47,7 +47,7 @@ type Change struct {
 }
 
 // Kind returns the kind of object in the call's rule.
-func (s *Call) Kind() api.Kind { return AttemptOf(s.Rule).Kind }
+func (s *Call) Kind() api.Kind { return KindOf(s.Rule) }
 
 // ChangeOf begins the change of the named object, with the kind and the action in the call's rule.
 func (s *Call) ChangeOf(name string) Change {

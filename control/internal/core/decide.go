@@ -16,7 +16,7 @@ func (s *Server) decide(a *api.Actor, method string, req any) (*Call, error) {
 	c := &Call{Server: s, Actor: a, Rule: Rules[method]}
 	if a.Kind == policy.KindOperator {
 		if err := c.permit(method, req); err != nil {
-			return nil, c.recordDenial(method, req, Denied(err))
+			return nil, c.recordDenial(req, Denied(err))
 		}
 		return c, nil
 	}

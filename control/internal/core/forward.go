@@ -42,7 +42,7 @@ func (c Caller) answer(ctx context.Context, method string, req, reply proto.Mess
 	run := do
 	do = func(ctx context.Context, s *Call, req proto.Message) (proto.Message, error) {
 		reply, err := run(ctx, s, req)
-		return reply, s.recordDenial(method, req, err)
+		return reply, s.recordDenial(req, err)
 	}
 	if s.Request = c.forwarded; s.Request != "" || s.here(req) {
 		return do(ctx, s, req)
@@ -53,8 +53,8 @@ func (c Caller) answer(ctx context.Context, method string, req, reply proto.Mess
 	return s.onLeader(ctx, method, req, reply, do)
 }
 
-// onLeader runs the call on the leader. While there is no leader, or one goes away during the call,
-// it tries again for up to ForwardFor after the first failure: the request ID makes that safe.
+// onLeader runs the call on the leader. If there is no leader, or the leader changes, it retries
+// for up to ForwardFor after the first failure. The request ID makes a retry safe.
 func (s *Call) onLeader(ctx context.Context, method string, req, reply proto.Message, do unary) (proto.Message, error) {
 	lost, patience := s.itself(req)
 	var stop time.Time
@@ -97,7 +97,8 @@ func (s *Call) itself(req any) (lost <-chan struct{}, patience time.Duration) {
 	return s.Cluster.RoleLost(), ForwardFor + warden.LeaseHold
 }
 
-// try runs the call once: here where this manager leads, and else through Config.Forward.
+// try makes one attempt at the call. The leader runs the handler, and any other manager forwards
+// the call to the leader.
 func (s *Call) try(ctx context.Context, method string, req, reply proto.Message, do unary) (proto.Message, error) {
 	if s.Store.IsLeader() {
 		req := proto.Clone(req)
@@ -105,14 +106,19 @@ func (s *Call) try(ctx context.Context, method string, req, reply proto.Message,
 		reply, err := do(ctx, s, req)
 		return reply, api.FromError(err)
 	}
+	return reply, s.forward(ctx, method, string(s.Request), req, reply)
+}
+
+// forward sends a call with the request ID to the leader, and parses the answer into reply.
+func (s *Call) forward(ctx context.Context, method, id string, req, reply proto.Message) error {
 	raw, err := proto.Marshal(req)
 	if err != nil {
-		return nil, warden.Recode(warden.CodeInternal, "forwarding", err)
+		return warden.Recode(warden.CodeInternal, "forwarding", err)
 	}
 	defer clear(raw) // it may hold a secret's value
-	f, err := s.Forward(ctx, &api.ForwardRequest{Method: method, Request: raw, Caller: s.Actor, RequestId: string(s.Request)})
+	f, err := s.Forward(ctx, &api.ForwardRequest{Method: method, Request: raw, Caller: s.Actor, RequestId: id})
 	if err != nil {
-		return nil, api.FromError(err)
+		return api.FromError(err)
 	}
-	return reply, warden.Recode(warden.CodeCorrupt, "reading the leader's reply", proto.Unmarshal(f.Reply, reply))
+	return warden.Recode(warden.CodeCorrupt, "reading the leader's reply", proto.Unmarshal(f.Reply, reply))
 }

@@ -10,13 +10,6 @@ import (
 	"warden/internal/callrule"
 )
 
-// Attempted says how the audit log names a refused call: by the action that its success would have,
-// and by the kind of object that its request names.
-type Attempted struct {
-	Action string
-	Kind   api.Kind
-}
-
 // Rules has the rule of each call, by its full method name.
 var Rules = callrule.Of(api.File_control_proto, api.File_local_proto)
 
@@ -25,35 +18,35 @@ func RuleOf(method string) *callrule.Rule {
 	return Rules["/"+api.Control_ServiceDesc.ServiceName+"/"+path.Base(method)]
 }
 
-// AttemptOf describes a call by its rule, which may be nil.
-func AttemptOf(r *callrule.Rule) Attempted {
-	return Attempted{r.GetAction(), api.Kind(api.Kind_value["KIND_"+r.GetObject().String()])}
+// KindOf returns the kind of object that a call's request names. The rule may be nil.
+func KindOf(r *callrule.Rule) api.Kind {
+	return api.Kind(api.Kind_value["KIND_"+r.GetObject().String()])
 }
 
 // recordDenial queues a note for the audit log if err is a denial, or if the call has met an object
 // that is hidden from the caller. It returns err, so the caller's answer never depends on the note.
 // Only the manager that made the decision sees a denial, because forwarding keeps only an error's
 // code and texts. The apply records its own refusals. Each refusal therefore gets one record.
-func (s *Call) recordDenial(method string, req any, err error) error {
-	a := AttemptOf(RuleOf(method))
+func (s *Call) recordDenial(req any, err error) error {
 	if _, ok := errors.AsType[denial](err); !ok {
-		s.recordHidden(a, req, err)
+		s.recordHidden(req, err)
 		return err
 	}
+	action, kind := cmp.Or(s.Rule.GetAction(), "call"), s.Kind()
 	if r, ok := req.(*api.ListRequest); ok && r.Kind == api.Kind_KIND_CONFIG_VERSION {
-		a = Attempted{"read config", api.Kind_KIND_CONFIG}
+		action, kind = "read config", api.Kind_KIND_CONFIG
 	}
 	// A request for several objects is recorded with the first one.
 	if r, ok := req.(interface{ GetReferences() []string }); ok && len(r.GetReferences()) > 0 {
 		req = &api.ReferenceRequest{Reference: r.GetReferences()[0]}
 	}
-	if a.Kind == api.Kind_KIND_ZONE && lookup.ResourceOf(req) == "" { // a call about a charter
+	if kind == api.Kind_KIND_ZONE && lookup.ResourceOf(req) == "" { // a call about a charter
 		req = &api.ReferenceRequest{Reference: lookup.ZoneOf(req)}
 	}
 	var objects []*api.AuditObject
-	if a.Kind != api.Kind_KIND_UNSPECIFIED {
-		objects = append(objects, s.Named(a.Kind, req))
+	if kind != api.Kind_KIND_UNSPECIFIED {
+		objects = append(objects, s.Named(kind, req))
 	}
-	s.Refused(cmp.Or(a.Action, "call"), err, objects...)
+	s.Refused(action, err, objects...)
 	return err
 }

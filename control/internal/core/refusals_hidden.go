@@ -13,32 +13,32 @@ import (
 
 // recordHidden queues a note if the request names hidden objects, and the call has ended with err
 // because of that.
-func (s *Call) recordHidden(a Attempted, req any, err error) {
+func (s *Call) recordHidden(req any, err error) {
 	if !s.Limited() {
 		return
 	}
-	code := warden.CodeOf(err)
+	action, code := s.Rule.GetAction(), warden.CodeOf(err)
 	if _, ok := req.(*api.BrowseRequest); ok { // Browse answers with an empty list instead.
 		code = warden.CodeNotFound
 	}
 	var references []lookup.Reference
 	switch code {
 	case warden.CodeNotFound:
-		references = lookup.ReferencesOf(a.Kind, req)
+		references = lookup.ReferencesOf(s.Kind(), req)
 	case warden.CodeExists:
-		references = []lookup.Reference{{Kind: a.Kind, Text: lookup.ResourceOf(req)}}
+		references = []lookup.Reference{{Kind: s.Kind(), Text: lookup.ResourceOf(req)}}
 	}
 	if asked, ok := req.(interface{ GetPurpose() *api.Purpose }); ok {
 		if asked.GetPurpose().GetIncidental() {
 			return
 		}
-		if a.Action = RuleOf(asked.GetPurpose().GetMethod()).GetAction(); a.Action == "" {
+		if action = RuleOf(asked.GetPurpose().GetMethod()).GetAction(); action == "" {
 			v := s.Seen()
-			a.Action, references = "inspect", slices.DeleteFunc(references, func(r lookup.Reference) bool { return r.HandedOut(v) })
+			action, references = "inspect", slices.DeleteFunc(references, func(r lookup.Reference) bool { return r.HandedOut(v) })
 		}
 	}
 	if objects := s.Hidden(references); len(objects) > 0 {
-		s.Note(s.Actor, &api.AuditNote{Action: a.Action, Code: string(code), Objects: objects})
+		s.Note(s.Actor, &api.AuditNote{Action: action, Code: string(code), Objects: objects})
 	}
 }
 

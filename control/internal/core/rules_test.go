@@ -23,7 +23,7 @@ func TestRulesFitTheAuditLogAndTheVersions(t *testing.T) {
 		}
 	}
 	for number, name := range callrule.Rule_Object_name {
-		if kind := AttemptOf(&callrule.Rule{Object: callrule.Rule_Object(number)}).Kind; number != 0 && kind == api.Kind_KIND_UNSPECIFIED {
+		if kind := KindOf(&callrule.Rule{Object: callrule.Rule_Object(number)}); number != 0 && kind == api.Kind_KIND_UNSPECIFIED {
 			t.Errorf("the object %s is no kind of record", name)
 		}
 	}

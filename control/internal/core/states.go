@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
@@ -90,17 +88,8 @@ func (s *Call) StatesOf(ctx context.Context, ids []string) ([]*api.NodeState, er
 	defer cancel()
 	// Try only once, because a status request should return quickly.
 	known, err := StatesAt(ctx, ids, func(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) {
-		raw, err := proto.Marshal(r)
-		if err != nil {
-			return nil, err
-		}
-		f, err := s.Forward(ctx,
-			&api.ForwardRequest{Method: api.Control_List_FullMethodName, Request: raw, Caller: s.Actor, RequestId: warden.NewID()})
-		if err != nil {
-			return nil, err
-		}
 		reply := new(api.ListReply)
-		return reply, proto.Unmarshal(f.Reply, reply)
+		return reply, s.forward(ctx, api.Control_List_FullMethodName, warden.NewID(), r, reply)
 	})
 	if err != nil {
 		return local, err

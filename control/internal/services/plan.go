@@ -194,7 +194,7 @@ func (p *rehearsal) audit(step *api.PlanStep, err error) {
 	if !s.Limited() || req == nil {
 		return
 	}
-	action, kind := s.Rule.Action, core.AttemptOf(rule).Kind
+	action, kind := s.Rule.Action, core.KindOf(rule)
 	_, ruled := errors.AsType[core.Ruling](err)
 	switch code := warden.CodeOf(err); {
 	case code == warden.CodeDenied, code == warden.CodeExists, ruled:
