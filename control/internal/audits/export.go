@@ -173,10 +173,11 @@ func (e *exporter) sign(lines []byte, end *audit.Tree) error {
 // CheckAudit collects what the managers report about their copies. The client compares the roots,
 // because it has computed its own root from the records.
 func CheckAudit(ctx context.Context, s *core.Call, r *api.CheckAuditRequest) (*api.CheckAuditReply, error) {
-	if err := needsAudit(s, "checking the audit log"); err != nil {
+	const op = "checking the audit log"
+	if err := needsAudit(s, op); err != nil {
 		return nil, err
 	}
-	done, err := s.Turn(ctx, "checking the audit log", &s.Shares.AuditChecks)
+	done, err := s.Turn(ctx, op, &s.Shares.AuditChecks)
 	if err != nil {
 		return nil, err
 	}

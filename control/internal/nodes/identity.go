@@ -25,7 +25,7 @@ func afterIdentities(ctx context.Context, s *core.Call, reply *api.RemoveNodeRep
 		reply.Todo = append(reply.Todo, fmt.Sprintf("ask an admin to run `wardenctl identity rotate --compromised`: "+
 			"your removals have started %d urgent replacements of the workload CA within %s, "+
 			"so this one has an overlap, during which the node's SVIDs stay valid", identity.UrgentShare, warden.FormatSpan(identity.UrgentPeriod)))
-	} else if overlap := time.Duration(s.Store.View().Cluster().GetWorkloadCa().GetRotation().GetOverlapNs()); overlap > 0 {
+	} else if overlap := time.Duration(w.GetRotation().GetOverlapNs()); overlap > 0 {
 		reply.Done = append(reply.Done,
 			"began to replace the workload CA, whose key the node knows. The old CA stays trusted for "+warden.FormatSpan(overlap)+
 				"; `wardenctl identity rotate --overlap 0` removes the old CA sooner")

@@ -45,13 +45,12 @@ func UpdateNode(ctx context.Context, s *core.Call, r *api.UpdateNodeRequest) (*a
 	}
 	reply, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
 		c := s.ChangeOf(r.Reference)
-		id, err := v.Resolve(api.Kind_KIND_NODE, r.Reference)
+		now, err := lookup.NodeOf(v, r.Reference)
 		if err != nil {
 			return c, err
 		}
-		now := v.Node(id)
 		n := api.Clone(now)
-		c.ID, c.Name = id, n.Hostname
+		c.ID, c.Name = n.Id, n.Hostname
 		if err := mayUpdateNode(s, v, now, r); err != nil {
 			return c, warden.Wrap(op, err)
 		}
@@ -365,10 +364,10 @@ func evict(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*evicti
 		return nil, err
 	}
 	e.index = done.Index
-	if t := s.Seen().Tombstone(e.tombstone.Id); t.GetMeta().GetIndex() != e.index {
+	if e.tombstone = s.Seen().Tombstone(e.tombstone.Id); e.tombstone.GetMeta().GetIndex() != e.index {
 		return nil, warden.Errorf(warden.CodeNotFound, op, "it was removed, and another node now has its name")
 	}
-	e.tombstone, e.revoked = s.Seen().Tombstone(e.tombstone.Id), RevokedAt(s.Seen(), e.index)
+	e.revoked = RevokedAt(s.Seen(), e.index)
 	return e, nil
 }
 

@@ -137,10 +137,7 @@ func withChanges(e *api.Event, before, after *api.Object) *api.Event {
 func snapshot(v *store.View, kinds []api.Kind) map[store.Key]*api.Object {
 	out := map[store.Key]*api.Object{}
 	for _, k := range kinds {
-		objects, err := every(v, k)
-		if err != nil {
-			continue // no such kind: checked before
-		}
+		objects, _ := every(v, k) // Events has checked the kinds.
 		for _, o := range objects {
 			_, record := store.Unwrap(o)
 			out[store.Key{Kind: k, ID: record.GetId()}] = o

@@ -138,7 +138,7 @@ func beforeConfigData(ctx context.Context, s *core.Call, v *store.View, versions
 	return s.NoteRead(ctx, "read config", read...)
 }
 
-// find returns the records that the references mean; all of the kind where there are none.
+// find returns the records that the references name. Without references, it returns all records.
 func find(v *store.View, kind api.Kind, references []string) ([]*api.Object, error) {
 	if len(references) > lookup.ReferencesMax {
 		return nil, warden.Errorf(warden.CodeTooLarge, "listing", "%d references; the limit is %d", len(references), lookup.ReferencesMax)
@@ -217,19 +217,11 @@ func every(v *store.View, kind api.Kind) ([]*api.Object, error) {
 	case api.Kind_KIND_SECRET:
 		return lookup.Wrap(v.Secrets()), nil
 	case api.Kind_KIND_SECRET_VERSION:
-		var out []*api.Object
-		for _, s := range v.Secrets() {
-			out = append(out, lookup.Wrap(v.SecretVersions(s.Id))...)
-		}
-		return out, nil
+		return versionsOf(v, v.Secrets()), nil
 	case api.Kind_KIND_CONFIG:
 		return lookup.Wrap(v.Configs()), nil
 	case api.Kind_KIND_CONFIG_VERSION:
-		var out []*api.Object
-		for _, s := range v.Configs() {
-			out = append(out, lookup.Wrap(v.SecretVersions(s.Id))...)
-		}
-		return out, nil
+		return versionsOf(v, v.Configs()), nil
 	case api.Kind_KIND_EXPOSURE:
 		return lookup.Wrap(v.Exposures()), nil
 	case api.Kind_KIND_NETWORK:
@@ -242,4 +234,11 @@ func every(v *store.View, kind api.Kind) ([]*api.Object, error) {
 		return lookup.Wrap(v.Operators()), nil
 	}
 	return nil, warden.Errorf(warden.CodeInvalid, "listing", "unknown kind %d", kind)
+}
+
+func versionsOf(v *store.View, files []*api.Secret) (out []*api.Object) {
+	for _, f := range files {
+		out = append(out, lookup.Wrap(v.SecretVersions(f.Id))...)
+	}
+	return out
 }

@@ -22,14 +22,6 @@ func WithHint(err error) string {
 // VolumesShown bounds how many volumes or their nodes a line names.
 const VolumesShown = 10
 
-// More returns the suffix for n omitted names, or "" if there are none.
-func More(n int) string {
-	if n <= 0 {
-		return ""
-	}
-	return fmt.Sprintf(" and %d more", n)
-}
-
 // HeldText says what the hold after a restore means.
 const HeldText = "the cluster is held after a restore, so no task starts, stops or changes"
 

@@ -177,14 +177,19 @@ func planLogin(s *core.Call, v *store.View, id, registry string,
 	return c, warnings, nil
 }
 
-// LoginFor returns the login for a registry that nodes of the zone get; the zero value where there
-// is none. The caller wipes it.
+// LoginFor returns the login that the zone's nodes get for a registry, or the zero value if there
+// is none. The caller wipes the login.
 func LoginFor(v *store.View, registry, zone string) (c sensitive.Login, err error) {
 	s := api.LoginOfZone(v.Logins(registry), zone)
 	if s == nil || !policy.SecretMayEnter(s.Zones, zone, func(zone string) bool { return v.Zone(zone) != nil }).Allow {
 		return c, nil
 	}
-	value, err := openLogin(v, s)
+	ks, err := secrets.ParseKeyset(v.Cluster().Keyset)
+	if err != nil {
+		return c, err
+	}
+	sealed := v.SecretVersion(s.Id, s.CurrentVersion)
+	value, err := secrets.OpenVersion(ks, v.Cluster().Id, s.Id, s.CurrentVersion, sealed.GetCiphertext(), sealed.GetWrappedKey())
 	if err != nil {
 		return c, err
 	}
@@ -192,26 +197,11 @@ func LoginFor(v *store.View, registry, zone string) (c sensitive.Login, err erro
 	return sensitive.ParseLogin(value)
 }
 
-// openLogin returns the user and the password, with a colon between them. The caller wipes them.
-func openLogin(v *store.View, s *api.Secret) (sensitive.Bytes, error) {
-	ks, err := secrets.ParseKeyset(v.Cluster().Keyset)
-	if err != nil {
-		return sensitive.Bytes{}, err
-	}
-	sealed := v.SecretVersion(s.Id, s.CurrentVersion)
-	return secrets.OpenVersion(ks, v.Cluster().Id, s.Id, s.CurrentVersion, sealed.GetCiphertext(), sealed.GetWrappedKey())
-}
-
 // holdsLogin reports whether the stored login equals value. It returns false if the login cannot be
 // decrypted.
-func holdsLogin(v *store.View, s *api.Secret, value []byte) (same bool) {
-	now, err := openLogin(v, s)
-	if err != nil {
-		return false
-	}
-	defer now.Wipe()
-	err = now.Use(func(b []byte) error { same = bytes.Equal(b, value); return nil })
-	return same && err == nil
+func holdsLogin(v *store.View, s *api.Secret, value []byte) bool {
+	differs, err := valueDiffers(v, s, value)
+	return err == nil && !differs
 }
 
 // NoLogin returns an error if s is a registry login. It guards operations that are meant only for

@@ -115,24 +115,19 @@ func checkValue(op string, kind api.Kind, data []byte) error {
 // seal returns a new version of a secret or config. It encrypts a secret's value under the
 // cluster's keyset, and leaves a config's value in plain text. The caller may then wipe data.
 func seal(v *store.View, of *api.Secret, version uint64, data []byte) (*api.SecretVersion, error) {
-	secretID := of.Id
+	sv := &api.SecretVersion{Id: store.SecretVersionID(of.Id, version), SecretId: of.Id, Version: version, SizeBytes: uint64(len(data))}
 	if of.Config {
-		return &api.SecretVersion{Id: store.SecretVersionID(secretID, version), SecretId: secretID,
-			Version: version, Data: bytes.Clone(data), SizeBytes: uint64(len(data)), Config: true}, nil
+		sv.Data, sv.Config = bytes.Clone(data), true
+		return sv, nil
 	}
 	cluster := v.Cluster()
 	ks, err := secrets.ParseKeyset(cluster.Keyset)
 	if err != nil {
 		return nil, err
 	}
-	ciphertext, wrapped, err := secrets.SealVersion(ks, cluster.Id, secretID, version, data)
-	if err != nil {
-		return nil, err
-	}
-	return &api.SecretVersion{
-		Id: store.SecretVersionID(secretID, version), SecretId: secretID, Version: version, Ciphertext: ciphertext, WrappedKey: wrapped,
-		SizeBytes: uint64(len(data)), KeysetGeneration: cluster.KeysetGeneration,
-	}, nil
+	sv.KeysetGeneration = cluster.KeysetGeneration
+	sv.Ciphertext, sv.WrappedKey, err = secrets.SealVersion(ks, cluster.Id, of.Id, version, data)
+	return sv, err
 }
 
 func RotateConfig(ctx context.Context, s *core.Call, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
@@ -249,7 +244,7 @@ func rotation(v *store.View, id string, version, index uint64) *api.RotateSecret
 	return reply
 }
 
-// rotatedAt returns the version that was made at the index; 0 where none was.
+// rotatedAt returns the version that the command with the index has created, or 0.
 func rotatedAt(v *store.View, secretID string, index uint64) uint64 {
 	resealed := false
 	for _, sv := range v.SecretVersions(secretID) {

@@ -187,7 +187,7 @@ func RollBackService(ctx context.Context, s *core.Call, r *api.ReferenceRequest)
 		}
 		return c, nil
 	})
-	// perhaps an earlier call with this request ID has done it
+	// An earlier call with this request ID may have rolled the service back.
 	if warden.CodeOf(err) == warden.CodeNotFound && id != "" {
 		if res := s.Request.Effect(s.Seen()); res != nil {
 			return &api.ChangeReply{Id: id, Version: res.Versions[0], Index: res.Index}, nil
@@ -251,10 +251,8 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if err := taskspec.CheckDockerFields(spec.DockerFields); err != nil {
 		return warden.Wrap(op, err)
 	}
-	for _, labels := range []map[string]string{spec.Labels, t.Labels} {
-		if err := lookup.CheckLabels(op, labels); err != nil {
-			return err
-		}
+	if err := cmp.Or(lookup.CheckLabels(op, spec.Labels), lookup.CheckLabels(op, t.Labels)); err != nil {
+		return err
 	}
 	for _, c := range t.Constraints {
 		if _, err := scheduler.ParseConstraint(c); err != nil {
@@ -279,15 +277,11 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 		}
 	}
 	servicespec.Normalize(spec, v.ApplyVersion()) // Only now is it known which files are templates.
-	if t.Network != nil || len(spec.Ports) > 0 || spec.EndpointMode != api.EndpointMode_ENDPOINT_MODE_UNSPECIFIED {
-		if err := needs.Networks.Check(op, v.ApplyVersion()); err != nil {
-			return err
-		}
-	}
-	if t.Container != nil || t.Health != nil || t.Resources.GetLimitPids() != 0 || len(t.Mounts) > 0 {
-		if err := needs.Containers.Check(op, v.ApplyVersion()); err != nil {
-			return err
-		}
+	networked := t.Network != nil || len(spec.Ports) > 0 || spec.EndpointMode != api.EndpointMode_ENDPOINT_MODE_UNSPECIFIED
+	contained := t.Container != nil || t.Health != nil || t.Resources.GetLimitPids() != 0 || len(t.Mounts) > 0
+	if err := cmp.Or(needs.Networks.CheckIf(networked, op, v.ApplyVersion()),
+		needs.Containers.CheckIf(contained, op, v.ApplyVersion())); err != nil {
+		return err
 	}
 	if n := len(spec.Ports); n > warden.FewPortsMax && v.ApplyVersion() < warden.HabitsVersion {
 		return needs.Upgrade(op, "older managers allow %d published ports, not %d", warden.FewPortsMax, n)

@@ -108,20 +108,16 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	}
 	r.Unwell = append(r.Unwell, cluster.Brakes(v, r.Nodes)...)
 	if err == nil && v.SeesAllZones() {
-		r.Notes = append(r.Notes, cluster.Rotations(v, states)...)
-		r.Notes = append(r.Notes, recovery(v, states)...)
+		r.Notes = slices.Concat(r.Notes, cluster.Rotations(v, states), recovery(v, states))
 	}
 	r.Notes = append(r.Notes, oldManagers(v.Whole())...)
 	reportTasks(out, v)
 	if r.TasksWanted > r.TasksRunning {
 		r.Unwell = append(r.Unwell, clusterhealth.AboutTasks(r))
 	}
-	r.Unwell = append(r.Unwell, pausedUpdates(v)...)
-	r.Unwell = append(r.Unwell, networks.UnansweredPorts(v)...)
-	r.Notes = append(r.Notes, sharedRoots(v)...)
-	r.Notes = append(r.Notes, cluster.TunnelNotes(c, v.Nodes())...)
-	r.Notes = append(r.Notes, zones.CharterNotes(s, v)...)
-	r.Notes = append(r.Notes, slices.Concat(networks.WithheldPorts(v, v.Services()), networks.NodesInSubnets(v))...)
+	r.Unwell = slices.Concat(r.Unwell, pausedUpdates(v), networks.UnansweredPorts(v))
+	r.Notes = slices.Concat(r.Notes, sharedRoots(v), cluster.TunnelNotes(c, visible), zones.CharterNotes(s, v),
+		networks.WithheldPorts(v, v.Services()), networks.NodesInSubnets(v))
 	secrets.ReportStolen(out, v)
 	volumes.Report(out, v)
 	authority.ReportIdentities(out, v, now)
@@ -134,8 +130,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	}
 	authority.Report(out, v, now)
 	authority.ReportEarlyCA(out, v, now)
-	r.Notes = append(r.Notes, nearLimits(v, now)...)
-	r.Notes = append(r.Notes, nodes.StaleFolders(v, now)...)
+	r.Notes = slices.Concat(r.Notes, nearLimits(v, now), nodes.StaleFolders(v, now))
 	authority.ReportOutsideHosts(out, c.GetWorkloadCa(), now)
 	if r.Managers > 0 && r.Managers%2 == 0 {
 		r.Notes = append(r.Notes, fmt.Sprintf("%d managers tolerate no more failures than %d: use an odd number", r.Managers, r.Managers-1))
@@ -156,14 +151,14 @@ func hiddenManagers(v *store.View) []*api.Node {
 
 // oldManagers names the managers that an upgrade has not reached yet.
 func oldManagers(v *store.View) []string {
-	var old []string
-	for _, n := range v.Managers() {
-		if max(1, n.GetDescription().GetApplyVersion()) < warden.ApplyVersion {
-			old = append(old, n.Hostname)
-		}
-	}
 	if v.ApplyVersion() >= warden.ApplyVersion {
 		return nil
+	}
+	var old []string
+	for _, n := range v.Managers() {
+		if n.GetDescription().GetApplyVersion() < warden.ApplyVersion {
+			old = append(old, n.Hostname)
+		}
 	}
 	slices.Sort(old)
 	return report.Line("an upgrade is under way: new features become available when all managers are upgraded; not upgraded yet: ", old, "")

@@ -26,7 +26,7 @@ func RemoveTask(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*ap
 			return "", err
 		}
 		t := v.Task(id)
-		if err := s.RequireAll(policy.Deploy, t.GetSpec().GetZone()); err != nil {
+		if err := s.Require(policy.Deploy, t.GetSpec().GetZone()); err != nil {
 			return "", warden.Wrap(op, err)
 		}
 		// The service may have moved to a zone that the caller does not see.

@@ -10,6 +10,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/report"
+	"warden/internal/namelist"
 	"warden/store"
 )
 
@@ -152,11 +153,11 @@ func whichSlot(v *store.View, n *api.Node, volume string, slots []*api.Task) err
 
 // slotCommands returns a hint with the command for each of the first slots.
 func slotCommands(v *store.View, n *api.Node, volume string, slots []*api.Task) string {
-	var commands []string
-	for _, t := range slots[:min(len(slots), report.VolumesShown)] {
-		commands = append(commands, confirmCommand(v, n, "--for "+slotName(t.ServiceName, t.Slot)+" "+volume))
+	commands := make([]string, len(slots)) // The commands that are not shown are only counted.
+	for i, t := range slots[:min(len(slots), report.VolumesShown)] {
+		commands[i] = confirmCommand(v, n, "--for "+slotName(t.ServiceName, t.Slot)+" "+volume)
 	}
-	return "name the slot with one of these commands: " + strings.Join(commands, ", ") + report.More(len(slots)-report.VolumesShown)
+	return "name the slot with one of these commands: " + namelist.Some(commands, report.VolumesShown)
 }
 
 // slotName returns the slot as `volume confirm --for` takes it.
@@ -194,7 +195,7 @@ func otherCopies(v *store.View, volume *api.Volume) (warnings []string) {
 		return nil
 	}
 	for _, o := range v.VolumesByName(volume.Name) {
-		if o.Id != volume.Id && o.Zone == volume.Zone && o.ServiceName == volume.ServiceName && o.Slot == volume.Slot {
+		if o.Id != volume.Id && o.Zone == volume.Zone && belongsTo(o, volume.ServiceName, volume.Slot) {
 			warnings = append(warnings, fmt.Sprintf(
 				"slot %s also has a volume %s on node %s, and may stay there until you remove that volume or node",
 				slotName(o.ServiceName, o.Slot), o.Name, v.Node(o.NodeId).GetHostname()))

@@ -45,7 +45,7 @@ func decideVolumes(serviceID string, hold bool) *api.Operation {
 
 // lossText says what a slot has lost, and what the slot has got instead.
 func lossText(s *api.Service, l *api.LostVolume) string {
-	task := fmt.Sprintf("task %s.%d", s.Spec.Name, l.Slot)
+	task := "task " + slotName(s.Spec.Name, l.Slot)
 	if s.Spec.Mode.Global() {
 		task = "a task of service " + s.Spec.Name
 	}

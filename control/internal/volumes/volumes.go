@@ -231,7 +231,7 @@ func forgetVolume(ctx context.Context, s *core.Call, op, nodeID, name string) er
 		return nil
 	}
 	_, err := s.Store.Propose(ctx, store.NamedCommand("remove volume", s.Actor, store.Delete(volume)))
-	if code := warden.CodeOf(err); code == warden.CodeNotFound {
+	if warden.CodeOf(err) == warden.CodeNotFound {
 		return nil
 	}
 	return warden.Wrap(op, err)

@@ -43,10 +43,8 @@ func socketChange(v *store.View, op string, now, next *api.Zone) (warnings []str
 				"first run `wardenctl zone update --docker-api off "+next.GetName()+"`")
 	}
 	warn := func(text string, names []string) {
-		if len(names) > 0 {
-			slices.Sort(names)
-			warnings = append(warnings, text+": "+report.Some(slices.Compact(names)))
-		}
+		slices.Sort(names)
+		warnings = append(warnings, report.Line(text+": ", slices.Compact(names), "")...)
 	}
 	warn("new tasks of these services get the Docker Engine's own socket, which gives root on the node", toEngine)
 	warn("new tasks of these services get the read-only API. Running tasks keep the socket that they were started with, "+
