@@ -165,9 +165,8 @@ func TestAPlanThatProbesIsAudited(t *testing.T) {
 	s := newNoting(st, slog.DiscardHandler)
 	r := &api.CheckPlanRequest{}
 	for _, place := range [][2]string{{"far", "prod"}, {"near", "prod"}, {"abroad", "pci"}} {
-		r.Steps = append(r.Steps,
-			&api.PlanStep{Of: &api.PlanStep_CreateService{CreateService: &api.CreateServiceRequest{Spec: storetest.Service(place[0],
-				place[1]).Spec}}})
+		create := &api.CreateServiceRequest{Spec: storetest.Service(place[0], place[1]).Spec}
+		r.Steps = append(r.Steps, &api.PlanStep{Of: &api.PlanStep_CreateService{CreateService: create}})
 	}
 	if _, err := s.As(operatorNamed("alice")).CheckPlan(t.Context(), r); err != nil {
 		t.Fatal(err)

@@ -28,7 +28,8 @@ func Permit(name string, grants []*api.Grant, action, zone string) error {
 	case n.Scope == callrule.Rule_AT_SOCKET:
 		return warden.Hint(warden.Errorf(warden.CodeDenied, "", "only a user at the node's own socket may %s", n.May),
 			"run the command on the node, or add `--host ssh://NODE`")
-	case n.Scope == callrule.Rule_ANY_OPERATOR, Holds(grants, right, ""), n.Scope == callrule.Rule_IN_ZONE && len(ZonesWith(grants, right)) > 0:
+	case n.Scope == callrule.Rule_ANY_OPERATOR, Holds(grants, right, ""),
+		n.Scope == callrule.Rule_IN_ZONE && len(ZonesWith(grants, right)) > 0:
 		return nil
 	case n.Scope == callrule.Rule_IN_CLUSTER:
 		return Refuse(name, n.May, right, "")
@@ -89,9 +90,9 @@ func ZonesWith(grants []*api.Grant, right Right) (zones []string) {
 
 // OwnZone returns the zone for a new object whose request names none. That is the only zone in
 // which the grants give the right. It returns "" if they give the right in all zones, so that the
-// usual default applies. If they give the right in no zone, it returns a zone that the operator
-// sees, so that the refusal names a grant that would help. Errors: CodeInvalid if there are several
-// such zones.
+// usual default applies. If they give the right in no zone, it prefers a zone that the operator
+// sees, so that the refusal names a grant that would help. The caller must check the right.
+// Errors: CodeInvalid if the grants give the right in several zones.
 func OwnZone(grants []*api.Grant, right Right) (string, error) {
 	switch zones := ZonesWith(grants, right); {
 	case Holds(grants, right, ""):

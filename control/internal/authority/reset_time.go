@@ -50,9 +50,8 @@ func ResetTime(ctx context.Context, s *core.Call, r *api.ResetTimeRequest) (*api
 	}
 	if reply.FromNs != 0 {
 		s.Logger.Warn("reset the cluster's time, and revoked all join tokens and approvals",
-			"subject", s.Actor.Kind+":"+s.Actor.Name, "via", s.Actor.Via,
-			"from", warden.FormatTime(time.Unix(0, reply.FromNs)), "to",
-			warden.FormatTime(time.Unix(0, reply.ToNs)), "request_id", string(s.Request))
+			"subject", s.Actor.Kind+":"+s.Actor.Name, "via", s.Actor.Via, "from", warden.FormatTime(time.Unix(0, reply.FromNs)),
+			"to", warden.FormatTime(time.Unix(0, reply.ToNs)), "request_id", string(s.Request))
 	}
 	return reply, nil
 }

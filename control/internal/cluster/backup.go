@@ -13,8 +13,7 @@ import (
 	"warden/policy"
 )
 
-// A backup in progress keeps an old view of the state in memory, so these limits bound the number
-// of such views and their age.
+// A backup in progress keeps an old view of the state in memory, so these limits bound its age.
 const (
 	// backupStall is how long a client may take to accept a piece, or to store the file.
 	backupStall  = 2 * time.Minute

@@ -40,8 +40,8 @@ func (s *Call) planAllowed(v *store.View, plan func(*store.View) (Change, error)
 	return c, s.Guards().CheckGuards(v, c.Ops)
 }
 
-// TooEarly refuses the call while the apply version is below the first version in the call's rule.
-// Every change passes this check. A handler checks earlier in order to give its own reason.
+// TooEarly refuses the call while the apply version is below Rule.Since. Commit checks this for
+// every change; a handler checks earlier in order to give its own reason.
 func (s *Call) TooEarly(v *store.View, op, why string) error {
 	if v.ApplyVersion() < s.Rule.Since {
 		return needs.Upgrade(op, "%s", why)

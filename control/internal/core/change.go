@@ -218,8 +218,8 @@ func (s *Call) CheckBasis(op string, meta *api.Meta, version uint64) (done bool,
 	case s.Request.Effect(s.Seen()) != nil:
 		return true, nil
 	}
-	return false, warden.Hint(warden.Errorf(warden.CodeConflict,
-		op, "somebody else has changed the record: its version is %d, and this update is based on version %d", meta.GetVersion(), version),
+	return false, warden.Hint(warden.Errorf(warden.CodeConflict, op,
+		"somebody else has changed the record: its version is %d, and this update is based on version %d", meta.GetVersion(), version),
 		"read the record again, and repeat the update")
 }
 

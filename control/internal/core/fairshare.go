@@ -14,8 +14,8 @@ type Shares struct {
 	Plans    fairshare.Share // calls of CheckPlan
 	Resolves fairshare.Share // calls that contact a registry
 	Execs    fairshare.Share // commands in tasks
-	Backups  fairshare.Share // backups that go to operators
-	// SocketBackups is separate from backups, so that no operator can hold up the socket's backups.
+	Backups  fairshare.Share // backups that go to operators; each one holds an old view in memory
+	// SocketBackups is separate from Backups, so that no operator can hold up the socket's backups.
 	SocketBackups fairshare.Share
 	Logs          fairshare.Share // logs of tasks that are being read
 	// AuditChecks and Pushes are queues in front of work that a manager does for one call at a

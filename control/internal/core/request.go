@@ -87,7 +87,7 @@ func (r Request) changedSince(v *store.View, refused error) error {
 }
 
 // FindEffect returns the index at which an earlier call with this request ID took effect, or 0.
-// Unlike effect, it asks the cluster, by proposing to delete ref. The object must not exist, so the
+// Unlike Effect, it asks the cluster, by proposing to delete ref. The object must not exist, so the
 // proposal can succeed only by returning a stored result.
 func (s *Call) FindEffect(ctx context.Context, kind api.Kind, ref string) (uint64, error) {
 	// The stored results are enough for an operator. The proposal would let any operator fill the

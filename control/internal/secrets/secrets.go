@@ -314,8 +314,8 @@ func RemoveConfig(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*
 }
 
 // removeFile removes a secret or config and all its versions, or with "NAME@VERSION" that version.
-// Refused while a service or task uses it; the error names the users. Stopping tasks hold only
-// single versions.
+// It refuses while a service or task uses the object, and names the users. A stopping task holds
+// only its own version.
 func removeFile(ctx context.Context, s *core.Call, versions api.Kind, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "removing " + store.Noun(s.Kind()) + " " + r.Reference
 	name, n, err := CutVersion(op, r.Reference)
@@ -401,8 +401,8 @@ func mayRemove(v *store.View, op string, secret *api.Secret, version uint64) err
 	return nil
 }
 
-// SecretUses returns each version of the secrets or configs and who uses it: in the order given,
-// oldest first.
+// SecretUses returns the users of each version of the secrets or configs, oldest version first.
+// The secrets keep their order.
 func SecretUses(v *store.View, of []*api.Secret) []*api.SecretUse {
 	var all []*api.SecretUse
 	for _, s := range of {

@@ -113,8 +113,8 @@ func checkTemplatedFiles(v *store.View, t *api.TaskSpec, from taskspec.Sources, 
 			total += size
 		}
 		if total > bytesMax {
-			return warden.Errorf(warden.CodeTooLarge,
-				"", "its %ss have %d bytes together with their placeholders replaced; the limit is %d", noun, total, bytesMax)
+			return warden.Errorf(warden.CodeTooLarge, "",
+				"its %ss have %d bytes together with their placeholders replaced; the limit is %d", noun, total, bytesMax)
 		}
 		return nil
 	}

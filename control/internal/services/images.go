@@ -79,8 +79,7 @@ func withoutVariants(platforms []string) (short []string) {
 	return short
 }
 
-// askRegistry returns the image with its digest, and the platforms that it is made for, where the
-// registry names them.
+// askRegistry returns the image with its digest, and its platforms if the registry names them.
 func askRegistry(ctx context.Context, s *core.Call, v *store.View, ref, zone string) (pinned string, platforms []string, err error) {
 	if s.Resolve == nil {
 		return "", nil, warden.Errorf(warden.CodeUnsupported, "", "this manager asks no registries")

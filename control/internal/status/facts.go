@@ -82,7 +82,7 @@ func count(n *uint64, yes bool) {
 }
 
 // DownWithSecrets counts the nodes that are down, and have a secret value that is still in use.
-// StatesOf returns the states of the nodes with the IDs.
+// statesOf returns the states of the nodes with the IDs.
 func DownWithSecrets(v *store.View, statesOf func(ids []string) []*api.NodeState) (down uint64) {
 	for _, s := range statesOf(core.NodeIDs(v.Nodes())) {
 		count(&down, nodes.IsDown(s) && len(nodes.KeptSecrets(v, v.Node(s.NodeId))) > 0)

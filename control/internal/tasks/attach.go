@@ -14,7 +14,7 @@ import (
 	"warden/store"
 )
 
-const attachesMax = 1024 // clients that are attached through one manager at once, or wait for that
+const attachesMax = 1024 // attached and waiting clients of one manager
 
 // attaches counts the calls of Attach in progress.
 type attaches struct{ atomic.Int64 }

@@ -41,7 +41,7 @@ const (
 const readingLogs = "reading logs"
 
 // Logs streams the logs of tasks and services from their nodes, ordered by timestamp. An unreadable
-// log is reported in a chunk with Notice set. If no log can be read, logs returns an error.
+// log is reported in a chunk with Notice set. If no log can be read, Logs returns an error.
 // Following a service includes its new tasks, and ends when the service is removed or its tasks
 // have ended for good.
 func Logs(ctx context.Context, s *core.Call, r *api.ControlLogsRequest, send func(*api.LogChunk) error) error {

@@ -162,7 +162,7 @@ func (p *push) zone() *api.Zone {
 	c, rules := p.charter, p.charter.Rules()
 	z := api.Clone(cmp.Or(p.v.Zone(c.Zone()), &api.Zone{Id: warden.NewID(), Name: c.Zone()}))
 	z.Guard = &api.ZoneGuard{Length: c.Length(), Pin: c.Pin().Bytes(), RemovedBeforeKey: z.Guard.GetRemovedBeforeKey()}
-	z.TaskPolicy, z.HostNetworkForbidden, z.HostPorts = rules.TaskPolicy, rules.HostNetworkForbidden, api.ChangeHostPorts(nil,
-		nil, rules.HostPorts)
+	z.TaskPolicy, z.HostNetworkForbidden = rules.TaskPolicy, rules.HostNetworkForbidden
+	z.HostPorts = api.ChangeHostPorts(nil, nil, rules.HostPorts)
 	return z
 }
