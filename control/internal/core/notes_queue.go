@@ -190,6 +190,3 @@ func (b *notes) next(now time.Time, sender *api.Actor) (cmd *api.Command, waitin
 	}
 	return store.Command(sender, ops...), waiting
 }
-
-// newNotes returns an empty queue.
-func newNotes() *notes { return &notes{wake: make(chan struct{}, 1)} }

@@ -26,7 +26,7 @@ type Server struct {
 
 // New returns a Server.
 func New(cfg Config) *Server {
-	return &Server{Config: cfg, Shares: newShares(), notes: newNotes()}
+	return &Server{Config: cfg, Shares: newShares(), notes: &notes{wake: make(chan struct{}, 1)}}
 }
 
 // Kept returns this manager's only value of type T, which starts as the zero value. A package keeps

@@ -37,7 +37,7 @@ const (
 func DiagnoseNetwork(ctx context.Context, s *core.Call, r *api.DiagnoseNetworkRequest) (*api.DiagnoseNetworkReply, error) {
 	const op = "checking the network"
 	if len(r.Services) > 2 {
-		return nil, warden.Errorf(warden.CodeInvalid, op, "%d services: it can be between two", len(r.Services))
+		return nil, warden.Errorf(warden.CodeInvalid, op, "%d services; the limit is 2", len(r.Services))
 	}
 	if err := s.CatchUp(ctx); err != nil {
 		return nil, warden.Wrap(op, err)
