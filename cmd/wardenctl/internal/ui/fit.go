@@ -183,15 +183,16 @@ func wrap(line, indent string, room int) string {
 
 // screenWidth returns how many columns of a terminal the clean text takes. Pure.
 func screenWidth(text string) (n int) {
+	last := 0 // the width of the last character
 	for _, r := range text {
 		switch kind := width.LookupRune(r).Kind(); {
-		case r == '\ufe0f': // makes the character before it a wide emoji
-			n++
+		case r == '\ufe0f' && last == 1: // makes a narrow character a wide emoji
+			n, last = n+1, 2
 		case r > unicode.MaxASCII && unicode.In(r, unicode.Mn, unicode.Me):
 		case kind == width.EastAsianWide || kind == width.EastAsianFullwidth:
-			n += 2
+			n, last = n+2, 2
 		default:
-			n++
+			n, last = n+1, 1
 		}
 	}
 	return n

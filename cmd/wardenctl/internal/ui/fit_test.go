@@ -71,6 +71,24 @@ func TestOnlyDefaultTablesAreFitted(t *testing.T) {
 	}
 }
 
+// A filter can leave a piece empty, and the claims of volume ls follow a piece that may be empty.
+func TestEmptyPiecesAddNoHeader(t *testing.T) {
+	for want, pieces := range map[string][][]Row{
+		"ID             NAME\n4wmwng9nelex   web\n": {nil, {{"ID": "4wmwng9nelex", "Name": "web"}}, nil},
+		"ID        NAME\n":                          {nil, nil},
+	} {
+		l := Table(nil, "ID", "Name")
+		l.Rows = func(yield func([]Row, error) bool) {
+			for _, piece := range pieces {
+				yield(piece, nil)
+			}
+		}
+		if got := ptytest.Screen(t, 80, func(w io.Writer) { l.Write(w, "") }); got != want {
+			t.Errorf("Write(%v) = %q, want %q", pieces, got, want)
+		}
+	}
+}
+
 func TestShortColumnsStayFromTheLeft(t *testing.T) {
 	got := (&fitter{room: 24}).piece("ID\tNAME\tSTATUS\tVERSION\na\tm1\tUnreachable\t0.3\n")
 	if want := "ID  NAME  STATUS\na   m1    Unreachable\n    VERSION: 0.3\n"; got != want {
@@ -125,7 +143,9 @@ func TestFittingLosesNothing(t *testing.T) {
 }
 
 func TestScreenWidth(t *testing.T) {
-	for text, want := range map[string]int{"web": 3, "東京": 4, "e\u0301": 1, "😀": 2, "⚠\ufe0f": 2, "Ａ": 2} {
+	for text, want := range map[string]int{
+		"web": 3, "東京": 4, "e\u0301": 1, "😀": 2, "⚠\ufe0f": 2, "⚡\ufe0f": 2, "Ａ": 2,
+	} {
 		if got := screenWidth(text); got != want {
 			t.Errorf("screenWidth(%q) = %d, want %d", text, got, want)
 		}

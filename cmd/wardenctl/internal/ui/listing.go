@@ -16,7 +16,7 @@ import (
 // booleans.
 type Row map[string]any
 
-// Listing is a list to print. fields names the placeholders that --format may use, and shown names
+// Listing is a list to print. Fields names the placeholders that --format may use, and Shown names
 // the columns of the default table. The rows arrive in pieces, and an error ends them.
 type Listing struct {
 	Fields []string
@@ -90,6 +90,8 @@ func (l Listing) Write(w io.Writer, format string) error {
 		switch {
 		case !isTable:
 			_, err = w.Write(out.Bytes())
+		case fit != nil && len(rows) == 0:
+			continue // The header waits for the first row, which decides the layout.
 		case fit != nil:
 			_, err = io.WriteString(w, fit.piece(out.String()))
 		case widths == nil:
@@ -103,7 +105,10 @@ func (l Listing) Write(w io.Writer, format string) error {
 		}
 		out.Reset()
 	}
-	return nil
+	if fit != nil && out.Len() > 0 { // the header of a table without rows
+		_, err = io.WriteString(w, fit.piece(out.String()))
+	}
+	return WriteFailed(err)
 }
 
 // WriteTable prints a table that has no --format. Tabs separate the clean cells of its lines, and
@@ -173,6 +178,7 @@ func (l Listing) badPlaceholder(err error) error {
 		"placeholders: ."+strings.Join(l.Fields, " ."))
 }
 
+// WriteFailed gives a failed write of the output its code. It returns nil if err is nil.
 func WriteFailed(err error) error {
 	return warden.Recode(warden.CodeInternal, "writing the output", err)
 }
