@@ -32,6 +32,7 @@ type Flags struct {
 	Quiet  bool // show no progress
 }
 
+// Add declares --detach.
 func (a *Flags) Add(c *cli.Run, cmd *cobra.Command) {
 	a.C, a.cmd = c, cmd
 	cmd.Flags().BoolVarP(&a.detach, "detach", "d", true,
@@ -51,7 +52,7 @@ type Wait struct {
 	Ctx      context.Context
 	Screen   *os.File      // terminal for the progress display, or nil
 	Attended bool          // all three standard streams are terminals
-	patience time.Duration // time allowed without progress; if 0, only ctx ends the wait
+	patience time.Duration // time allowed without progress; if 0, only Ctx ends the wait
 }
 
 // Begin starts a wait. It returns nil if the command should not wait.
@@ -131,9 +132,9 @@ func (a *Flags) Service(ctx context.Context, d *cli.Daemon, id, name, was string
 				a.sayWithheld(ctx, d, s)
 				return nil
 			case verdict == convergence.RebalancePaused:
-				return giveUp("no more tasks move: "+message, "the other tasks keep running; "+PauseHint(ctx, d, s))
+				return giveUp("no more tasks move: "+message, "the other tasks keep running; "+pauseHint(ctx, d, s))
 			case verdict == convergence.Paused:
-				return giveUp("the update is paused: "+message, "the other tasks keep running; "+PauseHint(ctx, d, s))
+				return giveUp("the update is paused: "+message, "the other tasks keep running; "+pauseHint(ctx, d, s))
 			case verdict == convergence.RolledBack:
 				return giveUp("the update failed and was rolled back: "+message,
 					fmt.Sprintf("the service runs the version that worked before: see `wardenctl service logs %s` and `wardenctl service ps %[1]s`",
@@ -188,8 +189,13 @@ func PauseHint(ctx context.Context, d *cli.Daemon, s *api.Service) string {
 	if err != nil || !whole.GetUpdateStatus().GetState().Paused() {
 		return fmt.Sprintf("see `wardenctl service logs %s` and `wardenctl service ps %[1]s`", s.GetSpec().GetName())
 	}
-	zone, _ := cli.One(ctx, d, api.Kind_KIND_ZONE, true, (*api.Object).GetZone, cmp.Or(whole.GetSpec().GetTask().GetZone(), warden.DefaultZone))
-	return whole.PauseHint(zone.GetGuard() != nil)
+	return pauseHint(ctx, d, whole)
+}
+
+// pauseHint is like PauseHint, for the whole record of a service.
+func pauseHint(ctx context.Context, d *cli.Daemon, s *api.Service) string {
+	zone, _ := cli.One(ctx, d, api.Kind_KIND_ZONE, true, (*api.Object).GetZone, cmp.Or(s.GetSpec().GetTask().GetZone(), warden.DefaultZone))
+	return s.PauseHint(zone.GetGuard() != nil)
 }
 
 // Remedy says what the operator can do for a service that no node can take.

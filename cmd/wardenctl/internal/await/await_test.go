@@ -1,10 +1,19 @@
 package await
 
 import (
+	"context"
+	"io"
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"warden"
 	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
 	"warden/convergence"
 )
 
@@ -22,5 +31,36 @@ func TestProgressLines(t *testing.T) {
 	}
 	if got := len(progressLines(many, "web", 10)); got > 10 {
 		t.Errorf("progressLines(10) = %d lines, want at most 10", got)
+	}
+}
+
+// laggingManager answers for the leader that an update is paused. Its own replica does not know of
+// the pause yet.
+type laggingManager struct{ api.ControlClient }
+
+func (laggingManager) List(_ context.Context, r *api.ListRequest, _ ...grpc.CallOption) (*api.ListReply, error) {
+	if r.Kind != api.Kind_KIND_SERVICE {
+		return &api.ListReply{}, nil
+	}
+	s := &api.Service{Id: "id", Spec: &api.ServiceSpec{Name: "web", Replicas: 1, Task: &api.TaskSpec{}}}
+	if !r.Local {
+		s.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_PAUSED}
+	}
+	return &api.ListReply{Objects: []*api.Object{{Of: &api.Object_Service{Service: s}}}}, nil
+}
+
+func (laggingManager) Browse(context.Context, *api.BrowseRequest, ...grpc.CallOption) (api.Control_BrowseClient, error) {
+	return nil, status.Error(codes.Unimplemented, "")
+}
+
+func TestAPauseHasItsWholeHintOnALaggingManager(t *testing.T) {
+	c, cmd := cli.New(nil, io.Discard, io.Discard), &cobra.Command{}
+	var a Flags
+	a.Add(c, cmd)
+	a.detach, c.Timeout = false, PollPeriod
+	cmd.SetContext(t.Context())
+	err := a.Service(t.Context(), &cli.Daemon{Control: laggingManager{}}, "id", "web", "updated")
+	if hint, want := warden.HintOf(err), "`wardenctl service update web`"; !strings.Contains(hint, want) {
+		t.Errorf("Service() = %v with the hint %q, want %s in the hint", err, hint, want)
 	}
 }
