@@ -57,7 +57,8 @@ func TestTextThatIsNotUTF8IsNamed(t *testing.T) {
 		{[]string{"swarm", "join", "--token", "WDNTKN\xe9-1-CANARY", "192.0.2.1"}, `the join token has characters that cannot be in a token`},
 	} {
 		exit, _, errs := ctl(strings.NewReader(""), c.args...)
-		if exit != ui.ExitFailed || !strings.Contains(errs, c.want) || !strings.Contains(errs, "hint: ") || strings.Contains(errs, "CANARY") && c.args[len(c.args)-2] != "team=CANARY\xe9" {
+		if exit != ui.ExitFailed || !strings.Contains(errs, c.want) || !strings.Contains(errs, "hint: ") ||
+			strings.Contains(errs, "CANARY") && c.args[len(c.args)-2] != "team=CANARY\xe9" {
 			t.Errorf("wardenctl %q = %d %q, want %d %q and a hint", c.args, exit, errs, ui.ExitFailed, c.want)
 		}
 	}

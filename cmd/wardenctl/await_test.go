@@ -87,13 +87,15 @@ func TestServiceCreateAtATerminal(t *testing.T) {
 				interrupt()
 			}
 		}, create("left", "pci")...)
-		if exit != ui.ExitFailed || !strings.Contains(screen, "waiting for service left: interrupted") || !strings.Contains(screen, "the service was created, and Warden keeps trying to start its tasks: see `wardenctl service ps left`") {
+		if exit != ui.ExitFailed || !strings.Contains(screen, "waiting for service left: interrupted") ||
+			!strings.Contains(screen, "the service was created, and Warden keeps trying to start its tasks: see `wardenctl service ps left`") {
 			t.Errorf("service create, interrupted = %d, %q, want %d and that the service stays", exit, screen, ui.ExitFailed)
 		}
 	})
 	t.Run("detached", func(t *testing.T) {
 		t.Parallel()
-		if exit, screen := screenOf(t, t.Context(), quiet, create("apart", "dmz", "--detach")...); exit != ui.ExitDone || !regexp.MustCompile(`^[0-9a-z]{25}\r\n$`).MatchString(screen) {
+		if exit, screen := screenOf(t, t.Context(), quiet, create("apart", "dmz", "--detach")...); exit != ui.ExitDone ||
+			!regexp.MustCompile(`^[0-9a-z]{25}\r\n$`).MatchString(screen) {
 			t.Errorf("service create --detach = %d, %q, want its ID alone", exit, screen)
 		}
 	})

@@ -66,7 +66,8 @@ func TestOnlyHostComesFromTheEnvironment(t *testing.T) {
 	if exit := run(t.Context(), []string{"swarm", "join", "192.0.2.1"}, strings.NewReader(""), &out, &errs); exit != ui.ExitUsage {
 		t.Errorf("run(swarm join without a token) = %d, want %d", exit, ui.ExitUsage)
 	}
-	if exit := run(t.Context(), []string{"status"}, strings.NewReader(""), &out, &errs); exit != ui.ExitFailed || !strings.Contains(errs.String(), "/nowhere/warden.sock") {
+	if exit := run(t.Context(), []string{"status"}, strings.NewReader(""), &out, &errs); exit != ui.ExitFailed ||
+		!strings.Contains(errs.String(), "/nowhere/warden.sock") {
 		t.Errorf("run(status) = %d %q, want %d and the path of WARDEN_HOST", exit, errs.String(), ui.ExitFailed)
 	}
 }
@@ -77,7 +78,8 @@ func (brokenWriter) Write([]byte) (int, error) { return 0, errors.New("the disk 
 
 func TestOutputThatCannotBeWrittenIsAFailure(t *testing.T) {
 	var errs bytes.Buffer
-	if exit := run(t.Context(), []string{"help"}, strings.NewReader(""), brokenWriter{}, &errs); exit != ui.ExitFailed || !strings.Contains(errs.String(), "the disk is full") {
+	if exit := run(t.Context(), []string{"help"}, strings.NewReader(""), brokenWriter{}, &errs); exit != ui.ExitFailed ||
+		!strings.Contains(errs.String(), "the disk is full") {
 		t.Errorf("run(help) into a broken pipe = %d %q, want %d and the reason", exit, errs.String(), ui.ExitFailed)
 	}
 }
@@ -92,7 +94,9 @@ func TestInterruptedStreamsEndWell(t *testing.T) {
 	defer stop()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	for args, want := range map[string]int{"events": ui.ExitDone, "service logs -f web": ui.ExitDone, "node ls": ui.ExitFailed, "service logs web": ui.ExitFailed} {
+	for args, want := range map[string]int{
+		"events": ui.ExitDone, "service logs -f web": ui.ExitDone, "node ls": ui.ExitFailed, "service logs web": ui.ExitFailed,
+	} {
 		var errs bytes.Buffer
 		words := append([]string{"--host", "unix://" + socket}, strings.Fields(args)...)
 		if exit := run(ctx, words, strings.NewReader(""), io.Discard, &errs); exit != want {

@@ -22,8 +22,10 @@ func TestEnvFileMessagesQuoteNoLine(t *testing.T) {
 	}{
 		"a PEM key": {"\ufeff\n\n# note\nA=1\nKEY=-----BEGIN PRIVATE KEY-----\n" + full + "\nCANARYx=\n-----END PRIVATE KEY-----\nB=\n", ui.ExitDone,
 			[]string{"line 6: ignored", "line 7: ignored", "line 8: ignored"}, []string{"A=1", "KEY=-----BEGIN PRIVATE KEY-----", "B="}},
-		"wrapped base64":     {"A=1\r\n" + full + "\r\nCANARY==\r\nFROM_HERE\r\n", ui.ExitDone, []string{"line 2: ignored", "line 3: ignored"}, []string{"A=1", "FROM_HERE=here"}},
-		"no continuation":    {"A=-----BEGIN X-----\nB=" + full[6:] + "xxxxxx\nABC=\nD=-----END X-----\n", ui.ExitDone, nil, []string{"A=-----BEGIN X-----", "B=" + full[6:] + "xxxxxx", "ABC=", "D=-----END X-----"}},
+		"wrapped base64": {"A=1\r\n" + full + "\r\nCANARY==\r\nFROM_HERE\r\n", ui.ExitDone,
+			[]string{"line 2: ignored", "line 3: ignored"}, []string{"A=1", "FROM_HERE=here"}},
+		"no continuation": {"A=-----BEGIN X-----\nB=" + full[6:] + "xxxxxx\nABC=\nD=-----END X-----\n", ui.ExitDone, nil,
+			[]string{"A=-----BEGIN X-----", "B=" + full[6:] + "xxxxxx", "ABC=", "D=-----END X-----"}},
 		"an unset variable":  {"CANARY\n", ui.ExitDone, []string{"line 1: ignored"}, nil},
 		"no name":            {"A=1\n=CANARY\n", ui.ExitUsage, []string{"line 2: want KEY=VALUE"}, nil},
 		"a name with spaces": {"\n\"key\": \"CANARY==\",\n", ui.ExitFailed, []string{"line 2: the name"}, nil},

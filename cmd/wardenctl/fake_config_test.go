@@ -18,7 +18,8 @@ import (
 func (f *fake) CreateConfig(_ context.Context, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	c := &api.Secret{Id: f.newID("c"), Meta: clitest.Meta(time.Now().UnixNano()), Name: r.GetName(), Labels: r.GetLabels(), Zones: r.GetZones(), CurrentVersion: 1, Config: true,
+	c := &api.Secret{Id: f.newID("c"), Meta: clitest.Meta(time.Now().UnixNano()), Name: r.GetName(), Labels: r.GetLabels(),
+		Zones: r.GetZones(), CurrentVersion: 1, Config: true,
 		TemplateDriver: r.GetTemplateDriver()}
 	f.add(&api.Object{Of: &api.Object_Config{Config: c}})
 	f.addContent(c, r.GetData())
@@ -27,7 +28,8 @@ func (f *fake) CreateConfig(_ context.Context, r *api.CreateSecretRequest) (*api
 
 // addContent adds a version before the older ones, which so is what the name alone finds.
 func (f *fake) addContent(c *api.Secret, data []byte) {
-	v := &api.SecretVersion{Id: fmt.Sprintf("%s@%d", c.Name, c.CurrentVersion), Meta: clitest.Meta(time.Now().UnixNano()), SecretId: c.Id, Version: c.CurrentVersion, Data: bytes.Clone(data), Config: true}
+	v := &api.SecretVersion{Id: fmt.Sprintf("%s@%d", c.Name, c.CurrentVersion), Meta: clitest.Meta(time.Now().UnixNano()),
+		SecretId: c.Id, Version: c.CurrentVersion, Data: bytes.Clone(data), Config: true}
 	f.objects = slices.Insert(f.objects, 0, &api.Object{Of: &api.Object_ConfigVersion{ConfigVersion: v}})
 }
 

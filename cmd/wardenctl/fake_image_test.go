@@ -28,7 +28,8 @@ func (f *fake) LogIn(_ context.Context, r *api.LogInRequest) (*api.ChangeReply, 
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s := &api.Secret{Id: f.newID("r"), Meta: clitest.Meta(time.Now().UnixNano()), Name: taskspec.LoginName(r.GetRegistry()), Zones: r.GetZones(), CurrentVersion: 1,
+	s := &api.Secret{Id: f.newID("r"), Meta: clitest.Meta(time.Now().UnixNano()), Name: taskspec.LoginName(r.GetRegistry()),
+		Zones: r.GetZones(), CurrentVersion: 1,
 		Login: &api.RegistryLogin{Registry: r.GetRegistry(), User: r.GetUser()}}
 	f.add(&api.Object{Of: &api.Object_Secret{Secret: s}})
 	reply := f.change(s.Id)

@@ -42,7 +42,8 @@ func TestNewKeyThatNobodyReads(t *testing.T) {
 			f.mu.Lock()
 			taken := f.cluster().UnlockKeyId
 			f.mu.Unlock()
-			if cmd.ProcessState.ExitCode() != ui.ExitFailed || !strings.Contains(errs.String(), "unlock key "+taken+" could not be printed") || strings.Contains(errs.String(), "WDNKEY") {
+			if cmd.ProcessState.ExitCode() != ui.ExitFailed ||
+				!strings.Contains(errs.String(), "unlock key "+taken+" could not be printed") || strings.Contains(errs.String(), "WDNKEY") {
 				t.Errorf("%s to %s: %v\n%s", args, out.Name(), err, errs.String())
 			}
 		}

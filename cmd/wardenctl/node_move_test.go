@@ -28,10 +28,12 @@ func TestNodeMovesAtATerminal(t *testing.T) {
 				n.Zone, s.ZoneStep = "default", api.ZoneStep_ZONE_STEP_REISSUE
 			},
 			func(n *api.Node, _ *api.NodeState) { n.NextZone = "" },
-		}, []string{"w1: moving to default\r", "w1: moving to default: draining, 2 tasks left", "w1: moving to default: wiping", "w1: re-issuing the certificate", "w1: in zone default"}, ui.ExitDone},
+		}, []string{"w1: moving to default\r", "w1: moving to default: draining, 2 tasks left", "w1: moving to default: wiping",
+			"w1: re-issuing the certificate", "w1: in zone default"}, ui.ExitDone},
 		{"is down", []func(*api.Node, *api.NodeState){
 			func(_ *api.Node, s *api.NodeState) { s.Liveness = api.Liveness_LIVENESS_DOWN },
-		}, []string{"w1: moving to default\r", "w1: moving to default: waits until the node is back", "error: waiting for node w1: moving to default: waits until the node is back [unavailable]"}, ui.ExitFailed},
+		}, []string{"w1: moving to default\r", "w1: moving to default: waits until the node is back",
+			"error: waiting for node w1: moving to default: waits until the node is back [unavailable]"}, ui.ExitFailed},
 		{"is sent elsewhere", []func(*api.Node, *api.NodeState){
 			func(n *api.Node, _ *api.NodeState) { n.NextZone = "dmz" },
 		}, []string{"w1: moving to default\r", "another command changed its zone meanwhile [conflict]"}, ui.ExitFailed},
