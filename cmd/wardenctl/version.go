@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 
@@ -33,11 +34,7 @@ func versionCommand(c *cli.Run) *cobra.Command {
 					{"Release", releases.Of(info.GetApplyVersion())}}
 			}
 			if format != "" {
-				if printErr := ui.WriteObjects(c.Stdout, []dockerview.Object{{{"Client", client}, {"Server", server}}},
-					format); printErr != nil {
-					return printErr
-				}
-				return err
+				return cmp.Or(ui.WriteObjects(c.Stdout, []dockerview.Object{{{"Client", client}, {"Server", server}}}, format), err)
 			}
 			c.Printf("Client:\n Version:    %s\n Go version: %s\n OS/Arch:    %s/%s\n Release:    %s\n",
 				version, runtime.Version(), runtime.GOOS, runtime.GOARCH, releases.Number)

@@ -197,6 +197,7 @@ func (c *Run) call(f action, by bound) func(*cobra.Command, []string) error {
 // Ongoing marks an error that ended a wait. The command's change stays in effect despite the error.
 func Ongoing(err error) error { return OngoingError{err} }
 
+// OngoingError is the result of Ongoing.
 type OngoingError struct{ error }
 
 func (o OngoingError) Unwrap() error { return o.error }

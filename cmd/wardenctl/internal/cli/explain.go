@@ -66,8 +66,8 @@ func (d *Daemon) Explain(ctx context.Context, err error) error {
 // Tests replace these facts about the machine.
 var goos, stateDir = runtime.GOOS, warden.DefaultStateDir
 
-// noCluster explains a failed dial of the default socket, which the user has not asked for. On a
-// machine that has never run a daemon, the user most likely means a cluster elsewhere.
+// noCluster explains a failed dial of the default socket, if the user has named no host or context.
+// On a machine that has never run a daemon, the user most likely means a cluster elsewhere.
 func noCluster(err error) error {
 	_, noState := os.Stat(stateDir)
 	if goos == "linux" && !(errors.Is(err, fs.ErrNotExist) && errors.Is(noState, fs.ErrNotExist)) {
@@ -76,7 +76,7 @@ func noCluster(err error) error {
 	why := "you are not logged in to a cluster"
 	hint := "run the `wardenctl login` line that an admin gets from `wardenctl operator invite`, or reach a manager with --host ssh://HOST"
 	if names, _ := remote.UserFolder().Names(); len(names) > 0 {
-		why, hint = "no context is in use", "choose one of "+strings.Join(names, ", ")+" with `wardenctl context use NAME`"
+		why, hint = "no context is in use", "choose a context with `wardenctl context use NAME` (you have "+strings.Join(names, ", ")+")"
 	}
 	if goos == "linux" {
 		why += ", and this machine has no daemon at " + warden.DefaultSocket

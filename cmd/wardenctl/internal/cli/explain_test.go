@@ -49,5 +49,5 @@ func TestHintWithoutADaemon(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(contexts, "prod.json"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	check("linux", laptop, &Run{}, fs.ErrNotExist, "choose one of prod with `wardenctl context use")
+	check("linux", laptop, &Run{}, fs.ErrNotExist, "choose a context with `wardenctl context use NAME` (you have prod)")
 }

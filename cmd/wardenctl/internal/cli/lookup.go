@@ -148,7 +148,7 @@ func (d *Daemon) NeedsIf(ctx context.Context, used bool, version uint32, feature
 	return d.Needs(ctx, version, feature)
 }
 
-// Feature holds the arguments of NeedsIf.
+// Feature holds the arguments of NeedsIf. It is an alias, so vet accepts literals without keys.
 type Feature = struct {
 	Used    bool
 	Version uint32
@@ -187,6 +187,9 @@ func (d *Daemon) Info(ctx context.Context) (*api.InfoReply, error) {
 	return d.Local.Info(ctx, &api.InfoRequest{})
 }
 
+// RemoveCall is a method such as api.ControlClient.RemoveZone.
+type RemoveCall func(api.ControlClient, context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error)
+
 // Removal is the body of "rm REFERENCE...": it prints each reference as it was given.
 func (c *Run) Removal(remove RemoveCall) action {
 	return func(ctx context.Context, d *Daemon, args []string) error {
@@ -211,8 +214,6 @@ func (d *Daemon) OwnZone(ctx context.Context, right policy.Right) (string, error
 	}
 	return policy.OwnZone(me.GetGrants(), right)
 }
-
-type RemoveCall func(api.ControlClient, context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error)
 
 // IsManager reports whether the daemon runs as a manager.
 func (d *Daemon) IsManager(ctx context.Context) bool {

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"warden"
-	"warden/api"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/remote"
 )
@@ -30,8 +29,8 @@ type Run struct {
 	NoHelp    error  // the error if --help was given for an unknown command
 	Signing   Signing
 	forHost   bool // the command is one of hostCommands, for which a login does not help
-	// An exported context may be a pipe, so SignerPaths and connect share one reading of it. unused
-	// is the same client until connect takes it.
+	// An exported context may be a pipe, so SignerPaths and Connect share one reading of it. unused
+	// is the same client until Connect takes it.
 	opened, unused *remote.Client
 }
 
@@ -56,17 +55,4 @@ func (c *Run) AddFlags(root *cobra.Command) {
 		"`FOLDER` with the charters of guarded zones (default WARDEN_GUARD_DIR or the context's setting)")
 	flags.StringVar(&c.Signing.KeyPath, "sign-key", "",
 		"`FILE` with the SSH key that signs for guarded zones (default WARDEN_SIGN_KEY, the context's setting, or ssh-agent)")
-}
-
-// Outcome prints the warnings of a change, and returns its error.
-func (c *Run) Outcome(reply *api.ChangeReply, err error) error {
-	c.Changed(reply)
-	return err
-}
-
-// WarnAll prints each of the warnings.
-func (c *Run) WarnAll(warnings []string) {
-	for _, w := range warnings {
-		c.Warn("%s", w)
-	}
 }

@@ -109,9 +109,14 @@ func WordOf[T interface{ Word() string }](values ...T) func(string) (T, error) {
 	}
 }
 
-var ParseAvailability = WordOf(api.Availability_AVAILABILITY_ACTIVE, api.Availability_AVAILABILITY_PAUSE, api.Availability_AVAILABILITY_DRAIN)
-
-var ParseRole = WordOf(api.Role_ROLE_WORKER, api.Role_ROLE_MANAGER)
+var (
+	ParseAvailability = WordOf(api.Availability_AVAILABILITY_ACTIVE, api.Availability_AVAILABILITY_PAUSE,
+		api.Availability_AVAILABILITY_DRAIN)
+	ParseRole        = WordOf(api.Role_ROLE_WORKER, api.Role_ROLE_MANAGER)
+	ParseConfinement = WordOf(api.Confinement_CONFINEMENT_ORDINARY, api.Confinement_CONFINEMENT_STRICT)
+	ParseStrategy    = WordOf(api.PlacementStrategy_PLACEMENT_STRATEGY_SPREAD, api.PlacementStrategy_PLACEMENT_STRATEGY_BINPACK,
+		api.PlacementStrategy_PLACEMENT_STRATEGY_RANDOM)
+)
 
 // ParseTail parses a number of lines, or "all" as -1.
 func ParseTail(s string) (int64, error) {
@@ -211,15 +216,4 @@ func (e *EachOf) Type() string { return e.Kind }
 func (e *EachOf) Set(text string) error {
 	e.all = append(e.all, text)
 	return e.Take(text)
-}
-
-var ParseConfinement = WordOf(api.Confinement_CONFINEMENT_ORDINARY, api.Confinement_CONFINEMENT_STRICT)
-
-func ParseStrategy(s string) (api.PlacementStrategy, error) {
-	for word := api.PlacementStrategy_PLACEMENT_STRATEGY_SPREAD; word.Known(); word++ {
-		if s == word.Word() {
-			return word, nil
-		}
-	}
-	return 0, errors.New("want spread, binpack or random")
 }

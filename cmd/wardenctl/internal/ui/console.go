@@ -20,12 +20,19 @@ type Console struct {
 	Stdin  io.Reader
 	Stdout *CheckedWriter
 	Stderr io.Writer
-	asks   *prompt.Terminal // see terminal
+	asks   *prompt.Terminal // see Terminal
 }
 
 // Warn prints a warning; the command goes on.
 func (c *Console) Warn(format string, args ...any) {
 	fmt.Fprintf(c.Stderr, "wardenctl: warning: %s\n", Redact(Clean(fmt.Sprintf(format, args...))))
+}
+
+// WarnAll prints each of the warnings.
+func (c *Console) WarnAll(warnings []string) {
+	for _, w := range warnings {
+		c.Warn("%s", w)
+	}
 }
 
 // Note prints a remark that is no part of the command's output.
@@ -75,10 +82,14 @@ func (c *Console) Each(targets []string, f func(target string) (string, error)) 
 
 // Changed prints the warnings of a change.
 func (c *Console) Changed(reply *api.ChangeReply) {
-	for _, w := range reply.GetWarnings() {
-		c.Warn("%s", w)
-	}
+	c.WarnAll(reply.GetWarnings())
 	c.Silent(reply.GetSilentManagers())
+}
+
+// Outcome prints the warnings of a change, and returns its error.
+func (c *Console) Outcome(reply *api.ChangeReply, err error) error {
+	c.Changed(reply)
+	return err
 }
 
 // Silent warns of managers that have not acknowledged a change.

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/term"
 )
 
-// Display shows a few lines on a terminal and replaces them in place. Where out is nil it shows
+// Display shows a few lines on a terminal and replaces them in place. If Out is nil, it shows
 // nothing.
 type Display struct {
 	Out  *os.File

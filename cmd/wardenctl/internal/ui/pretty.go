@@ -288,7 +288,7 @@ func cpus(v any) string {
 	return notZero(strconv.FormatFloat(float64(n)/1e9, 'f', -1, 64))
 }
 
-// memory returns a size as parseMemory reads it.
+// memory returns a size as --limit-memory takes it.
 func memory(v any) string {
 	n, _ := v.(int64)
 	size, unit := float64(n), 0

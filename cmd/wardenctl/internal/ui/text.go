@@ -50,7 +50,7 @@ func Clean(s string) string {
 
 func Unprintable(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Cf, r) }
 
-// CleanLines is clean for text of several lines: newlines and tabs stay. Pure.
+// CleanLines is like Clean, but keeps newlines and tabs. Pure.
 func CleanLines(s string) string {
 	lines := strings.Split(s, "\n")
 	for i, line := range lines {
