@@ -9,9 +9,9 @@ import (
 	"warden/api"
 )
 
-// Failures says how many tasks of a service keep failing on their nodes, and why the one with the
-// most failures did. It returns "" if none does. tasks holds all tasks of the service, as Browse
-// lists them.
+// Failures says how many tasks of a service keep failing on their nodes, and gives the reason for
+// the task with the most failures. It returns "" if no task is failing. tasks holds all tasks of
+// the service, as Browse lists them.
 //
 // A task that crashes runs for a moment after each restart, so its slot counts as failing until the
 // task has run long enough to reset the restart delay.
@@ -53,7 +53,13 @@ func Failures(tasks []*api.Line, now time.Time) string {
 	if most > 1 {
 		times = fmt.Sprintf("%d times in a row", most)
 	}
-	return fmt.Sprintf("%d of %d tasks fail; %s has failed %s: %s", count, len(wanted), worst.Name(), times, cmp.Or(why, "no reason is known"))
+	share := fmt.Sprintf("%d of %d tasks fail", count, len(wanted))
+	if len(wanted) == 1 {
+		share = "the only task fails"
+	} else if count == 1 {
+		share += "s"
+	}
+	return fmt.Sprintf("%s; %s has failed %s: %s", share, worst.Name(), times, cmp.Or(why, "no reason is known"))
 }
 
 func failed(t *api.Task) bool {

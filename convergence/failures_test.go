@@ -17,7 +17,7 @@ func TestFailures(t *testing.T) {
 			Status: &api.TaskStatus{State: state, ExitCode: code}}
 	}
 	first, second := task(stop, failed, 0, 1, 3*time.Hour), task(stop, failed, 1, 3, 2*time.Hour)
-	const twice = "1 of 1 tasks fail; web.1 has failed 2 times in a row: exit code 3"
+	const twice = "the only task fails; web.1 has failed 2 times in a row: exit code 3"
 	for name, test := range map[string]struct {
 		tasks []*api.Task
 		want  string
@@ -27,9 +27,13 @@ func TestFailures(t *testing.T) {
 		"has just restarted":  {[]*api.Task{first, second, task(run, run, 2, 0, time.Second)}, twice},
 		"has recovered":       {[]*api.Task{first, second, task(run, run, 2, 0, time.Hour)}, ""},
 		"job has completed":   {[]*api.Task{first, task(run, complete, 1, 0, 0)}, ""},
-		"is not restarted":    {[]*api.Task{task(run, failed, 0, 7, 0)}, "1 of 1 tasks fail; web.1 has failed once: exit code 7"},
+		"is not restarted":    {[]*api.Task{task(run, failed, 0, 7, 0)}, "the only task fails; web.1 has failed once: exit code 7"},
+		"one of two": {[]*api.Task{task(run, failed, 0, 7, 0), task(run, run, 0, 0, 0)},
+			"1 of 2 tasks fails; web.1 has failed once: exit code 7"},
+		"two of two": {[]*api.Task{task(run, failed, 0, 7, 0), task(run, failed, 0, 7, 0)},
+			"2 of 2 tasks fail; web.1 has failed once: exit code 7"},
 		"ends too soon": {[]*api.Task{task(stop, complete, 0, 0, time.Second), task(run, pending, 1, 0, 0)},
-			"1 of 1 tasks fail; web.1 has failed once: its program ends too soon, with exit code 0"},
+			"the only task fails; web.1 has failed once: its program ends too soon, with exit code 0"},
 	} {
 		if got := convergence.Failures(listed(nil, test.tasks...), start); got != test.want {
 			t.Errorf("%s: Failures() = %q, want %q", name, got, test.want)

@@ -102,11 +102,13 @@ func explainPlacement(c *cli.Run, ctx context.Context, d *cli.Daemon, flags *cli
 	}
 	// If tasks fail although nodes take them, the number of such nodes would only mislead.
 	if failures == "" || fitting == 0 {
-		c.Note("%d of %d nodes would take a task", fitting, len(reply.GetNodes())+int(reply.GetLeftOut()))
+		c.Note("%d of %s would take a task", fitting, ui.Plural(len(reply.GetNodes())+int(reply.GetLeftOut()), "node", "nodes"))
 	}
 	if failures != "" {
 		c.Warn("%s", failures)
-		c.Note("find the cause with `wardenctl service logs %s` and `wardenctl service ps %[1]s`", s.GetSpec().GetName())
+		if !s.GetUpdateStatus().GetState().Paused() { // SayPaused names these commands too.
+			c.Note("find the cause with `wardenctl service logs %s` and `wardenctl service ps %[1]s`", s.GetSpec().GetName())
+		}
 	}
 	SayPaused(ctx, c, d, s)
 	return nil
