@@ -30,10 +30,12 @@ func lostVolumeFlag(flags *pflag.FlagSet, wait **bool, more string) {
 
 // newZoneFlags are the flags that create and guard have in common.
 func newZoneFlags(flags *pflag.FlagSet, forbid *bool, ports *[]*api.HostPort, policy *api.TaskPolicy) {
-	opt.Var(flags, forbid, "host-network", "allow|forbid", "whether tasks can use the host network (default allow)", parseHostNetwork)
-	flags.Var((*hostPorts)(ports), "host-port", "let each task call this port of its own node, such as 53/udp (repeatable)")
+	opt.Var(flags, forbid, "host-network", "allow|forbid", "whether tasks can use the host network (default allow)",
+		either("allow|forbid", "forbid"))
+	flags.Var(hostPorts(ports), "host-port", "let each task call this port of its own node, such as 53/udp (repeatable)")
 	taskPolicyFlags(flags, &policy.Confinement, &policy.CapabilityAdd, &policy.CapabilityDrop)
-	opt.Var(flags, &policy.SetuidAllowed, "setuid", "allow|forbid", "whether set-uid programs such as sudo work (default forbid)", parseAllowed)
+	opt.Var(flags, &policy.SetuidAllowed, "setuid", "allow|forbid", "whether set-uid programs such as sudo work (default forbid)",
+		either("allow|forbid", "allow"))
 	flags.StringArrayVar(&policy.BindMounts, "bind-mount", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
 	flags.StringArrayVar(&policy.Images, "image", nil,
@@ -82,34 +84,15 @@ tasks cannot connect to programs on the nodes, except at the host ports that the
 own node, and does so even if all its networks are internal. "wardenctl service create --host NAME:host-gateway" gives tasks a name
 for their node.`
 
-func parseHostNetwork(s string) (forbidden bool, err error) {
-	if s != "allow" && s != "forbid" {
-		return false, errors.New("want allow or forbid")
-	}
-	return s == "forbid", nil
-}
-
-func parseAllowed(s string) (allowed bool, err error) {
-	forbidden, err := parseHostNetwork(s)
-	return err == nil && !forbidden, err
-}
-
-// hostPorts is a repeatable flag PORT[/PROTOCOL].
-type hostPorts []*api.HostPort
-
-// String returns nothing: the flag has no default.
-func (*hostPorts) String() string { return "" }
-
-// Type returns the word for the help.
-func (*hostPorts) Type() string { return "port" }
-
-// Set adds one port.
-func (p *hostPorts) Set(text string) error {
-	port, err := opt.ParseHostPort(text)
-	if err == nil {
-		*p = append(*p, port)
-	}
-	return err
+// hostPorts returns a repeatable flag PORT[/PROTOCOL] that appends to ports.
+func hostPorts(ports *[]*api.HostPort) pflag.Value {
+	return &opt.EachOf{Kind: "port", Take: func(text string) error {
+		port, err := opt.ParseHostPort(text)
+		if err == nil {
+			*ports = append(*ports, port)
+		}
+		return err
+	}}
 }
 
 const readAPIHelp = `
@@ -124,13 +107,22 @@ func readAPIFlag(flags *pflag.FlagSet, on **bool) {
 		"whether a mount of /var/run/docker.sock gives a task a read-only API of the zone (off in a new zone)")
 }
 
-// switchFlag declares a flag that takes one of two words, such as "allow|forbid". The value stays
-// nil unless the flag is given, and is true for the word on.
-func switchFlag(flags *pflag.FlagSet, value **bool, name, words, on, help string) {
-	opt.Var(flags, value, name, words, help, func(s string) (*bool, error) {
+// either returns a parser for one of two words, such as "allow|forbid". The parser returns true for
+// trueWord.
+func either(words, trueWord string) func(string) (bool, error) {
+	return func(s string) (bool, error) {
 		if a, b, _ := strings.Cut(words, "|"); s != a && s != b {
-			return nil, errors.New("want " + a + " or " + b)
+			return false, errors.New("want " + a + " or " + b)
 		}
-		return new(s == on), nil
+		return s == trueWord, nil
+	}
+}
+
+// switchFlag declares a flag that takes one of two words. The value stays nil unless the flag is
+// given.
+func switchFlag(flags *pflag.FlagSet, value **bool, name, words, trueWord, help string) {
+	opt.Var(flags, value, name, words, help, func(s string) (*bool, error) {
+		on, err := either(words, trueWord)(s)
+		return &on, err
 	})
 }

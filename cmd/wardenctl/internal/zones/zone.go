@@ -85,8 +85,6 @@ func createCommand(c *cli.Run) *cobra.Command {
 
 func updateCommand(c *cli.Run) *cobra.Command {
 	var (
-		forbid  bool
-		setuid  bool
 		offline time.Duration
 		request api.UpdateZoneRequest
 		rules   rulesChange
@@ -108,17 +106,11 @@ Running tasks continue when the zone forbids what they have, but their services 
 		Args: opt.Takes(1, 1), ValidArgsFunction: c.FirstName(api.Kind_KIND_ZONE, opt.NoFiles),
 	}
 	cmd.RunE = c.With(func(ctx context.Context, d *cli.Daemon, args []string) error {
-		if cmd.Flags().Changed("host-network") {
-			request.HostNetworkForbidden = &forbid
-		}
 		if cmd.Flags().Changed("offline-limit") {
 			request.OfflineLimitNs = new(int64(offline))
 		}
-		if cmd.Flags().Changed("setuid") {
-			request.SetuidAllowed = &setuid
-			if err := d.Needs(ctx, warden.PrivilegesVersion, "--setuid"); err != nil {
-				return err
-			}
+		if err := d.NeedsIf(ctx, request.SetuidAllowed != nil, warden.PrivilegesVersion, "--setuid"); err != nil {
+			return err
 		}
 		if proto.Size(&request) == 0 && rules.given() == "" {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "`wardenctl zone update --help` lists the flags")
@@ -126,21 +118,18 @@ Running tasks continue when the zone forbids what they have, but their services 
 		if done, err := rules.update(ctx, c, d, args[0], &request); done || err != nil {
 			return err
 		}
+		listed := slices.Concat(request.CapabilityAdd, request.CapabilityDrop, request.ImagesAdd, request.ImagesRemove,
+			request.BindMountsAdd, request.BindMountsRemove)
 		if err := d.NeedsAll(ctx, []cli.Feature{
-			{request.GetConfinement() != 0 ||
-				len(request.GetCapabilityAdd())+len(request.GetCapabilityDrop())+len(request.GetImagesAdd())+len(request.GetImagesRemove())+
-					len(request.GetBindMountsAdd())+len(request.GetBindMountsRemove()) > 0, warden.ContainersVersion,
-				"a zone's choice of what may run there"},
+			{request.Confinement != 0 || len(listed) > 0, warden.ContainersVersion, "a zone's choice of what may run there"},
 			{request.OfflineLimitNs != nil, warden.OfflineVersion, "--offline-limit"},
 			{request.WaitForLostVolumes != nil, warden.LostVolumesVersion, "--lost-volume"},
 			{request.ExecForbidden != nil, warden.ExecVersion, "--exec"},
 			{request.ReadApi != nil, warden.ReadAPIVersion, "--docker-api"},
 			{len(request.IdentityDnsAdd)+len(request.IdentityDnsRemove) > 0, warden.IdentityVersion,
 				"--identity-dns-add or --identity-dns-rm"},
+			{true, warden.NetworksVersion, "zone update"},
 		}); err != nil {
-			return err
-		}
-		if err := d.Needs(ctx, warden.NetworksVersion, "zone update"); err != nil {
 			return err
 		}
 		request.Reference = args[0]
@@ -150,12 +139,13 @@ Running tasks continue when the zone forbids what they have, but their services 
 		c.Println(args[0])
 		return nil
 	})
-	opt.Var(cmd.Flags(), &forbid, "host-network", "allow|forbid", "whether tasks can use the host network", parseHostNetwork)
-	cmd.Flags().Var((*hostPorts)(&request.HostPortsAdd), "host-port-add",
+	switchFlag(cmd.Flags(), &request.HostNetworkForbidden, "host-network", "allow|forbid", "forbid", "whether tasks can use the host network")
+	cmd.Flags().Var(hostPorts(&request.HostPortsAdd), "host-port-add",
 		"let each task call this port of its own node, such as 53/udp (repeatable)")
-	cmd.Flags().Var((*hostPorts)(&request.HostPortsRemove), "host-port-rm", "close this port of their own nodes to tasks (repeatable)")
+	cmd.Flags().Var(hostPorts(&request.HostPortsRemove), "host-port-rm", "close this port of their own nodes to tasks (repeatable)")
 	taskPolicyFlags(cmd.Flags(), &request.Confinement, &request.CapabilityAdd, &request.CapabilityDrop)
-	opt.Var(cmd.Flags(), &setuid, "setuid", "allow|forbid", "whether set-uid programs such as sudo work in new tasks", parseAllowed)
+	switchFlag(cmd.Flags(), &request.SetuidAllowed, "setuid", "allow|forbid", "allow",
+		"whether set-uid programs such as sudo work in new tasks")
 	cmd.Flags().StringArrayVar(&request.BindMountsAdd, "bind-mount-add", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable)")
 	cmd.Flags().StringArrayVar(&request.BindMountsRemove, "bind-mount-rm", nil, "remove `PATH` from those that tasks may mount (repeatable)")
