@@ -22,7 +22,7 @@ func ConfigCommand(c *cli.Run) *cobra.Command {
 		"  wardenctl config create nginx.conf ./nginx.conf\n  wardenctl config ls",
 		creates(c, Configs, &cobra.Command{
 			Short: "Create a config from a file or standard input",
-			Long: fmt.Sprintf(`Create a config from a file, or from standard input ("-"). It has up to %s KiB of text or other data,
+			Long: `Create a config from a file, or from standard input ("-"). It has up to 1,000 KiB of text or other data,
 which tasks receive unchanged.
 
 Every deployer in its zones can read a config. Put passwords and keys into secrets.
@@ -31,7 +31,7 @@ With --template-driver golang the config is a template. For each task, the node 
 --help" lists, and also {{env "NAME"}}, {{secret "TARGET"}} and {{config "TARGET"}}, which insert an environment variable, a secret
 or a config of the service. The node keeps the result like a secret.
 
-With --zone only nodes in these zones can receive the config. Without it, nodes in any zone can.`, "1,000"),
+With --zone only nodes in these zones can receive the config. Without it, nodes in any zone can.`,
 			Example: `  wardenctl config create nginx.conf ./nginx.conf
   sed s/PORT/8080/ app.template | wardenctl config create --label team=web app.conf -
   echo 'password={{secret "db-password"}}' | wardenctl config create --template-driver golang db.conf -`,
@@ -133,7 +133,8 @@ func configVersion(c *cli.Run, ctx context.Context, d *cli.Daemon, ref, format s
 }
 
 // otherField matches an action that prints one field of a config other than its data.
-var otherField = regexp.MustCompile(`\{\{ *(json +)?\.(ID|Version|Versions|CreatedAt|UpdatedAt|CurrentVersion|DataVersion|Spec\.(Name|Labels|Zones|Templating))(\.\w+)* *\}\}`)
+var otherField = regexp.MustCompile(`\{\{ *(json +)?\.` +
+	`(ID|Version|Versions|CreatedAt|UpdatedAt|CurrentVersion|DataVersion|Spec\.(Name|Labels|Zones|Templating))(\.\w+)* *\}\}`)
 
 // showsData reports whether a --format can show a config's data. In doubt it says yes. Pure.
 func showsData(format string) bool {

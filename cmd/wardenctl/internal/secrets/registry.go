@@ -258,6 +258,7 @@ func Logins(ctx context.Context, d *cli.Daemon, local bool) (map[string][]*api.S
 
 func isNoLogin(line *api.Line) bool { return !cli.IsLogin(line) }
 
+// WarnOfNoLogin warns that --with-registry-auth has found no login for the zone.
 func WarnOfNoLogin(c *cli.Run, registry, zone string) {
 	c.Warn("--with-registry-auth: there is no login for registry %s in zone %s; if its images are private, "+
 		"log in with `wardenctl registry login --zone %[2]s --username USER %[1]s`", registry, zone)

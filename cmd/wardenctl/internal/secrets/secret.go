@@ -24,7 +24,10 @@ import (
 
 func Command(c *cli.Run) *cobra.Command {
 	return opt.Group("secret", "Manage secrets", "  wardenctl secret create db-password ./password.txt\n  wardenctl secret ls",
-		createCommand(c), rotateCommand(c), listCommand(c), inspectCommand(c), removeCommand(c))
+		createCommand(c), rotateCommand(c),
+		lists(c, Secrets, "  wardenctl secret ls\n  wardenctl secret ls --filter label=team=payments -q"),
+		inspectCommand(c),
+		removes(c, Secrets, "  wardenctl secret rm db-password\n  wardenctl secret rm db-password@2"))
 }
 
 func createCommand(c *cli.Run) *cobra.Command {
@@ -69,26 +72,18 @@ removes a version sooner.`,
 
 // Rotated says what a rotation did. Pure.
 func Rotated(reply *api.RotateSecretReply) string {
+	const namesShown = 10
 	line := fmt.Sprintf("version %d", reply.GetVersion())
 	if services := reply.GetServices(); len(services) > 0 {
-		line += "; tasks are replaced: " + ui.Clean(Some(services))
+		line += "; tasks are replaced: " + ui.Clean(namelist.Some(services, namesShown))
 	}
 	if services := reply.GetRefreshed(); len(services) > 0 {
-		line += "; running tasks get it in place: " + ui.Clean(Some(services))
+		line += "; running tasks get it in place: " + ui.Clean(namelist.Some(services, namesShown))
 	}
 	if pruned := reply.GetPrunedVersion(); pruned != 0 {
 		line += fmt.Sprintf("; the unused version %d was removed", pruned)
 	}
 	return line
-}
-
-// NamesShown bounds how many names a line holds.
-const NamesShown = 10
-
-func Some(names []string) string { return namelist.Some(names, NamesShown) }
-
-func listCommand(c *cli.Run) *cobra.Command {
-	return lists(c, Secrets, "  wardenctl secret ls\n  wardenctl secret ls --filter label=team=payments -q")
 }
 
 // SecretListing returns the table of secrets or configs. As in Docker, IDs are not shortened.
@@ -146,8 +141,4 @@ Values are never shown.`,
 		}
 		return dockerview.Secret(secrets[0], reply.GetUses()), nil
 	}, ui.SecretFacts...)
-}
-
-func removeCommand(c *cli.Run) *cobra.Command {
-	return removes(c, Secrets, "  wardenctl secret rm db-password\n  wardenctl secret rm db-password@2")
 }

@@ -219,8 +219,8 @@ func (u *serviceChange) checkFiles(noun, form string, add, remove []string) erro
 	return nil
 }
 
-// apply applies the flags to spec, and returns the entries to remove that it did not find. secrets
-// and configs hold the objects to add, keyed by the reference as typed. The manager resolves any
+// apply applies the flags to spec, and returns the entries to remove that it did not find. The maps
+// hold the secrets and configs to add, keyed by the reference as typed. The manager resolves any
 // reference that is not in these maps. Pure.
 func (u *serviceChange) apply(spec *api.ServiceSpec, secretRecords, configRecords map[string]*api.Secret) (missing []string) {
 	t := spec.GetTask()
@@ -351,10 +351,10 @@ func relabel[V any](labels *map[string]V, what string, remove []string, add map[
 	return missing
 }
 
-// drop removes the entries that fit. If there are none, it returns what as missing.
-func drop[T any](list *[]T, fits func(T) bool, what string) (missing []string) {
+// drop removes the entries that fit. If no entry fits, it reports name as missing.
+func drop[T any](list *[]T, fits func(T) bool, name string) (missing []string) {
 	if !slices.ContainsFunc(*list, fits) {
-		return []string{what}
+		return []string{name}
 	}
 	*list = slices.DeleteFunc(*list, fits)
 	return nil

@@ -13,9 +13,7 @@ import (
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/cmd/wardenctl/internal/secrets"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/taskspec"
 )
 
 func ImageCommand(c *cli.Run) *cobra.Command {
@@ -134,23 +132,4 @@ Without a Docker Engine, Warden removes images by itself once nothing has needed
 	}
 	cmd.Flags().StringArrayVar(&nodes, "node", nil, "`NODE` to clean up (repeatable; default: this one)")
 	return cmd
-}
-
-// checkLogin implements --with-registry-auth. It only checks for a stored login, because nodes use
-// the cluster's login automatically.
-func (u *serviceChange) checkLogin(c *cli.Run, ctx context.Context, d *cli.Daemon, t *api.TaskSpec) error {
-	registry, zone := taskspec.Registry(t.GetImage()), cmp.Or(t.GetZone(), warden.DefaultZone)
-	if !u.withLogin || registry == "" {
-		return nil
-	}
-	switch logins, err := secrets.Logins(ctx, d, false); {
-	case err != nil:
-		return err
-	case len(logins[registry]) == 0:
-		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "--with-registry-auth: there is no login for registry %s", registry),
-			"log in first: `wardenctl registry login --username USER "+registry+"`")
-	case api.LoginOfZone(logins[registry], zone) == nil:
-		secrets.WarnOfNoLogin(c, registry, zone)
-	}
-	return nil
 }

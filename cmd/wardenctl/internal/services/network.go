@@ -13,7 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/cmd/wardenctl/internal/secrets"
+	"warden/internal/namelist"
 )
 
 // networkChange holds the flags that change a service's networks and ports.
@@ -26,10 +26,6 @@ type networkChange struct {
 	ports  []*api.PortConfig // publishAdd, parsed
 	unport []*api.PortConfig // publishRemove, parsed
 }
-
-// networkFlags are the flags that change a service's network; each exists with "-add" or "-rm" on
-// update.
-var networkFlags = []string{"network", "network-add", "network-rm", "publish", "publish-add", "publish-rm", "endpoint-mode"}
 
 func (u *serviceChange) addNetwork(flags *pflag.FlagSet) {
 	n, short, byDefault := &u.network, "", ""
@@ -94,7 +90,7 @@ func (u *serviceChange) checkNetwork() (err error) {
 
 // connects returns the first given flag that changes the service's network, or "".
 func (u *serviceChange) connects() string {
-	return u.firstGiven(networkFlags...)
+	return u.firstGiven("network", "network-add", "network-rm", "publish", "publish-add", "publish-rm", "endpoint-mode")
 }
 
 // connect applies the network flags to spec, and returns the entries that the flags should have
@@ -174,6 +170,7 @@ func (n *networkChange) join(net *api.TaskNetwork) {
 // publish applies the port flags to spec. A new port replaces any port with the same published
 // number.
 func (n *networkChange) publish(spec *api.ServiceSpec) (missing []string) {
+	const portsShown = 10 // more missing ports than this share one warning
 	var absent []string
 	for _, gone := range n.unport {
 		same := func(p *api.PortConfig) bool {
@@ -185,8 +182,8 @@ func (n *networkChange) publish(spec *api.ServiceSpec) (missing []string) {
 		}
 		absent = append(absent, drop(&spec.Ports, fits, portText(gone))...)
 	}
-	if len(absent) > secrets.NamesShown {
-		absent = []string{secrets.Some(absent)}
+	if len(absent) > portsShown {
+		absent = []string{namelist.Some(absent, portsShown)}
 	}
 	for _, text := range absent {
 		missing = append(missing, "published port "+text)

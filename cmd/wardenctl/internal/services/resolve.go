@@ -1,12 +1,15 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
+	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/secrets"
 	"warden/taskspec"
 )
 
@@ -41,4 +44,23 @@ func (r *imageResolver) ResolveImage(ctx context.Context, req *api.ResolveImageR
 	}
 	r.reply = &api.ResolveImageReply{Image: reply.GetImage(), Platforms: reply.GetPlatforms()}
 	return reply, nil
+}
+
+// checkLogin implements --with-registry-auth. It only checks for a stored login, because nodes use
+// the cluster's login automatically.
+func (u *serviceChange) checkLogin(c *cli.Run, ctx context.Context, d *cli.Daemon, t *api.TaskSpec) error {
+	registry, zone := taskspec.Registry(t.GetImage()), cmp.Or(t.GetZone(), warden.DefaultZone)
+	if !u.withLogin || registry == "" {
+		return nil
+	}
+	switch logins, err := secrets.Logins(ctx, d, false); {
+	case err != nil:
+		return err
+	case len(logins[registry]) == 0:
+		return warden.Hint(warden.Errorf(warden.CodeNotFound, "", "--with-registry-auth: there is no login for registry %s", registry),
+			"log in first: `wardenctl registry login --username USER "+registry+"`")
+	case api.LoginOfZone(logins[registry], zone) == nil:
+		secrets.WarnOfNoLogin(c, registry, zone)
+	}
+	return nil
 }

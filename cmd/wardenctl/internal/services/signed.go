@@ -39,7 +39,7 @@ func (u *serviceChange) completeOrder(c *cli.Run, ctx context.Context, d *cli.Da
 	return spec, err
 }
 
-// namedFiles is like daemon.files for a guarded zone, where a reference is always a name.
+// namedFiles is like files for a guarded zone, where a reference is always a name.
 func namedFiles(references []string) map[string]*api.Secret {
 	all := map[string]*api.Secret{}
 	for _, s := range references {

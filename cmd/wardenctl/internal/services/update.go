@@ -158,7 +158,7 @@ func updateRecord(c *cli.Run, ctx context.Context, d *cli.Daemon, ref string, u 
 		}
 		reply, err := d.Control.UpdateService(ctx,
 			&api.UpdateServiceRequest{Reference: s.GetId(), Version: s.GetMeta().GetVersion(), Spec: spec})
-		if err != nil && cli.Code(err) == warden.CodeConflict && try < updateTries {
+		if cli.Code(err) == warden.CodeConflict && try < updateTries {
 			continue
 		}
 		if try > 1 && try < updateTries && cli.Code(err) == warden.CodeNotFound {

@@ -19,7 +19,7 @@ import (
 )
 
 // awaitStack waits until all services of a deploy have converged, or will not. It returns an error
-// for each service that has not. Its time limits are those of awaiting.service.
+// for each service that has not. Its time limits are those of await.Flags.Service.
 func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string, watch *stack.Watch) error {
 	w := a.Begin(ctx, d)
 	if w == nil || len(watch.Services) == 0 {

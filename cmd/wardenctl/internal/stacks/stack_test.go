@@ -36,7 +36,7 @@ func TestContextBeforeStack(t *testing.T) {
 		"-c prod service create -c stack":      "-c prod service create -c stack",
 	} {
 		if got := strings.Join(ContextBeforeStack(strings.Fields(typed)), " "); got != want {
-			t.Errorf("contextBeforeStack(%s) = %s, want %s", typed, got, want)
+			t.Errorf("ContextBeforeStack(%s) = %s, want %s", typed, got, want)
 		}
 	}
 }
