@@ -217,7 +217,7 @@ func (r refused) text(g *Group) string {
 // phrase returns why the nodes were rejected, in words that can follow "2 nodes" or "its node is".
 func (r refused) phrase(g *Group) string {
 	link, rest := r.fault(g)
-	return link.attribute + rest
+	return link.inPhrase + rest
 }
 
 // sentence returns why one node was rejected, in words that stand alone.
@@ -226,12 +226,12 @@ func (r refused) sentence(g *Group) string {
 		return r.say
 	}
 	link, rest := r.fault(g)
-	return "the node " + link.verb + rest
+	return "the node " + link.inSentence + rest
 }
 
-// A link joins a node to its fault, as an attribute ("2 nodes without") or a verb ("the node
-// lacks").
-type link struct{ attribute, verb string }
+// A link holds the words that join a node to its fault. They differ between a phrase ("2 nodes
+// without disk space") and a sentence ("the node lacks disk space").
+type link struct{ inPhrase, inSentence string }
 
 var (
 	nodeIs    = link{"", "is "}
@@ -240,13 +240,14 @@ var (
 	nodeLacks = link{"without ", "lacks "}
 )
 
-// fault returns why the nodes were rejected, as a link and the words that follow it.
+// fault says why the nodes were rejected. The text has two parts: the link, such as nodeLacks, and
+// the rest, such as "disk space". A phrase and a sentence share the rest.
 func (r refused) fault(g *Group) (link, string) {
 	most := ""
 	if r.nodes != 1 {
 		most = "at most "
 	}
-	short := func(free, needed string) (link, string) {
+	short := func(free, needed string) (link, string) { // the two forms end differently, so there is no rest
 		return link{"with " + most + free + " free, " + needed + " needed", "has " + free + " free, but the task needs " + needed}, ""
 	}
 	switch r.by {

@@ -11,8 +11,8 @@ import (
 type Verdict struct {
 	NodeID string
 	Fits   bool
-	// Why describes the first filter that rejects the node. Its text is a sentence,
-	// such as "the node is down". If the node fits, Why is zero or names its short disk.
+	// Why describes the first filter that rejects the node. Its text is a sentence, such as "the
+	// node is down". If the node fits, Why is zero or names its short disk.
 	Why warden.Reason
 }
 

@@ -48,6 +48,7 @@ func messageFields(prefix string, old, next protoreflect.Message) (all []Field) 
 			}
 			all = append(all, Field{name, text})
 		case derived[f.Name()] || a.Equal(b):
+		// The values of sensitive fields are never shown, because they often hold passwords.
 		case name == "env":
 			all = append(all, mapFields(name, variables(a.List()), variables(b.List()), true)...)
 		case fieldrule.Is(f, fieldrule.Sensitive):
@@ -77,7 +78,7 @@ func fieldName(f protoreflect.FieldDescriptor) string {
 	return strings.NewReplacer("_ns", "", "nano_", "", "secret_name", "name", "network_name", "name").Replace(string(f.Name()))
 }
 
-// mapFields returns the differences between two maps, without the values if these are hidden.
+// mapFields returns the differences between two maps. With hidden, it leaves out the values.
 func mapFields(name string, old, next map[string]string, hidden bool) (all []Field) {
 	for _, k := range slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(next))))) {
 		a, had := old[k]

@@ -43,8 +43,8 @@ func advice(hint string) string {
 
 const containerFields = "TaskTemplate.ContainerSpec."
 
-// dockerFields maps the fields that the managers name to those of Docker's spec, if the field's
-// rule does not.
+// dockerFields maps the fields that the managers name to those of Docker's spec. It has only the
+// fields whose rule in api/objects.proto lacks the word "docker=".
 var dockerFields = map[string]string{
 	"update": "UpdateConfig", "rollback": "RollbackConfig", "task.network": "TaskTemplate.Networks",
 	"task.image": imageField, "task.identity": compose.IdentityField,

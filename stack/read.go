@@ -27,7 +27,8 @@ type Summary struct {
 // List returns the stacks that have services, sorted by name. With local, the manager answers from
 // its own replica.
 func List(ctx context.Context, c api.ControlClient, local bool) ([]*Summary, error) {
-	services, err := records(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Local: local, Filters: []*api.Filter{{Key: "label", Values: []string{dockerspec.StackLabel}}}})
+	inStack := []*api.Filter{{Key: "label", Values: []string{dockerspec.StackLabel}}}
+	services, err := records(ctx, c, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE, Local: local, Filters: inStack})
 	byName := map[string]*Summary{}
 	for _, o := range services {
 		spec := o.GetService().GetSpec()
