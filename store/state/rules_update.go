@@ -106,11 +106,6 @@ func rebalance(x *tx, r *api.Rebalance) (uint64, error) {
 	op := "rebalancing service " + warden.Clip(r.GetServiceId())
 	old := x.service(r.GetServiceId())
 	if err := x.known(old).MayRebalance(); err != nil {
-		// The state stores the result, so every release must give this hint instead of PauseHint.
-		if name := old.GetSpec().GetName(); warden.CodeOf(err) == warden.CodeInUse && old.GetUpdateStatus().GetState().Paused() {
-			err = warden.Hint(err,
-				"resume the update with `wardenctl service update "+name+"`, or undo it with `wardenctl service rollback "+name+"`")
-		}
 		return 0, warden.Wrap(op, err)
 	}
 	next := api.Shallow(old)

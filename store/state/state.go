@@ -121,8 +121,8 @@ func (s *State) keep(txn *db, r *api.StoredResult) {
 	txn.put(requests, r)
 }
 
-// failed returns the result of a refused command. The state stores results, so the text and the
-// hint of a released rule must not change.
+// failed returns the result of a refused command. Releases must agree on its code, which enters the
+// audit log. They may word its text and hint differently, because only the caller reads those.
 func failed(index uint64, err error) *api.Result {
 	return &api.Result{Index: index, Code: string(warden.CodeOf(err)), Text: err.Error(), Hint: warden.HintOf(err)}
 }

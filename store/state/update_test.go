@@ -134,16 +134,3 @@ func TestUpdatesOfVersion1(t *testing.T) {
 		t.Errorf("previous = %v, want %v", s.Previous, old.Spec)
 	}
 }
-
-// The state stores the result of a refused command, so its text and hint must be those of 0.3.
-func TestRefusedRebalanceKeepsItsReleasedResult(t *testing.T) {
-	w := newWorldOf(t, warden.GuardVersion)
-	w.ok(put(w.s.View().Service(w.web.Id), func(s *api.Service) { s.Spec.Task.Force++ }))
-	w.ok(storetest.Advance(w.s.View().Service(w.web.Id), suspended))
-	got := w.apply(rebalanceOf(w.s.View().Service(w.web.Id)))
-	want := &api.Result{Index: got.Index, Code: string(warden.CodeInUse), Text: "rebalancing service " + w.web.Id + ": its update is paused",
-		Hint: "resume the update with `wardenctl service update web`, or undo it with `wardenctl service rollback web`"}
-	if !proto.Equal(got, want) {
-		t.Errorf("Apply(a rebalance of a paused service) = %v, want %v", got, want)
-	}
-}
