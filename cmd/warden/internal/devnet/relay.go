@@ -103,10 +103,13 @@ func (n *Network) relayTCP(at netip.AddrPort, target func(*net.TCPConn) netip.Ad
 	go func() { // ends with Close
 		for {
 			c, err := l.AcceptTCP()
-			if errors.Is(err, net.ErrClosed) {
-				return
-			} else if err == nil {
+			switch {
+			case err == nil:
 				go join(c, target(c)) // ends with the connection
+			case errors.Is(err, net.ErrClosed):
+				return
+			default: // The process may have run out of file descriptors.
+				time.Sleep(time.Second)
 			}
 		}
 	}()
