@@ -44,7 +44,10 @@ func parseRule(words []string) (fieldRule, error) {
 		var err error
 		switch key {
 		case "since":
-			_, err = strconv.ParseUint(value, 10, 32)
+			// No apply version is 0, and the generated table would read 013 as an octal number.
+			if _, err = strconv.ParseUint(value, 10, 32); strings.HasPrefix(value, "0") {
+				value = ""
+			}
 		case "place":
 			_, err = strconv.ParseFloat(value, 64)
 		case "docker":
@@ -171,7 +174,7 @@ func fieldsBelow(f protoreflect.FieldDescriptor) []protoreflect.FieldDescriptor 
 // reaches tasks or guarded nodes, or is part of a service's spec.
 func (r *fieldRules) check() error {
 	var problems []string
-	need := func(question string, fields ...protoreflect.FieldDescriptor) {
+	need := func(question string, fields []protoreflect.FieldDescriptor) {
 		for _, f := range fields {
 			if r.of[f.FullName()][question] == "" {
 				problems = append(problems, fmt.Sprintf("%s needs one of the words: %s", f.FullName(), question))
@@ -197,17 +200,17 @@ func (r *fieldRules) check() error {
 		rule, message := r.of[f.FullName()], f.ContainingMessage()
 		for _, q := range []string{readers, guard, audit, change} {
 			if rule[q] != "" {
-				need(q, fieldsOf(message)...)
+				need(q, fieldsOf(message))
 			}
 		}
 		if rule[readers] == "public" || inSpec[f.FullName()] {
-			need(readers, fieldsBelow(f)...)
+			need(readers, fieldsBelow(f))
 		}
 		if rule[guard] != "" && rule[guard] != "ignored" {
-			need(guard, fieldsBelow(f)...)
+			need(guard, fieldsBelow(f))
 		}
-		if (inSpec[f.FullName()] || rule[audit] == "audited") && !r.listed[f.FullName()] {
-			need("since", f)
+		if (inSpec[f.FullName()] || rule[audit] == "audited") && !r.listed[f.FullName()] && rule["since"] == "" {
+			problems = append(problems, fmt.Sprintf("%s needs the word since=N, with the current ApplyVersion", f.FullName()))
 		}
 		// Only these messages have code that enforces the answer.
 		if rule[change] != "" && message.Name() != "TaskSpec" || rule[readers] == "global" && message.Name() != "Cluster" {
