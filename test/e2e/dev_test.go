@@ -83,11 +83,12 @@ func TestDev(t *testing.T) {
 	if err := os.Mkdir(scratch, 0o755); err != nil {
 		t.Fatal(err)
 	}
+	output := scratch + ".out"
 	start := func(flags string) (pid, said string) {
-		pid = s.run(fmt.Sprintf("TMPDIR=%s warden dev %s >%[1]s.out 2>&1 & echo $!", scratch, flags))
-		said = s.await("cat "+scratch+".out", "(?s).*Ctrl-C ends it")[0]
+		s.run(fmt.Sprintf(`: >%s; { TMPDIR=%s warden dev %s & echo "dev is $!"; wait $!; echo "exit $?"; } >>%[1]s 2>&1 &`, output, scratch, flags))
+		said = s.await("cat "+output, "(?s).*Ctrl-C ends it")[0]
 		s.prefix = regexp.MustCompile("export .*\n").FindString(said)
-		return pid, said
+		return regexp.MustCompile(`dev is (\d+)`).FindStringSubmatch(said)[1], said
 	}
 	end := func(signal, pid string) {
 		t.Helper()
@@ -95,9 +96,10 @@ func TestDev(t *testing.T) {
 		groups := bed.Cgroups(dir)
 		s.run("kill -" + signal + " " + pid)
 		s.awaitNoTrace()
+		// Only a directory that the user has named stays.
 		for _, path := range append(groups, dir) {
-			if _, err := os.Stat(path); err == nil {
-				t.Errorf("%s is left after SIG%s", path, signal)
+			if _, err := os.Stat(path); (err == nil) != (path == scratch) {
+				t.Errorf("after SIG%s, Stat(%s) = %v", signal, path, err)
 			}
 		}
 	}
@@ -110,8 +112,9 @@ func TestDev(t *testing.T) {
 	s.run("kill -KILL " + regexp.MustCompile(`worker-1 +pid (\d+)`).FindStringSubmatch(said)[1])
 	end("KILL", pid)
 
-	pid, _ = start("--loopback --workers 1")
+	pid, _ = start("--loopback --managers 1 --workers 1 --dir " + scratch)
 	s.run("wardenctl service create --name idle host sleep 1000")
 	s.await("wardenctl service ps idle", "worker-1 +Running +Running")
 	end("INT", pid)
+	s.await("cat "+output, "exit 0\n$")
 }
