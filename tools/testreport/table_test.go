@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -50,6 +51,22 @@ func TestCIRunsEachTierOnce(t *testing.T) {
 		}
 		if !slices.Equal(got, tiers) || strings.Count(out.String(), " -check ") != 1 {
 			t.Errorf("make -n %s runs the tiers %q, want %q and the check once:\n%s", targets, got, tiers, &out)
+		}
+	}
+}
+
+// TestCINeedsRoot checks that CI does not pass without root, where every test may skip itself.
+func TestCINeedsRoot(t *testing.T) {
+	for user, wantPass := range map[string]bool{"0": true, "1000": false} {
+		bin := t.TempDir()
+		for name, script := range map[string]string{"id": "echo " + user, "make": "true"} {
+			if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+script), 0o755); err != nil {
+				t.Fatal(err)
+			}
+		}
+		ci := command{dir: root, argv: []string{"bash", ".ci/run"}, isCheck: true}
+		if err := ci.run([]string{"PATH=" + bin + ":" + os.Getenv("PATH")}, io.Discard); (err == nil) != wantPass {
+			t.Errorf(".ci/run as user %s = %v, want success = %v", user, err, wantPass)
 		}
 	}
 }
