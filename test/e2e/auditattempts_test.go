@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,9 +14,7 @@ import (
 // the docker command at a manager's port.
 func TestAuditOfAttempts(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("docker"); err != nil {
-		t.Skip("needs the docker command")
-	}
+	testcluster.Need(t, "docker")
 	c := testcluster.New(t)
 	m1 := c.Host("m1", "--docker-listen", testcluster.Address(2376))
 	m1.Ctl("swarm", "init", "--advertise-addr", m1.Address)

@@ -203,9 +203,7 @@ func TestAutoUnlockWithAFailingProgram(t *testing.T) {
 
 func TestAutoUnlockWithATPM(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("swtpm"); err != nil {
-		t.Skip("swtpm is missing: `make setup` installs it")
-	}
+	testcluster.Need(t, "swtpm", "tpm2_pcrextend", "systemd-creds")
 	shipped, err := filepath.Abs("../../dist/unlock-tpm2")
 	if err != nil {
 		t.Fatal(err)

@@ -36,9 +36,7 @@ func dockerAt(t *testing.T, export string) func(args ...string) (string, error) 
 // and go.
 func TestDockerAccess(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("docker"); err != nil {
-		t.Skip("needs the docker command")
-	}
+	testcluster.Need(t, "docker")
 	c := testcluster.New(t)
 	says := func(docker func(...string) (string, error), want string, args ...string) {
 		t.Helper()

@@ -67,9 +67,7 @@ func (h *dockerHost) await(line, text string) {
 }
 
 func TestDockerCommandManagesTheSwarm(t *testing.T) {
-	if _, err := exec.LookPath("docker"); err != nil {
-		t.Skip("needs the docker command")
-	}
+	testcluster.Need(t, "docker")
 	t.Parallel()
 	c := testcluster.New(t)
 	a, b := newDockerHost(t, c, "m1"), newDockerHost(t, c, "m2")

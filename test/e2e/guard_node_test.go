@@ -188,9 +188,7 @@ func TestAGuardedHostJoinsByItselfAndGetsANewKeyAndPin(t *testing.T) {
 }
 
 func TestAGuardFolderChangesJoinTokenAndDockerServe(t *testing.T) {
-	if _, err := exec.LookPath("ssh-keygen"); err != nil {
-		t.Skip("needs ssh-keygen")
-	}
+	testcluster.Need(t, "ssh-keygen")
 	s := newGuardedSite(t)
 	key, socket := filepath.Join(s.c.Dir, "signer"), filepath.Join(s.c.Dir, "serve.sock")
 	s.check(exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key).Output())

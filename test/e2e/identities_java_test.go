@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,11 +15,7 @@ import (
 func TestJavaCallsHAProxy(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
-	for _, program := range []string{"javac", "haproxy"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skip(err)
-		}
-	}
+	testcluster.Need(t, "javac", "haproxy")
 	m, dir := bed.New(t).Hosts([]string{"m1"})[0], t.TempDir()
 	for _, file := range []string{"haproxy.cfg", "Call.java", "java.yml"} {
 		if err := os.WriteFile(filepath.Join(dir, file), []byte(identitiesBlock(t, "`"+file+"`")), 0o600); err != nil {

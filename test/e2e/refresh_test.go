@@ -11,7 +11,6 @@ import (
 	"io"
 	"math/big"
 	"net/http"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -65,9 +64,7 @@ func keyPair(t *testing.T, serial int64) string {
 // answers. No request fails, no task is replaced, and what was rotated while the daemon of its node
 // was away comes when that is back.
 func refreshUnderLoad(t *testing.T, c *six, m, w *testcluster.Host) {
-	if _, err := exec.LookPath("nginx"); err != nil {
-		t.Skip("nginx is missing: `make setup` installs it")
-	}
+	testcluster.Need(t, "nginx")
 	address := testcluster.Address(2378)
 	m.CtlIn(keyPair(t, 1), "secret", "create", "tls.pem", "-")
 	m.CtlIn(fmt.Sprintf(nginxTLS, address, "one"), "config", "create", "nginx.conf", "-")

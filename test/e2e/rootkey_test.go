@@ -20,9 +20,7 @@ type desk struct {
 
 func newDesk(t *testing.T) desk {
 	t.Helper()
-	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip("needs openssl")
-	}
+	testcluster.Need(t, "openssl")
 	return desk{t, t.TempDir()}
 }
 

@@ -60,11 +60,7 @@ const (
 // minutes, so that some renewals happen during events.
 func (s *story) build() {
 	s.t.Helper()
-	for _, program := range []string{"redis-server", "ssh-keygen"} {
-		if _, err := exec.LookPath(program); err != nil {
-			s.t.Skipf("needs %s: %v", program, err)
-		}
-	}
+	testcluster.Need(s.t, "redis-server", "ssh-keygen")
 	names := strings.Fields("m1 m2 m3 w1 w2 w3 g1 g2")
 	options := []bed.Option{bed.WithPrograms(testcluster.Released(s.t, lastRelease)), bed.WithDisk(diskSize), bed.WithArgs("--metrics", metricsPort)}
 	for _, h := range s.b.Hosts(names, options...) {

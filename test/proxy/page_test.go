@@ -3,7 +3,6 @@ package proxy_test
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -18,11 +17,7 @@ import (
 // outside, on every node, also while they are updated.
 func TestPage(t *testing.T) {
 	testcluster.Root(t)
-	for _, program := range []string{"haproxy", "nginx", "redis-server", "redis-cli", "curl", "python3"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("%s is not installed: see `make setup`", program)
-		}
-	}
+	testcluster.Need(t, "haproxy", "nginx", "redis-server", "redis-cli", "curl", "python3")
 	page, err := os.ReadFile("../../docs/run/proxy.md")
 	if err != nil {
 		t.Fatal(err)

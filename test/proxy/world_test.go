@@ -146,9 +146,7 @@ func (w *world) serve(address, port string) (stop func()) {
 // start runs a program in the namespace until the test ends.
 func (w *world) start(argv ...string) {
 	w.t.Helper()
-	if _, err := exec.LookPath(argv[0]); err != nil {
-		w.t.Skipf("%s is not installed: see `make setup`", argv[0])
-	}
+	testcluster.Need(w.t, argv[0])
 	cmd := exec.Command(argv[0], argv[1:]...)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out

@@ -34,12 +34,13 @@ func Root(t testing.TB) {
 	}
 }
 
-// Need skips the test unless all the programs are installed.
+// Need skips the test unless all the programs are installed. A program counts as missing while
+// tools/testreport hides it, because the test's tier does not install it.
 func Need(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, program := range programs {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("needs %s, which `make setup` installs", program)
+		if path, err := exec.LookPath(program); err != nil || filepath.Dir(path) == os.Getenv("WARDEN_TEST_HIDDEN") {
+			t.Skipf("needs %s; test/needs.txt says which tiers install it, and `make setup` installs all", program)
 		}
 	}
 }

@@ -8,6 +8,10 @@ import (
 	"strings"
 )
 
+// hiddenVar names the folder of the stand-ins for testcluster.Need. A task has a PATH of its own,
+// so no stand-in would notice that a test runs a hidden program as a task.
+const hiddenVar = "WARDEN_TEST_HIDDEN"
+
 // standIn takes the place of a hidden program. It records the call, because a test may ignore the
 // failure and then test less.
 const standIn = `#!/bin/sh

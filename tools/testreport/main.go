@@ -140,7 +140,7 @@ func run(o options, out io.Writer) error {
 		return err
 	}
 	m := look(r.tmp)
-	events, wait := start(commands, []string{"TMPDIR=" + r.tmp, "PATH=" + hidden + ":" + os.Getenv("PATH")})
+	events, wait := start(commands, []string{"TMPDIR=" + r.tmp, "PATH=" + hidden + ":" + os.Getenv("PATH"), hiddenVar + "=" + hidden})
 	isGood := r.read(events)
 	// An exit status also reveals a build error or a linter's finding, which fail no test.
 	if err := errors.Join(wait(), hiddenCalls(hidden)); !isGood || err != nil {

@@ -22,7 +22,9 @@ var tree = map[string]string{
 	"b/go.mod": "module other\ngo 1.26\n",
 	"a_test.go": `package m
 import ("fmt"; "os"; "os/exec"; "testing")
-func TestA(t *testing.T) {}
+func TestA(t *testing.T) {
+	if path, _ := exec.LookPath("tty"); path != os.Getenv("WARDEN_TEST_HIDDEN")+"/tty" { t.Error("the stand-in is not", path) }
+}
 func TestAB(t *testing.T) { t.Skip("needs root") }
 func TestCalls(t *testing.T) { exec.Command("tty").Run() }
 func TestCrashes(t *testing.T) { os.WriteFile(t.TempDir()+"/log", []byte("last words"), 0o600); os.Exit(3) }
@@ -34,6 +36,7 @@ func Example() {
 }`,
 	"p/a_test.go":          "package p\nimport \"testing\"\nfunc TestA(t *testing.T) { t.Skip(\"needs root\") }\nfunc TestAB(t *testing.T) {}",
 	"p/a_windows_test.go":  "package p\nimport \"testing\"\nfunc TestWindows(t *testing.T) {}",
+	"p/tagged_test.go":     "//go:build never\npackage p\nimport \"testing\"\nfunc TestTagged(t *testing.T) {}",
 	"p/testdata/a_test.go": "not Go",
 	"b/a_test.go":          "package b\nimport \"testing\"\nfunc TestA(t *testing.T) {}",
 	tiersFile: `plain . *
@@ -42,7 +45,8 @@ plain b *
 engine . TestAB
 engine p TestA
 programs . TestCalls
-kernels . TestCrashes`,
+kernels . TestCrashes
+kernels p TestTagged`,
 	needsFile: "tty stories coreutils",
 	skipsFile: "",
 }
@@ -74,6 +78,7 @@ func TestRun(t *testing.T) {
 		{options{tiers: "programs,stories"}, true, "1 passed, 0 failed"},
 		{options{tiers: "programs,stories", check: "false"}, false, "running false: exit status 1"},
 		{options{tiers: "kernels"}, false, "/log\n        last words\n"},
+		{options{tiers: "kernels"}, false, "fail  m/p did not run TestTagged\n"},
 		{options{tiers: "kernel"}, false, `there is no tier "kernel"`},
 		{options{tiers: "engine", onlyList: true}, true, "engine plain . TestAB\nengine plain p TestA\n"},
 		{options{}, true, "left out   1 of m/p: needs root\n"},

@@ -34,12 +34,14 @@ var modes = []mode{
 
 const lanes = 3
 
-// plan returns the commands of each lane that together run each chosen test once. all has the tests
-// of every tier. goTest is the command `go test` with its flags, and wrapper is its -exec command.
+// plan returns the commands of each lane. Together they run each chosen test once. The argument all
+// has the tests of every tier, goTest is `go test` with its flags, and wrapper is its -exec
+// command.
 //
-// One command tests many packages, because each start of the go command costs a second. Its flag
-// -run applies to all of them, and packages share names of tests. So plan writes one pattern per
-// package into the folder work, and this program passes it to the test binary (see runPicked).
+// One command tests many packages, because each start of the go command costs a second. The flag
+// -run cannot select the tests: it applies to all these packages, and tests in different packages
+// can have the same name. Instead, plan writes a pattern for each package below the folder work.
+// `go test` starts each test binary through this program, which adds the pattern (see runPicked).
 func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]command, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -87,7 +89,8 @@ func plan(all, chosen []test, goTest []string, wrapper, work string) ([][]comman
 	return commands, nil
 }
 
-// pick records that only the named tests of the package in dir are to run.
+// pick selects the named tests of the package in dir. It writes their -run pattern to a file below
+// the folder picks, where runPicked reads it.
 func pick(picks, dir string, names []string) error {
 	file, err := pickFile(picks, dir)
 	if err == nil {
@@ -99,7 +102,8 @@ func pick(picks, dir string, names []string) error {
 	return os.WriteFile(file, []byte("^("+strings.Join(names, "|")+")$"), 0o600)
 }
 
-// pickFile returns the path of the file with the pattern for the package in dir.
+// pickFile returns the path of the file that holds the pattern for the package in dir. The path
+// contains the package's real path, because pick and runPicked have different working directories.
 func pickFile(picks, dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err == nil {
@@ -108,8 +112,8 @@ func pickFile(picks, dir string) (string, error) {
 	return filepath.Join(picks, dir, ".run"), err
 }
 
-// runPicked replaces this process with a test binary, which `go test` starts in the folder of its
-// package. The binary runs the tests that pick has recorded, or else all tests.
+// runPicked replaces this process with the test binary in argv. `go test` has made the binary's
+// package the working directory. If pick wrote no pattern for that package, all its tests run.
 func runPicked(picks string, argv []string) error {
 	file, err := pickFile(picks, ".")
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"go/doc"
 	"go/parser"
 	"go/token"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -59,18 +60,18 @@ func findTests(root string) (all []test, err error) {
 	return all, nil
 }
 
-// testsIn returns the names of the tests in one folder.
+// testsIn returns the names of the tests in one folder. It leaves out the files that are named for
+// another system, but ignores build tags. A test behind a tag that no mode sets is therefore
+// planned, and fails the run because it has no result.
 func testsIn(dir string) (names []string, err error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
+	byName := build.Default
+	byName.OpenFile = func(string) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("package p")), nil }
 	for _, file := range files {
-		if !strings.HasSuffix(file.Name(), "_test.go") {
-			continue
-		}
-		// The parser reports the files that MatchFile cannot read.
-		if isBuilt, err := build.Default.MatchFile(dir, file.Name()); !isBuilt && err == nil {
+		if isBuilt, _ := byName.MatchFile(dir, file.Name()); !isBuilt || !strings.HasSuffix(file.Name(), "_test.go") {
 			continue
 		}
 		f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(dir, file.Name()), nil, parser.ParseComments)
