@@ -20,7 +20,7 @@ chmod 755 "$D"
 make -s install BIN="$BIN" DESTDIR="$D" PREFIX=/usr ZSHDIR=/usr/share/zsh/vendor-completions >&2 # the output is the path of the package alone
 mkdir -p "$D/usr/share/doc/warden" "$D/DEBIAN"
 install -m 644 README.md "$D/usr/share/doc/warden/"
-find docs -type f -exec install -D -m 644 {} "$D/usr/share/doc/warden/{}" \;
+cp -r --no-preserve=mode docs "$D/usr/share/doc/warden/"
 install -m 755 dist/debian/{preinst,postinst,prerm,postrm} "$D/DEBIAN/"
 (cd "$D" && find usr -type f | sort | xargs md5sum >DEBIAN/md5sums)
 cat >"$D/DEBIAN/control" <<END
