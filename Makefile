@@ -340,7 +340,7 @@ life: setup bin/test/warden ## a cluster with all features meets drawn events, f
 .PHONY: life
 
 # `make powerloss` tests a kill after every call that changes a file, and every possible power loss.
-# `make test` tries only a sample.
+# `make test-stories` tries only a sample.
 powerloss: ## every possible kill and power loss
 	@WARDEN_POWERLOSS_ALL=1 $(GO) test ./test/powerloss -race -count=1 -v -timeout 2h
 .PHONY: powerloss

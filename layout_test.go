@@ -52,8 +52,9 @@ var may = map[string]string{
 	"dockerspec":         ". api taskspec scheduler servicespec",
 	"dockerapi": ". api dockerspec policy taskspec servicespec autolock internal/courier internal/sensitive internal/pasted" +
 		" internal/safejson shares",
-	"stack/compose":       ". api dockerspec taskspec secrets/recipe",
-	"stack":               ". internal/fieldrule api convergence dockerspec policy servicespec taskspec stack/compose guard guard/deploy internal/namelist internal/browse",
+	"stack/compose": ". api dockerspec taskspec secrets/recipe",
+	"stack": ". api convergence dockerspec policy servicespec taskspec stack/compose guard guard/deploy " +
+		"internal/browse internal/fieldrule internal/namelist",
 	"autolock":            ". internal/sensitive internal/durable internal/keyset",
 	"secrets/recipe":      ". api",
 	"secrets":             ". internal/sensitive internal/keyset",
@@ -139,10 +140,11 @@ var may = map[string]string{
 	"control/internal/tasks":    handlers,
 	"control/internal/audits":   handlers + " audit store/auditlog",
 	"control/internal/nodes":    handlers + " internal/namelist clusterhealth identity tokens" + belowControl("secrets networks volumes"),
-	"control/internal/services": handlers + " internal/callrule internal/fieldrule internal/servicehost scheduler servicespec" + belowControl("secrets networks volumes"),
-	"control/internal/access":   handlers + " ca/subject tokens" + belowControl("nodes"),
-	"control/internal/reads":    handlers + " audit store/auditlog" + belowControl("secrets networks volumes audits nodes"),
-	"control/internal/zones":    handlers + " guard internal/charterwarn" + belowControl("nodes"),
+	"control/internal/services": handlers + " internal/callrule internal/fieldrule internal/servicehost scheduler servicespec" +
+		belowControl("secrets networks volumes"),
+	"control/internal/access": handlers + " ca/subject tokens" + belowControl("nodes"),
+	"control/internal/reads":  handlers + " audit store/auditlog" + belowControl("secrets networks volumes audits nodes"),
+	"control/internal/zones":  handlers + " guard internal/charterwarn" + belowControl("nodes"),
 	"control/internal/cluster": handlers + " autolock backup backup/backupkey guard identity" +
 		belowControl("networks volumes nodes zones"),
 	"control/internal/authority": handlers + " clusterhealth identity" + belowControl("nodes cluster"),

@@ -111,6 +111,11 @@ func (s *story) rotateWith(wardenctl func(args ...string) (string, error), secre
 	}
 }
 
+// lockedWords matches the advice for a locked manager, in the words of the last release and of this
+// one.
+var lockedWords = regexp.MustCompile("unlock it with `wardenctl swarm unlock`" +
+	`(?: and the key|, which asks for the unlock key whose ID is) (\w+)`)
+
 // advice lists everything that the operator does about an unwell host. Each row has words that
 // `status` prints on that host, and the step that `status` or docs/operate/failures.md names for
 // them. Every other problem must heal by itself.
@@ -118,7 +123,7 @@ var advice = []struct {
 	words *regexp.Regexp
 	step  func(s *story, at *machine, found []string) error
 }{
-	{regexp.MustCompile("unlock it with `wardenctl swarm unlock`(?: and the key|, which asks for the unlock key whose ID is) (\\w+)"), func(s *story, at *machine, found []string) error {
+	{lockedWords, func(s *story, at *machine, found []string) error {
 		_, err := result(at.TryIn(s.unlockKeys[found[1]]+"\n", "swarm", "unlock"))
 		return err
 	}},

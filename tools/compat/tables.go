@@ -54,12 +54,9 @@ func readTables(src source) (tables, error) {
 	return found, nil
 }
 
-// unexported returns a name without its package and with a small first letter. A table thus keeps
-// its name when its code moves between the packages of wardenctl.
-func unexported(name string) string {
-	name = name[strings.LastIndex(name, ".")+1:]
-	return strings.ToLower(name[:1]) + name[1:]
-}
+// unexported returns a name with a small first letter. A table thus keeps its name when its
+// function moves to another package of wardenctl and is exported there.
+func unexported(name string) string { return strings.ToLower(name[:1]) + name[1:] }
 
 // A tableReader collects the table of one function from the function's nodes, in source order.
 type tableReader struct {
