@@ -171,10 +171,8 @@ func (k *KeyFiles) Init(ctx context.Context, d *cli.Daemon, r *api.InitRequest) 
 		if err != nil {
 			return nil, err
 		}
-		if info.GetApplyVersion() < warden.RootsVersion {
-			return nil, warden.Hint(warden.Errorf(warden.CodeUnsupported, "",
-				"the daemon runs a version that always keeps the root key in the replicated state"),
-				"restart it with the version of this wardenctl")
+		if err := cli.Knows(info, warden.RootsVersion, "root keys outside the replicated state"); err != nil {
+			return nil, err
 		}
 		keepsList = info.GetApplyVersion() >= warden.OutsidersVersion
 	}

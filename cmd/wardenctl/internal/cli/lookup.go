@@ -170,6 +170,16 @@ func NotUpgraded(feature string) error {
 		"`wardenctl status` names the managers that are not upgraded yet")
 }
 
+// Knows refuses a feature that the daemon would ignore, because the daemon is older than the apply
+// version. Errors: CodeUnsupported.
+func Knows(info *api.InfoReply, version uint32, feature string) error {
+	if info.GetApplyVersion() >= version {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon runs a version that does not know %s", feature),
+		"restart the daemon with the version of this wardenctl")
+}
+
 // NodesOf yields the nodes of a zone. It implements servicespec.NodeLister.
 func (d *Daemon) NodesOf(ctx context.Context, zone string) iter.Seq2[*api.Node, error] {
 	return func(yield func(*api.Node, error) bool) {

@@ -1,13 +1,13 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
 
 	"github.com/spf13/pflag"
 
-	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
@@ -28,14 +28,13 @@ func parseDataPathPort(text string) (uint32, error) {
 	return api.DataPathOf(uint32(port)).Ports()[0], nil
 }
 
-// knows refuses a flag that the daemon would ignore, because it is older than the apply version.
-func knows(ctx context.Context, d *cli.Daemon, version uint32, flag string) error {
-	info, err := d.Info(ctx)
-	if err != nil || info.GetApplyVersion() >= version {
-		return err
+// knowsIf is like cli.Knows, for a flag that the command may not use.
+func knowsIf(ctx context.Context, d *cli.Daemon, used bool, version uint32, flag string) error {
+	if !used {
+		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon runs a version that does not know %s", flag),
-		"restart the daemon with the version of this wardenctl")
+	info, err := d.Info(ctx)
+	return cmp.Or(err, cli.Knows(info, version, flag))
 }
 
 // listenFlag adds --listen-addr.
@@ -43,17 +42,4 @@ func listenFlag(flags *pflag.FlagSet, address *string) {
 	flags.StringVar(address, "listen-addr", "",
 		"`ADDRESS` where this node listens as a manager: an interface or IP address, with an optional :PORT; "+
 			"the node keeps the address until the daemon's --listen changes (default: the daemon's --listen)")
-}
-
-// knowsListen refuses a listen address that the daemon would ignore. Errors: CodeUnsupported.
-func knowsListen(ctx context.Context, d *cli.Daemon, address string) error {
-	if address == "" {
-		return nil
-	}
-	info, err := d.Info(ctx)
-	if err != nil || info.GetApplyVersion() >= warden.HabitsVersion {
-		return err
-	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon runs a version that does not know --listen-addr"),
-		"start the daemon with --listen, or restart it with the version of this wardenctl")
 }

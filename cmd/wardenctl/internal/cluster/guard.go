@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -153,12 +154,10 @@ func mayGetGuard(ctx context.Context, d *cli.Daemon, settings *api.GuardSettings
 	if settings == nil {
 		return nil
 	}
-	switch info, err := d.Info(ctx); {
+	info, err := d.Info(ctx)
+	switch err := cmp.Or(err, warden.Wrap("joining", cli.Knows(info, warden.GuardVersion, "guarded zones"))); {
 	case err != nil:
 		return err
-	case info.GetApplyVersion() < warden.GuardVersion:
-		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "joining", "the daemon runs a version that does not know guarded zones"),
-			"restart the daemon with the version of this wardenctl")
 	case info.GetNodeId() != "" && info.GetGuard() == nil:
 		return warden.Hint(warden.Errorf(warden.CodeInitialized, "joining",
 			"this node belongs to a cluster already, and a member cannot become guarded"), onlyFreshHosts)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -67,17 +68,12 @@ on 51820.`,
 			if len(request.AddressPools) > 0 { // As in Docker, one flag may list several pools.
 				request.AddressPools = strings.Split(strings.Join(request.AddressPools, ","), ",")
 			}
-			if api.DataPathOf(request.DataPathPort) != warden.TunnelPort {
-				if err := knows(ctx, d, warden.DataPathVersion, "--data-path-port"); err != nil {
-					return err
-				}
-			}
-			if request.HeartbeatNs = int64(beat); beat != 0 && beat != warden.HeartbeatPeriod {
-				if err := knows(ctx, d, warden.SilenceVersion, "--dispatcher-heartbeat"); err != nil {
-					return err
-				}
-			}
-			if err := knowsListen(ctx, d, request.Listen); err != nil {
+			request.HeartbeatNs = int64(beat)
+			if err := cmp.Or(
+				knowsIf(ctx, d, api.DataPathOf(request.DataPathPort) != warden.TunnelPort, warden.DataPathVersion, "--data-path-port"),
+				knowsIf(ctx, d, beat != 0 && beat != warden.HeartbeatPeriod, warden.SilenceVersion, "--dispatcher-heartbeat"),
+				knowsIf(ctx, d, request.Listen != "", warden.HabitsVersion, "--listen-addr"),
+			); err != nil {
 				return err
 			}
 			if !request.Autolock {

@@ -88,14 +88,7 @@ func readUnlockTexts(ctx context.Context, c *cli.Run, path string) ([][]byte, er
 	return keyio.Input{Files: []string{path}, Stdin: c.Stdin, Stderr: c.Stderr}.Read(ctx, keyio.Unlock)
 }
 
-// knowsShares refuses a daemon that would ignore the fields for shares.
-func knowsShares(info *api.InfoReply) error {
-	if info.GetApplyVersion() >= warden.SharesVersion {
-		return nil
-	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the daemon runs a version that does not know shares"),
-		"upgrade the daemon to the version of this wardenctl")
-}
+func knowsShares(info *api.InfoReply) error { return cli.Knows(info, warden.SharesVersion, "shares") }
 
 // runs reports whether the daemon belongs to a cluster and is not locked.
 func runs(ctx context.Context, d *cli.Daemon) bool {
