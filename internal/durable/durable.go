@@ -61,6 +61,20 @@ func WriteStream(path string, fill func(io.Writer) error) error {
 	return explainFull(path, cmp.Or(failure, err))
 }
 
+// WriteNew writes a private file that must not exist yet, and syncs it. Errors: CodeInvalid if the
+// file cannot be created; CodeInternal if a later step fails, which removes the file.
+func WriteNew(op, path string, data []byte) error {
+	f, err := CreatePrivate(path)
+	if err != nil {
+		return warden.Recode(warden.CodeInvalid, op, err)
+	}
+	_, err = f.Write(data)
+	if err = cmp.Or(err, f.Sync(), f.Close(), SyncDir(filepath.Dir(path))); err != nil {
+		os.Remove(path)
+	}
+	return warden.Recode(warden.CodeInternal, op, err)
+}
+
 // syncEvery bounds the bytes of a stream that wait for the disk. One large sync at the end would
 // hold up the syncs of other files on that disk, such as the raft log.
 const syncEvery = 1 << 20

@@ -6,9 +6,7 @@ import (
 	"context"
 	"crypto"
 	"crypto/x509"
-	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 	"unicode/utf8"
@@ -134,8 +132,8 @@ func (k *KeyFiles) withNewRoot(clusterID string, use func(root []byte, key crypt
 	if err != nil {
 		return err
 	}
-	if err := writeNew(k.RootOut, sealed); err != nil {
-		return warden.Recode(warden.CodeInvalid, "writing the root key", err)
+	if err := durable.WriteNew("writing the root key", k.RootOut, sealed); err != nil {
+		return err
 	}
 	switch err = use(root, key); {
 	case err == nil:
@@ -146,19 +144,6 @@ func (k *KeyFiles) withNewRoot(clusterID string, use func(root []byte, key crypt
 	default:
 		k.C.Warn("it is not known whether the cluster uses the root in %s: keep the file if `wardenctl swarm ca` prints its certificate",
 			k.RootOut)
-	}
-	return err
-}
-
-// writeNew makes a file that only its owner can read, and syncs it to disk.
-func writeNew(path string, data []byte) error {
-	f, err := durable.CreatePrivate(path)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	if err = errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(path))); err != nil {
-		os.Remove(path)
 	}
 	return err
 }

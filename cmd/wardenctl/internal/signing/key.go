@@ -137,18 +137,9 @@ func realPath(path string) string {
 }
 
 func CreateKeyFile(path string, keys *guard.Keys) error {
-	const op = "writing the zone key"
-	file, err := durable.CreatePrivate(path)
-	if err != nil {
-		return warden.Recode(warden.CodeInvalid, op, err)
-	}
 	data := keys.Encode()
 	defer clear(data)
-	_, err = file.Write(data)
-	if err = cmp.Or(err, file.Sync(), file.Close(), durable.SyncDir(filepath.Dir(path))); err != nil {
-		os.Remove(path)
-	}
-	return warden.Recode(warden.CodeInternal, op, err)
+	return durable.WriteNew("writing the zone key", path, data)
 }
 
 // Each zone key that "zone rotate-key" has outdated on this machine has a note among the user's
