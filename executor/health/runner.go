@@ -12,6 +12,7 @@ import (
 
 	"warden/executor/confine"
 	"warden/internal/drain"
+	"warden/internal/unixsocket"
 )
 
 // Runner runs a task's health checks from a process that has the rights of the task's program.
@@ -35,12 +36,8 @@ func (r *Runner) Serve(socket *os.File) error {
 	}
 	defer l.Close()
 	for {
-		conn, err := l.Accept()
-		switch {
-		case errors.Is(err, unix.EMFILE), errors.Is(err, unix.ENFILE), errors.Is(err, unix.ENOBUFS), errors.Is(err, unix.ENOMEM):
-			time.Sleep(time.Second)
-			continue
-		case err != nil:
+		conn, err := unixsocket.Accept(l)
+		if err != nil {
 			return err
 		}
 		r.answer(conn)

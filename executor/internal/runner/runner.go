@@ -27,9 +27,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"warden"
 	"warden/executor"
@@ -69,15 +66,11 @@ func listen(dir, name string) (*net.UnixListener, error) {
 // accept calls answer in a new goroutine for each connection, until the listener fails.
 func accept(l net.Listener, answer func(*link)) error {
 	for {
-		conn, err := l.Accept()
-		switch {
-		case errors.Is(err, unix.EMFILE), errors.Is(err, unix.ENFILE), errors.Is(err, unix.ENOBUFS), errors.Is(err, unix.ENOMEM):
-			time.Sleep(time.Second)
-		case err != nil:
+		conn, err := unixsocket.Accept(l)
+		if err != nil {
 			return err
-		default:
-			go answer(&link{Conn: conn}) // ends with the connection at the latest
 		}
+		go answer(&link{Conn: conn}) // ends with the connection at the latest
 	}
 }
 
