@@ -133,7 +133,7 @@ var may = map[string]string{
 	"control/internal/lookup":  ". api secrets store taskspec" + belowControl("needs"),
 	"control/internal/guarded": ". api guard store" + belowControl("lookup"),
 	"control/internal/core": ". api audit guard internal/callrule internal/fairshare internal/pasted internal/sensitive " +
-		"policy store" + belowControl("report needs lookup guarded"),
+		"internal/browse policy store" + belowControl("report needs lookup guarded"),
 	"control/internal/secrets":  handlers + " internal/sensitive secrets secrets/recipe",
 	"control/internal/networks": handlers + " internal/shellword",
 	"control/internal/volumes":  handlers + " internal/namelist internal/shellword",
@@ -202,7 +202,7 @@ var may = map[string]string{
 }
 
 // handlers is what every package of control's handlers may import.
-var handlers = ". api store policy taskspec" + belowControl("report needs lookup guarded core")
+var handlers = ". api store policy taskspec internal/browse" + belowControl("report needs lookup guarded core")
 
 // belowControl returns the paths of packages below control/internal.
 func belowControl(names string) string {
@@ -231,7 +231,7 @@ var ctlMay = map[string]string{
 	"backup":   "opt ui cli",
 	"ca":       "opt ui cli await nodes",
 	"cluster":  "opt ui cli signing nodes ca",
-	"docker":   "opt ui cli access",
+	"docker":   "opt ui cli",
 }
 
 func init() {

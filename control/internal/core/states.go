@@ -8,6 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/lookup"
+	"warden/internal/browse"
 	"warden/store"
 )
 
@@ -31,14 +32,6 @@ func (s *Call) CatchUp(ctx context.Context) error {
 	return s.Store.WaitApplied(ctx, reply.Index)
 }
 
-func StatesByID(states []*api.NodeState) map[string]*api.NodeState {
-	byID := make(map[string]*api.NodeState, len(states))
-	for _, st := range states {
-		byID[st.GetNodeId()] = st
-	}
-	return byID
-}
-
 // StatesAt asks the leader for the states of the nodes, in batches that fit into one reply.
 func StatesAt(ctx context.Context, ids []string,
 	leader func(context.Context, *api.ListRequest) (*api.ListReply, error)) (map[string]*api.NodeState, error) {
@@ -55,7 +48,7 @@ func StatesAt(ctx context.Context, ids []string,
 		}
 		all = append(all, reply.Nodes...)
 	}
-	return StatesByID(all), nil
+	return browse.StatesByID(all), nil
 }
 
 // NodeStates asks the leader for the states of the nodes. If no leader answers, it returns this

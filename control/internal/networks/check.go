@@ -15,6 +15,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
+	"warden/internal/browse"
 	"warden/internal/shellword"
 	"warden/policy"
 	"warden/store"
@@ -84,7 +85,7 @@ func diagnosisOf(ctx context.Context, s *core.Call, references []string) (*diagn
 	if err != nil {
 		return nil, err
 	}
-	return diagnose(v, core.StatesByID(states), services), nil
+	return diagnose(v, browse.StatesByID(states), services), nil
 }
 
 // checked holds one node's answer.

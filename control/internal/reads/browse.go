@@ -17,6 +17,7 @@ import (
 	"warden/control/internal/networks"
 	"warden/control/internal/secrets"
 	"warden/control/internal/volumes"
+	"warden/internal/browse"
 	"warden/store"
 )
 
@@ -101,7 +102,7 @@ func addStates(ctx context.Context, s *core.Call, local bool, lines []*api.Line)
 	}
 	var byID map[string]*api.NodeState
 	if local {
-		byID = core.StatesByID(s.Cluster.NodeStates(ids))
+		byID = browse.StatesByID(s.Cluster.NodeStates(ids))
 	} else {
 		var err error
 		if byID, err = core.StatesAt(ctx, ids, func(ctx context.Context, r *api.ListRequest) (*api.ListReply, error) {

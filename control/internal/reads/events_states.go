@@ -8,6 +8,7 @@ import (
 
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/internal/browse"
 	"warden/store"
 )
 
@@ -114,7 +115,7 @@ func (p *statePoll) current(ctx context.Context, s *core.Call, v *store.View) ma
 		p.states = nil
 		if s.Store.Leader() != "" {
 			if states, err := s.NodeStates(ctx, v); err == nil {
-				p.states = core.StatesByID(states)
+				p.states = browse.StatesByID(states)
 			}
 		}
 		p.asked = time.Now()

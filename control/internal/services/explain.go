@@ -8,6 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/internal/browse"
 	"warden/store"
 )
 
@@ -55,7 +56,7 @@ func ExplainPlacement(ctx context.Context, s *core.Call, r *api.ExplainPlacement
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	known := core.StatesByID(states)
+	known := browse.StatesByID(states)
 	reply := &api.ExplainPlacementReply{Nodes: s.Explain(v, func(id string) api.Liveness { return known[id].GetLiveness() }, service)}
 	bytes := 0
 	for i, n := range reply.Nodes {

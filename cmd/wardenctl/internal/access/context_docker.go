@@ -13,7 +13,6 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
-	"warden/internal/shellword"
 )
 
 // exportDocker runs `context export --docker`. args are the context's name, and the folder unless
@@ -49,7 +48,7 @@ func exportDocker(c *cli.Run, cmd *cobra.Command, args []string, ttl time.Durati
 			c.Warn("manager %s does not serve Docker's API: start a manager with `warden run --docker-listen 0.0.0.0:2376`, "+
 				"or use `wardenctl docker serve`", me.GetHostname())
 		}
-		_, err = c.Printf("export DOCKER_HOST=%s DOCKER_CERT_PATH=%s DOCKER_TLS_VERIFY=1\n", ShellValue("tcp://"+host), ShellValue(dir))
+		_, err = c.Printf("export DOCKER_HOST=%s DOCKER_CERT_PATH=%s DOCKER_TLS_VERIFY=1\n", ui.ShellValue("tcp://"+host), ui.ShellValue(dir))
 		return ui.WriteFailed(err)
 	})(cmd, args)
 }
@@ -72,6 +71,3 @@ func dockerHost(me *api.WhoAmIReply, dialled string) string {
 	}
 	return net.JoinHostPort(host, port)
 }
-
-// ShellValue returns s as the value of an assignment in a POSIX shell.
-func ShellValue(s string) string { return shellword.Quote(ui.Clean(s)) }

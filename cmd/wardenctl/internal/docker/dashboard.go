@@ -21,7 +21,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/cmd/wardenctl/internal/access"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
@@ -106,10 +105,10 @@ func dashboardConfig(c *cli.Run, d *cli.Daemon) dashboard.Config {
 		if path, err := filepath.Abs(reference); err == nil && remote.IsPath(reference) {
 			reference = path
 		}
-		cfg.Flags = "--context " + access.ShellValue(reference)
+		cfg.Flags = "--context " + ui.ShellValue(reference)
 		return cfg
 	case host != "":
-		cfg.Source, cfg.Flags = host, "--host "+access.ShellValue(host)
+		cfg.Source, cfg.Flags = host, "--host "+ui.ShellValue(host)
 	default:
 		cfg.Source, cfg.Flags = warden.DefaultSocket, "--context "+remote.Default
 	}

@@ -21,7 +21,6 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/cmd/wardenctl/internal/access"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
@@ -66,7 +65,7 @@ this. With a folder of guarded zones (--guard-dir), the command forwards no valu
 			// A closed terminal leaves no socket behind.
 			ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
 			defer stop()
-			if _, err := c.Printf("export DOCKER_HOST=%s\n", access.ShellValue("unix://"+l.Addr().String())); err != nil {
+			if _, err := c.Printf("export DOCKER_HOST=%s\n", ui.ShellValue("unix://"+l.Addr().String())); err != nil {
 				return ui.WriteFailed(err)
 			}
 			fmt.Fprintf(c.Stderr, "Forwarding Docker's API to %s. Run the line above in another shell. Ctrl-C ends the forwarding.\n",

@@ -12,6 +12,7 @@ import (
 	"github.com/docker/go-units"
 
 	"warden"
+	"warden/internal/shellword"
 )
 
 // shortIDLength is how many characters of an ID tables show, as Docker's do.
@@ -106,6 +107,9 @@ func LabelText(labels map[string]string) string {
 	sort.Strings(words)
 	return strings.Join(words, ",")
 }
+
+// ShellValue returns s as the value of an assignment in a POSIX shell.
+func ShellValue(s string) string { return shellword.Quote(Clean(s)) }
 
 func Plural(n int, one, many string) string {
 	if n == 1 {
