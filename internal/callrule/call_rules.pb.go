@@ -231,7 +231,8 @@ type Rule struct {
 	Action string `protobuf:"bytes,4,opt,name=action,proto3" json:"action,omitempty"`
 	// The kind of object that the request names.
 	Object Rule_Object `protobuf:"varint,5,opt,name=object,proto3,enum=warden.call.Rule_Object" json:"object,omitempty"`
-	// The apply version from which the call may change the state or reach a task.
+	// The apply version from which the call may change the state or reach a task. Every new call
+	// needs it.
 	Since uint32 `protobuf:"varint,6,opt,name=since,proto3" json:"since,omitempty"`
 	// The manager that receives the call answers it, instead of the leader. This holds for every
 	// stream anyway.

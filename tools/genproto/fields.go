@@ -20,6 +20,8 @@ const (
 	fieldRulesFile = "field_rules.proto"
 	isOption       = 51100
 	fieldsOption   = 51101
+	// listedMax is how many fields take default words from their message. It never grows.
+	listedMax = 500
 )
 
 // The questions about a field, each as the list of its answers.
@@ -216,6 +218,10 @@ func (r *fieldRules) check() error {
 		if rule[change] != "" && message.Name() != "TaskSpec" || rule[readers] == "global" && message.Name() != "Cluster" {
 			problems = append(problems, fmt.Sprintf("%s has a word that has no effect in this message", f.FullName()))
 		}
+	}
+	if len(r.listed) > listedMax {
+		problems = append(problems, fmt.Sprintf("the options (fields) list %d fields instead of %d: a new field states its own words",
+			len(r.listed), listedMax))
 	}
 	if len(problems) == 0 {
 		return nil

@@ -32,6 +32,7 @@ func TestAMissingRuleStopsTheGenerator(t *testing.T) {
 		{in("Mount", `bool x = 13 [(is) = "private signed since=013"]`), `"since=013" is unknown`},
 		{in("Service", `bool x = 10 [(is) = "private public"]`), `"public" contradicts`},
 		{[2]string{`"1-4 public ignored"`, `"1-5 public ignored"`}, "the number 5, which no field has"},
+		{[2]string{`"1-4 public ignored";`, `"1-5 public ignored"; bool x = 5;`}, "a new field states its own words"},
 	} {
 		dir := t.TempDir()
 		paths, _ := filepath.Glob("../../api/*.proto")

@@ -29,6 +29,20 @@ func TestRulesFitTheAuditLogAndTheVersions(t *testing.T) {
 	}
 }
 
+// A new call cannot lack its first version by oversight. The version has no effect on a mere read.
+func TestANewCallStatesItsFirstVersion(t *testing.T) {
+	const withoutMax = 50
+	without := 0
+	for method, rule := range Rules {
+		if strings.HasPrefix(method, "/warden.v1.Control/") && rule.Since == 0 {
+			without++
+		}
+	}
+	if without > withoutMax {
+		t.Errorf("%d calls have no first version, want %d: add `since: %d` to the rule of the new call", without, withoutMax, warden.ApplyVersion)
+	}
+}
+
 // CheckPlan makes each step with the rule of the call that has the step's name.
 func TestEachStepOfAPlanIsACall(t *testing.T) {
 	fields := new(api.PlanStep).ProtoReflect().Descriptor().Oneofs().Get(0).Fields()
