@@ -86,22 +86,18 @@ var namePattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9._-]*[a-z0-9])?$`)
 // CheckName checks that s has 1 to NameMax characters of a-z, 0-9, '.', '_' and '-', begins and
 // ends with a letter or digit, and does not contain "..". Names are never normalized. kind names
 // the type of object in the error. Errors: CodeInvalid.
-func CheckName(kind, s string) error {
-	if len(s) > NameMax || !namePattern.MatchString(s) || strings.Contains(s, "..") {
-		return Hint(Errorf(CodeInvalid, "checking the name of the "+kind, "%q is not a valid name", Clip(s)),
-			fmt.Sprintf("use 1 to %d characters of a-z, 0-9, '.', '_', '-', with a letter or a digit at both ends", NameMax))
-	}
-	return nil
-}
+func CheckName(kind, s string) error { return checkName(kind, s, namePattern, "a-z") }
 
 var capitalsPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?$`)
 
 // CheckNameAnyCase is like CheckName, but also allows A-Z. From CapitalsVersion on, it is the rule
 // for the names of services, networks, secrets and configs. Errors: CodeInvalid.
-func CheckNameAnyCase(kind, s string) error {
-	if len(s) > NameMax || !capitalsPattern.MatchString(s) || strings.Contains(s, "..") {
+func CheckNameAnyCase(kind, s string) error { return checkName(kind, s, capitalsPattern, "a-z, A-Z") }
+
+func checkName(kind, s string, pattern *regexp.Regexp, letters string) error {
+	if len(s) > NameMax || !pattern.MatchString(s) || strings.Contains(s, "..") {
 		return Hint(Errorf(CodeInvalid, "checking the name of the "+kind, "%q is not a valid name", Clip(s)),
-			fmt.Sprintf("use 1 to %d characters of a-z, A-Z, 0-9, '.', '_', '-', with a letter or a digit at both ends", NameMax))
+			fmt.Sprintf("use 1 to %d characters of %s, 0-9, '.', '_', '-', with a letter or a digit at both ends", NameMax, letters))
 	}
 	return nil
 }

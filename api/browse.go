@@ -131,6 +131,12 @@ func (t *Task) ShownState() string {
 	return t.GetStatus().GetState().Word()
 }
 
+// Failed reports whether the task has failed or was rejected.
+func (t *Task) Failed() bool {
+	state := t.GetStatus().GetState()
+	return state == TaskState_TASK_FAILED || state == TaskState_TASK_REJECTED
+}
+
 // Reason returns why the task failed, is absent, or is not running yet. It returns "" for a running
 // task.
 func (t *Task) Reason() string {

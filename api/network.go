@@ -179,3 +179,12 @@ func (n *Node) AdvertisedName() string {
 	}
 	return host
 }
+
+// WithinAny reports whether one of the ranges contains the whole subnet.
+func WithinAny(subnet string, ranges ...string) bool {
+	inner, err := netip.ParsePrefix(subnet)
+	return err == nil && slices.ContainsFunc(ranges, func(text string) bool {
+		outer, err := netip.ParsePrefix(text)
+		return err == nil && outer.Bits() <= inner.Bits() && outer.Contains(inner.Addr())
+	})
+}

@@ -23,7 +23,7 @@ func Failures(tasks []*api.Line, now time.Time) string {
 		if t.GetDesiredState() == api.TaskState_TASK_RUNNING {
 			wanted = append(wanted, t)
 		}
-		if last := ended[t.GetSlot()]; (failed(t) || t.GetStatus().GetState() == api.TaskState_TASK_COMPLETE) &&
+		if last := ended[t.GetSlot()]; (t.Failed() || t.GetStatus().GetState() == api.TaskState_TASK_COMPLETE) &&
 			(last == nil || t.GetMeta().GetCreatedNs() > last.GetMeta().GetCreatedNs()) {
 			ended[t.GetSlot()] = t
 		}
@@ -33,7 +33,7 @@ func Failures(tasks []*api.Line, now time.Time) string {
 	for _, t := range wanted {
 		row, state := t.GetRestarts(), t.GetStatus().GetState()
 		switch {
-		case failed(t):
+		case t.Failed():
 			row++
 		case row == 0, state.Ended(), state == api.TaskState_TASK_RUNNING && now.Sub(time.Unix(0, t.GetRunningNs())) > warden.RestartDelayMax:
 			continue
@@ -60,9 +60,4 @@ func Failures(tasks []*api.Line, now time.Time) string {
 		share += "s"
 	}
 	return fmt.Sprintf("%s; %s has failed %s: %s", share, worst.Name(), times, cmp.Or(why, "no reason is known"))
-}
-
-func failed(t *api.Task) bool {
-	state := t.GetStatus().GetState()
-	return state == api.TaskState_TASK_FAILED || state == api.TaskState_TASK_REJECTED
 }

@@ -148,7 +148,7 @@ func (w *Watch) replaced(s *api.Service, tasks []*api.Line, now time.Time) prede
 			}
 			old.stopping[t.GetSlot()] = true
 			old.inGrace = old.inGrace || now.Sub(seen.stopping) < time.Duration(s.GetSpec().GetTask().GetStopGraceNs())
-		case failed(t) && l.GetCurrent() && old.failure[t.GetSlot()] == "":
+		case t.Failed() && l.GetCurrent() && old.failure[t.GetSlot()] == "":
 			old.failure[t.GetSlot()] = t.Reason()
 		}
 	}

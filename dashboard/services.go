@@ -108,15 +108,10 @@ func whyNotRunning(lines []*api.Line) string {
 		return why
 	}
 	before := taskOf(lines[1])
-	if before.GetSlot() != t.GetSlot() || before.GetOnlyNode() != t.GetOnlyNode() || !hasFailed(before) {
+	if before.GetSlot() != t.GetSlot() || before.GetOnlyNode() != t.GetOnlyNode() || !before.Failed() {
 		return why
 	}
 	return strings.TrimPrefix(why+"; the task before failed: "+reasonOf(before), "; ")
-}
-
-func hasFailed(t *api.Task) bool {
-	state := t.GetStatus().GetState()
-	return state == api.TaskState_TASK_FAILED || state == api.TaskState_TASK_REJECTED
 }
 
 // reasonOf is like Task.Reason, but leaves out the errors that may quote what a program or its
@@ -148,7 +143,7 @@ func (s *scene) updateOf(sv *api.Service, updated uint64) *updateRow {
 	if strings.HasPrefix(message, sv.GetSpec().GetName()+".") {
 		message, _, _ = strings.Cut(message, ": ")
 		for _, l := range s.tasks[sv.GetId()] {
-			if t := taskOf(l); hasFailed(t) && strings.HasPrefix(message, t.Name()+" ") {
+			if t := taskOf(l); t.Failed() && strings.HasPrefix(message, t.Name()+" ") {
 				message += ": " + reasonOf(t)
 				break
 			}

@@ -9,12 +9,7 @@ import (
 )
 
 // Reachability returns Docker's word for a manager's connection to the leader.
-func Reachability(st *api.NodeState) string {
-	if st.GetReachable() || st.GetLeader() {
-		return "reachable"
-	}
-	return "unreachable"
-}
+func Reachability(st *api.NodeState) string { return st.Reachability() }
 
 // Node shows a node with what the leader knows of it. blocks are the prefixes of its tasks'
 // addresses.

@@ -60,6 +60,7 @@ import (
 	"warden/executor/internal/gate"
 	"warden/executor/mounts"
 	"warden/executor/refresh"
+	"warden/internal/durable"
 	"warden/internal/host"
 	"warden/internal/netns"
 	"warden/taskspec"
@@ -107,15 +108,9 @@ func New(stateDir, self, host string, logger *slog.Logger, options ...Option) (*
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	dir, err := filepath.Abs(stateDir)
+	dir, err := durable.OwnDir(op, stateDir)
 	if err != nil {
-		return nil, warden.Recode(warden.CodeInternal, op, err)
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, warden.Recode(warden.CodeInternal, op, err)
-	}
-	if info, err := os.Stat(dir); err != nil || info.Mode().Perm()&0o077 != 0 {
-		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "other users can open %s", dir), "chmod 700 "+dir)
+		return nil, err
 	}
 	sum := sha256.Sum256([]byte(dir))
 	e := &Executor{dir: dir, mark: hex.EncodeToString(sum[:12]), mounts: tmpfsmount.Probe(), engine: en, gate: gateCopy{self: self}, foreign: confine.SubordinateIDs(),

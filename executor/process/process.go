@@ -176,15 +176,9 @@ func New(stateDir, self string, logger *slog.Logger, options ...Option) (*Execut
 	if os.Geteuid() != 0 {
 		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "the executor needs root to create namespaces and users"), "run the daemon as root")
 	}
-	dir, err := filepath.Abs(stateDir)
+	dir, err := durable.OwnDir(op, stateDir)
 	if err != nil {
-		return nil, warden.Recode(warden.CodeInternal, op, err)
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, warden.Recode(warden.CodeInternal, op, err)
-	}
-	if info, err := os.Stat(dir); err != nil || info.Mode().Perm()&0o077 != 0 {
-		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "other users can open %s", dir), "chmod 700 "+dir)
+		return nil, err
 	}
 	cgroups, scoped, cgroupsErr := cgroups.Hierarchies()
 	sum := sha256.Sum256([]byte(dir))

@@ -257,6 +257,21 @@ func MkdirPrivate(path string) error {
 	return checkPrivate(op, path, info)
 }
 
+// OwnDir is like MkdirPrivate, but follows a symlink, syncs nothing, and returns the absolute path.
+func OwnDir(op, path string) (string, error) {
+	dir, err := filepath.Abs(path)
+	if err == nil {
+		err = os.MkdirAll(dir, 0o700)
+	}
+	if err != nil {
+		return "", warden.Recode(warden.CodeInternal, op, err)
+	}
+	if info, err := os.Stat(dir); err != nil || info.Mode().Perm()&0o077 != 0 {
+		return "", warden.Hint(warden.Errorf(warden.CodePermissions, op, "other users can open %s", dir), "chmod 700 "+dir)
+	}
+	return dir, nil
+}
+
 // RemoveAll removes path and everything below it, and syncs its parent directory. A missing path is
 // not an error.
 func RemoveAll(path string) error {

@@ -2,7 +2,6 @@ package feed
 
 import (
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -144,21 +143,13 @@ func (w *world) poolsOf(c *api.Cluster, zone string) []string {
 	}
 	all = slices.Clone(c.GetAddressPools())
 	for _, n := range w.networks {
-		if n.GetSubnet() != "" && slices.Contains(n.GetZones(), zone) && !within(n.GetSubnet(), c.GetAddressPools()) {
+		if n.GetSubnet() != "" && slices.Contains(n.GetZones(), zone) && !api.WithinAny(n.GetSubnet(), c.GetAddressPools()...) {
 			all = append(all, n.GetSubnet())
 		}
 	}
 	slices.Sort(all[len(c.GetAddressPools()):])
 	w.pools[zone] = all
 	return all
-}
-
-func within(subnet string, pools []string) bool {
-	s, err := netip.ParsePrefix(subnet)
-	return err == nil && slices.ContainsFunc(pools, func(text string) bool {
-		p, err := netip.ParsePrefix(text)
-		return err == nil && p.Bits() <= s.Bits() && p.Contains(s.Addr())
-	})
 }
 
 // all returns the IDs of all records that exist in v or in the world, by kind.

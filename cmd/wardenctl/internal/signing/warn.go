@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/netip"
 	"slices"
 
 	"golang.org/x/crypto/ssh"
@@ -112,20 +111,11 @@ func WarnOfReplacement(ctx context.Context, c *cli.Run, d *cli.Daemon, old *guar
 // WarnOfPools warns of the cluster's pools that the signed pools do not cover.
 func WarnOfPools(c *cli.Run, cluster *api.Cluster, signed []string) {
 	for _, pool := range cluster.GetAddressPools() {
-		if !WithinAny(pool, signed...) {
+		if !api.WithinAny(pool, signed...) {
 			c.Warn("the charter lacks the cluster's address pool %s, so nodes refuse tasks with such an address; "+
 				"an owner adds a pool with `wardenctl zone update --address-pool-add`", warden.Clip(pool))
 		}
 	}
-}
-
-// WithinAny reports whether one of the ranges contains the whole pool. Pure.
-func WithinAny(pool string, ranges ...string) bool {
-	inner, err := netip.ParsePrefix(pool)
-	return err == nil && slices.ContainsFunc(ranges, func(text string) bool {
-		outer, err := netip.ParsePrefix(text)
-		return err == nil && outer.Bits() <= inner.Bits() && outer.Contains(inner.Addr())
-	})
 }
 
 func HasSigner(keys []*api.Signer, s *api.Signer) bool {

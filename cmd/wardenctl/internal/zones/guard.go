@@ -301,7 +301,7 @@ func (f *founding) addressPools(ctx context.Context, d *cli.Daemon) ([]string, e
 		return f.pools, nil
 	}
 	for _, pool := range cluster.GetAddressPools() {
-		if !signing.WithinAny(pool, "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16") {
+		if !api.WithinAny(pool, "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16") {
 			return nil, warden.Hint(warden.Errorf(warden.CodeDenied, "", "the managers name the address pool %q, which is not a private range",
 				warden.Clip(pool)),
 				"if you have chosen this pool yourself, name all pools with --address-pool")
