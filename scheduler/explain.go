@@ -247,7 +247,8 @@ func (r refused) fault(g *Group) (link, string) {
 	if r.nodes != 1 {
 		most = "at most "
 	}
-	short := func(free, needed string) (link, string) { // the two forms end differently, so there is no rest
+	// the two forms end differently, so there is no rest
+	short := func(free, needed string) (link, string) {
 		return link{"with " + most + free + " free, " + needed + " needed", "has " + free + " free, but the task needs " + needed}, ""
 	}
 	switch r.by {
