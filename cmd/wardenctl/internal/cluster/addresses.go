@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
@@ -28,7 +29,7 @@ func parseDataPathPort(text string) (uint32, error) {
 	return api.DataPathOf(uint32(port)).Ports()[0], nil
 }
 
-// knowsIf is like cli.Knows, for a flag that the command may not use.
+// knowsIf checks the daemon with cli.Knows if the flag is used.
 func knowsIf(ctx context.Context, d *cli.Daemon, used bool, version uint32, flag string) error {
 	if !used {
 		return nil
@@ -42,4 +43,12 @@ func listenFlag(flags *pflag.FlagSet, address *string) {
 	flags.StringVar(address, "listen-addr", "",
 		"`ADDRESS` where this node listens as a manager: an interface or IP address, with an optional :PORT; "+
 			"the node keeps the address until the daemon's --listen changes (default: the daemon's --listen)")
+}
+
+func knowsListen(ctx context.Context, d *cli.Daemon, address string) error {
+	err := knowsIf(ctx, d, address != "", warden.HabitsVersion, "--listen-addr")
+	if warden.CodeOf(err) == warden.CodeUnsupported {
+		return warden.Hint(err, "start the daemon with --listen, or "+warden.HintOf(err))
+	}
+	return err
 }

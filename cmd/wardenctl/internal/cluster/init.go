@@ -72,7 +72,7 @@ on 51820.`,
 			if err := cmp.Or(
 				knowsIf(ctx, d, api.DataPathOf(request.DataPathPort) != warden.TunnelPort, warden.DataPathVersion, "--data-path-port"),
 				knowsIf(ctx, d, beat != 0 && beat != warden.HeartbeatPeriod, warden.SilenceVersion, "--dispatcher-heartbeat"),
-				knowsIf(ctx, d, request.Listen != "", warden.HabitsVersion, "--listen-addr"),
+				knowsListen(ctx, d, request.Listen),
 			); err != nil {
 				return err
 			}

@@ -70,7 +70,7 @@ stays guarded until "wardenctl swarm leave --unguard", even if the join fails. A
 				if settings != nil {
 					c.WillSendKey(d, "the zone key")
 				}
-				if err := knowsIf(ctx, d, request.Listen != "", warden.HabitsVersion, "--listen-addr"); err != nil {
+				if err := knowsListen(ctx, d, request.Listen); err != nil {
 					return err
 				}
 				if err := mayGetGuard(ctx, d, settings); err != nil {

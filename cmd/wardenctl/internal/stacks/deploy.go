@@ -166,7 +166,7 @@ func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stac
 	}
 	made := 0
 	if failed := plan.Apply(ctx, func(ch *stack.Change) { made++; printChange(c, ch) }); len(failed) > 0 {
-		return stopped(d, u.cmd, failed, op, fmt.Sprintf("%s made, out of %d", ui.Plural(made, "change was", "changes were"), len(changes)))
+		return stopped(d, u.cmd, failed, op, fmt.Sprintf("%d of %d changes were made", made, len(changes)))
 	}
 	return awaitStack(ctx, &u.wait, d, s.Name, stack.NewWatch(plan.Changes(), plan.Index))
 }
