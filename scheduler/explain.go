@@ -247,7 +247,7 @@ func (r refused) fault(g *Group) (link, string) {
 	if r.nodes != 1 {
 		most = "at most "
 	}
-	// the two forms end differently, so there is no rest
+	// The phrase and the sentence share no ending, so the link has the whole text.
 	short := func(free, needed string) (link, string) {
 		return link{"with " + most + free + " free, " + needed + " needed", "has " + free + " free, but the task needs " + needed}, ""
 	}

@@ -108,7 +108,7 @@ func New(stateDir, self, host string, logger *slog.Logger, options ...Option) (*
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	dir, err := durable.OwnDir(op, stateDir)
+	dir, err := durable.AbsPrivateDir(op, stateDir)
 	if err != nil {
 		return nil, err
 	}

@@ -176,7 +176,7 @@ func New(stateDir, self string, logger *slog.Logger, options ...Option) (*Execut
 	if os.Geteuid() != 0 {
 		return nil, warden.Hint(warden.Errorf(warden.CodePermissions, op, "the executor needs root to create namespaces and users"), "run the daemon as root")
 	}
-	dir, err := durable.OwnDir(op, stateDir)
+	dir, err := durable.AbsPrivateDir(op, stateDir)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-// Package chans uses channels of signals without blocking.
+// Package chans signals on a channel, and checks whether one is closed, without blocking.
 package chans
 
 // Notify puts a value into c, unless c is full.

@@ -257,8 +257,10 @@ func MkdirPrivate(path string) error {
 	return checkPrivate(op, path, info)
 }
 
-// OwnDir is like MkdirPrivate, but follows a symlink, syncs nothing, and returns the absolute path.
-func OwnDir(op, path string) (string, error) {
+// AbsPrivateDir creates a directory with mode 0700, and returns its absolute path. Unlike
+// MkdirPrivate, it follows a symlink, syncs nothing, and does not check the owner. Errors:
+// CodePermissions if the mode is wider; CodeInternal.
+func AbsPrivateDir(op, path string) (string, error) {
 	dir, err := filepath.Abs(path)
 	if err == nil {
 		err = os.MkdirAll(dir, 0o700)

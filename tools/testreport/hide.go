@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// hiddenVar names the folder of the stand-ins for testcluster.Need. A task has a PATH of its own,
-// so no stand-in would notice that a test runs a hidden program as a task.
+// hiddenVar is the environment variable that tells testcluster.Need the folder of the stand-ins. A
+// task has a PATH of its own, so no stand-in would notice that a test runs a hidden program as a
+// task.
 const hiddenVar = "WARDEN_TEST_HIDDEN"
 
 // standIn takes the place of a hidden program. It records the call, because a test may ignore the

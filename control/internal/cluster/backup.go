@@ -13,7 +13,8 @@ import (
 	"warden/policy"
 )
 
-// A backup in progress keeps an old view of the state in memory, so these limits bound its age.
+// A backup in progress keeps an old view of the state in memory. These limits bound the age of
+// that view.
 const (
 	// backupStall is how long a client may take to accept a piece, or to store the file.
 	backupStall  = 2 * time.Minute

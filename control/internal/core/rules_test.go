@@ -29,9 +29,9 @@ func TestRulesFitTheAuditLogAndTheVersions(t *testing.T) {
 	}
 }
 
-// A new call cannot lack its first version by oversight. The version has no effect on a mere read.
+// Every new call states its first version, even a read, on which the version has no effect.
 func TestANewCallStatesItsFirstVersion(t *testing.T) {
-	const withoutMax = 50
+	const withoutMax = 50 // the older calls without one; this number never grows
 	without := 0
 	for method, rule := range Rules {
 		if strings.HasPrefix(method, "/warden.v1.Control/") && rule.Since == 0 {

@@ -314,8 +314,8 @@ func RemoveConfig(ctx context.Context, s *core.Call, r *api.ReferenceRequest) (*
 }
 
 // removeFile removes a secret or config and all its versions, or with "NAME@VERSION" that version.
-// It refuses while a service or task uses the object, and names the users. A stopping task holds
-// only its own version.
+// It refuses while a service or task uses the object, and names the users. A stopping task blocks
+// the removal of the version that it uses, but not of the whole secret or config.
 func removeFile(ctx context.Context, s *core.Call, versions api.Kind, r *api.ReferenceRequest) (*api.ChangeReply, error) {
 	op := "removing " + store.Noun(s.Kind()) + " " + r.Reference
 	name, n, err := CutVersion(op, r.Reference)
