@@ -155,7 +155,8 @@ func TestWriteAndReadAreInverse(t *testing.T) {
 			}
 			continue
 		}
-		if warden.CodeOf(err) != warden.CodeLocked || !strings.Contains(warden.HintOf(err), "wardenctl swarm unlock") || f.KeyID != to.KeyID() {
+		if warden.CodeOf(err) != warden.CodeLocked || !strings.Contains(warden.HintOf(err), "wardenctl swarm unlock") || f.KeyID != to.KeyID() ||
+			!strings.Contains(err.Error(), "whose ID is "+f.KeyID) {
 			t.Errorf("Identity of a locked file = %v, key %s, want code locked and key %s", err, f.KeyID, to.KeyID())
 		}
 		if id, err := f.Unlock(unlock); err != nil || !same(id, n) {
@@ -202,7 +203,8 @@ func TestWrongUnlockKeyNamesTheKeyThatIsNeeded(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = f.Unlock(wrong)
-	if warden.CodeOf(err) != warden.CodeWrongUnlock || !strings.Contains(warden.HintOf(err), to.KeyID()) || !strings.Contains(err.Error(), wrong.Recipient().KeyID()) {
+	if warden.CodeOf(err) != warden.CodeWrongUnlock || !strings.Contains(warden.HintOf(err), "whose ID is "+to.KeyID()) ||
+		!strings.Contains(err.Error(), "whose ID is "+wrong.Recipient().KeyID()) {
 		t.Errorf("Unlock with another key = %v (%s), want code wrong-unlock and both key IDs", err, warden.HintOf(err))
 	}
 	if _, err := f.Unlock(autolock.UnlockKey{}); warden.CodeOf(err) != warden.CodeWrongUnlock {

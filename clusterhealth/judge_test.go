@@ -29,6 +29,8 @@ func TestJudge(t *testing.T) {
 		{info: &api.InfoReply{State: "running", Role: manager}, cluster: &api.StatusReply{Notes: []string{"autolock is off"}}},
 		{info: &api.InfoReply{State: "locked", UnlockKeyId: "key1", Troubles: troubles[:1]},
 			classes: "state trouble", code: warden.CodeLocked, text: "this manager is locked", hint: "the unlock key whose ID is key1"},
+		{info: &api.InfoReply{State: "locked", UnlockKeyId: "key1", UnlockProgress: &api.UnlockProgress{Threshold: 2}},
+			classes: "state", code: warden.CodeLocked, text: "this manager is locked", hint: "2 shares of the unlock key whose ID is key1"},
 		{info: &api.InfoReply{State: "uninitialized"}, classes: "state", code: warden.CodeUninitialized, text: "not in a cluster", hint: "swarm init"},
 		{info: &api.InfoReply{State: "evicted", Role: worker, Message: "by root"}, classes: "state", code: warden.CodeEvicted, text: "its cluster: by root", hint: "as a new node"},
 		{info: &api.InfoReply{State: "starting", Troubles: troubles[:1]}, classes: "state trouble", code: warden.CodeUnavailable, text: "the daemon is starting"},

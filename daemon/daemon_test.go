@@ -68,9 +68,12 @@ func TestLockedStart(t *testing.T) {
 		"ls":   fails(p.ctl.List(t.Context(), &api.ListRequest{Kind: api.Kind_KIND_NODE}, grpc.WaitForReady(true))),
 		"zone": fails(p.ctl.CreateZone(t.Context(), &api.CreateZoneRequest{Name: "pci"})),
 	} {
-		if code(err) != warden.CodeLocked || !strings.Contains(err.Error(), made.UnlockKeyId) {
+		if code(err) != warden.CodeLocked || !strings.Contains(err.Error(), "whose ID is "+made.UnlockKeyId) {
 			t.Errorf("%s of a locked manager: %v", what, err)
 		}
+	}
+	if got := p.info().Message; !strings.Contains(got, "whose ID is "+made.UnlockKeyId) {
+		t.Errorf("Info().Message = %q, want the unlock key's ID, named as an ID", got)
 	}
 	for what, err := range map[string]error{
 		"init": fails(p.local.Init(t.Context(), &api.InitRequest{})), "join": fails(p.local.Join(t.Context(), &api.LocalJoinRequest{Token: "x"})),

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/grpc"
 
@@ -153,4 +154,26 @@ func TestNetworkGoesWhileTheDaemonStops(t *testing.T) {
 	if err := <-own.ended; err != nil || own.all() != "remove" || exists(first.path(keyFile)) {
 		t.Errorf("the leaving daemon ended with %v after %q, want no network and no key", err, own.all())
 	}
+}
+
+// The agent reports an eviction in a new goroutine. A daemon that stops before that goroutine runs
+// must keep the network's client for it.
+func TestShutDownWaitsForAnEviction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var w wires
+		d, late := &Daemon{network: &w, leaveNetwork: func() { w.did("end") }}, make(chan struct{})
+		d.evicting.Go(func() {
+			<-late
+			d.op.Lock()
+			defer d.op.Unlock()
+			d.endNetwork(true)
+		})
+		go d.shutDown()
+		synctest.Wait()
+		close(late)
+		synctest.Wait()
+		if got, want := w.all(), "remove end"; got != want {
+			t.Errorf("the network saw %q, want %q", got, want)
+		}
+	})
 }

@@ -61,3 +61,11 @@ func TestInfoOfATask(t *testing.T) {
 		ask[system.Info](c, "GET /info", nil)
 	}
 }
+
+// The word after "unlock key" must not pass for the key itself.
+func TestInfoOfALockedManagerNamesTheKeyByItsID(t *testing.T) {
+	info, _ := new(request).swarmInfo(t.Context(), host{InfoReply: &api.InfoReply{State: "locked", UnlockKeyId: "key1"}})
+	if want := "the unlock key whose ID is key1"; !strings.Contains(info.Error, want) {
+		t.Errorf("swarmInfo(a locked manager) has the error %q, want %q in it", info.Error, want)
+	}
+}

@@ -102,7 +102,8 @@ func TestRecover(t *testing.T) {
 	if out, code := recoverer(t, m[0], "WDNKEY-1-0"); code == 0 {
 		t.Errorf("recover with a wrong key succeeded: %s", out)
 	}
-	if out, code := recovererTyped(t, m[0], key, "--dry-run"); code != 0 || !strings.Contains(out, "Nothing was changed") || !strings.Contains(out, "m2") {
+	if out, code := recovererTyped(t, m[0], key, "--dry-run"); code != 0 || !strings.Contains(out, "Nothing was changed") ||
+		!strings.Contains(out, "m2") || !strings.Contains(out, "needs the unlock key whose ID is ") {
 		t.Errorf("recover --dry-run = exit %d, %s", code, out)
 	}
 	out, code := recoverer(t, m[0], key)

@@ -36,15 +36,18 @@ func TestProgressLines(t *testing.T) {
 
 // laggingManager answers for the leader that an update is paused. Its own replica does not know of
 // the pause yet.
-type laggingManager struct{ api.ControlClient }
+type laggingManager struct {
+	api.ControlClient
+	rebalances bool
+}
 
-func (laggingManager) List(_ context.Context, r *api.ListRequest, _ ...grpc.CallOption) (*api.ListReply, error) {
+func (m laggingManager) List(_ context.Context, r *api.ListRequest, _ ...grpc.CallOption) (*api.ListReply, error) {
 	if r.Kind != api.Kind_KIND_SERVICE {
 		return &api.ListReply{}, nil
 	}
 	s := &api.Service{Id: "id", Spec: &api.ServiceSpec{Name: "web", Replicas: 1, Task: &api.TaskSpec{}}}
 	if !r.Local {
-		s.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_PAUSED}
+		s.UpdateStatus = &api.UpdateStatus{State: api.UpdateState_UPDATE_PAUSED, Rebalances: m.rebalances}
 	}
 	return &api.ListReply{Objects: []*api.Object{{Of: &api.Object_Service{Service: s}}}}, nil
 }
@@ -54,13 +57,17 @@ func (laggingManager) Browse(context.Context, *api.BrowseRequest, ...grpc.CallOp
 }
 
 func TestAPauseHasItsWholeHintOnALaggingManager(t *testing.T) {
-	c, cmd := cli.New(nil, io.Discard, io.Discard), &cobra.Command{}
-	var a Flags
-	a.Add(c, cmd)
-	a.detach, c.Timeout = false, PollPeriod
-	cmd.SetContext(t.Context())
-	err := a.Service(t.Context(), &cli.Daemon{Control: laggingManager{}}, "id", "web", "updated")
-	if hint, want := warden.HintOf(err), "`wardenctl service update web`"; !strings.Contains(hint, want) {
-		t.Errorf("Service() = %v with the hint %q, want %s in the hint", err, hint, want)
+	for verb, rebalances := range map[string]bool{"update": false, "rebalance": true} {
+		c, cmd := cli.New(nil, io.Discard, io.Discard), &cobra.Command{}
+		var a Flags
+		a.Add(c, cmd)
+		a.detach, c.Timeout = false, PollPeriod
+		cmd.SetContext(t.Context())
+		err := a.Service(t.Context(), &cli.Daemon{Control: laggingManager{rebalances: rebalances}}, "id", "web", "updated")
+		for _, want := range []string{"`wardenctl service logs web`", "`wardenctl service " + verb + " web`"} {
+			if hint := warden.HintOf(err); !strings.Contains(hint, want) {
+				t.Errorf("Service(a paused %s) = %v with the hint %q, want %s in the hint", verb, err, hint, want)
+			}
+		}
 	}
 }

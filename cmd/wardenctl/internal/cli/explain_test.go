@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"warden"
 )
 
@@ -50,4 +52,28 @@ func TestHintWithoutADaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	check("linux", laptop, &Run{}, fs.ErrNotExist, "choose a context with `wardenctl context use NAME` (you have prod)")
+}
+
+// A login does not help a command for one host, so a laptop is told to start a daemon. The test
+// dials nothing.
+func TestHintOfACommandForOneHost(t *testing.T) {
+	defer func(system, dir string) { goos, stateDir = system, dir }(goos, stateDir)
+	goos, stateDir = "linux", filepath.Join(t.TempDir(), "none")
+	t.Setenv("WARDEN_HOST", "")
+	t.Setenv("WARDEN_CONTEXT", "")
+	t.Setenv("WARDEN_CONFIG", t.TempDir())
+	c, root, swarm, join := &Run{}, &cobra.Command{}, &cobra.Command{Use: "swarm"}, &cobra.Command{Use: "join"}
+	root.AddCommand(swarm)
+	swarm.AddCommand(join)
+	c.KeepToHosts(root)
+	if err := join.PreRunE(join, nil); err != nil {
+		t.Fatal(err)
+	}
+	e, err := c.endpoint()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if hint := warden.HintOf(e.Unreachable(fs.ErrNotExist)); !strings.HasPrefix(hint, "start a daemon") {
+		t.Errorf("the hint of swarm join = %q, want the advice to start a daemon", hint)
+	}
 }
