@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/pflag"
@@ -29,13 +30,18 @@ func parseDataPathPort(text string) (uint32, error) {
 	return api.DataPathOf(uint32(port)).Ports()[0], nil
 }
 
-// knowsIf checks the daemon with cli.Knows if the flag is used.
-func knowsIf(ctx context.Context, d *cli.Daemon, used bool, version uint32, flag string) error {
-	if !used {
+// knows refuses the first used flag that the daemon is too old for. It asks the daemon at most
+// once. Errors: CodeUnsupported.
+func knows(ctx context.Context, d *cli.Daemon, flags []cli.Feature) error {
+	flags = slices.DeleteFunc(flags, func(f cli.Feature) bool { return !f.Used })
+	if len(flags) == 0 {
 		return nil
 	}
 	info, err := d.Info(ctx)
-	return cmp.Or(err, cli.Knows(info, version, flag))
+	for _, f := range flags {
+		err = cmp.Or(err, cli.Knows(info, f.Version, f.Name))
+	}
+	return err
 }
 
 // listenFlag adds --listen-addr.
@@ -45,8 +51,10 @@ func listenFlag(flags *pflag.FlagSet, address *string) {
 			"the node keeps the address until the daemon's --listen changes (default: the daemon's --listen)")
 }
 
+// knowsListen refuses a listen address that the daemon would ignore. The hint also names --listen,
+// which needs no upgrade.
 func knowsListen(ctx context.Context, d *cli.Daemon, address string) error {
-	err := knowsIf(ctx, d, address != "", warden.HabitsVersion, "--listen-addr")
+	err := knows(ctx, d, []cli.Feature{{address != "", warden.HabitsVersion, "--listen-addr"}})
 	if warden.CodeOf(err) == warden.CodeUnsupported {
 		return warden.Hint(err, "start the daemon with --listen, or "+warden.HintOf(err))
 	}

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -155,9 +154,13 @@ func mayGetGuard(ctx context.Context, d *cli.Daemon, settings *api.GuardSettings
 		return nil
 	}
 	info, err := d.Info(ctx)
-	switch err := cmp.Or(err, warden.Wrap("joining", cli.Knows(info, warden.GuardVersion, "guarded zones"))); {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	if err := cli.Knows(info, warden.GuardVersion, "guarded zones"); err != nil {
+		return warden.Wrap("joining", err)
+	}
+	switch {
 	case info.GetNodeId() != "" && info.GetGuard() == nil:
 		return warden.Hint(warden.Errorf(warden.CodeInitialized, "joining",
 			"this node belongs to a cluster already, and a member cannot become guarded"), onlyFreshHosts)

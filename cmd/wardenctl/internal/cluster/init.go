@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -69,11 +68,13 @@ on 51820.`,
 				request.AddressPools = strings.Split(strings.Join(request.AddressPools, ","), ",")
 			}
 			request.HeartbeatNs = int64(beat)
-			if err := cmp.Or(
-				knowsIf(ctx, d, api.DataPathOf(request.DataPathPort) != warden.TunnelPort, warden.DataPathVersion, "--data-path-port"),
-				knowsIf(ctx, d, beat != 0 && beat != warden.HeartbeatPeriod, warden.SilenceVersion, "--dispatcher-heartbeat"),
-				knowsListen(ctx, d, request.Listen),
-			); err != nil {
+			if err := knows(ctx, d, []cli.Feature{
+				{api.DataPathOf(request.DataPathPort) != warden.TunnelPort, warden.DataPathVersion, "--data-path-port"},
+				{beat != 0 && beat != warden.HeartbeatPeriod, warden.SilenceVersion, "--dispatcher-heartbeat"},
+			}); err != nil {
+				return err
+			}
+			if err := knowsListen(ctx, d, request.Listen); err != nil {
 				return err
 			}
 			if !request.Autolock {
