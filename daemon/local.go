@@ -239,7 +239,7 @@ func (l *local) Info(_ context.Context, r *api.InfoRequest) (*api.InfoReply, err
 	return info, nil
 }
 
-// sealedTo returns the recipient of the key file, or nil if there is none.
+// sealedTo returns the recipient to which the key file is sealed, or nil if there is none.
 func (i *identity) sealedTo() *autolock.Recipient {
 	i.mu.Lock()
 	defer i.mu.Unlock()

@@ -156,8 +156,8 @@ func TestNetworkGoesWhileTheDaemonStops(t *testing.T) {
 	}
 }
 
-// The agent reports an eviction in a new goroutine. A daemon that stops before that goroutine runs
-// must keep the network's client for it.
+// The agent reports an eviction in a new goroutine, which needs the network's client. A daemon that
+// stops before the goroutine has run must keep that client until the goroutine is done.
 func TestShutDownWaitsForAnEviction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w wires

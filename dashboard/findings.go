@@ -191,7 +191,8 @@ func (s *scene) findUpdates(f findings, ids []string, services map[string]servic
 		if sv.PausedWithWayBack() {
 			back := "Go back to the last version that worked"
 			if slices.Contains(s.guardedZones(), sv.GetSpec().GetTask().GetZone()) {
-				// Logs can hold escape sequences that forge what the terminal shows a signer.
+				// A signer should use another terminal, because logs that were shown in this one
+				// can hold escape sequences that forge what the signer sees.
 				back += ", as a signer of the zone and in another terminal"
 			}
 			row.Steps = append(row.Steps, s.onService(id, policy.Deploy, back, "service rollback"))

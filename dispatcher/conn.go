@@ -42,7 +42,8 @@ func (w *watched) Close() error {
 	return w.Conn.Close()
 }
 
-// cutShort returns the error for a stream that the node must not end. err is the result of Recv.
+// cutShort returns the error to report when a stream has ended although the node should have kept
+// it open. err is the error from Recv, and may be nil.
 func cutShort(err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return warden.Errorf(warden.CodeUnavailable, "", "the node ended the stream")

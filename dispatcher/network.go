@@ -209,7 +209,7 @@ const (
 	findingTextMax = 1 << 10
 )
 
-// cutFindings cuts the number and the length of findings to their limits.
+// cutFindings returns the first findingsMax findings, with each field truncated to its limit.
 func cutFindings(all []*api.NetworkFinding) (out []*api.NetworkFinding) {
 	for _, f := range all[:min(len(all), findingsMax)] {
 		out = append(out, &api.NetworkFinding{Class: warden.Cut(f.GetClass(), warden.NameMax), Text: warden.Cut(f.GetText(), findingTextMax),

@@ -62,7 +62,7 @@ func TestInfoOfATask(t *testing.T) {
 	}
 }
 
-// The word after "unlock key" must not pass for the key itself.
+// The message must say that it shows the key's ID, so that no reader mistakes the ID for the key.
 func TestInfoOfALockedManagerNamesTheKeyByItsID(t *testing.T) {
 	info, _ := new(request).swarmInfo(t.Context(), host{InfoReply: &api.InfoReply{State: "locked", UnlockKeyId: "key1"}})
 	if want := "the unlock key whose ID is key1"; !strings.Contains(info.Error, want) {

@@ -9,8 +9,9 @@ import (
 	"warden"
 )
 
-// splitZones separates the labels of a new network, secret or config from the sorted zones that
-// ZonesLabel names. Without that label, the object gets the zone of the options.
+// splitZones takes the labels of a new network, secret or config. It returns the labels without
+// ZonesLabel, and the sorted zones that ZonesLabel names. If the label is missing or empty, the
+// object gets opt.Zone, or else the default zone.
 func splitZones(labels map[string]string, opt Options) (rest map[string]string, zones []string, found Findings) {
 	rest = maps.Clone(labels)
 	delete(rest, ZonesLabel)

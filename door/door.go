@@ -302,7 +302,7 @@ func (s *Server) greet(ctx context.Context, c *Conn) (serve func()) {
 	return func() { s.serve(ctx, c, first) }
 }
 
-// refused passes err to Config.Refused, unless one of them is nil.
+// refused passes err to Config.Refused. It does nothing if err or Config.Refused is nil.
 func (s *Server) refused(c *Conn, err error) {
 	if err != nil && s.cfg.Refused != nil {
 		s.cfg.Refused(c.Door, c.ID, c.Remote, err)

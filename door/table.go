@@ -14,8 +14,8 @@ type table struct {
 	n    int
 }
 
-// add adds c, unless id has ownMax connections or the table has allMax. It returns the two numbers
-// from before the call.
+// add adds c, unless id already has ownMax connections or the table has allMax. own and all are the
+// numbers of connections that id and the whole table had before the call.
 func (t *table) add(id string, c *Conn, ownMax, allMax int) (own, all int, added bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

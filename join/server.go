@@ -292,6 +292,7 @@ func remoteIP(conn *tls.Conn) netip.Addr {
 	if a, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		return a.AddrPort().Addr().Unmap().WithZone("")
 	}
-	ap, _ := netip.ParseAddrPort(conn.RemoteAddr().String()) // zero without an IP address
+	// ap is zero if the remote address is not an IP address with a port.
+	ap, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
 	return ap.Addr().Unmap().WithZone("")
 }

@@ -62,8 +62,8 @@ func (f Folder) path(name, suffix string) string {
 	return strings.TrimSuffix(f.Locate("contexts", name+".json"), ".json") + suffix
 }
 
-// erase removes a file from the folder, and from the roaming profile. Locate finds the roaming copy
-// once the folder's own file is gone.
+// erase removes a file from the folder, and from the roaming profile. The second call of Locate
+// returns the roaming copy, because the folder's own file is gone by then.
 func (f Folder) erase(elements ...string) error {
 	if err := durable.RemoveAll(f.Locate(elements...)); err != nil || f.roaming() == f {
 		return err

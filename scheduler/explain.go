@@ -240,14 +240,16 @@ var (
 	nodeLacks = link{"without ", "lacks "}
 )
 
-// fault says why the nodes were rejected. The text has two parts: the link, such as nodeLacks, and
-// the rest, such as "disk space". A phrase and a sentence share the rest.
+// fault says why the nodes were rejected. It returns a link and the text that follows the link. For
+// example, nodeLacks and "disk space" make both the phrase "2 nodes without disk space" and the
+// sentence "the node lacks disk space".
 func (r refused) fault(g *Group) (link, string) {
 	most := ""
 	if r.nodes != 1 {
 		most = "at most "
 	}
-	// The phrase and the sentence share no ending, so the link has the whole text.
+	// A shortage reads "with X free, Y needed" in a phrase, and "has X free, but the task needs Y"
+	// in a sentence. The endings differ, so the link holds the whole text.
 	short := func(free, needed string) (link, string) {
 		return link{"with " + most + free + " free, " + needed + " needed", "has " + free + " free, but the task needs " + needed}, ""
 	}

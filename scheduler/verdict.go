@@ -12,7 +12,7 @@ type Verdict struct {
 	NodeID string
 	Fits   bool
 	// Why describes the first filter that rejects the node. Its text is a sentence, such as "the
-	// node is down". If the node fits, Why is zero or names its short disk.
+	// node is down". If the node fits, Why is zero or says that the node is short of disk space.
 	Why warden.Reason
 }
 

@@ -78,7 +78,7 @@ func fieldName(f protoreflect.FieldDescriptor) string {
 	return strings.NewReplacer("_ns", "", "nano_", "", "secret_name", "name", "network_name", "name").Replace(string(f.Name()))
 }
 
-// mapFields returns the differences between two maps. With hidden, it leaves out the values.
+// mapFields returns the differences between two maps. If hidden is true, it omits the values.
 func mapFields(name string, old, next map[string]string, hidden bool) (all []Field) {
 	for _, k := range slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(next))))) {
 		a, had := old[k]

@@ -10,8 +10,9 @@ import (
 	"warden/internal/tally"
 )
 
-// watchedLogs times each write of log entries, and records the error of the last one. raft only
-// logs such an error, while a leader steps down and a follower falls behind.
+// watchedLogs times each write of log entries, and records the error of the last write. The raft
+// library only logs such an error, although the failure makes a leader step down and a follower
+// fall behind.
 type watchedLogs struct {
 	raft.LogStore
 	took    *tally.Histogram

@@ -29,8 +29,8 @@ type devNode struct {
 	conn   *grpc.ClientConn
 }
 
-// start runs the daemon as a child process, in a session of its own. A second start continues the
-// log of the first.
+// start runs the daemon as a child process, in a session of its own. After a restart, the daemon
+// appends to the log file of its earlier run.
 func (n *devNode) start() error {
 	op := "starting " + n.name
 	if err := os.MkdirAll(n.dir, 0o700); err != nil {

@@ -9,7 +9,8 @@ func Notify(c chan<- struct{}) {
 	}
 }
 
-// IsClosed reports whether c is closed. Nothing may be sent on c.
+// IsClosed reports whether c is closed. Use it only for a channel on which no value is ever sent:
+// it would consume the value and report true.
 func IsClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:

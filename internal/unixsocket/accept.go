@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Accept returns the next connection. It waits while file descriptors or memory are short.
+// Accept returns the next connection. While the process or the system is out of file descriptors or
+// memory, it retries once a second.
 func Accept(l net.Listener) (net.Conn, error) {
 	for {
 		c, err := l.Accept()

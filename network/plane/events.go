@@ -12,9 +12,9 @@ import (
 // watchHost calls changed whenever a device, an address, a route or a policy rule is deleted on the
 // host, whether or not it belongs to Warden. Calling stop ends the watch.
 //
-// Additions break nothing that needs an immediate repair. The packet filter is not watched, because
-// a subscriber makes every change of a set element more expensive. Package rules polls the filter
-// instead.
+// Additions are ignored, because they break nothing that needs an immediate repair. The packet
+// filter is not watched, because a subscriber to its events makes every change of a set element
+// more expensive. Package rules polls the filter instead.
 func watchHost(changed func()) (stop func(), err error) {
 	c, err := netlink.Dial(unix.NETLINK_ROUTE, nil)
 	if err != nil {

@@ -98,7 +98,7 @@ func (h *Host) applyPeers(s *network.State, d network.Delta, ways Ways) {
 		in := scope.Peers[e.ID]
 		p := peer{number: in.GetNumber(), blocks: prefixes(in.GetBlocks())}
 		p.address, _ = parse4(in.GetAddress())
-		// only tunnel traffic uses IPv6
+		// Only tunnel traffic uses IPv6, so the peer's IPv4 addresses are enough here.
 		p.ips, p.said = addresses4(in.GetIps()), addresses4(in.GetSaidIps())
 		if p.number != h.own.number && p.address != 0 && ways != nil {
 			p.device = ways(e.ID)

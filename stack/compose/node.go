@@ -186,7 +186,7 @@ func (n *node) path() string {
 	return above + "." + printable(n.name)
 }
 
-// place returns FILE:LINE.
+// place returns the position of n in its Compose file, as FILE:LINE.
 func (n *node) place() string { return n.at.File + ":" + strconv.Itoa(n.at.Line) }
 
 // shown quotes a scalar for a message, without the value of any variable.

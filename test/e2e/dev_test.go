@@ -96,7 +96,8 @@ func TestDev(t *testing.T) {
 		groups := bed.Cgroups(dir)
 		s.run("kill -" + signal + " " + pid)
 		s.awaitNoTrace()
-		// Only a directory that the user has named stays.
+		// `warden dev` must remove its cgroups and its directory, unless the user named the
+		// directory.
 		for _, path := range append(groups, dir) {
 			if _, err := os.Stat(path); (err == nil) != (path == scratch) {
 				t.Errorf("after SIG%s, Stat(%s) = %v", signal, path, err)

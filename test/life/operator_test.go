@@ -111,8 +111,8 @@ func (s *story) rotateWith(wardenctl func(args ...string) (string, error), secre
 	}
 }
 
-// lockedWords matches the advice for a locked manager, in the words of the last release and of this
-// one.
+// lockedWords matches the advice for unlocking a manager, as either the previous release or the
+// current release words it.
 var lockedWords = regexp.MustCompile("unlock it with `wardenctl swarm unlock`" +
 	`(?: and the key|, which asks for the unlock key whose ID is) (\w+)`)
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// skipRecorder notes a skip instead of ending the test.
+// skipRecorder is a testing.TB that records a call of Skipf instead of ending the test.
 type skipRecorder struct {
 	testing.TB
 	hasSkipped bool

@@ -35,7 +35,7 @@ func readTables(src source) (tables, error) {
 	found := tables{}
 	for _, f := range src.functions("wardenctl") {
 		if f.Name.Name == "Table" {
-			continue // Its callers name the columns.
+			continue // The callers of ui.Table name the columns.
 		}
 		r := tableReader{lists: map[string][]string{}}
 		for n := range ast.Preorder(f) {
@@ -54,8 +54,8 @@ func readTables(src source) (tables, error) {
 	return found, nil
 }
 
-// unexported returns a name with a small first letter. A table thus keeps its name when its
-// function moves to another package of wardenctl and is exported there.
+// unexported returns name with its first letter in lower case. A table is named after its function,
+// and so keeps its name when the function moves to another package of wardenctl and is exported.
 func unexported(name string) string { return strings.ToLower(name[:1]) + name[1:] }
 
 // A tableReader collects the table of one function from the function's nodes, in source order.

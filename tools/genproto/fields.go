@@ -20,7 +20,8 @@ const (
 	fieldRulesFile = "field_rules.proto"
 	isOption       = 51100
 	fieldsOption   = 51101
-	// listedMax is how many fields take default words from their message. It never grows.
+	// listedMax limits how many fields may take their rules from the (fields) option of their
+	// message. Never raise the limit: a new field must state its own rules.
 	listedMax = 500
 )
 
@@ -46,7 +47,8 @@ func parseRule(words []string) (fieldRule, error) {
 		var err error
 		switch key {
 		case "since":
-			// No apply version is 0, and the generated table would read 013 as an octal number.
+			// Refuse a leading zero: 0 is not an apply version, and the generated table would read
+			// 013 as an octal number.
 			if _, err = strconv.ParseUint(value, 10, 32); strings.HasPrefix(value, "0") {
 				value = ""
 			}

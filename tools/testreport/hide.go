@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// hiddenVar is the environment variable that tells testcluster.Need the folder of the stand-ins. A
-// task has a PATH of its own, so no stand-in would notice that a test runs a hidden program as a
-// task.
+// hiddenVar names the environment variable that tells testcluster.Need which folder holds the
+// stand-ins for hidden programs (see standIn). The stand-ins alone are not enough: a task has its
+// own PATH, so a test that runs a hidden program as a task would bypass them.
 const hiddenVar = "WARDEN_TEST_HIDDEN"
 
 // standIn takes the place of a hidden program. It records the call, because a test may ignore the

@@ -34,9 +34,9 @@ var modes = []mode{
 
 const lanes = 3
 
-// plan returns the commands of each lane. Together they run each chosen test once. The argument all
-// has the tests of every tier, goTest is `go test` with its flags, and wrapper is its -exec
-// command.
+// plan returns the commands of each lane. Together the commands run each chosen test once. The
+// parameter all lists the tests of every tier, goTest is `go test` with its flags, and wrapper is
+// the command for its -exec flag.
 //
 // One command tests many packages, because each start of the go command costs a second. The flag
 // -run cannot select the tests: it applies to all these packages, and tests in different packages

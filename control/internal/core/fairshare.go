@@ -15,7 +15,8 @@ type Shares struct {
 	Resolves fairshare.Share // calls that contact a registry
 	Execs    fairshare.Share // commands in tasks
 	Backups  fairshare.Share // backups that go to operators; each one holds an old view in memory
-	// SocketBackups is separate from Backups, so that no operator can hold up the socket's backups.
+	// SocketBackups limits the backups that are requested over the local socket. It is separate
+	// from Backups, so that no operator can delay those backups.
 	SocketBackups fairshare.Share
 	Logs          fairshare.Share // logs of tasks that are being read
 	// AuditChecks and Pushes are queues in front of work that a manager does for one call at a

@@ -29,9 +29,11 @@ func TestRulesFitTheAuditLogAndTheVersions(t *testing.T) {
 	}
 }
 
-// Every new call states its first version, even a read, on which the version has no effect.
+// The rule of every new call must set `since`, the first apply version that has the call. This
+// holds even for a call that only reads, although `since` has no effect on such a call.
 func TestANewCallStatesItsFirstVersion(t *testing.T) {
-	const withoutMax = 50 // the older calls without one; this number never grows
+	// withoutMax is the number of older calls whose rule lacks `since`. Never raise it.
+	const withoutMax = 50
 	without := 0
 	for method, rule := range Rules {
 		if strings.HasPrefix(method, "/warden.v1.Control/") && rule.Since == 0 {

@@ -17,7 +17,7 @@ type Feature struct {
 	why   string
 }
 
-// The features.
+// Each feature has the apply version that introduced it, and the reason that a refusal gives.
 var (
 	Networks    = Feature{warden.NetworksVersion, "networks and ports become available when all managers are upgraded"}
 	Containers  = Feature{warden.ContainersVersion, "older managers would ignore its container settings"}
@@ -33,7 +33,8 @@ var (
 	LostVolumes = Feature{warden.LostVolumesVersion, "older managers do not keep track of lost volumes"}
 )
 
-// Refusal returns the error for the feature.
+// Refusal returns an error that says why the feature is unavailable, with a hint to upgrade all
+// managers.
 func (f Feature) Refusal(op string) error { return Upgrade(op, "%s", f.why) }
 
 // Check refuses the feature if the apply version predates it.

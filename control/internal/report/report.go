@@ -38,7 +38,8 @@ func Hosts(nodes []*api.Node) string {
 	return Some(names)
 }
 
-// Line returns a line that has some of the names between two texts, or nil if there are no names.
+// Line returns a single line that consists of before, Some(names) and after. It returns nil if
+// there are no names.
 func Line(before string, names []string, after string) []string {
 	if len(names) == 0 {
 		return nil
@@ -46,7 +47,8 @@ func Line(before string, names []string, after string) []string {
 	return []string{before + Some(names) + after}
 }
 
-// First keeps at most shown lines. A last line, made by format, counts the others.
+// First returns the first lines, at most as many as shown. If it omits any, it appends a line that
+// gives their number; format has one %d for that number.
 func First(lines []string, shown int, format string) []string {
 	if len(lines) <= shown {
 		return lines

@@ -22,8 +22,8 @@ import (
 	"warden/store"
 )
 
-// Secrets and configs differ only in how their values are handled. The call's rule selects one of
-// the two.
+// Secrets and configs share their handlers, because they differ only in how their values are
+// handled. The call's rule tells a handler whether it works on a secret or on a config.
 
 func CreateConfig(ctx context.Context, s *core.Call, r *api.CreateSecretRequest) (*api.ChangeReply, error) {
 	return CreateSecret(ctx, s, r)
@@ -244,7 +244,8 @@ func rotation(v *store.View, id string, version, index uint64) *api.RotateSecret
 	return reply
 }
 
-// rotatedAt returns the version that the command with the index has created, or 0.
+// rotatedAt returns the version of the secret that was created by the command at the given log
+// index, or 0 if there is none.
 func rotatedAt(v *store.View, secretID string, index uint64) uint64 {
 	resealed := false
 	for _, sv := range v.SecretVersions(secretID) {
@@ -401,8 +402,8 @@ func mayRemove(v *store.View, op string, secret *api.Secret, version uint64) err
 	return nil
 }
 
-// SecretUses returns the users of each version of the secrets or configs, oldest version first.
-// The secrets keep their order.
+// SecretUses returns the users of each version of the given secrets or configs. The result lists
+// the secrets in the given order, and the versions of each secret oldest first.
 func SecretUses(v *store.View, of []*api.Secret) []*api.SecretUse {
 	var all []*api.SecretUse
 	for _, s := range of {

@@ -43,7 +43,8 @@ func checkReservedNames(op string, spec *api.ServiceSpec, now *api.TaskSpec) err
 	return nil
 }
 
-// furtherNames returns the aliases of a service, and the further DNS names of its identity.
+// furtherNames returns a service's network aliases, and the extra DNS names that its spec requests
+// for its identity.
 func furtherNames(t *api.TaskSpec) []string {
 	names := slices.Clone(t.GetIdentity().GetDnsNames())
 	for _, a := range t.GetNetwork().GetNetworks() {

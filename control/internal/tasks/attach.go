@@ -14,7 +14,9 @@ import (
 	"warden/store"
 )
 
-const attachesMax = 1024 // attached and waiting clients of one manager
+// attachesMax limits the calls of Attach that one manager serves at a time. A client counts both
+// while it is attached and while it waits for its task to reach a node.
+const attachesMax = 1024
 
 // attaches counts the calls of Attach in progress.
 type attaches struct{ atomic.Int64 }

@@ -153,7 +153,8 @@ func whichSlot(v *store.View, n *api.Node, volume string, slots []*api.Task) err
 
 // slotCommands returns a hint with the command for each of the first slots.
 func slotCommands(v *store.View, n *api.Node, volume string, slots []*api.Task) string {
-	commands := make([]string, len(slots)) // The commands that are not shown are only counted.
+	// The entries after the first VolumesShown stay empty, because namelist.Some only counts them.
+	commands := make([]string, len(slots))
 	for i, t := range slots[:min(len(slots), report.VolumesShown)] {
 		commands[i] = confirmCommand(v, n, "--for "+slotName(t.ServiceName, t.Slot)+" "+volume)
 	}

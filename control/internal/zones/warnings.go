@@ -112,8 +112,9 @@ func olderNodes(v *store.View, z *api.Zone, version uint32) []string {
 	return lookup.OlderNodes(v.Nodes(), version, func(n *api.Node) bool { return n.Zone == z.Name })
 }
 
-// setuidWarnings names what a change of a zone's rule for set-uid programs does not reach: the
-// running tasks, and the nodes that are too old to allow such programs.
+// setuidWarnings returns the warnings for a change of a zone's rule for set-uid programs. They name
+// the services whose running tasks keep the old rule, and the nodes that are too old to allow such
+// programs.
 func setuidWarnings(v *store.View, now, next *api.Zone) (warnings []string) {
 	allowed := next.GetTaskPolicy().GetSetuidAllowed()
 	if allowed == now.GetTaskPolicy().GetSetuidAllowed() {

@@ -70,7 +70,8 @@ func accept(l net.Listener, answer func(*link)) error {
 		if err != nil {
 			return err
 		}
-		go answer(&link{Conn: conn}) // ends with the connection at the latest
+		// The goroutine ends when the connection is closed, unless answer returns earlier.
+		go answer(&link{Conn: conn})
 	}
 }
 

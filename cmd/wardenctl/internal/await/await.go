@@ -32,7 +32,7 @@ type Flags struct {
 	Quiet  bool // show no progress
 }
 
-// Add declares --detach.
+// Add declares the flag --detach on cmd, and keeps c and cmd for the wait.
 func (a *Flags) Add(c *cli.Run, cmd *cobra.Command) {
 	a.C, a.cmd = c, cmd
 	cmd.Flags().BoolVarP(&a.detach, "detach", "d", true,
@@ -192,7 +192,7 @@ func PauseHint(ctx context.Context, d *cli.Daemon, s *api.Service) string {
 	return pauseHint(ctx, d, whole)
 }
 
-// pauseHint is like PauseHint, for the whole record of a service.
+// pauseHint is like PauseHint, but does not fetch the service: s must be its complete record.
 func pauseHint(ctx context.Context, d *cli.Daemon, s *api.Service) string {
 	zone, _ := cli.One(ctx, d, api.Kind_KIND_ZONE, true, (*api.Object).GetZone, cmp.Or(s.GetSpec().GetTask().GetZone(), warden.DefaultZone))
 	return s.PauseHint(zone.GetGuard() != nil)

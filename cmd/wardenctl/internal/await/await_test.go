@@ -34,8 +34,8 @@ func TestProgressLines(t *testing.T) {
 	}
 }
 
-// laggingManager answers for the leader that an update is paused. Its own replica does not know of
-// the pause yet.
+// laggingManager is a fake manager whose replica is behind the leader. A read through the leader
+// shows a paused update, but a local read does not show the pause yet.
 type laggingManager struct {
 	api.ControlClient
 	rebalances bool

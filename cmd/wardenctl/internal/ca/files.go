@@ -61,7 +61,7 @@ func (k *KeyFiles) passphrase(ctx context.Context, what string) (text []byte, er
 	return bytes.Clone(k.given), err
 }
 
-// Wipe clears the passphrases.
+// Wipe overwrites the passphrases that k holds in memory with zeros.
 func (k *KeyFiles) Wipe() { clear(k.given); clear(k.sealWith) }
 
 // Prepare checks the flags and asks for the passphrase of --root-out. It runs before the first call

@@ -95,7 +95,8 @@ func (n noHost) Invoke(ctx context.Context, method string, _, reply any, _ ...gr
 	proto.Merge(reply.(proto.Message), &api.InfoReply{
 		State: "running", Role: api.Role_ROLE_MANAGER, ClusterId: me.GetClusterId(), NodeId: me.GetNodeId(), Hostname: me.GetHostname(),
 		Address: n.d.Remote.Address(), Version: me.GetVersion(), Executor: me.GetExecutor(),
-		// Managers of 0.3, the first release with operators, do not report their apply version.
+		// Managers of release 0.3 do not report their apply version. No older manager can answer
+		// here, because 0.3 is the first release with operators.
 		ApplyVersion: cmp.Or(me.GetApplyVersion(), warden.GuardVersion),
 	})
 	return nil

@@ -197,7 +197,8 @@ func (c *Run) call(f action, by bound) func(*cobra.Command, []string) error {
 // Ongoing marks an error that ended a wait. The command's change stays in effect despite the error.
 func Ongoing(err error) error { return OngoingError{err} }
 
-// OngoingError is the result of Ongoing.
+// OngoingError wraps an error that ended a command's wait, such as an interrupt. The change that
+// the command made before the wait stays in effect.
 type OngoingError struct{ error }
 
 func (o OngoingError) Unwrap() error { return o.error }

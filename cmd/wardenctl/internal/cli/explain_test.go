@@ -54,8 +54,8 @@ func TestHintWithoutADaemon(t *testing.T) {
 	check("linux", laptop, &Run{}, fs.ErrNotExist, "choose a context with `wardenctl context use NAME` (you have prod)")
 }
 
-// A login does not help a command for one host, so a laptop is told to start a daemon. The test
-// dials nothing.
+// Some commands, such as `swarm join`, act on one host, so logging in to a cluster does not help.
+// On a machine without a daemon, their hint says to start one. The test opens no connection.
 func TestHintOfACommandForOneHost(t *testing.T) {
 	defer func(system, dir string) { goos, stateDir = system, dir }(goos, stateDir)
 	goos, stateDir = "linux", filepath.Join(t.TempDir(), "none")

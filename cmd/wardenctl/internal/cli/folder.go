@@ -26,7 +26,7 @@ type Signing struct {
 	Deadline *pausable      // nil unless --timeout runs for a command that may ask
 }
 
-// SignFlags adds the flags of a command that calls signing.Sign.
+// SignFlags adds --propose and --yes to a command that calls signing.Sign.
 func (c *Run) SignFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&c.Signing.Propose, "propose", "",
 		"in a guarded zone, change nothing, and write the change to `FILE` for \"wardenctl zone sign\"")

@@ -148,7 +148,9 @@ func (d *Daemon) NeedsIf(ctx context.Context, used bool, version uint32, feature
 	return d.Needs(ctx, version, feature)
 }
 
-// Feature holds the arguments of NeedsIf. It is an alias, so vet accepts literals without keys.
+// Feature describes a feature for NeedsAll: whether the command uses it, the apply version that it
+// needs, and its name in errors. The type is an alias, so that `go vet` accepts literals without
+// field names.
 type Feature = struct {
 	Used    bool
 	Version uint32
@@ -170,8 +172,8 @@ func NotUpgraded(feature string) error {
 		"`wardenctl status` names the managers that are not upgraded yet")
 }
 
-// Knows refuses a feature that the daemon would ignore, because the daemon is older than the apply
-// version. Errors: CodeUnsupported.
+// Knows returns an error if the daemon's apply version is lower than version, because such a daemon
+// would ignore the feature. Errors: CodeUnsupported.
 func Knows(info *api.InfoReply, version uint32, feature string) error {
 	if info.GetApplyVersion() >= version {
 		return nil
@@ -197,7 +199,7 @@ func (d *Daemon) Info(ctx context.Context) (*api.InfoReply, error) {
 	return d.Local.Info(ctx, &api.InfoRequest{})
 }
 
-// RemoveCall is a method such as api.ControlClient.RemoveZone.
+// RemoveCall is an API method that removes one object, such as api.ControlClient.RemoveZone.
 type RemoveCall func(api.ControlClient, context.Context, *api.ReferenceRequest, ...grpc.CallOption) (*api.ChangeReply, error)
 
 // Removal is the body of "rm REFERENCE...": it prints each reference as it was given.

@@ -29,8 +29,9 @@ type Run struct {
 	NoHelp    error  // the error if --help was given for an unknown command
 	Signing   Signing
 	forHost   bool // the command is one of hostCommands, for which a login does not help
-	// An exported context may be a pipe, so SignerPaths and Connect share one reading of it. unused
-	// is the same client until Connect takes it.
+	// An exported context may come from a pipe, which can be read only once. SignerPaths and
+	// Connect therefore share one client, which is kept in opened. If SignerPaths opens the client,
+	// the field unused also holds it until Connect takes it.
 	opened, unused *remote.Client
 }
 

@@ -250,8 +250,8 @@ func (h *health) identityExpires() int64 {
 	return clusterhealth.Earlier(h.cluster.GetIdentityExpiresNs(), h.info.GetFacts().GetNode().GetIdentityExpiresNs())
 }
 
-// lastBackupText returns the line of `status` about backups. It returns "" if the cluster has never
-// used backups, or if the caller may not know.
+// lastBackupText returns the line that `status` prints about backups. It returns "" if the cluster
+// has never used backups, or if the user has no permission to see facts about them.
 func lastBackupText(f *api.ClusterFacts, now time.Time) string {
 	switch last := f.GetLastBackupNs(); {
 	case last != 0:

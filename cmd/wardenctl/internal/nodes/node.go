@@ -70,7 +70,8 @@ func NodeListing(nodes *cli.Lines, self string, bare bool) ui.Listing {
 	}
 }
 
-// Row returns the row of one node. See NodeListing for bare.
+// Row returns the table row of one node. Unless bare is set, the row marks the local node, whose ID
+// is self, and shows a pending zone move next to the zone.
 func Row(line *api.Line, self string, bare bool) ui.Row {
 	n, st := line.GetObject().GetNode(), line.GetNode()
 	id := n.GetId()
@@ -122,7 +123,8 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 			return nil, err
 		}
 		var blocks []*api.AddressBlock
-		// otherwise the node has no address blocks, and the manager may be too old to list them
+		// A node without network settings has no address blocks. Skip the request for such a node,
+		// because the manager may be too old to list address blocks.
 		if n.GetNetwork() != nil {
 			if blocks, err = cli.Listed(ctx, d, api.Kind_KIND_ADDRESS_BLOCK, false, (*api.Object).GetAddressBlock, n.GetId()); err != nil {
 				return nil, err
@@ -279,8 +281,8 @@ remaining managers would have no majority.`
 // several nodes may pass through even numbers, and only the final number matters.
 type managerCount struct{ warning string }
 
-// changed takes the warnings of a call that has changed the number of managers. It keeps the
-// warning about the number, and returns the others.
+// changed takes the warnings of a call that has changed the number of managers. It stores the
+// warning about that number in m, in place of any earlier one, and returns the other warnings.
 func (m *managerCount) changed(warnings []string) (others []string) {
 	m.warning = ""
 	for _, w := range warnings {

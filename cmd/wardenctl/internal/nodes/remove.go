@@ -227,9 +227,9 @@ func askAboutFolders(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string,
 	return c.Confirm(ctx, "Remove the node now?")
 }
 
-// previewRemoval prints what the removal of the node would stop. The client works that out from the
-// records, because an older manager would take a request for a dry run as a request to remove the
-// node.
+// previewRemoval prints what would stop working if the node were removed. The client computes the
+// preview from the cluster's records, because an older manager would treat a request for a dry run
+// as a request to remove the node.
 func previewRemoval(ctx context.Context, c *cli.Run, d *cli.Daemon, ref string, compromised bool) error {
 	n, state, err := d.Node(ctx, ref, false)
 	if err != nil {

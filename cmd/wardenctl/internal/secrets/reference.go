@@ -73,7 +73,8 @@ func Following(r *api.SecretReference, t *api.TaskSpec) string {
 	return fmt.Sprintf("source=%s,target=%s,uid=%d,gid=%d,mode=%04o", r.GetSecretName(), r.GetTarget(), r.GetUid(), r.GetGid(), mode)
 }
 
-// SetField sets the field of ref that a key of the long form names.
+// SetField sets one field of ref from a key=value pair of a reference's long form, such as
+// "source=db,mode=0400".
 func SetField(ref *api.SecretReference, key, value string) error {
 	switch key {
 	case "source":

@@ -219,9 +219,9 @@ func (u *serviceChange) checkFiles(noun, form string, add, remove []string) erro
 	return nil
 }
 
-// apply applies the flags to spec, and returns the entries to remove that it did not find. The maps
-// hold the secrets and configs to add, keyed by the reference as typed. The manager resolves any
-// reference that is not in these maps. Pure.
+// apply applies the flags to spec. It returns the entries that the flags ask to remove but that
+// spec does not have. The maps hold the secrets and configs to add, keyed by the reference as
+// typed. The manager resolves any reference that is not in these maps. Pure.
 func (u *serviceChange) apply(spec *api.ServiceSpec, secretRecords, configRecords map[string]*api.Secret) (missing []string) {
 	t := spec.GetTask()
 	if t.Resources == nil && slices.ContainsFunc([]string{"reserve-cpu", "reserve-memory", "limit-cpu", "limit-memory"}, u.given) {
@@ -351,7 +351,8 @@ func relabel[V any](labels *map[string]V, what string, remove []string, add map[
 	return missing
 }
 
-// drop removes the entries that fit. If no entry fits, it reports name as missing.
+// drop removes from list the entries for which fits returns true. If there are none, it returns
+// name as the missing entry.
 func drop[T any](list *[]T, fits func(T) bool, name string) (missing []string) {
 	if !slices.ContainsFunc(*list, fits) {
 		return []string{name}

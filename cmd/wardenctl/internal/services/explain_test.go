@@ -14,7 +14,8 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 )
 
-// crashing is a manager whose only service has a failed task. It answers Browse through List.
+// crashing is a fake manager whose only service has a failed task. It does not implement Browse, so
+// the client falls back to List.
 type crashing struct {
 	api.ControlClient
 	update api.UpdateState

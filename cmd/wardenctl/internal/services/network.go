@@ -170,7 +170,7 @@ func (n *networkChange) join(net *api.TaskNetwork) {
 // publish applies the port flags to spec. A new port replaces any port with the same published
 // number.
 func (n *networkChange) publish(spec *api.ServiceSpec) (missing []string) {
-	const portsShown = 10 // more missing ports than this share one warning
+	const portsShown = 10 // if more ports than this are missing, one warning covers them all
 	var absent []string
 	for _, gone := range n.unport {
 		same := func(p *api.PortConfig) bool {

@@ -39,7 +39,8 @@ func (u *serviceChange) completeOrder(c *cli.Run, ctx context.Context, d *cli.Da
 	return spec, err
 }
 
-// namedFiles is like files for a guarded zone, where a reference is always a name.
+// namedFiles returns a record with only a name for each reference to a secret or config, keyed by
+// that name. It needs no lookup, because a reference in a guarded zone is always a name.
 func namedFiles(references []string) map[string]*api.Secret {
 	all := map[string]*api.Secret{}
 	for _, s := range references {

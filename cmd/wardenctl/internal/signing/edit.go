@@ -17,7 +17,7 @@ import (
 	"warden/remote"
 )
 
-// Edit is a change in a guarded zone.
+// Edit pairs the changes that a command collects for signing with the guarded zone they apply to.
 type Edit struct {
 	*deploy.Edit
 	Zone *signer.Zone

@@ -142,9 +142,9 @@ func CreateKeyFile(path string, keys *guard.Keys) error {
 	return durable.WriteNew("writing the zone key", path, data)
 }
 
-// Each zone key that "zone rotate-key" has outdated on this machine has a note among the user's
-// settings. The note is named after the public ID of the outdated key, so it stops counting when
-// the owners sign another key. It holds the path of the key file.
+// When "zone rotate-key" replaces a zone key on this machine, it writes a note in the user's
+// settings folder. The note is a file that holds the path of the key file. Its name is the public
+// ID of the replaced key, so the note no longer applies once the owners sign another key.
 const (
 	rotatedKeysDir = "rotated-keys"
 	rotatedNoteMax = 4096

@@ -16,9 +16,10 @@ import (
 	"warden/internal/durable"
 )
 
-// Sign shows a draft, signs it, stores the entry in the folder, and pushes the charter. The caller
-// then makes the ordinary calls. With --propose, Sign only writes a file, and reports false. An
-// empty draft needs no signature, but an earlier entry may still need the push.
+// Sign shows a draft, signs it, stores the signed entry in the guard folder, and pushes the charter
+// to the cluster. The caller then makes any API calls that the change needs, as in a zone that is
+// not guarded. With --propose, Sign at most writes a proposal file, and returns false. An empty
+// draft needs no signature, but an earlier entry may still need to be pushed.
 func Sign(ctx context.Context, c *cli.Run, d *cli.Daemon, z *signer.Zone, draft *guard.Draft) (signed bool, err error) {
 	if draft.Empty() {
 		if Proposes(c) {

@@ -133,8 +133,8 @@ func stackLines(ctx context.Context, d *cli.Daemon, kind api.Kind, name string, 
 	return d.AllLines(ctx, &api.BrowseRequest{Kind: kind, Local: local, Filters: []*api.Filter{stack.Filter(name)}})
 }
 
-// takesStacks is like opt.Takes for at least one name of a stack. An empty name usually comes from
-// a shell variable that is not set.
+// takesStacks returns a check that a command has between one and most stack names, as opt.Takes
+// does. The check also refuses an empty name, which usually comes from an unset shell variable.
 func takesStacks(most int) cobra.PositionalArgs {
 	return cobra.MatchAll(opt.Takes(1, most), func(cmd *cobra.Command, args []string) error {
 		if slices.ContainsFunc(args, func(name string) bool { return strings.TrimSpace(name) == "" }) {

@@ -48,7 +48,8 @@ func (emptyCluster) List(context.Context, *api.ListRequest, ...grpc.CallOption) 
 	return &api.ListReply{}, nil
 }
 
-// A paused rebalance has nothing to do with the stack file.
+// The hint for a paused update mentions the stack file. The hint for a paused rebalance does not,
+// because the file did not cause the rebalance.
 func TestOnlyAPausedUpdateBlamesTheFile(t *testing.T) {
 	for verdict, want := range map[convergence.Verdict]bool{convergence.Paused: true, convergence.RebalancePaused: false} {
 		s := &stack.Watched{Change: &stack.Change{Name: "web"}, Service: &api.Service{}, Progress: convergence.Progress{Verdict: verdict}}

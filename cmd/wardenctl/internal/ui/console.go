@@ -20,7 +20,7 @@ type Console struct {
 	Stdin  io.Reader
 	Stdout *CheckedWriter
 	Stderr io.Writer
-	asks   *prompt.Terminal // see Terminal
+	asks   *prompt.Terminal // the prompter that Terminal creates on first use
 }
 
 // Warn prints a warning; the command goes on.
@@ -86,7 +86,8 @@ func (c *Console) Changed(reply *api.ChangeReply) {
 	c.Silent(reply.GetSilentManagers())
 }
 
-// Outcome prints the warnings of a change, and returns its error.
+// Outcome takes the results of an API call that makes a change. It prints the warnings in reply,
+// and returns err unchanged.
 func (c *Console) Outcome(reply *api.ChangeReply, err error) error {
 	c.Changed(reply)
 	return err

@@ -186,7 +186,7 @@ func screenWidth(text string) (n int) {
 	last := 0 // the width of the last character
 	for _, r := range text {
 		switch kind := width.LookupRune(r).Kind(); {
-		case r == '\ufe0f' && last == 1: // makes a narrow character a wide emoji
+		case r == '\ufe0f' && last == 1: // U+FE0F turns a narrow character into a wide emoji
 			n, last = n+1, 2
 		case r > unicode.MaxASCII && unicode.In(r, unicode.Mn, unicode.Me):
 		case kind == width.EastAsianWide || kind == width.EastAsianFullwidth:

@@ -71,7 +71,8 @@ func TestOnlyDefaultTablesAreFitted(t *testing.T) {
 	}
 }
 
-// A filter can leave a piece empty, and the claims of volume ls follow a piece that may be empty.
+// The rows of a listing arrive in pieces, and the header must appear once even if some are empty. A
+// filter can empty a piece, and `volume ls` may send an empty piece before its claims.
 func TestEmptyPiecesAddNoHeader(t *testing.T) {
 	for want, pieces := range map[string][][]Row{
 		"ID             NAME\n4wmwng9nelex   web\n": {nil, {{"ID": "4wmwng9nelex", "Name": "web"}}, nil},

@@ -26,7 +26,7 @@ type Listing struct {
 	Wide   bool // do not fit the default table to a terminal
 }
 
-// Table returns a listing that shows all its fields.
+// Table returns a listing of rows whose default table has a column for each of the fields.
 func Table(rows []Row, fields ...string) Listing {
 	return Listing{Fields: fields, Shown: fields, Rows: RowsOf(rows)}
 }
@@ -178,7 +178,7 @@ func (l Listing) badPlaceholder(err error) error {
 		"placeholders: ."+strings.Join(l.Fields, " ."))
 }
 
-// WriteFailed gives a failed write of the output its code. It returns nil if err is nil.
+// WriteFailed wraps an error from writing the output as CodeInternal. It returns nil if err is nil.
 func WriteFailed(err error) error {
 	return warden.Recode(warden.CodeInternal, "writing the output", err)
 }

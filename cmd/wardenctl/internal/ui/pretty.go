@@ -288,7 +288,8 @@ func cpus(v any) string {
 	return notZero(strconv.FormatFloat(float64(n)/1e9, 'f', -1, 64))
 }
 
-// memory returns a size as --limit-memory takes it.
+// memory formats a number of bytes in the syntax of --limit-memory, such as "512MiB". It returns ""
+// for 0.
 func memory(v any) string {
 	n, _ := v.(int64)
 	size, unit := float64(n), 0

@@ -118,8 +118,8 @@ func either(words, trueWord string) func(string) (bool, error) {
 	}
 }
 
-// switchFlag declares a flag that takes one of two words. The value stays nil unless the flag is
-// given.
+// switchFlag declares a flag that takes one of two words, and stores whether the word was trueWord.
+// *value stays nil unless the flag is given.
 func switchFlag(flags *pflag.FlagSet, value **bool, name, words, trueWord, help string) {
 	opt.Var(flags, value, name, words, help, func(s string) (*bool, error) {
 		on, err := either(words, trueWord)(s)
