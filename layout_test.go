@@ -187,7 +187,7 @@ var may = map[string]string{
 		"network/tunnel identity/workloadapi executor executor/health executor/mounts executor/docker " +
 		"executor/process internal/durable internal/host internal/collector internal/manpage internal/prompt " +
 		"internal/sensitive dockertls discovery tokens internal/keyio backup internal/backupcmd " +
-		"internal/pasted internal/releases guard cmd/warden/internal/devnet",
+		"internal/pasted internal/releases internal/namelist guard cmd/warden/internal/devnet",
 	"cmd/warden/internal/devnet": "internal/netns internal/thread",
 	"cmd/wardenctl": ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +

@@ -20,6 +20,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/cmd/warden/internal/devnet"
+	"warden/internal/namelist"
 )
 
 // devOptions holds the flags of `warden dev`.
@@ -149,7 +150,8 @@ func (o devOptions) run(ctx context.Context, out io.Writer) (err error) {
 	if err := joinAll(ctx, nodes, o.managers); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "cluster of %s and %s is up; talk to it with\n\n", counted(o.managers, "manager"), counted(o.workers, "worker"))
+	fmt.Fprintf(out, "cluster of %s and %s is up; talk to it with\n\n",
+		namelist.Plural(o.managers, "manager", "managers"), namelist.Plural(o.workers, "worker", "workers"))
 	fmt.Fprintf(out, "  export WARDEN_HOST=unix://%s\n  wardenctl status\n\n", nodes[0].socket)
 	for _, n := range nodes {
 		fmt.Fprintf(out, "%-10s  pid %-7d  %s  log %s  address %s\n", n.name, n.cmd.Process.Pid, n.socket, n.log, n.address.Addr())
@@ -161,14 +163,6 @@ func (o devOptions) run(ctx context.Context, out io.Writer) (err error) {
 	fmt.Fprintln(out, "\nCtrl-C ends it.")
 	<-ctx.Done()
 	return nil
-}
-
-// counted returns a text such as "1 manager" or "2 workers".
-func counted(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprint(n, " ", noun)
 }
 
 // network returns the namespaces of the nodes, or nil if the nodes share the host's loopback.

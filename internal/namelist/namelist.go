@@ -1,4 +1,4 @@
-// Package namelist keeps the lists of names in messages short.
+// Package namelist words the lists of names and the counts in messages.
 package namelist
 
 import (
@@ -12,4 +12,12 @@ func Some(names []string, shown int) string {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
 	}
 	return strings.Join(names, ", ")
+}
+
+// Plural returns the number with the form that agrees with it: "1 worker" or "2 workers".
+func Plural(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
 }

@@ -456,11 +456,7 @@ func fitting(all []*api.Exposure, bytesMax int) (kept []*api.Exposure, left uint
 // for the operator. It returns an error only if an election may have interrupted the steps, so that
 // the call is repeated on the next leader.
 func afterManager(ctx context.Context, s *core.Call, reply *api.RemoveNodeReply, revoked int) error {
-	tokens := "tokens"
-	if revoked == 1 {
-		tokens = "token"
-	}
-	reply.Done = append(reply.Done, fmt.Sprintf("revoked %d outstanding join %s", revoked, tokens))
+	reply.Done = append(reply.Done, "revoked "+namelist.Plural(revoked, "outstanding join token", "outstanding join tokens"))
 	by := s.Actor
 	if by.Kind == policy.KindOperator { // The rotation must end even if the operator is removed.
 		by = store.System("eviction", s.NodeID)

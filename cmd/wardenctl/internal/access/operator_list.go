@@ -15,6 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/namelist"
 	"warden/policy"
 )
 
@@ -100,11 +101,11 @@ func keysText(o *api.Operator, invited int, now time.Time) string {
 	var parts []string
 	for _, state := range []string{"renewing", "static", "exported", "expired", "invited"} {
 		if counts[state] > 0 {
-			parts = append(parts, ui.Plural(counts[state], state, state))
+			parts = append(parts, namelist.Plural(counts[state], state, state))
 		}
 	}
 	if n := len(o.GetSubjects()); n > 0 {
-		parts = append(parts, ui.Plural(n, "subject", "subjects"))
+		parts = append(parts, namelist.Plural(n, "subject", "subjects"))
 	}
 	return cmp.Or(strings.Join(parts, ", "), "none")
 }

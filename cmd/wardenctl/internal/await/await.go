@@ -19,6 +19,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/convergence"
+	"warden/internal/namelist"
 )
 
 // PollPeriod is the shortest interval at which a command polls a change that it waits for.
@@ -216,7 +217,7 @@ func Remedy(ctx context.Context, d *cli.Daemon, spec *api.ServiceSpec) string {
 // progressLines returns at most rows lines for a terminal. If not all slots fit, it shows only
 // those that are not up and have a reason.
 func progressLines(p convergence.Progress, name string, rows int) []string {
-	out := []string{fmt.Sprintf("overall progress: %d out of %s", p.Running, ui.Plural(p.Total, "task", "tasks"))}
+	out := []string{fmt.Sprintf("overall progress: %d out of %s", p.Running, namelist.Plural(p.Total, "task", "tasks"))}
 	slots := p.Slots
 	if len(slots) > rows-2 {
 		slots = slices.DeleteFunc(slices.Clone(slots), func(s convergence.Slot) bool { return s.Up || s.Reason == "" })

@@ -15,6 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/nodes"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/namelist"
 )
 
 const rotationGoesOn = "the rotation continues: see `wardenctl swarm ca --status`"
@@ -133,7 +134,7 @@ func (r *rotation) await(ctx context.Context, d *cli.Daemon, own *api.RootRotati
 			if len(p.late) > 0 {
 				r.c.Warn("the rotation has ended without %s: see `wardenctl swarm ca --status`. "+
 					"A worker needs `wardenctl node approve` when it comes back. A manager comes back by itself, "+
-					"so remove one that you do not trust", ui.Plural(len(p.late), "node", "nodes"))
+					"so remove one that you do not trust", namelist.Plural(len(p.late), "node", "nodes"))
 			}
 			return nil
 		default:

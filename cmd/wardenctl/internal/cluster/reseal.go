@@ -12,6 +12,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/namelist"
 )
 
 // Timing of the wait for managers to complete a rotation.
@@ -126,7 +127,7 @@ func awaitResealed(ctx context.Context, c *cli.Run, d *cli.Daemon, oldKey string
 	if left := len(behind) + len(away); left > 0 || quiet {
 		return nil
 	}
-	_, err := c.Printf("\nDone: %s sealed under the new keys only.\n", ui.Plural(managers, "manager is", "managers are"))
+	_, err := c.Printf("\nDone: %s sealed under the new keys only.\n", namelist.Plural(managers, "manager is", "managers are"))
 	return ui.WriteFailed(err)
 }
 

@@ -13,6 +13,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/namelist"
 )
 
 func resumeCommand(c *cli.Run) *cobra.Command {
@@ -77,8 +78,8 @@ func writeEffects(c *cli.Run, reply *api.ResumeReply) error {
 		c.Println()
 	}
 	if reply.Omitted > 0 {
-		c.Printf("%s affected.\n", ui.Plural(int(reply.Omitted), "more task is", "more tasks are"))
+		c.Printf("%s affected.\n", namelist.Plural(int(reply.Omitted), "more task is", "more tasks are"))
 	}
-	_, err := c.Printf("%s running unchanged.\n", ui.Plural(int(reply.Unchanged), "task keeps", "tasks keep"))
+	_, err := c.Printf("%s running unchanged.\n", namelist.Plural(int(reply.Unchanged), "task keeps", "tasks keep"))
 	return ui.WriteFailed(err)
 }

@@ -24,6 +24,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
 	"warden/internal/browse"
+	"warden/internal/namelist"
 )
 
 func StatusCommand(c *cli.Run) *cobra.Command {
@@ -322,7 +323,7 @@ func (h *health) writeNodes(w io.Writer, st *api.StatusReply) error {
 	if err := table.Write(w, ""); err != nil || h.more == 0 {
 		return err
 	}
-	_, err := fmt.Fprintf(w, "and %s: see `wardenctl node ls`\n", ui.Plural(h.more, "other node", "other nodes"))
+	_, err := fmt.Fprintf(w, "and %s: see `wardenctl node ls`\n", namelist.Plural(h.more, "other node", "other nodes"))
 	return ui.WriteFailed(err)
 }
 

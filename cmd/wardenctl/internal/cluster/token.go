@@ -19,6 +19,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/guard/signer"
+	"warden/internal/namelist"
 	"warden/policy"
 )
 
@@ -95,7 +96,7 @@ or is revoked. --node-name and --cidr limit it to one host name and to one netwo
 func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateTokenReply, guardFlags string, now time.Time) error {
 	role := request.GetRole().Word()
 	if request.GetRotate() {
-		fmt.Fprintf(w, "Successfully rotated %s join token: %s revoked.\n\n", role, ui.Plural(int(reply.GetRevoked()), "token", "tokens"))
+		fmt.Fprintf(w, "Successfully rotated %s join token: %s revoked.\n\n", role, namelist.Plural(int(reply.GetRevoked()), "token", "tokens"))
 	}
 	command := joinCommand(reply)
 	if guardFlags != "" {
@@ -110,7 +111,7 @@ func writeToken(w io.Writer, request *api.CreateTokenRequest, reply *api.CreateT
 		limits += " does not expire"
 	}
 	if n := request.GetUsesMax(); n > 0 {
-		limits += ", admits " + ui.Plural(int(n), "node", "nodes")
+		limits += ", admits " + namelist.Plural(int(n), "node", "nodes")
 	}
 	if request.GetZone() != "" {
 		limits += ", zone " + request.GetZone()

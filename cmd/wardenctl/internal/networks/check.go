@@ -13,6 +13,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/namelist"
 )
 
 func checkCommand(c *cli.Run) *cobra.Command {
@@ -53,14 +54,14 @@ their nodes. The exit code is 1 if something is wrong.`,
 func writeFindings(w io.Writer, reply *api.DiagnoseNetworkReply) error {
 	found := reply.GetFindings()
 	if len(found) == 0 {
-		_, err := fmt.Fprintf(w, "No problems found. Checked %s.\n", ui.Plural(int(reply.GetNodes()), "node", "nodes"))
+		_, err := fmt.Fprintf(w, "No problems found. Checked %s.\n", namelist.Plural(int(reply.GetNodes()), "node", "nodes"))
 		return cmp.Or(ui.WriteFailed(err), writeAll(w, reply.GetNotes(), "note: "))
 	}
 	if err := cmp.Or(writeAll(w, found, ""), writeAll(w, reply.GetNotes(), "note: ")); err != nil {
 		return err
 	}
 	return ui.WithExit(warden.Errorf(warden.CodeUnavailable, "checking the network", "%s",
-		ui.Plural(len(found), "problem", "problems")), ui.ExitFailed)
+		namelist.Plural(len(found), "problem", "problems")), ui.ExitFailed)
 }
 
 // writeAll prints findings, each after the prefix.

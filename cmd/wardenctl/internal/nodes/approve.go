@@ -15,7 +15,7 @@ import (
 	"warden/clusterhealth"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/namelist"
 )
 
 func approveCommand(c *cli.Run) *cobra.Command {
@@ -117,7 +117,7 @@ func waiting(ctx context.Context, c *cli.Run, d *cli.Daemon) (ids []string, err 
 		}
 	}
 	if away > 0 {
-		c.Warn("%s not connected: repeat this command if `wardenctl node ls` shows more as Waiting", ui.Plural(away, "node is", "nodes are"))
+		c.Warn("%s not connected: repeat this command if `wardenctl node ls` shows more as Waiting", namelist.Plural(away, "node is", "nodes are"))
 	} else if len(ids) == 0 && !skipped {
 		c.Note("no node waits for approval")
 	}
@@ -139,7 +139,7 @@ func confirmRestored(ctx context.Context, c *cli.Run, d *cli.Daemon, hosts []str
 		"and that node gets secrets again. "+
 		"Remove such a node with `wardenctl node rm --force NAME`. These nodes wait: %s", strings.Join(hosts, ", "))
 	defer c.Signing.Deadline.Pause()()
-	return c.Confirm(ctx, "Approve "+ui.Plural(len(hosts), "node", "nodes")+"?")
+	return c.Confirm(ctx, "Approve "+namelist.Plural(len(hosts), "node", "nodes")+"?")
 }
 
 // noteWaiting says which nodes wait for an approval.
@@ -147,7 +147,7 @@ func noteWaiting(c *cli.Run, nodes []*api.Line) {
 	const shown = 10
 	for i, l := range nodes {
 		if i == shown {
-			c.Note("%s for approval", ui.Plural(len(nodes)-i, "more node waits", "more nodes wait"))
+			c.Note("%s for approval", namelist.Plural(len(nodes)-i, "more node waits", "more nodes wait"))
 			break
 		}
 		if n := l.GetObject().GetNode(); n.GetRestored() {

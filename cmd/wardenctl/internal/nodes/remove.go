@@ -17,6 +17,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/cmd/wardenctl/internal/volumes"
+	"warden/internal/namelist"
 )
 
 // removeFlags are those of "node rm".
@@ -160,7 +161,7 @@ func WriteRemoval(w io.Writer, reply *api.RemoveNodeReply, compromised, rotates 
 			n += int(e.GetOlder())
 		}
 		if n > 0 {
-			fmt.Fprintf(w, "  and %s of the secrets above\n", ui.Plural(n, "older version", "older versions"))
+			fmt.Fprintf(w, "  and %s of the secrets above\n", namelist.Plural(n, "older version", "older versions"))
 		}
 	}
 	var credentials []string

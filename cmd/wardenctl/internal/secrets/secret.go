@@ -115,7 +115,7 @@ func users(u *api.SecretUsers) string {
 	names := strings.Join(u.GetNames(), ",")
 	switch more := int(u.GetServices()) - len(u.GetNames()); {
 	case u.GetServices() == 0 && u.GetTasks() > 0:
-		return ui.Plural(int(u.GetTasks()), "task", "tasks")
+		return namelist.Plural(int(u.GetTasks()), "task", "tasks")
 	case more > 0:
 		return fmt.Sprintf("%s and %d more", names, more)
 	}

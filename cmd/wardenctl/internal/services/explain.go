@@ -12,6 +12,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/convergence"
+	"warden/internal/namelist"
 )
 
 // explainShown is the default number of nodes to print. The most relevant nodes come first.
@@ -98,11 +99,11 @@ func explainPlacement(c *cli.Run, ctx context.Context, d *cli.Daemon, flags *cli
 		failures = convergence.Failures(tasks, time.Now())
 	}
 	if more > 0 {
-		c.Note("%s not shown", ui.Plural(more, "more node is", "more nodes are"))
+		c.Note("%s not shown", namelist.Plural(more, "more node is", "more nodes are"))
 	}
 	// If tasks fail although nodes take them, the number of such nodes would only mislead.
 	if failures == "" || fitting == 0 {
-		c.Note("%d of %s would take a task", fitting, ui.Plural(len(reply.GetNodes())+int(reply.GetLeftOut()), "node", "nodes"))
+		c.Note("%d of %s would take a task", fitting, namelist.Plural(len(reply.GetNodes())+int(reply.GetLeftOut()), "node", "nodes"))
 	}
 	if failures != "" {
 		c.Warn("%s", failures)

@@ -17,6 +17,7 @@ import (
 	"warden/guard"
 	"warden/guard/signer"
 	"warden/internal/durable"
+	"warden/internal/namelist"
 	"warden/remote"
 )
 
@@ -52,7 +53,7 @@ If no copy of the file is left, --new writes a file with only a new key. A node 
 			}
 			if room := keys.Room(); room <= keyRoomLow {
 				c.Warn("the file has room for %s: delete the lines of the oldest keys, if no secret needs them",
-					ui.Plural(room, "more key", "more keys"))
+					namelist.Plural(room, "more key", "more keys"))
 			}
 			return nil
 		},

@@ -15,6 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/guard"
 	"warden/guard/signer"
+	"warden/internal/namelist"
 	"warden/remote"
 )
 
@@ -106,7 +107,7 @@ afterwards.`,
 		for _, v := range values {
 			c.Warn("neither the folder nor the managers have %s: update the folder from version control", signer.ValueName(v))
 		}
-		fmt.Fprintf(c.Stderr, "The folder has %s of zone %s.\n", ui.Plural(int(z.Charter().Length()), "entry", "entries"), z.Name())
+		fmt.Fprintf(c.Stderr, "The folder has %s of zone %s.\n", namelist.Plural(int(z.Charter().Length()), "entry", "entries"), z.Name())
 		c.Println(z.Charter().Pin())
 		return nil
 	})

@@ -10,6 +10,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/guard/signer"
+	"warden/internal/namelist"
 )
 
 func TidyCommand(c *cli.Run) *cobra.Command {
@@ -76,7 +77,7 @@ func printStays(c *cli.Run, stays []signer.Stay) error {
 	err := ui.Table(rows, "Stays", "Reason").Write(c.Stdout, "")
 	if claimed > 0 {
 		c.Warn("the charter keeps %s that the managers report as in use: repeat the command when the updates have finished, or add --force",
-			ui.Plural(claimed, "older line", "older lines"))
+			namelist.Plural(claimed, "older line", "older lines"))
 	}
 	return err
 }

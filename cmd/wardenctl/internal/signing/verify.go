@@ -14,6 +14,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/guard/signer"
+	"warden/internal/namelist"
 )
 
 const hostsFileMax = 8 << 20
@@ -75,7 +76,7 @@ The states:
 		warnOfUnusedKey(c, z.Charter(), verdicts)
 		if older := len(z.Charter().AllOrders()) - len(z.Charter().Services()); older > 0 {
 			c.Note("the charter lists %s; managers can keep an older order's ports open until `wardenctl zone tidy %s` removes the order",
-				ui.Plural(older, "older order", "older orders"), z.Name())
+				namelist.Plural(older, "older order", "older orders"), z.Name())
 		}
 		if err := allowForHold(ctx, c, d, z.Name(), verdicts, checkVerdicts(z.Name(), verdicts)); err != nil {
 			return err
@@ -146,7 +147,7 @@ func checkVerdicts(zone string, verdicts []*signer.Verdict) error {
 	}
 	slices.Sort(hints)
 	return warden.Hint(warden.Errorf(warden.CodeConflict, op, "%d of %s failed the check", len(hints),
-		ui.Plural(len(verdicts), "host", "hosts")), strings.Join(slices.Compact(hints), "; "))
+		namelist.Plural(len(verdicts), "host", "hosts")), strings.Join(slices.Compact(hints), "; "))
 }
 
 // allowForHold returns the result of "zone verify" with the advice for a held cluster, whose honest

@@ -15,6 +15,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/convergence"
+	"warden/internal/namelist"
 	"warden/stack"
 )
 
@@ -74,7 +75,7 @@ func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string,
 		return nil
 	}
 	sum := warden.Errorf(warden.CodeOf(failed[0]), op, "%d of %s did not come up", len(failed),
-		ui.Plural(len(watch.Services), "service", "services"))
+		namelist.Plural(len(watch.Services), "service", "services"))
 	return ui.Join(append(failed, warden.Hint(sum, "the stack remains in the cluster: see `wardenctl stack ps "+name+"`"))...)
 }
 
@@ -123,7 +124,7 @@ func whyNotUp(ctx context.Context, d *cli.Daemon, s *stack.Watched) (why, hint s
 // those that are up. Pure.
 func stackProgress(w *stack.Watch, rows int) []string {
 	open := slices.DeleteFunc(slices.Clone(w.Services), func(s *stack.Watched) bool { return s.Verdict == convergence.Converged })
-	out := []string{fmt.Sprintf("overall progress: %d out of %s", len(w.Services)-len(open), ui.Plural(len(w.Services), "service", "services"))}
+	out := []string{fmt.Sprintf("overall progress: %d out of %s", len(w.Services)-len(open), namelist.Plural(len(w.Services), "service", "services"))}
 	shown, width := w.Services, 0
 	if len(shown) >= rows {
 		shown = open[:min(len(open), rows-1)]
@@ -183,7 +184,7 @@ func awaitGone(ctx context.Context, a *await.Flags, d *cli.Daemon, stacks, servi
 			if len(tasks) != left {
 				left, gained = len(tasks), time.Now()
 			}
-			state = fmt.Sprintf("%s still stopping, such as %s on node %s", ui.Plural(left, "task is", "tasks are"),
+			state = fmt.Sprintf("%s still stopping, such as %s on node %s", namelist.Plural(left, "task is", "tasks are"),
 				tasks[0].GetObject().GetTask().Name(), cmp.Or(tasks[0].GetHostname(), "none"))
 			shown.Show([]string{ui.Clean(state)})
 		}

@@ -18,6 +18,7 @@ import (
 	"warden/cmd/wardenctl/internal/services"
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/namelist"
 	"warden/policy"
 	"warden/stack"
 	"warden/stack/compose"
@@ -278,7 +279,7 @@ At a terminal, or with --detach=false, the command waits until the tasks have st
 			case removed == 0 && (len(failed) == 1 || len(failed) > 1 && ctx.Err() == nil && !cli.Lost(failed[0])):
 				return "", ui.Join(failed...)
 			case len(failed) > 0:
-				return "", stopped(d, cmd, failed, "removing stack "+name, ui.Plural(removed, "object was", "objects were")+" removed")
+				return "", stopped(d, cmd, failed, "removing stack "+name, namelist.Plural(removed, "object was", "objects were")+" removed")
 			case removed == 0 && !signing.Proposes(c):
 				c.Warn("there is no stack %s", name)
 			}

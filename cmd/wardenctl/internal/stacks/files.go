@@ -12,6 +12,7 @@ import (
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/namelist"
 	"warden/remote"
 	"warden/stack"
 	"warden/stack/compose"
@@ -93,7 +94,7 @@ func reportProblems(c *cli.Run, cmd *cobra.Command, all []stack.Problem, op, out
 	if exit == ui.ExitDone {
 		return nil
 	}
-	return ui.WithExit(warden.Errorf(warden.CodeInvalid, op, "found %s%s", ui.Plural(stack.Errors(all), "error", "errors"), outcome), exit)
+	return ui.WithExit(warden.Errorf(warden.CodeInvalid, op, "found %s%s", namelist.Plural(stack.Errors(all), "error", "errors"), outcome), exit)
 }
 
 func stackConfigCommand(c *cli.Run) *cobra.Command {

@@ -111,13 +111,6 @@ func LabelText(labels map[string]string) string {
 // ShellValue returns s as the value of an assignment in a POSIX shell.
 func ShellValue(s string) string { return shellword.Quote(Clean(s)) }
 
-func Plural(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
-}
-
 // WriteLines prints a heading and the indented lines. It prints nothing if there are no lines.
 func WriteLines(w io.Writer, head string, lines []string) {
 	if len(lines) == 0 {
