@@ -99,7 +99,7 @@ func (f files) find(r *request) (*api.Secret, error) {
 	if s := f.record(line.Object); s.Login == nil {
 		return s, nil
 	}
-	return nil, dockerError(http.StatusNotFound, "%s %s not found", nounOf(f.kind), warden.Clip(r.id()))
+	return nil, errNotFound(f.kind, r.id())
 }
 
 func (f files) inspect(r *request) error {

@@ -13,6 +13,11 @@ import (
 // nounOf returns Docker's word for a kind of record.
 func nounOf(kind api.Kind) string { return strings.ToLower(strings.TrimPrefix(kind.String(), "KIND_")) }
 
+// errNotFound returns Docker's error for a ref that names no record.
+func errNotFound(kind api.Kind, ref string) error {
+	return dockerError(http.StatusNotFound, "%s %s not found", nounOf(kind), warden.Clip(ref))
+}
+
 // find returns the record that ref names: by ID, by name, or by a unique prefix of its ID. Its
 // errors have Docker's words.
 func (r *request) find(kind api.Kind, ref string) (*api.Line, error) {
@@ -37,7 +42,7 @@ func (r *request) findFor(purpose *api.Purpose, kind api.Kind, ref string) (*api
 	}
 	switch matches {
 	case 0:
-		return nil, dockerError(http.StatusNotFound, "%s %s not found", nounOf(kind), warden.Clip(ref))
+		return nil, errNotFound(kind, ref)
 	case 1:
 		return found, nil
 	}

@@ -112,7 +112,7 @@ func inspectNetwork(r *request) error {
 	case scope == "swarm": // Services can join the host's network, so it has both scopes.
 		n.Scope = scope
 	default:
-		return dockerError(http.StatusNotFound, "network %s not found", warden.Clip(r.id()))
+		return errNotFound(api.Kind_KIND_NETWORK, r.id())
 	}
 	shown := network.Inspect{Network: n, Containers: map[string]network.EndpointResource{}}
 	if r.flag("verbose") {

@@ -98,8 +98,7 @@ func (r *request) swarmInfo(ctx context.Context, h host) (info swarm.Info, view 
 	switch info.LocalNodeState {
 	case swarm.LocalNodeStateActive:
 	case swarm.LocalNodeStateLocked:
-		info.Error = `Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm unlock" to unlock it. ` +
-			"It needs the unlock key whose ID is " + h.GetUnlockKeyId() + "."
+		info.Error = swarmTexts[warden.CodeLocked] + " It needs the unlock key whose ID is " + h.GetUnlockKeyId() + "."
 		return info, view
 	case swarm.LocalNodeStateError:
 		info.Error = h.GetMessage()

@@ -193,7 +193,7 @@ func (r *request) findTask(ref string) (*api.Line, *api.Service, error) {
 	t := line.GetObject().GetTask()
 	service, err := r.serviceOf(t)
 	if err == nil && id != ref && ref != dockerspec.TaskName(t, new(dockerspec.FormatTaskState(line, service))) {
-		err = dockerError(http.StatusNotFound, "task %s not found", warden.Clip(ref))
+		err = errNotFound(api.Kind_KIND_TASK, ref)
 	}
 	return line, service, err
 }
