@@ -16,8 +16,8 @@ var eventRoutes = []route{
 	{pattern: "GET /events", handle: streamEvents, readOnly: true},
 }
 
-// eventKinds are the kinds of records for which Swarm has events. It has none for tasks.
-var eventKinds = []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_NODE, api.Kind_KIND_NETWORK, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG}
+// swarmKinds are the kinds of Swarm's objects, except for tasks. Swarm has no events for tasks.
+var swarmKinds = []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_NODE, api.Kind_KIND_NETWORK, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG}
 
 // The filters that name an object. Only an engine has the objects of engineEventFilters.
 var (
@@ -73,7 +73,7 @@ func eventsRequest(f filters, since, until string) (*api.EventsRequest, error) {
 	if request.UntilNs != 0 && request.SinceNs > request.UntilNs {
 		return nil, dockerError(http.StatusBadRequest, "`since` time (%s) cannot be after `until` time (%s)", warden.Clip(since), warden.Clip(until))
 	}
-	for _, kind := range eventKinds {
+	for _, kind := range swarmKinds {
 		if f.equal("type", nounOf(kind)) {
 			request.Kinds = append(request.Kinds, kind)
 		}

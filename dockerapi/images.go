@@ -241,7 +241,7 @@ func inspectImage(r engineRequest) error {
 // `docker inspect NAME` asks for an image and a volume before it asks for these objects, and an
 // image or a volume often has the name of its service.
 func (r *request) swarmObject(ref string) string {
-	for _, kind := range []api.Kind{api.Kind_KIND_SERVICE, api.Kind_KIND_NODE, api.Kind_KIND_NETWORK, api.Kind_KIND_SECRET, api.Kind_KIND_CONFIG} {
+	for _, kind := range swarmKinds {
 		if strings.ContainsAny(ref, ":/@") {
 			break
 		}
