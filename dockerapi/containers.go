@@ -78,10 +78,7 @@ func hidesNamesWithSlashes(userAgent string) bool {
 func newestFirst(a, b dockerspec.Container) int {
 	idA, createdA := a.Identity()
 	idB, createdB := b.Identity()
-	if createdA != createdB {
-		return cmp.Compare(createdB, createdA)
-	}
-	return cmp.Or(cmp.Compare(a.Task.GetSlot(), b.Task.GetSlot()), strings.Compare(idA, idB))
+	return cmp.Or(cmp.Compare(createdB, createdA), cmp.Compare(a.Task.GetSlot(), b.Task.GetSlot()), strings.Compare(idA, idB))
 }
 
 // allContainers returns the containers that the caller can see, in any order.

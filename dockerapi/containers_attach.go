@@ -1,7 +1,6 @@
 package dockerapi
 
 import (
-	"cmp"
 	"net/http"
 	"slices"
 	"sync"
@@ -36,7 +35,7 @@ func (r engineRequest) attach() error {
 	if idle && c.run() == nil && r.flag("stream") {
 		return dockerError(http.StatusConflict, "container %s is not running, and a task of a service never starts again; use `docker logs`", c.id())
 	}
-	settings := cmp.Or(c.task.GetSpec(), c.service.GetSpec().GetTask()).GetContainer()
+	settings := c.view().Spec().GetContainer()
 	a := &attachment{size: newTerminal(nil), early: idle && r.flag("stream")}
 	if idle {
 		a.size = newTerminal(dockerspec.ConsoleSize(c.service.GetSpec()))

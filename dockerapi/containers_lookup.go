@@ -30,10 +30,8 @@ func (c *container) run() *api.Run { return c.service.GetSpec().GetRun() }
 // id returns the container's ID. For a container of `docker run`, that is the ID of its service,
 // which exists before the first task and stays the same when the container starts again.
 func (c *container) id() string {
-	if c.run() != nil {
-		return c.service.Id
-	}
-	return c.task.GetId()
+	id, _ := c.view().Identity()
+	return id
 }
 
 // view returns the container in the form that dockerspec formats.
