@@ -1,7 +1,6 @@
 package dockerspec
 
 import (
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -30,7 +29,7 @@ func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkR
 			found.refuse(field, text, hint)
 		}
 	}
-	refuse(spec.Driver != "" && spec.Driver != networkDriver, "Driver", fmt.Sprintf("all networks use the driver overlay, not %q", warden.Clip(spec.Driver)),
+	refuse(spec.Driver != "" && spec.Driver != networkDriver, "Driver", "all networks use the driver overlay, not "+quote(spec.Driver),
 		"use `--driver overlay`, or `driver: overlay` in a stack file. A service that needs its node's network joins the network `host`")
 	refuse(spec.Scope != "" && spec.Scope != networkScope, "Scope", "all networks have the scope swarm", leaveItOut)
 	refuse(spec.EnableIPv4 != nil && !*spec.EnableIPv4, "EnableIPv4", "tasks have IPv4 addresses", leaveItOut)
@@ -44,7 +43,7 @@ func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkR
 		refuse(ipam.Driver != "" && ipam.Driver != "default", "IPAM.Driver", "the managers give out all addresses", leaveItOut)
 		refuse(len(ipam.Options) > 0, "IPAM.Options", "the managers give out all addresses", "leave them out")
 		for i, c := range ipam.Config {
-			field := fmt.Sprintf("IPAM.Config[%d].", i)
+			field := indexed("IPAM.Config", i) + "."
 			refuse(c.Subnet.IsValid() && r.Subnet != "", field+"Subnet", "a network has one subnet, for its virtual IPs", "keep one IPv4 subnet")
 			refuse(c.Gateway.IsValid(), field+"Gateway", "the node of a task is its gateway", leaveItOut)
 			refuse(c.IPRange.IsValid(), field+"IPRange", fromPools, "choose the addresses of all tasks with `docker swarm init --default-addr-pool`")
@@ -62,7 +61,7 @@ func ParseNetwork(spec *network.CreateRequest, opt Options) (*api.CreateNetworkR
 		case "com.docker.network.driver.mtu":
 			found = append(found, Finding{Field: "Options", Text: "the option " + key + " has no effect, because the MTU follows the routes between the nodes"})
 		default:
-			refuse(true, "Options", fmt.Sprintf("networks have no option %q", warden.Clip(key)), leaveItOut)
+			found.refuse("Options", "networks have no option "+quote(key), leaveItOut)
 		}
 	}
 	if opt.ApplyVersion >= warden.DockerFieldsVersion {

@@ -2,7 +2,6 @@ package dockerspec
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -99,14 +98,14 @@ func ParseNode(spec *swarm.NodeSpec, n *api.Node) (*api.UpdateNodeRequest, Findi
 	}
 	role := api.Role(api.Role_value["ROLE_"+strings.ToUpper(string(spec.Role))])
 	if role == api.Role_ROLE_UNSPECIFIED && spec.Role != "" {
-		found.refuse("Role", fmt.Sprintf("%q is not a role", warden.Clip(string(spec.Role))), "use worker or manager")
+		found.refuse("Role", quote(spec.Role)+" is not a role", "use worker or manager")
 	} else if role != n.GetDesiredRole() {
 		r.Role = role
 	}
 	if zone, ok := spec.Labels[ZoneLabel]; ok && zone != cmp.Or(n.GetNextZone(), n.GetZone()) {
 		if r.Zone = zone; warden.CheckName("zone", zone) != nil {
-			found.refuse("Labels", fmt.Sprintf("the label %s moves the node to a zone, and %q is not the name of a zone",
-				ZoneLabel, warden.Clip(zone)), "`wardenctl zone ls` lists the zones")
+			found.refuse("Labels", "the label "+ZoneLabel+" moves the node to a zone, and "+quote(zone)+" is not the name of a zone",
+				"`wardenctl zone ls` lists the zones")
 		}
 	}
 	for name, value := range spec.Labels {
@@ -132,7 +131,7 @@ func ParseNode(spec *swarm.NodeSpec, n *api.Node) (*api.UpdateNodeRequest, Findi
 func (all *Findings) availability(word swarm.NodeAvailability) api.Availability {
 	availability := api.Availability(api.Availability_value["AVAILABILITY_"+strings.ToUpper(string(word))])
 	if availability == api.Availability_AVAILABILITY_UNSPECIFIED && word != "" {
-		all.refuse("Availability", fmt.Sprintf("%q is not an availability", warden.Clip(string(word))), "use active, pause or drain")
+		all.refuse("Availability", quote(word)+" is not an availability", "use active, pause or drain")
 	}
 	return availability
 }

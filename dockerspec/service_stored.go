@@ -113,7 +113,7 @@ func (f serviceFormat) spell(s spelling, canonical string) string {
 }
 
 // storedMount returns the prefix of the entries about the mount at target.
-func storedMount(target string) string { return mountsPath + "[" + strconv.Quote(target) + "]." }
+func storedMount(target string) string { return mountSpelling.entry(target) + "." }
 
 // storedPortName returns the path of the entry that holds the name of a port.
 func storedPortName(published, target uint32, protocol string) string {

@@ -144,7 +144,7 @@ func ParseInit(r *swarm.InitRequest) (*api.InitRequest, Findings) {
 	}
 	for i, pool := range r.DefaultAddrPool {
 		if !pool.IsValid() {
-			found.refuse(fmt.Sprintf("DefaultAddrPool[%d]", i), "the prefix is empty", "give one such as 10.192.0.0/12")
+			found.refuse(indexed("DefaultAddrPool", i), "the prefix is empty", "give one such as 10.192.0.0/12")
 		}
 		request.AddressPools = append(request.AddressPools, pool.Masked().String())
 	}
@@ -171,7 +171,7 @@ func ParseJoin(r *swarm.JoinRequest) (*api.LocalJoinRequest, Findings) {
 	}
 	for i, address := range r.RemoteAddrs {
 		if strings.TrimSpace(address) == "" || len(address) > warden.HostnameMax+len(":65535") || strings.Contains(address, "TKN-") {
-			found.refuse(fmt.Sprintf("RemoteAddrs[%d]", i), "this is not the address of a manager", "give HOST or HOST:PORT")
+			found.refuse(indexed("RemoteAddrs", i), "this is not the address of a manager", "give HOST or HOST:PORT")
 			break
 		}
 	}
