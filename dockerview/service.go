@@ -40,17 +40,16 @@ func Service(s *api.Service, r *api.Rollout) Object {
 
 // UpdateState returns the state of the service's last update, in Docker's terms. Pure.
 func UpdateState(s *api.Service, r *api.Rollout) string {
+	state := s.GetUpdateStatus().GetState()
 	switch {
-	case s.GetUpdateStatus().GetState().Paused() || s.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_ROLLING_BACK:
-		return s.GetUpdateStatus().GetState().Word()
-	case !r.Complete() || s.GetUpdateStatus().GetState() == api.UpdateState_UPDATE_UPDATING:
+	case state.Paused() || state == api.UpdateState_UPDATE_ROLLING_BACK:
+	case !r.Complete() || state == api.UpdateState_UPDATE_UPDATING:
 		// An update lasts until its last task has run for warden.UpdateMonitor.
-		return "updating"
+		state = api.UpdateState_UPDATE_UPDATING
+	case s.GetUpdateStatus() == nil:
+		state = api.UpdateState_UPDATE_COMPLETED
 	}
-	if s.GetUpdateStatus() == nil {
-		return api.UpdateState_UPDATE_COMPLETED.Word()
-	}
-	return s.GetUpdateStatus().GetState().Word()
+	return state.Word()
 }
 
 // ServiceSpec shows a service's spec.

@@ -162,3 +162,24 @@ func TestAnUpdateUnderWayHasNoEnd(t *testing.T) {
 		}
 	}
 }
+
+func TestUpdateState(t *testing.T) {
+	status := func(state api.UpdateState) *api.UpdateStatus { return &api.UpdateStatus{State: state} }
+	for _, c := range []struct {
+		status *api.UpdateStatus
+		done   uint64 // of one task
+		want   string
+	}{
+		{nil, 0, "updating"},
+		{nil, 1, "completed"},
+		{status(api.UpdateState_UPDATE_UPDATING), 1, "updating"},
+		{status(api.UpdateState_UPDATE_COMPLETED), 0, "updating"},
+		{status(api.UpdateState_UPDATE_PAUSED), 0, "paused"},
+		{status(api.UpdateState_UPDATE_ROLLING_BACK), 0, "rollback_started"},
+		{status(api.UpdateState_UPDATE_ROLLED_BACK), 1, "rollback_completed"},
+	} {
+		if got := dockerview.UpdateState(&api.Service{UpdateStatus: c.status}, &api.Rollout{Total: 1, Done: c.done}); got != c.want {
+			t.Errorf("UpdateState({%v}, %d of 1 done) = %q, want %q", c.status, c.done, got, c.want)
+		}
+	}
+}
