@@ -2,6 +2,7 @@ package compose
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -154,15 +155,8 @@ func (l *loader) adopt(all, project *node) {
 }
 
 func equal(a, b *node) bool {
-	if a == nil || b == nil || a.kind != b.kind || a.text != b.text || len(a.keys) != len(b.keys) {
-		return false
-	}
-	for key, v := range a.keys {
-		if !equal(v, b.keys[key]) {
-			return false
-		}
-	}
-	return slices.EqualFunc(a.items, b.items, equal)
+	return a != nil && b != nil && a.kind == b.kind && a.text == b.text &&
+		maps.EqualFunc(a.keys, b.keys, equal) && slices.EqualFunc(a.items, b.items, equal)
 }
 
 // extend returns a service of doc with its bases merged in, or nil if the service is not valid.

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -300,9 +302,7 @@ func (s *Stack) format(n *node, order ...string) *yaml.Node {
 	case mapNode:
 		y := &yaml.Node{Kind: yaml.MappingNode}
 		if order == nil {
-			for key := range n.entries() {
-				order = append(order, key)
-			}
+			order = slices.Sorted(maps.Keys(n.keys))
 		}
 		for _, key := range order {
 			if v := n.keys[key]; v != nil {
