@@ -55,10 +55,11 @@ func (l *loader) interpolate(n *node, s *scope) {
 	before := l.errors
 	r := replacer{loader: l, node: n, scope: s}
 	replace := r.asDocker
-	if l.compose || !dockerTakes(n.text) {
+	takes, misreads := dockerReads(n.text)
+	if l.compose || !takes {
 		replace = r.asCompose
 	}
-	if l.impliedBy != "" && dockerMisreads(n.text) {
+	if l.impliedBy != "" && misreads {
 		l.differs(n, "the variables are read as in a shell")
 	}
 	var out strings.Builder
@@ -170,39 +171,27 @@ func cutDocker(s string) (body string, length int) {
 	return "", len(s)
 }
 
-// dockerTakes reports whether the docker command accepts the expressions in s. It looks only at the
-// last one, because the docker command forgets the errors of the others.
-func dockerTakes(s string) bool {
-	valid := true
-	for {
-		i := strings.IndexByte(s, '$')
-		if i < 0 {
-			return valid
-		}
-		length := 2
-		if !strings.HasPrefix(s[i:], "$$") {
-			var body string
-			body, length = cutDocker(s[i:])
-			valid = body != ""
-		}
-		s = s[i+length:]
-	}
-}
-
-// dockerMisreads reports whether s has an expression that the docker command accepts and reads
+// dockerReads reports how the docker command reads the expressions in s.
+//
+// takes reports whether that command accepts the expressions. Only the last one counts, because the
+// docker command forgets the errors of the others.
+//
+// misreads reports whether s has an expression that the docker command accepts and reads
 // differently than the specification. These are the cases that asDocker warns of or refuses.
-func dockerMisreads(s string) bool {
+func dockerReads(s string) (takes, misreads bool) {
+	takes = true
 	for {
 		i := strings.IndexByte(s, '$')
 		if i < 0 {
-			return false
+			return takes, misreads
 		}
 		length := 2
 		if !strings.HasPrefix(s[i:], "$$") {
 			var body string
 			body, length = cutDocker(s[i:])
+			takes = body != ""
 			if nameLength(body) < len(body) && (s[i+1] != '{' || strings.Contains(body, "$") || falseOperator(body) != "") {
-				return true
+				misreads = true
 			}
 		}
 		s = s[i+length:]
