@@ -501,7 +501,7 @@ func (d *Daemon) install(r *api.InstallRequest) error {
 	if i == nil {
 		return warden.Errorf(warden.CodeUninitialized, "installing a leaf", "the node has left its cluster")
 	}
-	promoted, demoted, err := i.install(r)
+	roleChanged, err := i.install(r)
 	d.counts.installed(err)
 	if err != nil {
 		if i.ledger != nil && ledger.IsRefusal(err) {
@@ -517,7 +517,7 @@ func (d *Daemon) install(r *api.InstallRequest) error {
 	if err := i.setManagers(r.Managers); err != nil {
 		return err
 	}
-	if promoted || demoted {
+	if roleChanged {
 		go d.follow(i)
 	}
 	return nil

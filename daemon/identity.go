@@ -250,107 +250,107 @@ func (i *identity) renew() ([]byte, error) {
 }
 
 // install stores a leaf for the pending key and wipes the old key. The leaf is durable when install
-// returns. The results report whether the node has become a manager or has stopped being one.
+// returns. The result reports whether the node has become a manager or has stopped being one.
 //
 // The request carries the cluster's lock state. A new manager's key file is sealed according to
 // that state from its first write (I9). An existing manager applies a newer lock state in the same
 // write, so that a new key is never sealed to an unlock key that the cluster has replaced. An older
 // lock state is ignored.
-func (i *identity) install(r *api.InstallRequest) (promoted, demoted bool, err error) {
+func (i *identity) install(r *api.InstallRequest) (roleChanged bool, err error) {
 	const op = "installing a leaf"
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.pending == nil {
-		return false, false, warden.Errorf(warden.CodeInvalid, op, "no renewal is pending")
+		return false, warden.Errorf(warden.CodeInvalid, op, "no renewal is pending")
 	}
 	if len(r.Chain) < 2 || len(r.Chain) > warden.ChainMax {
-		return false, false, warden.Errorf(warden.CodeInvalid, op, "%d certificates", len(r.Chain))
+		return false, warden.Errorf(warden.CodeInvalid, op, "%d certificates", len(r.Chain))
 	}
 	if !r.GetManagers().Leads(i.root.Raw, r.Chain[len(r.Chain)-1]) {
-		return false, false, warden.Errorf(warden.CodeWrongRoot, op, "the chain ends in another root")
+		return false, warden.Errorf(warden.CodeWrongRoot, op, "the chain ends in another root")
 	}
 	chain := make([]*x509.Certificate, len(r.Chain))
 	for k, der := range r.Chain {
 		if chain[k], err = x509.ParseCertificate(der); err != nil {
-			return false, false, warden.Recode(warden.CodeInvalid, op, err)
+			return false, warden.Recode(warden.CodeInvalid, op, err)
 		}
 	}
 	root := chain[len(chain)-1]
 	leaf, err := ca.Verify(chain, root, ca.VerifyOptions{Now: time.Now()})
 	if err != nil {
-		return false, false, warden.Wrap(op, err)
+		return false, warden.Wrap(op, err)
 	}
 	hash, err := ca.KeyHash(i.pending.Public())
 	if err != nil {
-		return false, false, err
+		return false, err
 	}
 	switch {
 	case leaf.KeyHash != hash:
-		return false, false, warden.Errorf(warden.CodeWrongKey, op, "the leaf is not for the key that this node made for it")
+		return false, warden.Errorf(warden.CodeWrongKey, op, "the leaf is not for the key that this node made for it")
 	case leaf.NodeID != i.id.NodeID || leaf.ClusterID != i.id.ClusterID:
-		return false, false, warden.Errorf(warden.CodeForeign, op, "the leaf names node %s of cluster %s", leaf.NodeID, leaf.ClusterID)
+		return false, warden.Errorf(warden.CodeForeign, op, "the leaf names node %s of cluster %s", leaf.NodeID, leaf.ClusterID)
 	}
 	if i.id.Guarded {
 		if err := checkPlace(i.leaf.Zone, leaf.Role, leaf.Zone); err != nil {
-			return false, false, err
+			return false, err
 		}
 	}
 	next := i.id
 	next.Role, next.Chain = leaf.Role, r.Chain
 	if next.Key, err = keyBytes(i.pending); err != nil {
-		return false, false, err
+		return false, err
 	}
 	to := i.recipient
 	if leaf.Role == ca.RoleManager {
 		want, err := lockOf(r.Lock)
 		if err != nil {
-			return false, false, warden.Wrap(op, err)
+			return false, warden.Wrap(op, err)
 		}
 		switch {
 		case next.Keyring == nil:
 			if next.Keyring, err = autolock.NewKeyring(); err != nil {
-				return false, false, err
+				return false, err
 			}
 			next.LockGeneration, next.DEKGeneration, to = want.generation, want.dek, want.to
 		case want.ahead(i.id, i.recipient):
 			if next, err = i.relocked(next, want); err != nil {
-				return false, false, warden.Wrap(op, err)
+				return false, warden.Wrap(op, err)
 			}
 			to = want.to
 		}
 	} else {
 		next.Keyring, next.HostKey, next.LockGeneration, next.DEKGeneration, to = nil, nil, 0, 0, nil
 	}
-	promoted = leaf.Role == ca.RoleManager && i.id.Role != ca.RoleManager
-	demoted = leaf.Role != ca.RoleManager && i.id.Role == ca.RoleManager
+	promoted := leaf.Role == ca.RoleManager && i.id.Role != ca.RoleManager
+	demoted := leaf.Role != ca.RoleManager && i.id.Role == ca.RoleManager
 	var handovers [][]byte
 	if leaf.Role == ca.RoleManager && !promoted {
 		if handovers, err = i.handOver(hash); err != nil {
-			return false, false, warden.Wrap(op, err)
+			return false, warden.Wrap(op, err)
 		}
 	}
 	// If the root changes, store the list of managers first. Without the list, a node under the new
 	// root would not know the old root, which some managers may still use.
 	if !root.Equal(i.root) {
 		if err := i.keepManagers(r.Managers); err != nil {
-			return false, false, warden.Wrap(op, err)
+			return false, warden.Wrap(op, err)
 		}
 	}
 	if promoted {
 		if err := markNewManager(i.dir); err != nil {
-			return false, false, warden.Wrap(op, err)
+			return false, warden.Wrap(op, err)
 		}
 	}
 	if err := writeIdentity(i.dir, next, to); err != nil {
-		return false, false, warden.Wrap(op, err)
+		return false, warden.Wrap(op, err)
 	}
 	old := i.id.Key
 	if err := i.take(next, to, i.pending); err != nil {
-		return false, false, err
+		return false, err
 	}
 	old.Wipe()
 	i.pending, i.handovers = nil, handovers
-	return promoted, demoted, nil
+	return promoted || demoted, nil
 }
 
 func keyBytes(key crypto.Signer) (sensitive.Bytes, error) {

@@ -33,7 +33,7 @@ func TestInstallRefuses(t *testing.T) {
 	csr := must[[]byte](t)(ca.NewCSR(i.cert.PrivateKey.(crypto.Signer)))
 	install := func(what string, code warden.Code, r *api.InstallRequest) {
 		t.Helper()
-		if _, _, err := i.install(r); warden.CodeOf(err) != code {
+		if _, err := i.install(r); warden.CodeOf(err) != code {
 			t.Errorf("%s: %v [%s], want [%s]", what, err, warden.CodeOf(err), code)
 		}
 	}
@@ -61,18 +61,18 @@ func TestInstallRefuses(t *testing.T) {
 	install("a superseded renewal", warden.CodeWrongKey, &api.InstallRequest{Chain: good, Lock: lock})
 	unlock := must[autolock.UnlockKey](t)(autolock.NewUnlockKey())
 	to := unlock.Recipient()
-	promoted, demoted, err := i.install(&api.InstallRequest{Chain: p.chain(t, newest, self, ca.RoleManager), Lock: &api.LockState{Autolock: true, Recipient: to[:]}})
-	if err != nil || !promoted || demoted {
-		t.Fatalf("install = %t, %t, %v", promoted, demoted, err)
+	roleChanged, err := i.install(&api.InstallRequest{Chain: p.chain(t, newest, self, ca.RoleManager), Lock: &api.LockState{Autolock: true, Recipient: to[:]}})
+	if err != nil || !roleChanged || i.id.Role != ca.RoleManager {
+		t.Fatalf("install = %t, %v, and the role is %s", roleChanged, err, i.id.Role)
 	}
 	install("the same once more", warden.CodeInvalid, &api.InstallRequest{Chain: p.chain(t, newest, self, ca.RoleManager), Lock: lock})
 	kf := must[*autolock.KeyFile](t)(autolock.ReadKeyFile(filepath.Join(dir, keyFile)))
 	if !kf.Locked || kf.Role != ca.RoleManager {
 		t.Errorf("the key file is %+v", kf)
 	}
-	promoted, demoted, err = i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, ca.RoleWorker)})
-	if err != nil || promoted || !demoted {
-		t.Fatalf("install = %t, %t, %v", promoted, demoted, err)
+	roleChanged, err = i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, ca.RoleWorker)})
+	if err != nil || !roleChanged || i.id.Role != ca.RoleWorker {
+		t.Fatalf("install = %t, %v, and the role is %s", roleChanged, err, i.id.Role)
 	}
 	kf = must[*autolock.KeyFile](t)(autolock.ReadKeyFile(filepath.Join(dir, keyFile)))
 	if got := must[autolock.Identity](t)(kf.Identity()); got.Keyring != nil || kf.Locked {
@@ -156,7 +156,7 @@ func TestInstallFollowsNewerLocksOnly(t *testing.T) {
 		before, sealer, to := i.id, i.sealer, *i.recipient
 		record := must[[]byte](t)(sealer.Seal([]byte("x"), nil))
 		r := &api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), id.NodeID, ca.RoleManager), Lock: c.lock}
-		if _, _, err := i.install(r); err != nil {
+		if _, err := i.install(r); err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}
 		if i.sealer != sealer || sealer.UnderPrimary(record) == c.newDEK {
@@ -213,7 +213,7 @@ func TestPinsFollowAManager(t *testing.T) {
 	i := must[*identity](t)(openIdentity(t.TempDir(), p.node(t, self, ca.RoleWorker), nil))
 	var keys [][32]byte
 	for range warden.HandoversMax + 2 {
-		if _, _, err := i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, ca.RoleManager), Lock: &api.LockState{}}); err != nil {
+		if _, err := i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, ca.RoleManager), Lock: &api.LockState{}}); err != nil {
 			t.Fatal(err)
 		}
 		keys = append(keys, i.leaf.KeyHash)
