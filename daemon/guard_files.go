@@ -110,12 +110,9 @@ func writePinFile(path, zone string, all []guard.Hash) error {
 }
 
 func (s stateDir) writeZoneKeys(keys *guard.Keys) error {
-	if err := durable.MkdirPrivate(s.file(identityDir)); err != nil {
-		return err
-	}
 	data := keys.Encode()
 	defer clear(data)
-	return durable.WriteFile(s.file(zoneKeyFile), data, 0o600)
+	return writeIdentityFile(s.path, zoneKeyFile, data)
 }
 
 // openLedger opens the ledger of a guarded node whose leaf names the zone. Errors: CodeCorrupt,

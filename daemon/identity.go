@@ -185,6 +185,14 @@ func writeIdentity(dir string, id autolock.Identity, recipient *autolock.Recipie
 	return writeCert(dir, id.Chain)
 }
 
+// writeIdentityFile writes a private file in identityDir, and creates that folder if it is missing.
+func writeIdentityFile(dir, name string, data []byte) error {
+	if err := durable.MkdirPrivate(filepath.Join(dir, identityDir)); err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, name), data, 0o600)
+}
+
 // writeCert writes the chain to certFile for people and tools, unless the file has this content
 // already.
 func writeCert(dir string, chain [][]byte) error {
@@ -407,14 +415,11 @@ func readManagers(dir string) (*api.ManagerList, error) {
 }
 
 func writeManagers(dir string, l *api.ManagerList) error {
-	if err := durable.MkdirPrivate(filepath.Join(dir, identityDir)); err != nil {
-		return err
-	}
 	b, err := protojson.MarshalOptions{Multiline: true}.Marshal(l)
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(dir, managersFile), b, 0o600)
+	return writeIdentityFile(dir, managersFile, b)
 }
 
 // manager returns the entry for the manager id in the stored list, or nil.

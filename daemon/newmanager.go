@@ -16,10 +16,7 @@ import (
 // markNewManager notes that the node is about to become a manager and has no log yet. Call it
 // before writing the key file that makes the node a manager.
 func markNewManager(dir string) error {
-	if err := durable.MkdirPrivate(filepath.Join(dir, identityDir)); err != nil {
-		return err
-	}
-	return durable.WriteFile(filepath.Join(dir, newManagerFile), nil, 0o600)
+	return writeIdentityFile(dir, newManagerFile, nil)
 }
 
 // unmarkNewManager deletes newManagerFile once the manager that uses the sealer s has a log. The
