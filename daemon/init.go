@@ -137,11 +137,9 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 		return nil, warden.Wrap(op, err)
 	}
 	d.logger.Info("initialised a cluster", "cluster_id", id.ClusterID, "node_id", id.NodeID, "autolock", r.Autolock, "address", address)
-	// Only log this error. The cluster exists, and an error would make the caller discard its
-	// unlock key.
-	if err := d.awaitReady(ctx); err != nil {
-		d.logger.Warn("the manager is not ready yet", "error", err)
-	}
+	// A late manager is only logged. The cluster exists, and an error would make the caller discard
+	// its unlock key.
+	d.awaitReady(ctx)
 	return reply, nil
 }
 

@@ -83,9 +83,7 @@ func (d *Daemon) join(ctx context.Context, r *api.LocalJoinRequest) (*api.LocalJ
 		return nil, d.withdraw(ctx, r, token, request, grant.NodeId, warden.Wrap(op, err))
 	}
 	if grant.Role == api.Role_ROLE_MANAGER {
-		if err := d.awaitReady(ctx); err != nil {
-			d.logger.Warn("the manager is not ready yet", "error", err)
-		}
+		d.awaitReady(ctx)
 	}
 	d.logger.Info("joined", "cluster_id", grant.ClusterId, "node_id", grant.NodeId, "role", grant.Role.Word(), "zone", grant.Zone)
 	return &api.LocalJoinReply{ClusterId: grant.ClusterId, NodeId: grant.NodeId, Role: grant.Role, Zone: grant.Zone}, nil

@@ -32,23 +32,17 @@ func (d *Daemon) fresh(op string) error {
 	return nil
 }
 
-// awaitReady waits up to 30 seconds until the manager is ready.
-func (d *Daemon) awaitReady(ctx context.Context) error {
+// awaitReady waits up to 30 seconds until the manager is ready, and logs a warning if it is not.
+func (d *Daemon) awaitReady(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		_, m, _ := d.parts()
-		if m != nil && m.Ready() {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return warden.Recode(warden.CodeTimeout, "waiting for the manager to be ready", ctx.Err())
-		case <-tick.C:
+	for again := true; again; again = warden.Sleep(ctx, 10*time.Millisecond) {
+		if _, m, _ := d.parts(); m != nil && m.Ready() {
+			return
 		}
 	}
+	err := warden.Recode(warden.CodeTimeout, "waiting for the manager to be ready", ctx.Err())
+	d.logger.Warn("the manager is not ready yet", "error", err)
 }
 
 // Unlock starts a locked manager with the unlock key, and then wipes that key from memory. It also
