@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"warden"
@@ -24,24 +25,14 @@ var (
 
 // programHealth holds the result of the last use of the unlock program. Safe for concurrent use.
 type programHealth struct {
+	worked atomic.Int64 // when the program last unwrapped the key file's host key, in Unix nanoseconds
+
 	mu      sync.Mutex // guards all below
 	err     error
 	warning string
-	worked  int64 // when the program last unwrapped the key file's host key, in Unix nanoseconds
 }
 
-func (h *programHealth) noteSuccess() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.worked = time.Now().UnixNano()
-}
-
-// lastSuccess returns the time of the last noteSuccess in Unix nanoseconds, or 0.
-func (h *programHealth) lastSuccess() int64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.worked
-}
+func (h *programHealth) noteSuccess() { h.worked.Store(time.Now().UnixNano()) }
 
 func (h *programHealth) set(warning string, err error) {
 	h.mu.Lock()

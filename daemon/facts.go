@@ -39,7 +39,7 @@ func (d *Daemon) facts() *api.Facts {
 	_, failure := d.program.get()
 	n.UnlockProgramFailing = failure != nil && n.Role == ca.RoleManager
 	if n.AutoUnlock {
-		n.UnlockProgramWorkedNs = d.program.lastSuccess()
+		n.UnlockProgramWorkedNs = d.program.worked.Load()
 	}
 	for _, p := range d.counts.installs.Read() {
 		n.Installs = append(n.Installs, &api.RenewalCount{Result: p.B, Count: p.Count})
