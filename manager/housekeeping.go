@@ -13,7 +13,7 @@ import (
 
 // housekeeping runs once a minute while this manager leads. It removes expired data, and retries
 // operations that may have become possible.
-func (m *Manager) housekeeping(ctx context.Context) error {
+func (m *Manager) housekeeping(ctx context.Context) {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 	ager := &auditAger{store: m.store, actor: store.System("housekeeping", m.cfg.NodeID)}
@@ -26,7 +26,7 @@ func (m *Manager) housekeeping(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			return nil
+			return
 		case <-tick.C:
 		}
 		warn(m.forgetTokens(ctx), "failed to remove ended tokens")

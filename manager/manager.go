@@ -471,24 +471,24 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 	m.lease.Renew(start)
 	m.lease.Begin()
 	m.reporter.Ask()
-	var g errgroup.Group
-	g.Go(func() error {
+	var loops sync.WaitGroup
+	loops.Go(func() {
 		if !m.awaitResume(ctx) {
-			return nil
+			return
 		}
 		// The loops below remove images, nodes and tasks. They start only after the hold, because
 		// the state of a restored cluster may be outdated until then.
-		g.Go(func() error { m.tidyImages(ctx); return nil })
-		g.Go(func() error { m.endRotations(ctx); return nil })
-		g.Go(func() error { m.stepWorkloadCA(ctx); return nil })
-		return m.newOrchestrator().Run(ctx)
+		loops.Go(func() { m.tidyImages(ctx) })
+		loops.Go(func() { m.endRotations(ctx) })
+		loops.Go(func() { m.stepWorkloadCA(ctx) })
+		err = m.newOrchestrator().Run(ctx)
 	})
-	g.Go(func() error { m.members.Run(ctx); return nil })
-	g.Go(func() error { return m.housekeeping(ctx) })
-	g.Go(func() error { m.leader.Run(ctx); return nil })
-	g.Go(func() error { m.rotateDue(ctx); return nil })
-	g.Go(func() error { m.tendWorkloadCA(ctx); return nil })
-	g.Go(func() error { m.clocks.Yield(ctx, m.store); return nil })
+	loops.Go(func() { m.members.Run(ctx) })
+	loops.Go(func() { m.housekeeping(ctx) })
+	loops.Go(func() { m.leader.Run(ctx) })
+	loops.Go(func() { m.rotateDue(ctx) })
+	loops.Go(func() { m.tendWorkloadCA(ctx) })
+	loops.Go(func() { m.clocks.Yield(ctx, m.store) })
 	for m.store.IsLeader() && m.store.Term() == term && ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
@@ -496,7 +496,8 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 		}
 	}
 	cancel()
-	if err := g.Wait(); err != nil {
+	loops.Wait()
+	if err != nil {
 		m.logger.Error("a task of the leader failed", "error", err)
 	}
 	m.logger.Info("stopped leading", "term", term)
