@@ -234,12 +234,10 @@ func (c *command) confirm(stream execStream) error {
 	if err := stream.Send(&api.ExecOutput{}); err != nil {
 		return err
 	}
-	late := time.NewTimer(execConfirmFor)
-	defer late.Stop()
 	select {
 	case <-c.confirmed:
 	case <-c.ctx.Done():
-	case <-late.C:
+	case <-time.After(execConfirmFor):
 		return warden.Errorf(warden.CodeTimeout, "", "the caller did not confirm the command within %s", execConfirmFor)
 	}
 	return context.Cause(c.ctx)

@@ -37,12 +37,10 @@ func (a *Agent) Leave(ctx context.Context) (told bool, err error) {
 		return false, err
 	}
 	a.part(left)
-	patience := time.NewTimer(partingMax)
-	defer patience.Stop()
 	select {
 	case <-a.parted:
 		return true, nil
-	case <-patience.C:
+	case <-time.After(partingMax):
 	case <-ctx.Done():
 	}
 	return false, nil

@@ -216,11 +216,9 @@ func (a *Agent) watchNetwork(ctx context.Context) {
 			}
 		})
 	})
-	timer := time.NewTimer(statusWait)
-	defer timer.Stop()
 	select {
 	case <-first:
-	case <-timer.C:
+	case <-time.After(statusWait):
 	case <-ctx.Done():
 	}
 }

@@ -102,10 +102,8 @@ func (t *task) kill(ctx context.Context) error {
 
 // killAfter kills the task unless its program ends within the grace period.
 func (t *task) killAfter(ctx context.Context, grace time.Duration) {
-	late := time.NewTimer(grace)
-	defer late.Stop()
 	select {
-	case <-late.C:
+	case <-time.After(grace):
 		t.insist(ctx, "killing task", func() error { return t.kill(ctx) })
 	case <-t.exited:
 	case <-ctx.Done():

@@ -197,11 +197,9 @@ const (
 // awaitKick waits until the store changes, d has passed or ctx ends. It returns false if ctx has
 // ended.
 func (s *session) awaitKick(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-s.renewKick:
-	case <-t.C:
+	case <-time.After(d):
 	case <-ctx.Done():
 		return false
 	}

@@ -165,11 +165,9 @@ const keyGrace = time.Second
 // key. It waits at most keyGrace, because the handshake has already proved that the node has the
 // key.
 func (k *doorkeeper) commitKey(ctx context.Context, c *door.Conn, up <-chan struct{}) {
-	grace := time.NewTimer(keyGrace)
-	defer grace.Stop()
 	select {
 	case <-up:
-	case <-grace.C:
+	case <-time.After(keyGrace):
 	case <-ctx.Done():
 		return
 	}

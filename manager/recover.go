@@ -125,19 +125,15 @@ func (m *Manager) rotateDue(ctx context.Context) {
 // has reconnected, or has been away for so long that it accepts a manager's key that it has not
 // pinned. An earlier change of this manager's key would lock out nodes that are about to return.
 func (m *Manager) awaitNodes(ctx context.Context) {
-	patience := time.NewTimer(warden.PinStale + warden.NodeDownAfter)
-	defer patience.Stop()
+	ctx, cancel := context.WithTimeout(ctx, warden.PinStale+warden.NodeDownAfter)
+	defer cancel()
 	for {
 		v := m.store.View()
 		if c := v.Cluster(); c.GetRecoveredGeneration() != c.GetIssuingGeneration() || len(control.Missing(v, m.hears)) == 0 {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !warden.Sleep(ctx, warden.ReportPeriod) {
 			return
-		case <-patience.C:
-			return
-		case <-time.After(warden.ReportPeriod):
 		}
 	}
 }
