@@ -49,11 +49,6 @@ func newReports() *reports {
 	return &reports{wake: make(chan struct{}, 1), pending: map[reportKey]*api.TaskReport{}}
 }
 
-// add queues the report, unless a later state of the task is queued already.
-func (r *reports) add(nodeID string, report *api.TaskReport) {
-	r.addAll(nodeID, []*api.TaskReport{report})
-}
-
 // back queues reports again that could not be delivered. It skips tasks for which a newer report
 // has arrived.
 func (r *reports) back(batch []*api.NodeTaskReport) {
@@ -69,10 +64,10 @@ func (r *reports) back(batch []*api.NodeTaskReport) {
 	chans.Notify(r.wake)
 }
 
-// addAll calls add for several reports of one node, and returns len(all).
-func (r *reports) addAll(nodeID string, all []*api.TaskReport) int {
+// add queues each report of the node, unless a later state of its task is queued already.
+func (r *reports) add(nodeID string, all ...*api.TaskReport) {
 	if len(all) == 0 {
-		return 0
+		return
 	}
 	r.mu.Lock()
 	for _, report := range all {
@@ -87,7 +82,6 @@ func (r *reports) addAll(nodeID string, all []*api.TaskReport) int {
 	}
 	r.mu.Unlock()
 	chans.Notify(r.wake)
-	return len(all)
 }
 
 // queued returns the number of reports that wait.

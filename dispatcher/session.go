@@ -303,7 +303,9 @@ func (s *session) watch(ctx context.Context) error {
 		if err != nil {
 			return warden.Wrap(op, cutShort(err))
 		}
-		wasted := len(reply.GetReports()) - s.d.reports.addAll(s.peer.NodeID, s.news(reply.GetReports()))
+		news := s.news(reply.GetReports())
+		s.d.reports.add(s.peer.NodeID, news...)
+		wasted := len(reply.GetReports()) - len(news)
 		if told := s.part(ctx, reply); told && reply.GetLeft() {
 			quiet()
 			stream.CloseSend() // This tells the node that it may go. The node then ends the stream.
