@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -81,11 +82,11 @@ func (s *session) Network(stream grpc.BidiStreamingServer[api.NetworkSet, api.Ne
 	defer s.a.fed(f)
 	defer onClose(ctx, s.over, cancel)()
 	defer cancel()
-	checked := &checkedSets{BidiStreamingServer: stream, ctx: ctx, zone: s.zone, done: make(chan struct{})}
+	checked := &checkedSets{BidiStreamingServer: stream, ctx: ctx, zone: s.zone}
 	err := s.a.cfg.Network.Feed(checked)
-	if refused := checked.refusal(); refused != nil {
-		s.a.cfg.Logger.Error("refused network state", "manager_id", s.manager, "error", refused)
-		return warden.Wrap(op, refused)
+	if refused := checked.refused.Load(); refused != nil {
+		s.a.cfg.Logger.Error("refused network state", "manager_id", s.manager, "error", *refused)
+		return warden.Wrap(op, *refused)
 	}
 	if chans.IsClosed(s.over) {
 		return nil
@@ -132,8 +133,7 @@ type checkedSets struct {
 	ctx  context.Context // ends when forwarding must stop
 	zone string
 
-	done    chan struct{} // closed after refused was set
-	refused error
+	refused atomic.Pointer[error] // why a set was refused, or nil if no set was refused
 }
 
 // Context returns a context that ends when forwarding must stop.
@@ -147,19 +147,12 @@ func (c *checkedSets) Recv() (*api.NetworkSet, error) {
 		return nil, err
 	}
 	if zone := set.GetSettings().GetZone(); set.GetSettings() != nil && zone != c.zone {
-		c.refused = warden.Errorf(warden.CodeWrongZone, "", "the set is for zone %q, but this node's certificate names zone %q", warden.Clip(zone), c.zone)
-		close(c.done)
-		return nil, c.refused
+		err := warden.Errorf(warden.CodeWrongZone, "", "the set is for zone %q, but this node's certificate names zone %q",
+			warden.Clip(zone), c.zone)
+		c.refused.Store(&err)
+		return nil, err
 	}
 	return set, nil
-}
-
-// refusal returns why a set was refused, or nil if no set was refused.
-func (c *checkedSets) refusal() error {
-	if chans.IsClosed(c.done) {
-		return c.refused
-	}
-	return nil
 }
 
 // CheckNetwork looks for problems of the node's network, in general or on the path from one of its
