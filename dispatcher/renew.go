@@ -149,9 +149,7 @@ func (s *session) renew(ctx context.Context) error {
 		node, cluster := v.Node(s.peer.NodeID), v.Cluster()
 		// Wait for the approval. If a record is missing, the door will close the connection.
 		if node == nil || cluster == nil || NeedsApproval(node, s.peer, now) {
-			if !s.awaitKick(ctx, warden.LeaseHold) {
-				return nil
-			}
+			s.awaitKick(ctx, warden.LeaseHold)
 			continue
 		}
 		at, reason := RenewAt(node, cluster, s.peer, now)
@@ -194,16 +192,13 @@ const (
 	renewalTurn    = time.Second // longest time that a slow node can hold its turn
 )
 
-// awaitKick waits until the store changes, d has passed or ctx ends. It returns false if ctx has
-// ended.
-func (s *session) awaitKick(ctx context.Context, d time.Duration) bool {
+// awaitKick waits until the store changes, d has passed or ctx ends.
+func (s *session) awaitKick(ctx context.Context, d time.Duration) {
 	select {
 	case <-s.renewKick:
 	case <-time.After(d):
 	case <-ctx.Done():
-		return false
 	}
-	return true
 }
 
 // renewOnce performs one renewal. It gets a CSR from the node, commits the new key, and installs
