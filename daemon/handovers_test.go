@@ -55,7 +55,8 @@ func TestOnlyHandoversToTheCurrentKeyAreRead(t *testing.T) {
 	i := must[*identity](t)(openIdentity(dir, p.node(t, self, ca.RoleWorker), nil))
 	renewAs := func(role string) {
 		t.Helper()
-		if _, err := i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, role), Lock: &api.LockState{}}); err != nil {
+		if _, err := i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, role),
+			Lock: &api.LockState{}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -61,7 +61,8 @@ func TestInstallRefuses(t *testing.T) {
 	install("a superseded renewal", warden.CodeWrongKey, &api.InstallRequest{Chain: good, Lock: lock})
 	unlock := must[autolock.UnlockKey](t)(autolock.NewUnlockKey())
 	to := unlock.Recipient()
-	roleChanged, err := i.install(&api.InstallRequest{Chain: p.chain(t, newest, self, ca.RoleManager), Lock: &api.LockState{Autolock: true, Recipient: to[:]}})
+	roleChanged, err := i.install(&api.InstallRequest{Chain: p.chain(t, newest, self, ca.RoleManager),
+		Lock: &api.LockState{Autolock: true, Recipient: to[:]}})
 	if err != nil || !roleChanged || i.id.Role != ca.RoleManager {
 		t.Fatalf("install = %t, %v, and the role is %s", roleChanged, err, i.id.Role)
 	}
@@ -213,7 +214,8 @@ func TestPinsFollowAManager(t *testing.T) {
 	i := must[*identity](t)(openIdentity(t.TempDir(), p.node(t, self, ca.RoleWorker), nil))
 	var keys [][32]byte
 	for range warden.HandoversMax + 2 {
-		if _, err := i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, ca.RoleManager), Lock: &api.LockState{}}); err != nil {
+		if _, err := i.install(&api.InstallRequest{Chain: p.chain(t, must[[]byte](t)(i.renew()), self, ca.RoleManager),
+			Lock: &api.LockState{}}); err != nil {
 			t.Fatal(err)
 		}
 		keys = append(keys, i.leaf.KeyHash)
