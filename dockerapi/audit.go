@@ -18,62 +18,12 @@ import (
 // a setting is refused, or the endpoint is unsupported. This file tells the manager about them, for
 // the audit log.
 
-// intended names the call that a route stands for, if the route can end early. Any other route that
-// looks an object up only shows that object.
-var intended = map[string]string{
-	"POST /containers/create":       api.Control_CreateService_FullMethodName,
-	"GET /containers/{id}/logs":     api.Control_Logs_FullMethodName,
-	"POST /containers/{id}/attach":  api.Control_Attach_FullMethodName,
-	"POST /containers/{id}/resize":  api.Control_Attach_FullMethodName,
-	"POST /containers/{id}/exec":    api.Control_Exec_FullMethodName,
-	"POST /containers/{id}/start":   api.Control_UpdateService_FullMethodName,
-	"POST /containers/{id}/stop":    api.Control_UpdateService_FullMethodName,
-	"POST /containers/{id}/restart": api.Control_UpdateService_FullMethodName,
-	"POST /containers/{id}/rename":  api.Control_UpdateService_FullMethodName,
-	"POST /containers/{id}/kill":    api.Control_SignalTask_FullMethodName,
-	"DELETE /containers/{id}":       api.Control_RemoveService_FullMethodName,
-	"POST /services/create":         api.Control_CreateService_FullMethodName,
-	"POST /services/{id}/update":    api.Control_UpdateService_FullMethodName,
-	"DELETE /services/{id}":         api.Control_RemoveService_FullMethodName,
-	"GET /services/{id}/logs":       api.Control_Logs_FullMethodName,
-	"GET /tasks/{id}/logs":          api.Control_Logs_FullMethodName,
-	"POST /secrets/{id}/update":     api.Control_UpdateSecret_FullMethodName,
-	"DELETE /secrets/{id}":          api.Control_RemoveSecret_FullMethodName,
-	"POST /configs/{id}/update":     api.Control_UpdateConfig_FullMethodName,
-	"DELETE /configs/{id}":          api.Control_RemoveConfig_FullMethodName,
-	"DELETE /networks/{id}":         api.Control_RemoveNetwork_FullMethodName,
-	"POST /nodes/{id}/update":       api.Control_UpdateNode_FullMethodName,
-	"DELETE /nodes/{id}":            api.Control_RemoveNode_FullMethodName,
-	"POST /swarm/init":              api.Local_Init_FullMethodName,
-	"POST /swarm/join":              api.Local_Join_FullMethodName,
-	"POST /swarm/leave":             api.Local_Leave_FullMethodName,
-	"POST /swarm/unlock":            api.Local_Unlock_FullMethodName,
-
-	// An unsupported endpoint stands for the most similar call.
-	"GET /containers/{id}/archive":               api.Control_Exec_FullMethodName,
-	"PUT /containers/{id}/archive":               api.Control_Exec_FullMethodName,
-	"GET /containers/{id}/export":                api.Control_Exec_FullMethodName,
-	"GET /containers/{id}/changes":               api.Control_Exec_FullMethodName,
-	"GET /containers/{id}/top":                   api.Control_Exec_FullMethodName,
-	"POST /commit":                               api.Control_Exec_FullMethodName,
-	"GET /containers/{id}/attach/ws":             api.Control_Attach_FullMethodName,
-	"POST /containers/{id}/pause":                api.Control_SignalTask_FullMethodName,
-	"POST /containers/{id}/unpause":              api.Control_SignalTask_FullMethodName,
-	"POST /containers/{id}/update":               api.Control_UpdateService_FullMethodName,
-	"POST /containers/{id}/checkpoints":          api.Control_UpdateService_FullMethodName,
-	"DELETE /containers/{id}/checkpoints/{name}": api.Control_UpdateService_FullMethodName,
-	"POST /networks/{id}/connect":                api.Control_UpdateService_FullMethodName,
-	"POST /networks/{id}/disconnect":             api.Control_UpdateService_FullMethodName,
-	"POST /volumes/create":                       api.Control_CreateVolume_FullMethodName,
-	"DELETE /volumes/{id}":                       api.Control_RemoveVolume_FullMethodName,
-}
-
 // incidental marks the lookup of an object that the client has not named, or that an earlier call
 // has already named.
 var incidental = &api.Purpose{Incidental: true}
 
 // purpose returns the reason for looking up the objects that the request names.
-func (r *request) purpose() *api.Purpose { return &api.Purpose{Method: intended[r.http.Pattern]} }
+func (r *request) purpose() *api.Purpose { return &api.Purpose{Method: r.call} }
 
 // lookUp yields the records that the client's ref names. If local is set, it reads this replica.
 func (r *request) lookUp(kind api.Kind, ref string, local bool) iter.Seq2[*api.Line, error] {
@@ -133,7 +83,7 @@ const reportFor = 2 * time.Second
 func (r *request) reportRefusal(code warden.Code, reference, zone string, settings ...string) {
 	ctx, cancel := context.WithTimeout(r.access, reportFor)
 	defer cancel()
-	report := &api.ReportRefusalRequest{Method: intended[r.http.Pattern], Code: string(code), Settings: settings,
+	report := &api.ReportRefusalRequest{Method: r.call, Code: string(code), Settings: settings,
 		Reference: strings.ToValidUTF8(reference, "?"), Zone: strings.ToValidUTF8(zone, "?")}
 	if _, err := r.Control.ReportRefusal(ctx, report); err != nil {
 		r.server.cfg.Logger.Warn("failed to record a refusal in the audit log", "caller", r.ID, "route", r.http.Pattern, "error", api.FromError(err))

@@ -214,11 +214,6 @@ func TestEveryRouteRecordsItsAttempts(t *testing.T) {
 			t.Errorf("attemptsByRoute has %s, which is no route", pattern)
 		}
 	}
-	for pattern := range intended {
-		if !slices.Contains(patterns, pattern) {
-			t.Errorf("intended has %s, which is no route", pattern)
-		}
-	}
 }
 
 // `docker inspect` prints the bytes of the answer.

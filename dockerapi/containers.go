@@ -24,7 +24,7 @@ func onEngine(handle func(engineRequest) error) func(*request) error {
 var containerRoutes = []route{
 	{pattern: "GET /containers/json", handle: onEngine(listContainers)},
 	{pattern: "GET /containers/{id}/json", handle: onEngine(inspectContainer)},
-	{pattern: "GET /containers/{id}/logs", handle: onEngine(containerLogs)},
+	{pattern: "GET /containers/{id}/logs", handle: onEngine(containerLogs), call: api.Control_Logs_FullMethodName},
 	{pattern: "GET /images/json", handle: onEngine(listImages)},
 	{pattern: "GET /images/{id}/json", handle: onEngine(inspectImage)},
 	{pattern: "POST /session", handle: refuseSession},

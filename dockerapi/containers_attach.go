@@ -16,9 +16,9 @@ import (
 const detachAfter = time.Second
 
 var streamRoutes = []route{
-	{pattern: "POST /containers/{id}/attach", handle: onEngine(engineRequest.attach)},
-	{pattern: "POST /containers/{id}/resize", handle: onEngine(engineRequest.resizeContainer)},
-	{pattern: "POST /containers/{id}/exec", handle: onEngine(engineRequest.createExec)},
+	{pattern: "POST /containers/{id}/attach", handle: onEngine(engineRequest.attach), call: api.Control_Attach_FullMethodName},
+	{pattern: "POST /containers/{id}/resize", handle: onEngine(engineRequest.resizeContainer), call: api.Control_Attach_FullMethodName},
+	{pattern: "POST /containers/{id}/exec", handle: onEngine(engineRequest.createExec), call: api.Control_Exec_FullMethodName},
 	{pattern: "POST /exec/{id}/start", handle: onEngine(engineRequest.startExec)},
 	{pattern: "POST /exec/{id}/resize", handle: onEngine(engineRequest.resizeExec)},
 	{pattern: "GET /exec/{id}/json", handle: onEngine(engineRequest.inspectExec)},

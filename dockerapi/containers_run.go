@@ -9,15 +9,15 @@ import (
 )
 
 var runRoutes = []route{
-	{pattern: "POST /containers/create", handle: onEngine(createContainer)},
+	{pattern: "POST /containers/create", handle: onEngine(createContainer), call: api.Control_CreateService_FullMethodName},
 	{pattern: "POST /containers/prune", handle: onEngine(pruneContainers)},
-	{pattern: "POST /containers/{id}/start", handle: onEngine(startContainer)},
-	{pattern: "POST /containers/{id}/stop", handle: onEngine(outlasting(stopContainer))},
-	{pattern: "POST /containers/{id}/restart", handle: onEngine(outlasting(restartContainer))},
-	{pattern: "POST /containers/{id}/kill", handle: onEngine(outlasting(killContainer))},
+	{pattern: "POST /containers/{id}/start", handle: onEngine(startContainer), call: api.Control_UpdateService_FullMethodName},
+	{pattern: "POST /containers/{id}/stop", handle: onEngine(outlasting(stopContainer)), call: api.Control_UpdateService_FullMethodName},
+	{pattern: "POST /containers/{id}/restart", handle: onEngine(outlasting(restartContainer)), call: api.Control_UpdateService_FullMethodName},
+	{pattern: "POST /containers/{id}/kill", handle: onEngine(outlasting(killContainer)), call: api.Control_SignalTask_FullMethodName},
 	{pattern: "POST /containers/{id}/wait", handle: onEngine(waitContainer)},
-	{pattern: "POST /containers/{id}/rename", handle: onEngine(renameContainer)},
-	{pattern: "DELETE /containers/{id}", handle: onEngine(outlasting(removeContainer))},
+	{pattern: "POST /containers/{id}/rename", handle: onEngine(renameContainer), call: api.Control_UpdateService_FullMethodName},
+	{pattern: "DELETE /containers/{id}", handle: onEngine(outlasting(removeContainer)), call: api.Control_RemoveService_FullMethodName},
 }
 
 // outlasting returns a handler that finishes its work even if the client hangs up, as an engine

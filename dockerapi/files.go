@@ -15,7 +15,9 @@ import (
 	"warden/dockerspec"
 )
 
-var fileRoutes = append(secretFiles.routes("/secrets"), configFiles.routes("/configs")...)
+var fileRoutes = append(
+	secretFiles.routes("/secrets", api.Control_UpdateSecret_FullMethodName, api.Control_RemoveSecret_FullMethodName),
+	configFiles.routes("/configs", api.Control_UpdateConfig_FullMethodName, api.Control_RemoveConfig_FullMethodName)...)
 
 // files describes secrets or configs, whose endpoints are alike.
 type files struct {
@@ -55,13 +57,13 @@ var configFiles = files{
 	create: api.ControlClient.CreateConfig, update: api.ControlClient.UpdateConfig, remove: api.ControlClient.RemoveConfig,
 }
 
-func (f files) routes(path string) []route {
+func (f files) routes(path, updateCall, removeCall string) []route {
 	return []route{
 		{pattern: "GET " + path, handle: f.list},
 		{pattern: "POST " + path + "/create", handle: f.post},
 		{pattern: "GET " + path + "/{id}", handle: f.inspect},
-		{pattern: "POST " + path + "/{id}/update", handle: f.change},
-		{pattern: "DELETE " + path + "/{id}", handle: f.delete},
+		{pattern: "POST " + path + "/{id}/update", handle: f.change, call: updateCall},
+		{pattern: "DELETE " + path + "/{id}", handle: f.delete, call: removeCall},
 	}
 }
 

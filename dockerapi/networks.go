@@ -20,7 +20,7 @@ var networkRoutes = []route{
 	{pattern: "GET /networks/{$}", handle: listNetworks, readOnly: true},
 	{pattern: "GET /networks/{id}", handle: inspectNetwork, readOnly: true},
 	{pattern: "POST /networks/create", handle: createNetwork},
-	{pattern: "DELETE /networks/{id}", handle: removeNetwork},
+	{pattern: "DELETE /networks/{id}", handle: removeNetwork, call: api.Control_RemoveNetwork_FullMethodName},
 	{pattern: "POST /networks/prune", handle: pruneNetworks},
 }
 

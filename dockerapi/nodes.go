@@ -13,8 +13,8 @@ import (
 var nodeRoutes = []route{
 	{pattern: "GET /nodes", handle: listNodes, readOnly: true},
 	{pattern: "GET /nodes/{id}", handle: inspectNode, readOnly: true},
-	{pattern: "POST /nodes/{id}/update", handle: updateNode},
-	{pattern: "DELETE /nodes/{id}", handle: removeNode},
+	{pattern: "POST /nodes/{id}/update", handle: updateNode, call: api.Control_UpdateNode_FullMethodName},
+	{pattern: "DELETE /nodes/{id}", handle: removeNode, call: api.Control_RemoveNode_FullMethodName},
 }
 
 func listNodes(r *request) error {

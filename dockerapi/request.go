@@ -24,6 +24,7 @@ type request struct {
 	http    *http.Request
 	version int        // the minor number of the API version that the client speaks
 	values  url.Values // the query
+	call    string     // see route.call
 
 	account *account
 	closed  func()    // see connection.closed

@@ -25,6 +25,9 @@ type route struct {
 	pattern  string // for http.ServeMux, without the version
 	handle   func(*request) error
 	readOnly bool // the read-only API has this endpoint, too
+	// call names the call that the route stands for in the audit log, if the route can end before it
+	// makes that call. A route without a call only shows the objects that it looks up.
+	call string
 }
 
 func routes() []route {
@@ -104,6 +107,7 @@ func (r *request) dispatch() (err error) {
 	r.http.URL, r.values = &target, target.Query()
 	var match routeMatch
 	router().ServeHTTP(&match, r.http)
+	r.call = match.route.call
 	switch {
 	case r.Control == nil && !match.route.readOnly:
 		return errReadOnly

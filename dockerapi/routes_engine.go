@@ -40,29 +40,29 @@ var engineAdvice = map[string]string{
 }
 
 // unsupportedRoutes are the endpoints of an engine that a cluster does not offer, and that name an
-// object of the cluster. Their handlers look that object up only for the audit log. The other
-// unsupported endpoints need no route.
+// object of the cluster. Their handlers look that object up only for the audit log, where each
+// route stands for the most similar call. The other unsupported endpoints need no route.
 var unsupportedRoutes = []route{
-	{pattern: "GET /containers/{id}/archive", handle: refuseOnContainer},
-	{pattern: "PUT /containers/{id}/archive", handle: refuseOnContainer},
-	{pattern: "GET /containers/{id}/export", handle: refuseOnContainer},
-	{pattern: "GET /containers/{id}/changes", handle: refuseOnContainer},
-	{pattern: "GET /containers/{id}/top", handle: refuseOnContainer},
+	{pattern: "GET /containers/{id}/archive", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},
+	{pattern: "PUT /containers/{id}/archive", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},
+	{pattern: "GET /containers/{id}/export", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},
+	{pattern: "GET /containers/{id}/changes", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},
+	{pattern: "GET /containers/{id}/top", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},
 	{pattern: "GET /containers/{id}/stats", handle: refuseOnContainer},
-	{pattern: "GET /containers/{id}/attach/ws", handle: refuseOnContainer},
-	{pattern: "POST /containers/{id}/pause", handle: refuseOnContainer},
-	{pattern: "POST /containers/{id}/unpause", handle: refuseOnContainer},
-	{pattern: "POST /containers/{id}/update", handle: refuseOnContainer},
+	{pattern: "GET /containers/{id}/attach/ws", handle: refuseOnContainer, call: api.Control_Attach_FullMethodName},
+	{pattern: "POST /containers/{id}/pause", handle: refuseOnContainer, call: api.Control_SignalTask_FullMethodName},
+	{pattern: "POST /containers/{id}/unpause", handle: refuseOnContainer, call: api.Control_SignalTask_FullMethodName},
+	{pattern: "POST /containers/{id}/update", handle: refuseOnContainer, call: api.Control_UpdateService_FullMethodName},
 	{pattern: "GET /containers/{id}/checkpoints", handle: refuseOnContainer},
-	{pattern: "POST /containers/{id}/checkpoints", handle: refuseOnContainer},
-	{pattern: "DELETE /containers/{id}/checkpoints/{name}", handle: refuseOnContainer},
-	{pattern: "POST /commit", handle: refuseCommit},
+	{pattern: "POST /containers/{id}/checkpoints", handle: refuseOnContainer, call: api.Control_UpdateService_FullMethodName},
+	{pattern: "DELETE /containers/{id}/checkpoints/{name}", handle: refuseOnContainer, call: api.Control_UpdateService_FullMethodName},
+	{pattern: "POST /commit", handle: refuseCommit, call: api.Control_Exec_FullMethodName},
 	{pattern: "POST /build", handle: refuseBuild},
-	{pattern: "POST /volumes/create", handle: refuseNewVolume},
+	{pattern: "POST /volumes/create", handle: refuseNewVolume, call: api.Control_CreateVolume_FullMethodName},
 	{pattern: "PUT /volumes/{id}", handle: refuseOnVolume},
-	{pattern: "DELETE /volumes/{id}", handle: refuseOnVolume},
-	{pattern: "POST /networks/{id}/connect", handle: refuseConnect},
-	{pattern: "POST /networks/{id}/disconnect", handle: refuseConnect},
+	{pattern: "DELETE /volumes/{id}", handle: refuseOnVolume, call: api.Control_RemoveVolume_FullMethodName},
+	{pattern: "POST /networks/{id}/connect", handle: refuseConnect, call: api.Control_UpdateService_FullMethodName},
+	{pattern: "POST /networks/{id}/disconnect", handle: refuseConnect, call: api.Control_UpdateService_FullMethodName},
 }
 
 func refuseOnContainer(r *request) error {

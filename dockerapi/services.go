@@ -12,10 +12,10 @@ import (
 var serviceRoutes = []route{
 	{pattern: "GET /services", handle: listServices, readOnly: true},
 	{pattern: "GET /services/{id}", handle: inspectService, readOnly: true},
-	{pattern: "POST /services/create", handle: createService},
-	{pattern: "POST /services/{id}/update", handle: updateService},
-	{pattern: "DELETE /services/{id}", handle: removeService},
-	{pattern: "GET /services/{id}/logs", handle: serviceLogs},
+	{pattern: "POST /services/create", handle: createService, call: api.Control_CreateService_FullMethodName},
+	{pattern: "POST /services/{id}/update", handle: updateService, call: api.Control_UpdateService_FullMethodName},
+	{pattern: "DELETE /services/{id}", handle: removeService, call: api.Control_RemoveService_FullMethodName},
+	{pattern: "GET /services/{id}/logs", handle: serviceLogs, call: api.Control_Logs_FullMethodName},
 	{pattern: "GET /distribution/{name...}", handle: inspectDistribution},
 	{pattern: "POST /auth", handle: declineLogin},
 }

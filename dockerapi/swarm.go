@@ -18,10 +18,10 @@ var swarmRoutes = []route{
 	{pattern: "GET /swarm", handle: inspectSwarm},
 	{pattern: "POST /swarm/update", handle: updateSwarm},
 	{pattern: "GET /swarm/unlockkey", handle: showUnlockKey},
-	{pattern: "POST /swarm/init", handle: onOwnNode("create a cluster", initSwarm)},
-	{pattern: "POST /swarm/join", handle: onOwnNode("make a node join", joinSwarm)},
-	{pattern: "POST /swarm/leave", handle: onOwnNode("make a node leave", leaveSwarm)},
-	{pattern: "POST /swarm/unlock", handle: onOwnNode("unlock a node", unlockSwarm)},
+	{pattern: "POST /swarm/init", handle: onOwnNode("create a cluster", initSwarm), call: api.Local_Init_FullMethodName},
+	{pattern: "POST /swarm/join", handle: onOwnNode("make a node join", joinSwarm), call: api.Local_Join_FullMethodName},
+	{pattern: "POST /swarm/leave", handle: onOwnNode("make a node leave", leaveSwarm), call: api.Local_Leave_FullMethodName},
+	{pattern: "POST /swarm/unlock", handle: onOwnNode("unlock a node", unlockSwarm), call: api.Local_Unlock_FullMethodName},
 }
 
 func inspectSwarm(r *request) error {

@@ -16,7 +16,7 @@ import (
 var taskRoutes = []route{
 	{pattern: "GET /tasks", handle: listTasks, readOnly: true},
 	{pattern: "GET /tasks/{id}", handle: inspectTask, readOnly: true},
-	{pattern: "GET /tasks/{id}/logs", handle: taskLogs},
+	{pattern: "GET /tasks/{id}/logs", handle: taskLogs, call: api.Control_Logs_FullMethodName},
 }
 
 // removalPause delays a list that is filtered by label and has tasks of a removed service, because
