@@ -20,14 +20,13 @@ import (
 )
 
 func operatorListCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
-	keys := []string{"id", "name", "role", "zone"}
+	flags := cli.ListFlags{Keys: []string{"id", "name", "role", "zone"}}
 	return flags.Ls(&cobra.Command{
 		Short:   "List operators",
 		Long:    "List operators. The filter zone=ZONE shows everybody who can see the zone, including admins and auditors.",
 		Example: "  wardenctl operator ls\n  wardenctl operator ls --filter zone=prod",
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			f, err := opt.ParseFilters(flags.Filters, keys...)
+			f, err := flags.Wanted()
 			if err != nil {
 				return err
 			}
@@ -37,7 +36,7 @@ func operatorListCommand(c *cli.Run) *cobra.Command {
 			}
 			return flags.Print(c, operatorListing(operators, invited, f, flags.ID, time.Now()))
 		}),
-	}, keys...)
+	})
 }
 
 // operators returns the operators that the references name, or all. It also returns the invitations

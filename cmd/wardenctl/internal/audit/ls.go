@@ -31,10 +31,8 @@ func auditLsCommand(c *cli.Run) *cobra.Command {
 		request = &api.SearchAuditRequest{}
 		tail    = int64(-1)
 	)
-	cmd := &cobra.Command{
-		Use:     "ls",
-		Aliases: []string{"list"},
-		Short:   "List records of the audit log",
+	cmd := f.Ls(&cobra.Command{
+		Short: "List records of the audit log",
 		Long: `List the records of the audit log that meet all filters, the oldest first. A record has one line for each of its
 objects.
 
@@ -44,7 +42,6 @@ volumes of a node. An exposure says that a node has received a version of a secr
   wardenctl audit ls --operator alice
   wardenctl audit ls --object secret/db-password --kind exposure
   wardenctl audit ls --denied --tail 20`,
-		Args: opt.Takes(0, 0),
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) (err error) {
 			if err := cli.CheckPeriod(request.SinceNs, request.UntilNs); err != nil {
 				return err
@@ -59,8 +56,7 @@ volumes of a node. An exposure says that a node has received a version of a secr
 			}
 			return f.Print(c, l)
 		}),
-	}
-	f.Add(cmd)
+	})
 	flags := cmd.Flags()
 	flags.Lookup("quiet").Usage = "print only the numbers of the records"
 	flags.Lookup("no-trunc").Usage = "show all details, do not shorten IDs and hashes, and keep each row on one line"

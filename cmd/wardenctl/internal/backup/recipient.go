@@ -75,13 +75,12 @@ Either all recipients are post-quantum keys, like those of "wardenctl backup key
 }
 
 func recipientListCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
-	keys := []string{"id", "name"}
+	flags := cli.ListFlags{Keys: []string{"id", "name"}}
 	return flags.Ls(&cobra.Command{
 		Short:   "List the recipients of backups",
 		Example: "  wardenctl backup recipient ls\n  wardenctl backup recipient ls --format '{{.Key}}'",
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			f, err := opt.ParseFilters(flags.Filters, keys...)
+			f, err := flags.Wanted()
 			if err != nil {
 				return err
 			}
@@ -98,7 +97,7 @@ func recipientListCommand(c *cli.Run) *cobra.Command {
 			return flags.Print(c,
 				ui.Listing{Fields: []string{"ID", "Name", "Type", "Key"}, Shown: []string{"ID", "Name", "Type"}, Rows: ui.RowsOf(rows)})
 		}),
-	}, keys...)
+	})
 }
 
 func recipientRemoveCommand(c *cli.Run) *cobra.Command {

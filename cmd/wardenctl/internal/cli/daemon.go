@@ -141,6 +141,9 @@ func (d *Daemon) Close() {
 // action is the body of a command.
 type action func(ctx context.Context, d *Daemon, args []string) error
 
+// runE is the type of a command's RunE.
+type runE = func(*cobra.Command, []string) error
+
 // bound selects what --timeout applies to.
 type bound int
 
@@ -154,16 +157,16 @@ const (
 
 // With turns an action into a command's RunE, which connects, applies --timeout, and adds codes to
 // errors.
-func (c *Run) With(f action) func(*cobra.Command, []string) error { return c.call(f, wholeCall) }
+func (c *Run) With(f action) runE { return c.call(f, wholeCall) }
 
 // Reading is like With, but --timeout applies to each reply. Lists and inspect use it.
-func (c *Run) Reading(f action) func(*cobra.Command, []string) error { return c.call(f, eachAnswer) }
+func (c *Run) Reading(f action) runE { return c.call(f, eachAnswer) }
 
 // Streaming is like With, for actions that run until they are interrupted. --timeout applies only
 // if it was given. Neither an interrupt nor the timeout is an error.
-func (c *Run) Streaming(f action) func(*cobra.Command, []string) error { return c.call(f, nothing) }
+func (c *Run) Streaming(f action) runE { return c.call(f, nothing) }
 
-func (c *Run) call(f action, by bound) func(*cobra.Command, []string) error {
+func (c *Run) call(f action, by bound) runE {
 	return func(cmd *cobra.Command, args []string) error {
 		d, err := c.Connect()
 		if err != nil {

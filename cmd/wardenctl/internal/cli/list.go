@@ -79,6 +79,9 @@ func (c *Run) InspectingAll(format *string, view func(ctx context.Context, d *Da
 
 // ListFlags are the flags that every list has.
 type ListFlags struct {
+	Kind api.Kind // what the list shows, if the manager applies the filters
+	Keys []string // the keys of the filters, if the command applies them
+
 	Format  string
 	Quiet   bool
 	NoTrunc bool
@@ -87,18 +90,23 @@ type ListFlags struct {
 	Filters []string
 }
 
-// Add declares the flags on cmd; filterKeys are named in the help.
-func (f *ListFlags) Add(cmd *cobra.Command, filterKeys ...string) {
+func (f *ListFlags) filterKeys() []string { return append(api.FilterKeys(f.Kind), f.Keys...) }
+
+// Add declares the flags on cmd. The help names the keys of the filters.
+func (f *ListFlags) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.Format, "format", "",
 		"format the output with a Go `TEMPLATE`, such as \"table {{.ID}}\\t{{.Name}}\" or \"{{.Name}}\", or as \"json\"")
 	flags.BoolVarP(&f.Quiet, "quiet", "q", false, "print only IDs")
 	flags.BoolVar(&f.NoTrunc, "no-trunc", false, "do not shorten IDs and names of images, and keep each row on one line")
 	flags.BoolVar(&f.Local, "local", false, "read from the replica of this manager, without asking the leader")
-	if len(filterKeys) > 0 {
+	if keys := f.filterKeys(); len(keys) > 0 {
 		flags.StringArrayVarP(&f.Filters, "filter", "f", nil,
-			"show only entries that match `KEY=VALUE` (repeatable); keys: "+strings.Join(filterKeys, ", "))
-		cmd.RegisterFlagCompletionFunc("filter", opt.Keys(filterKeys))
+			"show only entries that match `KEY=VALUE` (repeatable); keys: "+strings.Join(keys, ", "))
+		cmd.RegisterFlagCompletionFunc("filter", opt.Keys(keys))
+	}
+	if f.Kind == api.Kind_KIND_TASK {
+		flags.BoolVar(&f.Ids, "no-resolve", false, "show the IDs of services and nodes, not their names")
 	}
 }
 
@@ -123,19 +131,35 @@ func (f *ListFlags) Print(c *Run, l ui.Listing) error {
 	return l.Write(c.Stdout, f.Format)
 }
 
-// Request builds the BrowseRequest for a kind from the flags. Errors: CodeUsage.
-func (f *ListFlags) Request(kind api.Kind) (*api.BrowseRequest, error) {
-	wanted, err := opt.ParseFilters(f.Filters, api.FilterKeys(kind)...)
-	if err == nil && kind == api.Kind_KIND_TASK {
+// Wanted parses --filter. Errors: CodeUsage.
+func (f *ListFlags) Wanted() (opt.Filters, error) {
+	return opt.ParseFilters(f.Filters, f.filterKeys()...)
+}
+
+// Browsing is like Run.Reading, and also gives list the request that the flags describe.
+func (f *ListFlags) Browsing(c *Run, list func(context.Context, *Daemon, *api.BrowseRequest, []string) error) runE {
+	return c.Reading(func(ctx context.Context, d *Daemon, args []string) error {
+		r, err := f.Request()
+		if err != nil {
+			return err
+		}
+		return list(ctx, d, r, args)
+	})
+}
+
+// Request builds the BrowseRequest from the flags. Errors: CodeUsage.
+func (f *ListFlags) Request() (*api.BrowseRequest, error) {
+	wanted, err := f.Wanted()
+	if err == nil && f.Kind == api.Kind_KIND_TASK {
 		err = wanted.OneOf("desired-state", "running", "shutdown", "complete")
 	}
-	if err == nil && kind == api.Kind_KIND_NODE {
+	if err == nil && f.Kind == api.Kind_KIND_NODE {
 		err = wanted.OneOf("role", "manager", "worker")
 	}
-	if err == nil && kind == api.Kind_KIND_SERVICE {
+	if err == nil && f.Kind == api.Kind_KIND_SERVICE {
 		err = wanted.OneOf("mode", "replicated", "global", "replicated-job", "global-job")
 	}
-	r := &api.BrowseRequest{Kind: kind, Local: f.Local}
+	r := &api.BrowseRequest{Kind: f.Kind, Local: f.Local}
 	for key, values := range wanted {
 		r.Filters = append(r.Filters, &api.Filter{Key: key, Values: values})
 	}
@@ -152,15 +176,9 @@ func (f *ListFlags) Image(name string) string {
 	return short
 }
 
-// AddForTasks declares the flags of a list of tasks.
-func (f *ListFlags) AddForTasks(cmd *cobra.Command) {
-	f.Add(cmd, api.FilterKeys(api.Kind_KIND_TASK)...)
-	cmd.Flags().BoolVar(&f.Ids, "no-resolve", false, "show the IDs of services and nodes, not their names")
-}
-
 // Ls makes cmd the command ls, with these flags.
-func (f *ListFlags) Ls(cmd *cobra.Command, filterKeys ...string) *cobra.Command {
+func (f *ListFlags) Ls(cmd *cobra.Command) *cobra.Command {
 	cmd.Use, cmd.Aliases, cmd.Args = "ls", []string{"list"}, opt.Takes(0, 0)
-	f.Add(cmd, filterKeys...)
+	f.Add(cmd)
 	return cmd
 }

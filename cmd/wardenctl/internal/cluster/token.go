@@ -152,13 +152,12 @@ them.`,
 }
 
 func tokenListCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
-	keys := []string{"id", "role", "zone"}
+	flags := cli.ListFlags{Keys: []string{"id", "role", "zone"}}
 	return flags.Ls(&cobra.Command{
 		Short:   "List join tokens, without their secrets",
 		Example: "  wardenctl swarm token ls\n  wardenctl swarm token ls --filter role=manager -q",
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			f, err := opt.ParseFilters(flags.Filters, keys...)
+			f, err := flags.Wanted()
 			if err == nil {
 				err = f.OneOf("role", "manager", "worker")
 			}
@@ -171,7 +170,7 @@ func tokenListCommand(c *cli.Run) *cobra.Command {
 			}
 			return flags.Print(c, TokenListing(tokens, f, time.Now()))
 		}),
-	}, keys...)
+	})
 }
 
 // TokenListing returns the table of join tokens, sorted by expiry. It leaves out invitations. Pure.

@@ -91,13 +91,12 @@ Docker's --driver overlay, --scope swarm and --opt encrypted are accepted: every
 }
 
 func listCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
-	keys := []string{"id", "name", "label", "zone", "driver", "scope"}
+	flags := cli.ListFlags{Keys: []string{"id", "name", "label", "zone", "driver", "scope"}}
 	return flags.Ls(&cobra.Command{
 		Short:   "List networks",
 		Example: "  wardenctl network ls\n  wardenctl network ls --filter zone=pci --format '{{.Name}} {{.Services}}'",
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			f, err := opt.ParseFilters(flags.Filters, keys...)
+			f, err := flags.Wanted()
 			if err != nil {
 				return err
 			}
@@ -110,7 +109,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 			}
 			return flags.Print(c, networkListing(reply, &flags, f, time.Now()))
 		}),
-	}, keys...)
+	})
 }
 
 // networkListing returns the table of networks, sorted by name. Pure.

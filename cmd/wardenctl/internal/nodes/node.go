@@ -28,15 +28,11 @@ func Command(c *cli.Run) *cobra.Command {
 }
 
 func listCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
+	flags := cli.ListFlags{Kind: api.Kind_KIND_NODE}
 	return flags.Ls(&cobra.Command{
 		Short:   "List nodes",
 		Example: "  wardenctl node ls\n  wardenctl node ls --filter role=manager --format '{{.Hostname}} {{.ManagerStatus}}'",
-		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			r, err := flags.Request(api.Kind_KIND_NODE)
-			if err != nil {
-				return err
-			}
+		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, _ []string) error {
 			nodes, err := d.Browse(ctx, r)
 			if err != nil {
 				return err
@@ -56,7 +52,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 			noteWaiting(c, waiting)
 			return err
 		}),
-	}, api.FilterKeys(api.Kind_KIND_NODE)...)
+	})
 }
 
 // NodeListing returns the table of nodes. Unless bare is set, it marks the local node and shows a
@@ -135,7 +131,7 @@ func inspectCommand(c *cli.Run) *cobra.Command {
 }
 
 func tasksCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
+	flags := cli.ListFlags{Kind: api.Kind_KIND_TASK}
 	cmd := &cobra.Command{
 		Use:   "ps [NODE...]",
 		Short: "List the tasks of nodes",
@@ -144,11 +140,7 @@ connected to.`,
 		Example:           "  wardenctl node ps worker-1\n  wardenctl node ps --filter desired-state=running self",
 		Args:              opt.Takes(0, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_NODE),
-		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			r, err := flags.Request(api.Kind_KIND_TASK)
-			if err != nil {
-				return err
-			}
+		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, args []string) error {
 			if len(args) == 0 {
 				args = []string{"self"}
 			}
@@ -162,7 +154,7 @@ connected to.`,
 			return tasks.Print(ctx, c, d, &flags, r)
 		}),
 	}
-	flags.AddForTasks(cmd)
+	flags.Add(cmd)
 	return cmd
 }
 

@@ -112,15 +112,11 @@ func rotates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
 
 // lists returns the command "ls".
 func lists(c *cli.Run, k FileKind, example string) *cobra.Command {
-	var flags cli.ListFlags
+	flags := cli.ListFlags{Kind: k.Kind}
 	return flags.Ls(&cobra.Command{
 		Short:   "List " + k.Noun + "s",
 		Example: example,
-		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			r, err := flags.Request(k.Kind)
-			if err != nil {
-				return err
-			}
+		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, _ []string) error {
 			if err := k.known(ctx, d, "ls"); err != nil {
 				return err
 			}
@@ -130,7 +126,7 @@ func lists(c *cli.Run, k FileKind, example string) *cobra.Command {
 			}
 			return flags.Print(c, SecretListing(k.Kind, found.Only(isNoLogin), time.Now()))
 		}),
-	}, api.FilterKeys(k.Kind)...)
+	})
 }
 
 // removes returns the command "rm".

@@ -19,7 +19,7 @@ import (
 const explainShown = 20
 
 func explainCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
+	flags := cli.ListFlags{Keys: []string{"node", "zone", "fits", "reason"}}
 	var limit int
 	cmd := &cobra.Command{
 		Use:   "explain SERVICE",
@@ -37,18 +37,16 @@ a reason is checked, the higher the node stands. If tasks get a node and then fa
 			return explainPlacement(c, ctx, d, &flags, limit, &api.ExplainPlacementRequest{Reference: args[0]})
 		}),
 	}
-	flags.Add(cmd, explainKeys...)
+	flags.Add(cmd)
 	cmd.Flags().Lookup("local").Hidden = true // only the leader knows which nodes are up
 	cmd.Flags().IntVar(&limit, "limit", explainShown, "show the first `N` nodes (0: all)")
 	return cmd
 }
 
-var explainKeys = []string{"node", "zone", "fits", "reason"}
-
 // explainPlacement prints which nodes would take a task. For a service that exists, it also warns
 // of tasks that fail and of a paused update.
 func explainPlacement(c *cli.Run, ctx context.Context, d *cli.Daemon, flags *cli.ListFlags, limit int, r *api.ExplainPlacementRequest) error {
-	wanted, err := opt.ParseFilters(flags.Filters, explainKeys...)
+	wanted, err := flags.Wanted()
 	if err == nil {
 		err = wanted.OneOf("fits", "true", "false")
 	}

@@ -32,22 +32,18 @@ func Command(c *cli.Run) *cobra.Command {
 }
 
 func listCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
+	flags := cli.ListFlags{Kind: api.Kind_KIND_SERVICE}
 	return flags.Ls(&cobra.Command{
 		Short:   "List services",
 		Example: "  wardenctl service ls\n  wardenctl service ls --filter zone=pci --format 'table {{.Name}}\\t{{.Replicas}}'",
-		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			r, err := flags.Request(api.Kind_KIND_SERVICE)
-			if err != nil {
-				return err
-			}
+		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, _ []string) error {
 			services, err := d.Browse(ctx, r)
 			if err != nil {
 				return err
 			}
 			return flags.Print(c, ServiceListing(services, &flags, time.Now()))
 		}),
-	}, api.FilterKeys(api.Kind_KIND_SERVICE)...)
+	})
 }
 
 // ServiceListing returns the table of services. If any listed service has outdated tasks, it adds
@@ -78,7 +74,7 @@ func ServiceListing(services *cli.Lines, flags *cli.ListFlags, now time.Time) ui
 }
 
 func tasksCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
+	flags := cli.ListFlags{Kind: api.Kind_KIND_TASK}
 	cmd := &cobra.Command{
 		Use:   "ps SERVICE...",
 		Short: "List the tasks of services",
@@ -86,11 +82,7 @@ func tasksCommand(c *cli.Run) *cobra.Command {
   wardenctl service ps --filter desired-state=running --format '{{.Name}} {{.Node}} {{.Error}}' web`,
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
-		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			r, err := flags.Request(api.Kind_KIND_TASK)
-			if err != nil {
-				return err
-			}
+		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, args []string) error {
 			if err := c.Each(args, func(ref string) (string, error) {
 				s, err := d.Service(ctx, ref, flags.Local)
 				r.Services = append(r.Services, s.GetId())
@@ -102,7 +94,7 @@ func tasksCommand(c *cli.Run) *cobra.Command {
 			return tasks.Print(ctx, c, d, &flags, r)
 		}),
 	}
-	flags.AddForTasks(cmd)
+	flags.Add(cmd)
 	return cmd
 }
 

@@ -51,7 +51,7 @@ func stackListCommand(c *cli.Run) *cobra.Command {
 }
 
 func servicesCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
+	flags := cli.ListFlags{Kind: api.Kind_KIND_SERVICE}
 	cmd := &cobra.Command{
 		Use:   "services STACK",
 		Short: "List the services of a stack",
@@ -59,11 +59,7 @@ func servicesCommand(c *cli.Run) *cobra.Command {
   wardenctl stack services --filter mode=global --format '{{.Name}} {{.Replicas}}' shop`,
 		Args:              takesStacks(1),
 		ValidArgsFunction: stackNames(c, 1),
-		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			r, err := flags.Request(api.Kind_KIND_SERVICE)
-			if err != nil {
-				return err
-			}
+		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, args []string) error {
 			members, err := stackLines(ctx, d, api.Kind_KIND_SERVICE, args[0], flags.Local)
 			if err != nil {
 				return err
@@ -80,12 +76,12 @@ func servicesCommand(c *cli.Run) *cobra.Command {
 			return flags.Print(c, services.ServiceListing(found, &flags, time.Now()))
 		}),
 	}
-	flags.Add(cmd, api.FilterKeys(api.Kind_KIND_SERVICE)...)
+	flags.Add(cmd)
 	return cmd
 }
 
 func tasksCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
+	flags := cli.ListFlags{Kind: api.Kind_KIND_TASK}
 	cmd := &cobra.Command{
 		Use:   "ps STACK",
 		Short: "List the tasks of a stack",
@@ -93,11 +89,7 @@ func tasksCommand(c *cli.Run) *cobra.Command {
   wardenctl stack ps --filter desired-state=running --format '{{.Name}} {{.Node}} {{.Error}}' shop`,
 		Args:              takesStacks(1),
 		ValidArgsFunction: stackNames(c, 1),
-		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, args []string) error {
-			r, err := flags.Request(api.Kind_KIND_TASK)
-			if err != nil {
-				return err
-			}
+		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, args []string) error {
 			found, err := stackLines(ctx, d, api.Kind_KIND_SERVICE, args[0], flags.Local)
 			// The tasks of a removed stack may still be stopping.
 			if err == nil && len(found) == 0 {
@@ -116,7 +108,7 @@ func tasksCommand(c *cli.Run) *cobra.Command {
 			return tasks.Print(ctx, c, d, &flags, r)
 		}),
 	}
-	flags.AddForTasks(cmd)
+	flags.Add(cmd)
 	return cmd
 }
 

@@ -25,8 +25,8 @@ func TestDesiredStateOfEndedTasks(t *testing.T) {
 		{shutdown, api.TaskState_TASK_COMPLETE, "shutdown"},
 	} {
 		task := &api.Task{ServiceName: "import", Slot: 1, DesiredState: c.desired, Status: &api.TaskStatus{State: c.state}}
-		flags := &cli.ListFlags{Filters: []string{"desired-state=" + c.want}}
-		request, err := flags.Request(api.Kind_KIND_TASK)
+		flags := &cli.ListFlags{Kind: api.Kind_KIND_TASK, Filters: []string{"desired-state=" + c.want}}
+		request, err := flags.Request()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -58,16 +58,12 @@ Without this, the volume is on the node of its first task. Without NAME, the vol
 }
 
 func listCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
+	flags := cli.ListFlags{Kind: api.Kind_KIND_VOLUME}
 	var claims bool
 	cmd := flags.Ls(&cobra.Command{
 		Short:   "List volumes, and the services whose tasks have them",
 		Example: "  wardenctl volume ls\n  wardenctl volume ls --filter dangling=true --format '{{.Node}}/{{.Name}}'",
-		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			r, err := flags.Request(api.Kind_KIND_VOLUME)
-			if err != nil {
-				return err
-			}
+		RunE: flags.Browsing(c, func(ctx context.Context, d *cli.Daemon, r *api.BrowseRequest, _ []string) error {
 			if err := d.Needs(ctx, warden.ContainersVersion, "volume ls"); err != nil {
 				return err
 			}
@@ -79,7 +75,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 			}
 			return flags.Print(c, volumeListing(found, time.Now()))
 		}),
-	}, api.FilterKeys(api.Kind_KIND_VOLUME)...)
+	})
 	cmd.Flags().Lookup("quiet").Usage = "print only names"
 	cmd.Flags().BoolVar(&claims, "claims", false,
 		"also list the volumes that nodes only claim to have (default unless --quiet or --format is given)")

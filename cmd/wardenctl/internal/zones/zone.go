@@ -165,13 +165,12 @@ Running tasks continue when the zone forbids what they have, but their services 
 }
 
 func listCommand(c *cli.Run) *cobra.Command {
-	var flags cli.ListFlags
-	keys := []string{"id", "name"}
+	flags := cli.ListFlags{Keys: []string{"id", "name"}}
 	return flags.Ls(&cobra.Command{
 		Short:   "List zones",
 		Example: "  wardenctl zone ls\n  wardenctl zone ls --format '{{.Name}}'",
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
-			f, err := opt.ParseFilters(flags.Filters, keys...)
+			f, err := flags.Wanted()
 			if err != nil {
 				return err
 			}
@@ -182,7 +181,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 			c.CompareGuarded(zones)
 			return flags.Print(c, ZoneListing(zones, f, time.Now()))
 		}),
-	}, keys...)
+	})
 }
 
 // ZoneListing returns the table of zones, sorted by name. Pure.
