@@ -48,8 +48,8 @@ func exportDocker(c *cli.Run, cmd *cobra.Command, args []string, ttl time.Durati
 			c.Warn("manager %s does not serve Docker's API: start a manager with `warden run --docker-listen 0.0.0.0:2376`, "+
 				"or use `wardenctl docker serve`", me.GetHostname())
 		}
-		_, err = c.Printf("export DOCKER_HOST=%s DOCKER_CERT_PATH=%s DOCKER_TLS_VERIFY=1\n", ui.ShellValue("tcp://"+host), ui.ShellValue(dir))
-		return ui.WriteFailed(err)
+		return c.Printf("export DOCKER_HOST=%s DOCKER_CERT_PATH=%s DOCKER_TLS_VERIFY=1\n",
+			ui.ShellValue("tcp://"+host), ui.ShellValue(dir))
 	})(cmd, args)
 }
 

@@ -139,8 +139,7 @@ An operator's key renews itself. With --static, the key never changes, so "warde
 						ui.Moment(reply.GetExpiresNs()))
 					line = strings.Join(append([]string{"wardenctl login --invitation", line}, shellWords(reply.GetAddresses())...), " ")
 				}
-				_, err = c.Println(ui.Clean(line))
-				return ui.WriteFailed(err)
+				return c.Println(ui.Clean(line))
 			})(cmd, args)
 		},
 	}
@@ -182,8 +181,7 @@ func operatorCreateCommand(c *cli.Run) *cobra.Command {
 					&api.CreateOperatorRequest{Name: args[0], Grants: grants, Subjects: subjects})); err != nil {
 					return err
 				}
-				_, err := c.Println(args[0])
-				return ui.WriteFailed(err)
+				return c.Println(args[0])
 			})(cmd, args)
 		},
 	}
@@ -256,8 +254,7 @@ connections that use the key.
 					return err
 				}
 				c.Changed(reply)
-				_, err = c.Println(args[0])
-				return ui.WriteFailed(err)
+				return c.Println(args[0])
 			})(cmd, args)
 		},
 	}

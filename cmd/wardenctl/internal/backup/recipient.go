@@ -65,8 +65,7 @@ Either all recipients are post-quantum keys, like those of "wardenctl backup key
 			if err := c.Outcome(d.Control.AddBackupRecipient(ctx, request)); err != nil {
 				return err
 			}
-			_, err := c.Println(api.BackupKeyID(request.Key))
-			return ui.WriteFailed(err)
+			return c.Println(api.BackupKeyID(request.Key))
 		}),
 	}
 	cmd.Flags().StringVar(&request.Name, "name", "", "`NAME` of the key in the list of recipients")

@@ -107,7 +107,6 @@ func writeCross(c *cli.Run, now *api.Cluster) error {
 }
 
 func writeIssuing(c *cli.Run, now *api.Cluster) error {
-	_, err := c.Printf("The issuing CA has generation %d. Every node gets a new certificate; "+
+	return c.Printf("The issuing CA has generation %d. Every node gets a new certificate; "+
 		"\"wardenctl status\" counts the nodes that still have the old one.\n", now.GetIssuingGeneration())
-	return ui.WriteFailed(err)
 }

@@ -56,9 +56,8 @@ With an overlap of up to a minute, the command waits until the old CA has left t
 			return err
 		}
 		if before.GetCa() == nil {
-			_, err := c.Printf("Created the workload CA of %s. `wardenctl identity bundle` prints its certificate.\n",
+			return c.Printf("Created the workload CA of %s. `wardenctl identity bundle` prints its certificate.\n",
 				ui.Clean(before.GetTrustDomain()))
-			return ui.WriteFailed(err)
 		}
 		if !cmd.Flags().Changed("timeout") && !detach { // Each step has a deadline.
 			ctx, d.Patience = cmd.Context(), c.Timeout
@@ -101,9 +100,8 @@ func followIdentityRotation(ctx context.Context, c *cli.Run, d *cli.Daemon, deta
 			if r := st.GetCa().GetRotation(); r == nil {
 				return nil
 			} else if detach || time.Duration(r.GetOverlapNs()) > overlapFollowed {
-				_, err := c.Println("The leader takes the other steps, and the old CA leaves once all SVIDs are renewed: " +
+				return c.Println("The leader takes the other steps, and the old CA leaves once all SVIDs are renewed: " +
 					"see `wardenctl identity status`.")
-				return ui.WriteFailed(err)
 			}
 			if late := st.GetLateNodes(); len(late) > 0 {
 				present = "these nodes are late: " + lateText(late)

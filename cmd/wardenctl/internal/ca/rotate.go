@@ -19,7 +19,6 @@ import (
 	"warden/ca"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
-	"warden/cmd/wardenctl/internal/ui"
 )
 
 // rotation holds the flags of a CA rotation.
@@ -201,8 +200,7 @@ func (r *rotation) run(cmd *cobra.Command, change func(ctx context.Context, d *c
 		noteRootList(r.c, now, len(r.request.RootCrl) > 0)
 		switch {
 		case r.request.Amends(before) && !proto.Equal(before.GetRootChain(), now.GetRootChain()):
-			_, err := r.c.Println("The root and the issuing CA stay. The cluster has stored the chain of the root.")
-			return ui.WriteFailed(err)
+			return r.c.Println("The root and the issuing CA stay. The cluster has stored the chain of the root.")
 		case len(root) > 0 && bytes.Equal(root, before.GetRootCert()):
 			fmt.Fprint(r.c.Stdout, "The root stays. ")
 			return writeIssuing(r.c, now)

@@ -194,8 +194,7 @@ func reportGuard(ctx context.Context, c *cli.Run, d *cli.Daemon, settings *api.G
 	if !bytes.Equal(pin, settings.Pin) {
 		c.Warn("the host knows that pin already, and keeps its own pin and chain: `wardenctl swarm guard PIN` changes the pin")
 	}
-	_, err = c.Printf("The node is guarded, with pin %x.\n", pin)
-	return ui.WriteFailed(err)
+	return c.Printf("The node is guarded, with pin %x.\n", pin)
 }
 
 // hostEntryText names the newest entry that a guarded host acts on. Pure.

@@ -127,8 +127,7 @@ func awaitResealed(ctx context.Context, c *cli.Run, d *cli.Daemon, oldKey string
 	if left := len(behind) + len(away); left > 0 || quiet {
 		return nil
 	}
-	_, err := c.Printf("\nDone: %s sealed under the new keys only.\n", namelist.Plural(managers, "manager is", "managers are"))
-	return ui.WriteFailed(err)
+	return c.Printf("\nDone: %s sealed under the new keys only.\n", namelist.Plural(managers, "manager is", "managers are"))
 }
 
 func rotateDEKCommand(c *cli.Run) *cobra.Command {

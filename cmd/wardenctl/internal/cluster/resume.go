@@ -80,6 +80,5 @@ func writeEffects(c *cli.Run, reply *api.ResumeReply) error {
 	if reply.Omitted > 0 {
 		c.Printf("%s affected.\n", namelist.Plural(int(reply.Omitted), "more task is", "more tasks are"))
 	}
-	_, err := c.Printf("%s running unchanged.\n", namelist.Plural(int(reply.Unchanged), "task keeps", "tasks keep"))
-	return ui.WriteFailed(err)
+	return c.Printf("%s running unchanged.\n", namelist.Plural(int(reply.Unchanged), "task keeps", "tasks keep"))
 }

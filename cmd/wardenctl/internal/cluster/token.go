@@ -72,8 +72,7 @@ or is revoked. --node-name and --cidr limit it to one host name and to one netwo
 					}
 				}
 				if quiet {
-					_, err := c.Println(ui.Clean(reply.GetToken()))
-					return ui.WriteFailed(err)
+					return c.Println(ui.Clean(reply.GetToken()))
 				}
 				return writeToken(c.Stdout, &request, reply, guardFlags, time.Now())
 			})(cmd, args)

@@ -176,9 +176,8 @@ func afterAutoUnlock(ctx context.Context, c *cli.Run, d *cli.Daemon, allowed boo
 			"unlock was allowed.")
 		return awaitResealed(ctx, c, d, "", false)
 	}
-	_, err := c.Println("Each manager that runs with --unlock-program prepares to unlock itself: `wardenctl status` shows which ones are ready.\n" +
-		"Keep the unlock key. You need it whenever a program fails.")
-	return ui.WriteFailed(err)
+	return c.Println("Each manager that runs with --unlock-program prepares to unlock itself: " +
+		"`wardenctl status` shows which ones are ready.\nKeep the unlock key. You need it whenever a program fails.")
 }
 
 // autoUnlockText returns the line of status about automatic unlock, or "" if it is forbidden. Pure.

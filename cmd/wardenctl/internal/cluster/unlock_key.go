@@ -106,8 +106,7 @@ func describeSplit(record *api.KeyShares) string {
 
 func showUnlockKey(ctx context.Context, c *cli.Run, d *cli.Daemon, now *api.Cluster, quiet bool) error {
 	if quiet {
-		_, err := c.Println(ui.Clean(now.GetUnlockKeyId()))
-		return ui.WriteFailed(err)
+		return c.Println(ui.Clean(now.GetUnlockKeyId()))
 	}
 	managers, err := managerSeals(ctx, d)
 	if err != nil {
@@ -147,8 +146,7 @@ func updateAutolock(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api
 				"Keep unlock key "+now.GetUnlockKeyId()+
 					": managers that are down need it at their next start, and earlier copies of disks can be read only with it.")
 		}
-		_, err = c.Println(strings.Join(lines, "\n"))
-		return ui.WriteFailed(err)
+		return c.Println(strings.Join(lines, "\n"))
 	}
 	// Shares are printed before the change, so the likely refusals must come first.
 	if split.Given() && now.GetApplyVersion() < warden.SharesVersion {

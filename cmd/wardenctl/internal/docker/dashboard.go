@@ -60,8 +60,8 @@ address can be reloaded. Press Enter for another address. At a terminal on a des
 				defer stop()
 				server := dashboard.New(dashboardConfig(c, d))
 				address := func() string { return server.Address(l.Addr()) }
-				if _, err := c.Println(address()); err != nil {
-					return ui.WriteFailed(err)
+				if err := c.Println(address()); err != nil {
+					return err
 				}
 				fmt.Fprintf(c.Stderr, "The address above works once, within %s. Press Enter for another one. Ctrl-C ends the dashboard.\n",
 					ui.Span(dashboard.AddressLife))

@@ -65,8 +65,8 @@ this. With a folder of guarded zones (--guard-dir), the command forwards no valu
 			// A closed terminal leaves no socket behind.
 			ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
 			defer stop()
-			if _, err := c.Printf("export DOCKER_HOST=%s\n", ui.ShellValue("unix://"+l.Addr().String())); err != nil {
-				return ui.WriteFailed(err)
+			if err := c.Printf("export DOCKER_HOST=%s\n", ui.ShellValue("unix://"+l.Addr().String())); err != nil {
+				return err
 			}
 			fmt.Fprintf(c.Stderr, "Forwarding Docker's API to %s. Run the line above in another shell. Ctrl-C ends the forwarding.\n",
 				ui.Clean(d.To.Name))

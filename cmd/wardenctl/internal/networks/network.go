@@ -213,8 +213,7 @@ func rotateTunnelKeysCommand(c *cli.Run) *cobra.Command {
 			if err := c.Outcome(d.Control.RotateTunnelKeys(ctx, &api.RotateTunnelKeysRequest{})); err != nil {
 				return err
 			}
-			_, err := c.Println("All nodes are replacing their tunnel keys.")
-			return ui.WriteFailed(err)
+			return c.Println("All nodes are replacing their tunnel keys.")
 		}),
 	}
 }

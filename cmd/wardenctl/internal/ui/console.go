@@ -40,13 +40,17 @@ func (c *Console) Note(format string, args ...any) {
 	fmt.Fprintf(c.Stderr, "wardenctl: note: %s\n", Clean(fmt.Sprintf(format, args...)))
 }
 
-// Printf prints to standard output. The caller escapes text from nodes.
-func (c *Console) Printf(format string, args ...any) (int, error) {
-	return fmt.Fprintf(c.Stdout, format, args...)
+// Printf prints to standard output. The caller escapes text from nodes. Errors: CodeInternal.
+func (c *Console) Printf(format string, args ...any) error {
+	_, err := fmt.Fprintf(c.Stdout, format, args...)
+	return WriteFailed(err)
 }
 
 // Println is like Printf, for one line.
-func (c *Console) Println(args ...any) (int, error) { return fmt.Fprintln(c.Stdout, args...) }
+func (c *Console) Println(args ...any) error {
+	_, err := fmt.Fprintln(c.Stdout, args...)
+	return WriteFailed(err)
+}
 
 // NoteAfter prints text after the delay d, to explain what the command is waiting for. Nothing is
 // printed once stop has been called.
