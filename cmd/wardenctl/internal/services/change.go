@@ -106,13 +106,18 @@ func (u *serviceChange) adds(list string) string {
 	return list + "-add"
 }
 
-func (u *serviceChange) addLists(flags *pflag.FlagSet) {
-	short := func(letter string) string {
-		if u.create {
-			return letter
-		}
-		return ""
+// onCreate returns text for "service create", and "" for "service update".
+func (u *serviceChange) onCreate(text string) string {
+	if u.create {
+		return text
 	}
+	return ""
+}
+
+// byDefault returns the end of a flag's help that names the default, or "" for an update.
+func (u *serviceChange) byDefault(value string) string { return u.onCreate(" (default " + value + ")") }
+
+func (u *serviceChange) addLists(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&u.constraintAdd, u.adds("constraint"), nil,
 		"run only on nodes that match `KEY==VALUE` or KEY!=VALUE, such as node.labels.disk==ssd (repeatable)")
 	flags.StringArrayVar(&u.secretAdd, u.adds("secret"), nil,
@@ -123,11 +128,11 @@ func (u *serviceChange) addLists(flags *pflag.FlagSet) {
 			"source=NAME[@VERSION][,target=/PATH][,uid=N][,gid=N][,mode=0444][,on-change=restart|signal:HUP|none] (repeatable)")
 	flags.Var(&opt.EachOf{Kind: "mount", Take: u.mounts.take}, u.adds("mount"),
 		"mount a volume, a path of the node or memory: type=volume,source=NAME,target=/PATH (repeatable)")
-	flags.StringArrayVarP(&u.envAdd, u.adds("env"), short("e"), nil,
+	flags.StringArrayVarP(&u.envAdd, u.adds("env"), u.onCreate("e"), nil,
 		"set an environment variable: `KEY=VALUE`, or KEY to copy the value from the environment of wardenctl (repeatable)")
 	flags.StringArrayVar(&u.envFiles, "env-file", nil,
 		"set the environment variables of `FILE`: a line for each, as for --"+u.adds("env")+" (repeatable)")
-	flags.VarP(u.labelAdd, u.adds("label"), short("l"), "set a label of the service (repeatable)")
+	flags.VarP(u.labelAdd, u.adds("label"), u.onCreate("l"), "set a label of the service (repeatable)")
 	flags.Var(u.taskLabelAdd, u.adds("container-label"), "set a label of its tasks (repeatable)")
 }
 
@@ -150,32 +155,32 @@ func (u *serviceChange) addRemovals(flags *pflag.FlagSet) {
 
 func (u *serviceChange) addScalars(flags *pflag.FlagSet) {
 	// An update has no defaults, because it keeps the values that are not given.
-	preset, byDefault := &api.ServiceSpec{}, func(string) string { return "" }
+	preset := &api.ServiceSpec{}
 	if u.create {
-		preset, byDefault = emptyService(), func(value string) string { return " (default " + value + ")" }
+		preset = emptyService()
 	}
 	flags.BoolVar(&u.withLogin, "with-registry-auth", false,
 		"refuse the service if there is no login for its registry; nodes always use the one of \"registry login\"")
 	flags.BoolVar(&u.asIs, "no-resolve-image", false, "store the image as it is, without the digest of what its tag names at present")
 	flags.Uint64Var(&u.replicas, "replicas", preset.GetReplicas(), "run `N` tasks")
 	flags.Uint64Var(&u.maxConcurrent, "max-concurrent", 0, "run at most `N` tasks of a replicated job at the same time (0: all)")
-	flags.StringVar(&u.zone, "zone", "", "`ZONE` to run in"+byDefault(`"`+warden.DefaultZone+`"`))
+	flags.StringVar(&u.zone, "zone", "", "`ZONE` to run in"+u.byDefault(`"`+warden.DefaultZone+`"`))
 	opt.Var(flags, &u.reserveCPU, "reserve-cpu", "cpus", "processors to reserve for each task", opt.ZeroOr(parseCPUs))
 	opt.Var(flags, &u.reserveMemory, "reserve-memory", "bytes", "memory to reserve for each task", opt.ZeroOr(parseMemory))
 	opt.Var(flags, &u.limitCPU, "limit-cpu", "cpus", "processors that each task may use", opt.ZeroOr(parseCPUs))
 	opt.Var(flags, &u.limitMemory, "limit-memory", "bytes", "memory that each task may use", opt.ZeroOr(parseMemory))
 	opt.Var(flags, &u.restart, "restart-condition", "any|on-failure|none",
-		"when to replace a task that has ended"+byDefault("any"), parseRestart)
+		"when to replace a task that has ended"+u.byDefault("any"), parseRestart)
 	opt.Var(flags, &u.restartDelay, "restart-delay", "duration",
-		"wait this long before replacing a task that has ended; repeated failures lengthen the wait"+byDefault(warden.RestartDelayMin.String()),
-		opt.ZeroOr(opt.ParseDuration))
+		"wait this long before replacing a task that has ended; repeated failures lengthen the wait"+
+			u.byDefault(warden.RestartDelayMin.String()), opt.ZeroOr(opt.ParseDuration))
 	flags.Uint32Var(&u.restartAttempts, "restart-max-attempts", 0, "stop replacing a task after `N` consecutive failures (0: never stop)")
 	opt.Var(flags, &u.stopGrace, "stop-grace-period", "duration",
-		"time that a task gets to stop before it is killed"+byDefault(warden.StopGraceDefault.String()), opt.ZeroOr(opt.ParseDuration))
+		"time that a task gets to stop before it is killed"+u.byDefault(warden.StopGraceDefault.String()), opt.ZeroOr(opt.ParseDuration))
 	opt.Var(flags, &u.restartWindow, "restart-window", "duration",
 		"count the restarts of this much time against --restart-max-attempts, not those in a row", opt.ZeroOr(opt.ParseDuration))
-	u.update.add(flags, "update", "updated, or a secret or config is rotated", u.create)
-	u.rollback.add(flags, "rollback", "rolled back", u.create)
+	u.update.add(u, flags, "update", "updated, or a secret or config is rotated")
+	u.rollback.add(u, flags, "rollback", "rolled back")
 }
 
 // check validates the flags without looking at the service. Errors: CodeUsage.

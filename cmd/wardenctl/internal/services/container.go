@@ -46,7 +46,7 @@ func (u *serviceChange) addContainer(c *cli.Run, flags *pflag.FlagSet) {
 	k := &u.container
 	k.sysctlAdd = opt.Pairs{}
 	opt.Var(flags, &k.confinement, "confinement", "ordinary|strict", "what tasks may do beside their own work: as images expect it, or nothing"+
-		map[bool]string{true: ` (default strict for "host", else ordinary)`}[u.create], opt.ParseConfinement)
+		u.byDefault(`strict for "host", else ordinary`), opt.ParseConfinement)
 	flags.BoolVar(&k.readOnly, "read-only", false, "mount the root of tasks read-only")
 	flags.BoolVar(&k.noNewPrivileges, "no-new-privileges", false, "keep set-uid programs from gaining privileges, even if the zone allows them")
 	flags.BoolVarP(&k.tty, "tty", "t", false, "give tasks a terminal")

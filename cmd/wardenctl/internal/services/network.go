@@ -28,10 +28,8 @@ type networkChange struct {
 }
 
 func (u *serviceChange) addNetwork(flags *pflag.FlagSet) {
-	n, short, byDefault := &u.network, "", ""
-	if u.create {
-		short, byDefault = "p", " (default vip)"
-	} else {
+	n := &u.network
+	if !u.create {
 		flags.StringArrayVar(&n.remove, "network-rm", nil, "disconnect the service from the network `NAME` (repeatable)")
 		flags.StringArrayVar(&n.publishRemove, "publish-rm", nil,
 			"stop publishing the target `PORT`[/udp], or PUBLISHED:TARGET[/udp] (repeatable)")
@@ -39,11 +37,11 @@ func (u *serviceChange) addNetwork(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&n.add, u.adds("network"), nil,
 		"connect to the network `NAME`, or name=NAME,alias=ALIAS (repeatable); host: the network of the node; bridge: "+
 			"only the outside world; none: nothing")
-	flags.StringArrayVarP(&n.publishAdd, u.adds("publish"), short, nil,
+	flags.StringArrayVarP(&n.publishAdd, u.adds("publish"), u.onCreate("p"), nil,
 		"publish a port on every node of the zone: "+
 			"[PUBLISHED:]`PORT`[/udp] or published=80,target=8080,protocol=tcp,mode=ingress|host,zone=NAME (repeatable)")
 	opt.Var(flags, &n.endpoint, "endpoint-mode", "vip|dnsrr",
-		"what the service's name resolves to: a virtual IP, or the addresses of the ready tasks"+byDefault, parseEndpointMode)
+		"what the service's name resolves to: a virtual IP, or the addresses of the ready tasks"+u.byDefault("vip"), parseEndpointMode)
 }
 
 var parseEndpointMode = opt.WordOf(api.EndpointMode_ENDPOINT_MODE_VIP, api.EndpointMode_ENDPOINT_MODE_DNSRR)

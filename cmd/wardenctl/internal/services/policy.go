@@ -24,12 +24,12 @@ type policyChange struct {
 	failureRatio   float64
 }
 
-func (p *policyChange) add(flags *pflag.FlagSet, kind, when string, create bool) {
+func (p *policyChange) add(u *serviceChange, flags *pflag.FlagSet, kind, when string) {
 	p.kind = kind
 	// An update has no defaults, because it keeps the values that are not given.
-	byDefault, parallelism := func(string) string { return "" }, uint32(0)
-	if create {
-		byDefault, parallelism = func(value string) string { return " (default " + value + ")" }, servicespec.DefaultPolicy().GetParallelism()
+	var parallelism uint32
+	if u.create {
+		parallelism = servicespec.DefaultPolicy().GetParallelism()
 	}
 	actions, parse := "pause|continue", opt.WordOf(api.FailureAction_FAILURE_ACTION_PAUSE, api.FailureAction_FAILURE_ACTION_CONTINUE)
 	if kind == "update" {
@@ -41,13 +41,13 @@ func (p *policyChange) add(flags *pflag.FlagSet, kind, when string, create bool)
 	opt.Var(flags, &p.delay, kind+"-delay", "duration", "when a new task runs, wait this long before replacing the next old task",
 		opt.ZeroOr(opt.ParseDuration))
 	opt.Var(flags, &p.monitor, kind+"-monitor", "duration",
-		"a new task that ends sooner than this counts as failed"+byDefault(warden.UpdateMonitor.String()), opt.ZeroOr(opt.ParseDuration))
+		"a new task that ends sooner than this counts as failed"+u.byDefault(warden.UpdateMonitor.String()), opt.ZeroOr(opt.ParseDuration))
 	opt.Var(flags, &p.failureRatio, kind+"-max-failure-ratio", "ratio",
-		"part of the tasks, from 0 to 1, that may fail before the failure action is taken"+byDefault("0"), parseRatio)
+		"part of the tasks, from 0 to 1, that may fail before the failure action is taken"+u.byDefault("0"), parseRatio)
 	opt.Var(flags, &p.action, kind+"-failure-action", actions,
-		"what to do when more new tasks fail than that"+byDefault(taskspec.ActionPause), parse)
+		"what to do when more new tasks fail than that"+u.byDefault(taskspec.ActionPause), parse)
 	opt.Var(flags, &p.order, kind+"-order", "stop-first|start-first",
-		"stop the old task before the new one starts, or once the new one takes connections"+byDefault(taskspec.OrderStopFirst),
+		"stop the old task before the new one starts, or once the new one takes connections"+u.byDefault(taskspec.OrderStopFirst),
 		opt.WordOf(api.UpdateOrder_UPDATE_ORDER_STOP_FIRST, api.UpdateOrder_UPDATE_ORDER_START_FIRST))
 }
 
