@@ -70,10 +70,7 @@ func (c *Run) InspectingAll(format *string, view func(ctx context.Context, d *Da
 			}
 			return "", err
 		})
-		if printErr := ui.WriteObjects(c.Stdout, found, *format, facts...); printErr != nil {
-			return printErr
-		}
-		return err
+		return cmp.Or(ui.WriteObjects(c.Stdout, found, *format, facts...), err)
 	}
 }
 

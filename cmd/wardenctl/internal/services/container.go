@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -197,9 +198,7 @@ func (u *serviceChange) chooseInit(t, now *api.TaskSpec, version uint32) error {
 	default:
 		choice = api.Init_INIT_ALWAYS
 	}
-	if t.Container == nil {
-		t.Container = &api.Container{}
-	}
+	t.Container = cmp.Or(t.Container, &api.Container{})
 	t.Container.Init = choice
 	return nil
 }
@@ -210,10 +209,7 @@ func (u *serviceChange) contain(t *api.TaskSpec) (missing []string) {
 	if u.contains() == "" {
 		return nil
 	}
-	k, c := &u.container, t.GetContainer()
-	if c == nil {
-		c = &api.Container{}
-	}
+	k, c := &u.container, cmp.Or(t.GetContainer(), &api.Container{})
 	set(u, "confinement", &c.Confinement, k.confinement)
 	set(u, "read-only", &c.ReadOnly, k.readOnly)
 	set(u, "no-new-privileges", &c.NoNewPrivileges, k.noNewPrivileges)
@@ -224,9 +220,7 @@ func (u *serviceChange) contain(t *api.TaskSpec) (missing []string) {
 	set(u, "stop-signal", &c.StopSignal, k.stopSignal)
 	set(u, "entrypoint", &c.Entrypoint, k.entrypoint)
 	if u.given("limit-pids") {
-		if t.Resources == nil {
-			t.Resources = &api.Resources{}
-		}
+		t.Resources = cmp.Or(t.Resources, &api.Resources{})
 		t.Resources.LimitPids = k.limitPids
 	}
 	c.CapabilityAdd, c.CapabilityDrop = taskspec.ChangeCapabilities(c.CapabilityAdd, c.CapabilityDrop, k.capabilityAdd, k.capabilityDrop)

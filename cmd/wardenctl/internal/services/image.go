@@ -66,10 +66,7 @@ func imageListCommand(c *cli.Run) *cobra.Command {
 				Shown:  []string{"Repository", "Tag", "ID", "Node", "Used", "Size"},
 				Rows:   ui.RowsOf(rows),
 			}
-			if perr := flags.Print(c, l); perr != nil {
-				return perr
-			}
-			return err
+			return cmp.Or(flags.Print(c, l), err)
 		}),
 	})
 	cmd.Flags().StringArrayVar(&nodes, "node", nil, "`NODE` to ask (repeatable; default: this one)")
@@ -79,12 +76,9 @@ func imageListCommand(c *cli.Run) *cobra.Command {
 // imageRows returns a row for each name of an image, as Docker does. Pure.
 func imageRows(flags *cli.ListFlags, node string, i *api.NodeImage, now time.Time) (rows []ui.Row) {
 	const none = "<none>"
-	used := ""
-	switch {
-	case i.GetInUse():
+	used := ui.Ago(i.GetUsedNs(), now)
+	if i.GetInUse() {
 		used = "by a task"
-	case i.GetUsedNs() != 0:
-		used = ui.Ago(i.GetUsedNs(), now)
 	}
 	names := i.GetNames()
 	if len(names) == 0 {

@@ -102,10 +102,7 @@ func (u *serviceChange) connect(spec *api.ServiceSpec) (missing []string) {
 	if has == nil && t.SharesHostNetwork() {
 		has = &api.TaskNetwork{Mode: api.NetworkMode_NETWORK_MODE_HOST}
 	}
-	net := api.Clone(has)
-	if net == nil {
-		net = &api.TaskNetwork{}
-	}
+	net := cmp.Or(api.Clone(has), &api.TaskNetwork{})
 	missing = append(n.leave(net), n.publish(spec)...)
 	n.join(net)
 	if len(n.ports) > 0 {

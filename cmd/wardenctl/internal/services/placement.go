@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -92,16 +93,10 @@ func (u *serviceChange) place(spec *api.ServiceSpec) (missing []string) {
 	if u.places() == "" {
 		return nil
 	}
-	c, p := &u.placement, spec.GetPlacement()
-	if r := spec.Task.Resources; r != nil || len(c.genericAdd) > 0 {
-		if r == nil {
-			r = &api.Resources{}
-			spec.Task.Resources = r
-		}
-		missing = relabel(&r.Generic, "generic resource", c.genericRemove, c.genericAdd)
-	}
-	if p == nil {
-		p = &api.Placement{}
+	c, p := &u.placement, cmp.Or(spec.GetPlacement(), &api.Placement{})
+	if t := spec.Task; t.Resources != nil || len(c.genericAdd) > 0 {
+		t.Resources = cmp.Or(t.Resources, &api.Resources{})
+		missing = relabel(&t.Resources.Generic, "generic resource", c.genericRemove, c.genericAdd)
 	}
 	set(u, "replicas-max-per-node", &p.ReplicasMaxPerNode, c.maxPerNode)
 	set(u, "placement-strategy", &p.Strategy, c.strategy)

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"errors"
 	"strconv"
 	"time"
@@ -62,9 +63,7 @@ func (u *serviceChange) replaces() string {
 
 // change applies the flags to a policy and returns it. A nil policy stands for the default policy.
 func (p *policyChange) change(u *serviceChange, policy *api.UpdatePolicy) *api.UpdatePolicy {
-	if policy == nil {
-		policy = servicespec.DefaultPolicy()
-	}
+	policy = cmp.Or(policy, servicespec.DefaultPolicy())
 	set(u, p.kind+"-parallelism", &policy.Parallelism, p.parallelism)
 	set(u, p.kind+"-delay", &policy.DelayNs, int64(p.delay))
 	set(u, p.kind+"-monitor", &policy.MonitorNs, int64(p.monitor))
