@@ -69,8 +69,7 @@ func (c *Run) Completing(find func(ctx context.Context, d *Daemon, begun string)
 // Names completes any number of references to objects of a kind.
 func (c *Run) Names(kind api.Kind) cobra.CompletionFunc {
 	return c.Completing(func(ctx context.Context, d *Daemon, begun string) []string {
-		words, _ := d.references(ctx, kind, begun)
-		return slices.DeleteFunc(words, func(w string) bool { return !opt.PlainWord.MatchString(w) })
+		return slices.DeleteFunc(d.references(ctx, kind, begun), func(w string) bool { return !opt.PlainWord.MatchString(w) })
 	})
 }
 
@@ -86,26 +85,23 @@ func (c *Run) FirstName(kind api.Kind, rest cobra.ShellCompDirective) cobra.Comp
 
 // references returns completions for the objects of a kind, given the prefix begun. It offers
 // names, and the IDs of tasks and tokens. For a node whose host name does not match opt.PlainWord,
-// it offers the ID.
-func (d *Daemon) references(ctx context.Context, kind api.Kind, begun string) (words []string, err error) {
+// it offers the ID. After an error, it offers nothing.
+func (d *Daemon) references(ctx context.Context, kind api.Kind, begun string) (words []string) {
 	// These kinds have few objects, so list them all.
 	if kind == api.Kind_KIND_ZONE || kind == api.Kind_KIND_TOKEN || kind == api.Kind_KIND_NETWORK || kind == api.Kind_KIND_OPERATOR {
-		reply, err := d.List(ctx, kind, true)
+		reply, _ := d.List(ctx, kind, true)
 		for _, o := range reply.GetObjects() {
 			if o.GetToken().GetOperatorId() == "" {
 				words = append(words, cmp.Or(o.GetZone().GetName(), o.GetNetwork().GetName(), o.GetOperator().GetName(), o.GetToken().GetId()))
 			}
 		}
-		return words, err
+		return words
 	}
 	r := &api.BrowseRequest{Kind: kind, Local: true}
 	if begun != "" {
 		r.Filters = []*api.Filter{{Key: map[bool]string{true: "id", false: "name"}[kind == api.Kind_KIND_TASK], Values: []string{begun}}}
 	}
-	found, err := d.AllLines(ctx, r)
-	if err != nil {
-		return nil, err
-	}
+	found, _ := d.AllLines(ctx, r)
 	for _, l := range found {
 		o := l.GetObject()
 		if IsLogin(l) {
@@ -118,7 +114,7 @@ func (d *Daemon) references(ctx context.Context, kind api.Kind, begun string) (w
 		}
 		words = append(words, word)
 	}
-	return words, nil
+	return words
 }
 
 // ContextNames completes the names of the stored contexts and the names in builtIn. most limits the
