@@ -124,12 +124,7 @@ func (a *Flags) Service(ctx context.Context, d *cli.Daemon, id, name, was string
 			}
 			switch verdict, message := now.Verdict, s.GetUpdateStatus().GetMessage(); {
 			case verdict == convergence.Converged:
-				if now.Total == 0 && s.GetSpec().GetMode().Global() {
-					a.C.Warn("no node fits service %s, so it has no tasks: see `wardenctl service explain %s`", name, name)
-				}
-				if len(now.Silent) > 0 {
-					a.C.Warn("service %s runs, but %s", name, api.SilenceText(now.Silent))
-				}
+				a.WarnOfGaps(name, s, now)
 				a.sayWithheld(ctx, d, s)
 				return nil
 			case verdict == convergence.RebalancePaused:
@@ -158,6 +153,16 @@ func (a *Flags) Service(ctx context.Context, d *cli.Daemon, id, name, was string
 		if err := w.Pause(max(PollPeriod, 4*time.Since(began)), now.LastProgress, op, now.String(), goesOn); err != nil {
 			return err
 		}
+	}
+}
+
+// WarnOfGaps warns if a converged service fits no node, or has ports on which nothing listens.
+func (a *Flags) WarnOfGaps(name string, s *api.Service, p convergence.Progress) {
+	if p.Total == 0 && s.GetSpec().GetMode().Global() {
+		a.C.Warn("no node fits service %s, so it has no tasks: see `wardenctl service explain %[1]s`", name)
+	}
+	if len(p.Silent) > 0 {
+		a.C.Warn("service %s runs, but %s", name, api.SilenceText(p.Silent))
 	}
 }
 

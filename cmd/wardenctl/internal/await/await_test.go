@@ -71,3 +71,23 @@ func TestAPauseHasItsWholeHintOnALaggingManager(t *testing.T) {
 		}
 	}
 }
+
+func TestWarnOfGaps(t *testing.T) {
+	global := &api.Service{Spec: &api.ServiceSpec{Mode: api.ServiceMode_SERVICE_MODE_GLOBAL}}
+	for _, c := range []struct {
+		service  *api.Service
+		progress convergence.Progress
+		want     string
+	}{
+		{&api.Service{}, convergence.Progress{}, ""},
+		{global, convergence.Progress{Total: 1}, ""},
+		{global, convergence.Progress{}, "no node fits service web, so it has no tasks: see `wardenctl service explain web`"},
+		{global, convergence.Progress{Total: 1, Silent: []*api.HostPort{{Port: 443}}}, "web runs, but nothing listens on port 443"},
+	} {
+		var got strings.Builder
+		(&Flags{C: cli.New(nil, io.Discard, &got)}).WarnOfGaps("web", c.service, c.progress)
+		if !strings.Contains(got.String(), c.want) || c.want == "" && got.Len() > 0 {
+			t.Errorf("WarnOfGaps(%v, %v) = %q, want %q", c.service, c.progress, got.String(), c.want)
+		}
+	}
+}

@@ -64,12 +64,7 @@ func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string,
 			failed = append(failed, warden.Hint(warden.Errorf(code, "waiting for service "+s.Name, "%s", why), hint))
 			continue
 		}
-		if s.Total == 0 && s.Service.GetSpec().GetMode().Global() {
-			a.C.Warn("no node fits service %s, so it has no tasks: see `wardenctl service explain %[1]s`", s.Name)
-		}
-		if len(s.Silent) > 0 {
-			a.C.Warn("service %s runs, but %s", s.Name, api.SilenceText(s.Silent))
-		}
+		a.WarnOfGaps(s.Name, s.Service, s.Progress)
 	}
 	if len(failed) == 0 {
 		return nil
