@@ -139,7 +139,7 @@ func takesStacks(most int) cobra.PositionalArgs {
 // stackNames completes up to most names of stacks, or any number if most is negative.
 func stackNames(c *cli.Run, most int) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, given []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if len(given) == most {
+		if most >= 0 && len(given) >= most {
 			return nil, opt.NoFiles
 		}
 		return c.Completing(func(ctx context.Context, d *cli.Daemon, _ string) (words []string) {
