@@ -22,7 +22,8 @@ func listNodes(r *request) error {
 	if err != nil {
 		return err
 	}
-	for key, words := range map[string][]string{"role": {"manager", "worker"}, "membership": {"accepted", "pending"}} {
+	for _, choice := range [][]string{{"membership", "accepted", "pending"}, {"role", "manager", "worker"}} {
+		key, words := choice[0], choice[1:]
 		for i, value := range f[key] {
 			if f[key][i] = strings.ToLower(value); !slices.Contains(words, f[key][i]) {
 				return dockerError(http.StatusBadRequest, "invalid %s filter: '%s'; use %s or %s", key, warden.Clip(value), words[0], words[1])

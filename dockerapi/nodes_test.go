@@ -65,6 +65,9 @@ func TestNodeFilters(t *testing.T) {
 		t.Errorf("an empty list = %q, want []", body)
 	}
 	w.fails(`GET /nodes?filters={"role":["boss"]}`, nil, 400, "invalid role filter")
+	for range 50 { // Of two invalid filters, the error always names the same one.
+		w.fails(`GET /nodes?filters={"role":["boss"],"membership":["x"]}`, nil, 400, "invalid membership filter")
+	}
 	w.fails(`GET /nodes?filters={"zone":["pci"]}`, nil, 400, "invalid filter 'zone'")
 	w.operator("carol").fails("GET /nodes/web-1", nil, 404, "node web-1 not found")
 

@@ -35,8 +35,9 @@ func (c cgroup) paths() map[string]string {
 // enforce a limit.
 func (c cgroup) create(l cgroups.Limits) error {
 	const op = "creating the task's cgroup"
-	for controller, want := range map[string]bool{"cpu": l.NanoCPUs > 0, "memory": l.MemoryBytes > 0} {
-		if want && c.Dirs[controller] == "" {
+	limited := map[string]bool{"cpu": l.NanoCPUs > 0, "memory": l.MemoryBytes > 0}
+	for _, controller := range []string{"cpu", "memory"} {
+		if limited[controller] && c.Dirs[controller] == "" {
 			return warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "this node cannot enforce the limit: it has no writable %s cgroup", controller),
 				"give the daemon a writable cgroup (systemd: Delegate=yes), or remove the limit")
 		}

@@ -77,3 +77,28 @@ func TestChooseInit(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingGenericResourceOfServiceWithoutResources(t *testing.T) {
+	cmd, spec := &cobra.Command{}, &api.ServiceSpec{Task: &api.TaskSpec{}}
+	u := newServiceChange(&cli.Run{}, cmd, false)
+	if err := cmd.ParseFlags([]string{"--generic-resource-rm=gpu"}); err != nil {
+		t.Fatal(err)
+	}
+	if missing := u.place(spec); !slices.Equal(missing, []string{"generic resource gpu"}) || spec.Task.Resources != nil {
+		t.Errorf("place() = %q, with the resources %v; want the missing gpu, and no resources", missing, spec.Task.Resources)
+	}
+}
+
+// The loop would find an answer that depends on the order of a map.
+func TestSeveralFaultsGiveTheSameMessageEachTime(t *testing.T) {
+	const mount = "target=/a,tmpfs-size=1m,bind-nonrecursive,tmpfs-mode=700"
+	u := &serviceChange{create: true, secretAdd: []string{"source=a,on-change=none"}, configAdd: []string{"source=b,on-change=none"}}
+	for range 100 {
+		if _, err := parseMount(mount); err == nil || err.Error() != "bind-nonrecursive is not for type=volume" {
+			t.Fatalf("parseMount(%q) = %v, want the refusal of bind-nonrecursive", mount, err)
+		}
+		if got, want := u.refreshes(), "secret with on-change"; got != want {
+			t.Fatalf("refreshes() = %q, want %q", got, want)
+		}
+	}
+}

@@ -171,12 +171,15 @@ func (u *serviceChange) contains() string {
 // refreshes returns the flag that asks for a secret or config to be replaced in place; "" where
 // none does.
 func (u *serviceChange) refreshes() string {
-	for noun, refs := range map[string][]string{"secret": u.secretAdd, "config": u.configAdd} {
-		for _, s := range refs {
-			if r, err := secrets.ParseReference(s); err == nil && r.InPlace() {
-				return u.adds(noun) + " with on-change"
-			}
-		}
+	inPlace := func(s string) bool {
+		r, err := secrets.ParseReference(s)
+		return err == nil && r.InPlace()
+	}
+	switch {
+	case slices.ContainsFunc(u.secretAdd, inPlace):
+		return u.adds("secret") + " with on-change"
+	case slices.ContainsFunc(u.configAdd, inPlace):
+		return u.adds("config") + " with on-change"
 	}
 	return ""
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/csv"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"path/filepath"
 	"slices"
@@ -85,12 +86,10 @@ func parseMount(text string) (*api.Mount, error) {
 	if m.Target == "" {
 		return nil, errors.New("target=/PATH is missing")
 	}
-	for prefix, kind := range map[string]api.MountType{"volume-": api.MountType_MOUNT_TYPE_VOLUME, "bind-": api.MountType_MOUNT_TYPE_BIND,
-		"tmpfs-": api.MountType_MOUNT_TYPE_TMPFS} {
-		for key := range given {
-			if strings.HasPrefix(key, prefix) && m.Type != kind {
-				return nil, fmt.Errorf("%s is not for type=%s", key, m.Type.Word())
-			}
+	// Each key with a hyphen begins with the type of mount that it is for.
+	for _, key := range slices.Sorted(maps.Keys(given)) {
+		if kind, _, ok := strings.Cut(key, "-"); ok && kind != m.Type.Word() {
+			return nil, fmt.Errorf("%s is not for type=%s", key, m.Type.Word())
 		}
 	}
 	if m.Type == api.MountType_MOUNT_TYPE_BIND {

@@ -94,9 +94,10 @@ func (u *serviceChange) place(spec *api.ServiceSpec) (missing []string) {
 		return nil
 	}
 	c, p := &u.placement, cmp.Or(spec.GetPlacement(), &api.Placement{})
-	if t := spec.Task; t.Resources != nil || len(c.genericAdd) > 0 {
-		t.Resources = cmp.Or(t.Resources, &api.Resources{})
-		missing = relabel(&t.Resources.Generic, "generic resource", c.genericRemove, c.genericAdd)
+	r := cmp.Or(spec.Task.Resources, &api.Resources{})
+	missing = relabel(&r.Generic, "generic resource", c.genericRemove, c.genericAdd)
+	if len(r.Generic) > 0 {
+		spec.Task.Resources = r
 	}
 	set(u, "replicas-max-per-node", &p.ReplicasMaxPerNode, c.maxPerNode)
 	set(u, "placement-strategy", &p.Strategy, c.strategy)
