@@ -25,7 +25,7 @@ func (z zoneSets) Recv() (*api.NetworkSet, error) {
 	return &api.NetworkSet{Settings: &api.NetworkSettings{Zone: z.zone}}, nil
 }
 
-// quietNetwork receives one set, and does not pass an error on.
+// quietNetwork receives one set and returns nil, even if Recv fails.
 type quietNetwork struct{ Network }
 
 func (quietNetwork) Feed(manager setStream) error {

@@ -186,6 +186,7 @@ func writeIdentity(dir string, id autolock.Identity, recipient *autolock.Recipie
 }
 
 // writeIdentityFile writes a private file in identityDir, and creates that folder if it is missing.
+// Like managersFile, name is relative to the state directory dir.
 func writeIdentityFile(dir, name string, data []byte) error {
 	if err := durable.MkdirPrivate(filepath.Join(dir, identityDir)); err != nil {
 		return err

@@ -25,8 +25,8 @@ type route struct {
 	pattern  string // for http.ServeMux, without the version
 	handle   func(*request) error
 	readOnly bool // the read-only API has this endpoint, too
-	// call names the call that the route stands for in the audit log, if the route can end before it
-	// makes that call. A route without a call only shows the objects that it looks up.
+	// call is the gRPC method under which the audit log records a request that ends early, for
+	// example at a hidden object. If call is empty, the route's lookups count as reads.
 	call string
 }
 

@@ -40,8 +40,9 @@ var engineAdvice = map[string]string{
 }
 
 // unsupportedRoutes are the endpoints of an engine that a cluster does not offer, and that name an
-// object of the cluster. Their handlers look that object up only for the audit log, where each
-// route stands for the most similar call. The other unsupported endpoints need no route.
+// object of the cluster. Their handlers look that object up only for the audit log. If a route has
+// a call, it is the most similar one that a cluster offers. The other unsupported endpoints need no
+// route.
 var unsupportedRoutes = []route{
 	{pattern: "GET /containers/{id}/archive", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},
 	{pattern: "PUT /containers/{id}/archive", handle: refuseOnContainer, call: api.Control_Exec_FullMethodName},

@@ -7,7 +7,7 @@ import (
 	"warden/internal/cgroups"
 )
 
-// The loop would find an answer that depends on the order of a map.
+// The test repeats its calls, because Go iterates over a map in another order each time.
 func TestTwoMissingControllersGiveTheSameMessageEachTime(t *testing.T) {
 	for range 100 {
 		err := cgroup{}.create(cgroups.Limits{NanoCPUs: 1e9, MemoryBytes: 1 << 30})

@@ -23,7 +23,7 @@ func Do(path string, f func() error) error {
 	defer ns.Close()
 	return thread.Run(func() error {
 		if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
-			return fmt.Errorf("entering the network namespace: %w", err)
+			return fmt.Errorf("entering the network namespace %s: %w", path, err)
 		}
 		return f()
 	})

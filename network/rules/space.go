@@ -10,7 +10,7 @@ import (
 )
 
 // inside runs f in the network namespace at path, or in the current one if path is empty. Sockets
-// and netlink handles that f opens stay in that namespace.
+// and netlink handles that f opens stay in that namespace. With a path, f gets a thread of its own.
 func inside(path string, f func() error) error {
 	if path == "" {
 		return f()

@@ -173,7 +173,7 @@ func cutDocker(s string) (body string, length int) {
 
 // dockerReads reports how the docker command reads the expressions in s.
 //
-// takes reports whether that command accepts the expressions. Only the last one counts, because the
+// takes reports whether the docker command accepts s. Only the last expression counts, because the
 // docker command forgets the errors of the others.
 //
 // misreads reports whether s has an expression that the docker command accepts and reads

@@ -156,7 +156,8 @@ func (a *Flags) Service(ctx context.Context, d *cli.Daemon, id, name, was string
 	}
 }
 
-// WarnOfGaps warns if a converged service fits no node, or has ports on which nothing listens.
+// WarnOfGaps warns if a converged service is global and fits no node, or if nothing listens on
+// some of its ports.
 func (a *Flags) WarnOfGaps(name string, s *api.Service, p convergence.Progress) {
 	if p.Total == 0 && s.GetSpec().GetMode().Global() {
 		a.C.Warn("no node fits service %s, so it has no tasks: see `wardenctl service explain %[1]s`", name)

@@ -76,8 +76,8 @@ func (c *Run) InspectingAll(format *string, view func(ctx context.Context, d *Da
 
 // ListFlags are the flags that every list has.
 type ListFlags struct {
-	Kind api.Kind // what the list shows, if the manager applies the filters
-	Keys []string // the keys of the filters, if the command applies them
+	Kind api.Kind // the kind of the listed objects; set it if the manager filters the list
+	Keys []string // the keys of the filters; set them if the command filters the list itself
 
 	Format  string
 	Quiet   bool
@@ -89,7 +89,8 @@ type ListFlags struct {
 
 func (f *ListFlags) filterKeys() []string { return append(api.FilterKeys(f.Kind), f.Keys...) }
 
-// Add declares the flags on cmd. The help names the keys of the filters.
+// Add declares the flags on cmd. The help names the keys of the filters. A list of tasks also gets
+// --no-resolve.
 func (f *ListFlags) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.Format, "format", "",
@@ -133,7 +134,7 @@ func (f *ListFlags) Wanted() (opt.Filters, error) {
 	return opt.ParseFilters(f.Filters, f.filterKeys()...)
 }
 
-// Browsing is like Run.Reading, and also gives list the request that the flags describe.
+// Browsing is like Run.Reading, but first builds the request from the flags, and passes it to list.
 func (f *ListFlags) Browsing(c *Run, list func(context.Context, *Daemon, *api.BrowseRequest, []string) error) runE {
 	return c.Reading(func(ctx context.Context, d *Daemon, args []string) error {
 		r, err := f.Request()

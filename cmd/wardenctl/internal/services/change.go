@@ -114,7 +114,7 @@ func (u *serviceChange) onCreate(text string) string {
 	return ""
 }
 
-// byDefault returns the end of a flag's help that names the default, or "" for an update.
+// byDefault returns " (default VALUE)" for the help of "service create", and "" for an update.
 func (u *serviceChange) byDefault(value string) string { return u.onCreate(" (default " + value + ")") }
 
 func (u *serviceChange) addLists(flags *pflag.FlagSet) {

@@ -89,7 +89,7 @@ func TestMissingGenericResourceOfServiceWithoutResources(t *testing.T) {
 	}
 }
 
-// The loop would find an answer that depends on the order of a map.
+// The test repeats its calls, because Go iterates over a map in another order each time.
 func TestSeveralFaultsGiveTheSameMessageEachTime(t *testing.T) {
 	const mount = "target=/a,tmpfs-size=1m,bind-nonrecursive,tmpfs-mode=700"
 	u := &serviceChange{create: true, secretAdd: []string{"source=a,on-change=none"}, configAdd: []string{"source=b,on-change=none"}}

@@ -86,7 +86,7 @@ func parseMount(text string) (*api.Mount, error) {
 	if m.Target == "" {
 		return nil, errors.New("target=/PATH is missing")
 	}
-	// Each key with a hyphen begins with the type of mount that it is for.
+	// In a key with a hyphen, such as tmpfs-size, the first word is a type of mount.
 	for _, key := range slices.Sorted(maps.Keys(given)) {
 		if kind, _, ok := strings.Cut(key, "-"); ok && kind != m.Type.Word() {
 			return nil, fmt.Errorf("%s is not for type=%s", key, m.Type.Word())
