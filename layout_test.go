@@ -98,7 +98,7 @@ var may = map[string]string{
 	"zoneview":             ". internal/fieldrule api",
 	"zoneview/feed":        ". api store zoneview",
 	"readapi":              ". api dockerapi executor zoneview internal/durable internal/unixsocket",
-	"network/rules":        ". api network internal/netdump internal/netns internal/thread",
+	"network/rules":        ". api network internal/netdump internal/thread",
 	"network/tunnel":       ". api network internal/cgroups internal/systemd internal/unixsocket",
 	"network/names":        ". api network internal/fairshare internal/netns internal/servicehost",
 	"internal/fairshare":   "",

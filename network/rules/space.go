@@ -2,20 +2,46 @@ package rules
 
 import (
 	"errors"
+	"fmt"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 
-	"warden/internal/netns"
+	"golang.org/x/sys/unix"
 )
 
-// inside runs f in the network namespace at path, or in the current one if path is empty. Sockets
-// and netlink handles that f opens stay in that namespace. With a path, f gets a thread of its own.
-func inside(path string, f func() error) error {
-	if path == "" {
+// inside runs f in the network namespace at the path netns, or in the current one if netns is
+// empty. Sockets and netlink handles that f opens stay in that namespace.
+//
+// It borrows the caller's thread, because netns.Do uses up a thread for each call, which makes
+// BenchmarkAttach slower.
+func inside(netns string, f func() error) error {
+	if netns == "" {
 		return f()
 	}
-	return netns.Do(path, f)
+	fd, err := unix.Open(netns, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("opening the network namespace %s: %w", netns, err)
+	}
+	defer unix.Close(fd)
+	runtime.LockOSThread()
+	own, err := unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		runtime.UnlockOSThread()
+		return err
+	}
+	defer unix.Close(own)
+	if err := unix.Setns(fd, unix.CLONE_NEWNET); err != nil {
+		runtime.UnlockOSThread()
+		return fmt.Errorf("entering the network namespace %s: %w", netns, err)
+	}
+	err = f()
+	if back := unix.Setns(own, unix.CLONE_NEWNET); back != nil {
+		return errors.Join(err, back) // the thread stays locked, and ends with its goroutine
+	}
+	runtime.UnlockOSThread()
+	return err
 }
 
 // sysctl is a setting under /proc/sys/net in the calling thread's namespace, with its desired
