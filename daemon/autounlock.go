@@ -25,7 +25,7 @@ var (
 
 // programHealth holds the result of the last use of the unlock program. Safe for concurrent use.
 type programHealth struct {
-	worked atomic.Int64 // when the program last unwrapped the key file's host key, in Unix nanoseconds
+	worked atomic.Int64 // when the program last unwrapped the host key, in Unix nanoseconds
 
 	mu      sync.Mutex // guards all below
 	err     error

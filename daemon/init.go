@@ -137,8 +137,8 @@ func (d *Daemon) init(ctx context.Context, r *api.InitRequest) (*api.InitReply, 
 		return nil, warden.Wrap(op, err)
 	}
 	d.logger.Info("initialised a cluster", "cluster_id", id.ClusterID, "node_id", id.NodeID, "autolock", r.Autolock, "address", address)
-	// Init succeeds even if the manager is not ready in time. The cluster exists, and an error would
-	// make the caller discard its unlock key.
+	// Init succeeds even if the manager is not ready in time. The cluster exists, and an error
+	// would make the caller discard its unlock key.
 	d.awaitReady(ctx)
 	return reply, nil
 }
