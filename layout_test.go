@@ -84,7 +84,7 @@ var may = map[string]string{
 	"door":                          ". ca",
 	"join":                          ". advertise api ca tokens",
 	"dispatcher": ". api taskspec store policy network/feed zoneview/feed identity internal/allowance internal/fairshare " +
-		"internal/sensitive internal/tally guard",
+		"internal/sensitive internal/tally guard internal/fieldrule",
 	"identity/keeper":      ". api executor internal/keystore internal/sensitive",
 	"identity":             ". api ca secrets taskspec internal/servicehost",
 	"internal/charterwarn": "api guard internal/namelist",

@@ -197,3 +197,12 @@ const (
 	ExternalTTLMax = 366 * 24 * time.Hour
 	ExternalsMax   = 1_000 // outside hosts with an unexpired certificate
 )
+
+// Limits of the jobs that make secrets.
+const (
+	NextDir          = "/run/next"      // where a maker's task writes the next values
+	MadeSecretsMax   = 32               // secrets that one job makes
+	MadeBytesMax     = 768 << 10        // bytes of the values of one round; they must fit into a command
+	MakingTimeout    = 10 * time.Minute // how long a maker's task may take by default
+	MakingTimeoutMax = 24 * time.Hour
+)

@@ -30,3 +30,6 @@ const (
 
 // IdentityTTLMin is the shortest lifetime of a task's SVID that an operator may set.
 const IdentityTTLMin = 10 * time.Minute
+
+// RenewalPeriodMin is the shortest period of a job's rounds, and of a secret's rotations.
+const RenewalPeriodMin = time.Minute

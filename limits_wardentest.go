@@ -26,3 +26,6 @@ const (
 
 // IdentityTTLMin is short in the test build, so that one test can see several renewals.
 const IdentityTTLMin = 6 * time.Second
+
+// RenewalPeriodMin is short in the test build, so that one test can see several rounds.
+const RenewalPeriodMin = time.Second

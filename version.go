@@ -168,4 +168,12 @@ const (
 	// removed before the zone got the chain's first key, and which entries came before the resume
 	// of a restored cluster.
 	CharterPastVersion = 13
+	// RoundsVersion adds jobs that have a schedule or make secrets, generated secrets that rotate by
+	// themselves, and the expiry of a certificate in a secret.
+	RoundsVersion = 13
+	// SecretEnvVersion lets a task get a secret as an environment variable, and lets a zone forbid
+	// that.
+	SecretEnvVersion = 13
+	// AudiencesVersion adds the tokens of tasks (JWT-SVIDs), and the audiences that a zone allows.
+	AudiencesVersion = 13
 )

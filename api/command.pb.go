@@ -227,6 +227,9 @@ type Operation struct {
 	//	*Operation_PruneAudit
 	//	*Operation_ExportKey
 	//	*Operation_DecideVolumes
+	//	*Operation_RequestRound
+	//	*Operation_BeginRound
+	//	*Operation_EndRound
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -431,6 +434,33 @@ func (x *Operation) GetDecideVolumes() *DecideVolumes {
 	return nil
 }
 
+func (x *Operation) GetRequestRound() *RequestRound {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_RequestRound); ok {
+			return x.RequestRound
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetBeginRound() *BeginRound {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_BeginRound); ok {
+			return x.BeginRound
+		}
+	}
+	return nil
+}
+
+func (x *Operation) GetEndRound() *EndRound {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_EndRound); ok {
+			return x.EndRound
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -509,8 +539,20 @@ type Operation_ExportKey struct {
 }
 
 type Operation_DecideVolumes struct {
-	// Requires apply version 13.
+	// These operations require apply version 13.
 	DecideVolumes *DecideVolumes `protobuf:"bytes,60,opt,name=decide_volumes,json=decideVolumes,proto3,oneof"`
+}
+
+type Operation_RequestRound struct {
+	RequestRound *RequestRound `protobuf:"bytes,61,opt,name=request_round,json=requestRound,proto3,oneof"`
+}
+
+type Operation_BeginRound struct {
+	BeginRound *BeginRound `protobuf:"bytes,62,opt,name=begin_round,json=beginRound,proto3,oneof"`
+}
+
+type Operation_EndRound struct {
+	EndRound *EndRound `protobuf:"bytes,63,opt,name=end_round,json=endRound,proto3,oneof"`
 }
 
 func (*Operation_Put) isOperation_Of() {}
@@ -548,6 +590,12 @@ func (*Operation_PruneAudit) isOperation_Of() {}
 func (*Operation_ExportKey) isOperation_Of() {}
 
 func (*Operation_DecideVolumes) isOperation_Of() {}
+
+func (*Operation_RequestRound) isOperation_Of() {}
+
+func (*Operation_BeginRound) isOperation_Of() {}
+
+func (*Operation_EndRound) isOperation_Of() {}
 
 // AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
 // sensitive read or an unlock.
@@ -1877,7 +1925,7 @@ var File_command_proto protoreflect.FileDescriptor
 
 const file_command_proto_rawDesc = "" +
 	"\n" +
-	"\rcommand.proto\x12\twarden.v1\x1a\robjects.proto\x1a\vaudit.proto\"\x9d\x01\n" +
+	"\rcommand.proto\x12\twarden.v1\x1a\robjects.proto\x1a\vaudit.proto\x1a\frounds.proto\"\x9d\x01\n" +
 	"\x05Actor\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -1894,7 +1942,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\x8b\b\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xb9\t\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -1918,7 +1966,11 @@ const file_command_proto_rawDesc = "" +
 	"pruneAudit\x125\n" +
 	"\n" +
 	"export_key\x18( \x01(\v2\x14.warden.v1.ExportKeyH\x00R\texportKey\x12A\n" +
-	"\x0edecide_volumes\x18< \x01(\v2\x18.warden.v1.DecideVolumesH\x00R\rdecideVolumesB\x04\n" +
+	"\x0edecide_volumes\x18< \x01(\v2\x18.warden.v1.DecideVolumesH\x00R\rdecideVolumes\x12>\n" +
+	"\rrequest_round\x18= \x01(\v2\x17.warden.v1.RequestRoundH\x00R\frequestRound\x128\n" +
+	"\vbegin_round\x18> \x01(\v2\x15.warden.v1.BeginRoundH\x00R\n" +
+	"beginRound\x122\n" +
+	"\tend_round\x18? \x01(\v2\x13.warden.v1.EndRoundH\x00R\bendRoundB\x04\n" +
 	"\x02of\"\xed\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
@@ -2057,14 +2109,17 @@ var file_command_proto_goTypes = []any{
 	(*Result)(nil),           // 21: warden.v1.Result
 	(*SnapshotHeader)(nil),   // 22: warden.v1.SnapshotHeader
 	(*StoredResult)(nil),     // 23: warden.v1.StoredResult
-	(*AuditObject)(nil),      // 24: warden.v1.AuditObject
-	(*Object)(nil),           // 25: warden.v1.Object
-	(Kind)(0),                // 26: warden.v1.Kind
-	(*TaskStatus)(nil),       // 27: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 28: warden.v1.NodeDescription
-	(UpdateState)(0),         // 29: warden.v1.UpdateState
-	(*AuditTree)(nil),        // 30: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 31: warden.v1.AuditAge
+	(*RequestRound)(nil),     // 24: warden.v1.RequestRound
+	(*BeginRound)(nil),       // 25: warden.v1.BeginRound
+	(*EndRound)(nil),         // 26: warden.v1.EndRound
+	(*AuditObject)(nil),      // 27: warden.v1.AuditObject
+	(*Object)(nil),           // 28: warden.v1.Object
+	(Kind)(0),                // 29: warden.v1.Kind
+	(*TaskStatus)(nil),       // 30: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 31: warden.v1.NodeDescription
+	(UpdateState)(0),         // 32: warden.v1.UpdateState
+	(*AuditTree)(nil),        // 33: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 34: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -2087,21 +2142,24 @@ var file_command_proto_depIdxs = []int32{
 	5,  // 17: warden.v1.Operation.prune_audit:type_name -> warden.v1.PruneAudit
 	8,  // 18: warden.v1.Operation.export_key:type_name -> warden.v1.ExportKey
 	16, // 19: warden.v1.Operation.decide_volumes:type_name -> warden.v1.DecideVolumes
-	24, // 20: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 21: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	25, // 22: warden.v1.Put.object:type_name -> warden.v1.Object
-	26, // 23: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	27, // 24: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	28, // 25: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	29, // 26: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	30, // 27: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	31, // 28: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	21, // 29: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	24, // 20: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
+	25, // 21: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
+	26, // 22: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
+	27, // 23: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 24: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	28, // 25: warden.v1.Put.object:type_name -> warden.v1.Object
+	29, // 26: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	30, // 27: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	31, // 28: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	32, // 29: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	33, // 30: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	34, // 31: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	21, // 32: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2111,6 +2169,7 @@ func file_command_proto_init() {
 	}
 	file_objects_proto_init()
 	file_audit_proto_init()
+	file_rounds_proto_init()
 	file_command_proto_msgTypes[2].OneofWrappers = []any{
 		(*Operation_Put)(nil),
 		(*Operation_Delete)(nil),
@@ -2130,6 +2189,9 @@ func file_command_proto_init() {
 		(*Operation_PruneAudit)(nil),
 		(*Operation_ExportKey)(nil),
 		(*Operation_DecideVolumes)(nil),
+		(*Operation_RequestRound)(nil),
+		(*Operation_BeginRound)(nil),
+		(*Operation_EndRound)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

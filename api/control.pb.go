@@ -1110,6 +1110,8 @@ type Line struct {
 	Current *bool `protobuf:"varint,5,opt,name=current,proto3,oneof" json:"current,omitempty"`
 	// Set for secrets and configs.
 	Users *SecretUsers `protobuf:"bytes,6,opt,name=users,proto3" json:"users,omitempty"`
+	// Set for secrets.
+	Renewal *Renewal `protobuf:"bytes,22,opt,name=renewal,proto3" json:"renewal,omitempty"`
 	// For volumes, the names of the services whose tasks use the volume or wait for it.
 	Services []string `protobuf:"bytes,7,rep,name=services,proto3" json:"services,omitempty"`
 	// For volumes, true if the volume has no record, and its node only claims to have it.
@@ -1188,6 +1190,13 @@ func (x *Line) GetCurrent() bool {
 func (x *Line) GetUsers() *SecretUsers {
 	if x != nil {
 		return x.Users
+	}
+	return nil
+}
+
+func (x *Line) GetRenewal() *Renewal {
+	if x != nil {
+		return x.Renewal
 	}
 	return nil
 }
@@ -2983,8 +2992,13 @@ type UpdateZoneRequest struct {
 	IdentityDnsAdd    []string `protobuf:"bytes,23,rep,name=identity_dns_add,json=identityDnsAdd,proto3" json:"identity_dns_add,omitempty"`
 	// If absent, the setting is unchanged. See Zone.wait_for_lost_volumes.
 	WaitForLostVolumes *bool `protobuf:"varint,30,opt,name=wait_for_lost_volumes,json=waitForLostVolumes,proto3,oneof" json:"wait_for_lost_volumes,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// If absent, the setting is unchanged. See TaskPolicy.secret_env_forbidden.
+	SecretEnvForbidden *bool `protobuf:"varint,31,opt,name=secret_env_forbidden,json=secretEnvForbidden,proto3,oneof" json:"secret_env_forbidden,omitempty"`
+	// See TaskPolicy.audiences. Removals are applied before audiences_add.
+	AudiencesRemove []string `protobuf:"bytes,32,rep,name=audiences_remove,json=audiencesRemove,proto3" json:"audiences_remove,omitempty"`
+	AudiencesAdd    []string `protobuf:"bytes,33,rep,name=audiences_add,json=audiencesAdd,proto3" json:"audiences_add,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *UpdateZoneRequest) Reset() {
@@ -3141,6 +3155,27 @@ func (x *UpdateZoneRequest) GetWaitForLostVolumes() bool {
 		return *x.WaitForLostVolumes
 	}
 	return false
+}
+
+func (x *UpdateZoneRequest) GetSecretEnvForbidden() bool {
+	if x != nil && x.SecretEnvForbidden != nil {
+		return *x.SecretEnvForbidden
+	}
+	return false
+}
+
+func (x *UpdateZoneRequest) GetAudiencesRemove() []string {
+	if x != nil {
+		return x.AudiencesRemove
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetAudiencesAdd() []string {
+	if x != nil {
+		return x.AudiencesAdd
+	}
+	return nil
 }
 
 type CreateNetworkRequest struct {
@@ -4377,8 +4412,10 @@ type CreateSecretRequest struct {
 	Generate *SecretRecipe `protobuf:"bytes,6,opt,name=generate,proto3" json:"generate,omitempty"`
 	// For a guarded zone, the version under which the charter lists data. Requires apply version 12.
 	GuardedVersion uint64 `protobuf:"varint,7,opt,name=guarded_version,json=guardedVersion,proto3" json:"guarded_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// See Secret.rotate_every_ns. It requires generate, and apply version 13.
+	RotateEveryNs int64 `protobuf:"varint,8,opt,name=rotate_every_ns,json=rotateEveryNs,proto3" json:"rotate_every_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateSecretRequest) Reset() {
@@ -4456,6 +4493,13 @@ func (x *CreateSecretRequest) GetGenerate() *SecretRecipe {
 func (x *CreateSecretRequest) GetGuardedVersion() uint64 {
 	if x != nil {
 		return x.GuardedVersion
+	}
+	return 0
+}
+
+func (x *CreateSecretRequest) GetRotateEveryNs() int64 {
+	if x != nil {
+		return x.RotateEveryNs
 	}
 	return 0
 }
@@ -4550,8 +4594,10 @@ type RotateSecretRequest struct {
 	Generate *SecretRecipe `protobuf:"bytes,3,opt,name=generate,proto3" json:"generate,omitempty"`
 	// See CreateSecretRequest.guarded_version.
 	GuardedVersion uint64 `protobuf:"varint,4,opt,name=guarded_version,json=guardedVersion,proto3" json:"guarded_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// See CreateSecretRequest.rotate_every_ns. If absent, a generated value keeps the secret's period.
+	RotateEveryNs *int64 `protobuf:"varint,5,opt,name=rotate_every_ns,json=rotateEveryNs,proto3,oneof" json:"rotate_every_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RotateSecretRequest) Reset() {
@@ -4608,6 +4654,13 @@ func (x *RotateSecretRequest) GetGenerate() *SecretRecipe {
 func (x *RotateSecretRequest) GetGuardedVersion() uint64 {
 	if x != nil {
 		return x.GuardedVersion
+	}
+	return 0
+}
+
+func (x *RotateSecretRequest) GetRotateEveryNs() int64 {
+	if x != nil && x.RotateEveryNs != nil {
+		return *x.RotateEveryNs
 	}
 	return 0
 }
@@ -4712,7 +4765,9 @@ type UpdateSecretRequest struct {
 	// If empty, the value stays.
 	Data []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
 	// If true, the manager makes all checks and says what would change, but changes nothing.
-	DryRun        bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// See CreateSecretRequest.rotate_every_ns. If absent, the period is unchanged.
+	RotateEveryNs *int64 `protobuf:"varint,6,opt,name=rotate_every_ns,json=rotateEveryNs,proto3,oneof" json:"rotate_every_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4780,6 +4835,13 @@ func (x *UpdateSecretRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
+}
+
+func (x *UpdateSecretRequest) GetRotateEveryNs() int64 {
+	if x != nil && x.RotateEveryNs != nil {
+		return *x.RotateEveryNs
+	}
+	return 0
 }
 
 type UpdateSecretReply struct {
@@ -7273,7 +7335,7 @@ var File_control_proto protoreflect.FileDescriptor
 
 const file_control_proto_rawDesc = "" +
 	"\n" +
-	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
+	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
 	"exec.proto\x1a\vguard.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"node.proto\"\xc7\x01\n" +
 	"\vListRequest\x12#\n" +
@@ -7349,14 +7411,15 @@ const file_control_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
 	"\boutdated\x18\x03 \x01(\bR\boutdated\x12\x1a\n" +
 	"\bwarnings\x18) \x03(\tR\bwarnings\x12\x14\n" +
-	"\x05whole\x18\x04 \x01(\bR\x05whole\"\xd4\x02\n" +
+	"\x05whole\x18\x04 \x01(\bR\x05whole\"\x82\x03\n" +
 	"\x04Line\x12)\n" +
 	"\x06object\x18\x01 \x01(\v2\x11.warden.v1.ObjectR\x06object\x12(\n" +
 	"\x04node\x18\x02 \x01(\v2\x14.warden.v1.NodeStateR\x04node\x12,\n" +
 	"\arollout\x18\x03 \x01(\v2\x12.warden.v1.RolloutR\arollout\x12\x1a\n" +
 	"\bhostname\x18\x04 \x01(\tR\bhostname\x12\x1d\n" +
 	"\acurrent\x18\x05 \x01(\bH\x00R\acurrent\x88\x01\x01\x12,\n" +
-	"\x05users\x18\x06 \x01(\v2\x16.warden.v1.SecretUsersR\x05users\x12\x1a\n" +
+	"\x05users\x18\x06 \x01(\v2\x16.warden.v1.SecretUsersR\x05users\x12,\n" +
+	"\arenewal\x18\x16 \x01(\v2\x12.warden.v1.RenewalR\arenewal\x12\x1a\n" +
 	"\bservices\x18\a \x03(\tR\bservices\x12\x18\n" +
 	"\aclaimed\x18\x14 \x01(\bR\aclaimed\x12\x1e\n" +
 	"\n" +
@@ -7519,7 +7582,7 @@ const file_control_proto_rawDesc = "" +
 	"\vtask_policy\x18\x04 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
 	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\x121\n" +
-	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"\xc2\a\n" +
+	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"\xe2\b\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x129\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bH\x00R\x14hostNetworkForbidden\x88\x01\x01\x12?\n" +
@@ -7540,13 +7603,17 @@ const file_control_proto_rawDesc = "" +
 	"\bread_api\x18\x15 \x01(\bH\x04R\areadApi\x88\x01\x01\x12.\n" +
 	"\x13identity_dns_remove\x18\x16 \x03(\tR\x11identityDnsRemove\x12(\n" +
 	"\x10identity_dns_add\x18\x17 \x03(\tR\x0eidentityDnsAdd\x126\n" +
-	"\x15wait_for_lost_volumes\x18\x1e \x01(\bH\x05R\x12waitForLostVolumes\x88\x01\x01B\x19\n" +
+	"\x15wait_for_lost_volumes\x18\x1e \x01(\bH\x05R\x12waitForLostVolumes\x88\x01\x01\x125\n" +
+	"\x14secret_env_forbidden\x18\x1f \x01(\bH\x06R\x12secretEnvForbidden\x88\x01\x01\x12)\n" +
+	"\x10audiences_remove\x18  \x03(\tR\x0faudiencesRemove\x12#\n" +
+	"\raudiences_add\x18! \x03(\tR\faudiencesAddB\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
 	"\x0f_setuid_allowedB\x11\n" +
 	"\x0f_exec_forbiddenB\v\n" +
 	"\t_read_apiB\x18\n" +
-	"\x16_wait_for_lost_volumes\"\x98\x03\n" +
+	"\x16_wait_for_lost_volumesB\x17\n" +
+	"\x15_secret_env_forbidden\"\x98\x03\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12C\n" +
 	"\x06labels\x18\x02 \x03(\v2+.warden.v1.CreateNetworkRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -7631,7 +7698,7 @@ const file_control_proto_rawDesc = "" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
 	"\x04hint\x18\x03 \x01(\tR\x04hint\x12\x14\n" +
 	"\x05field\x18\x04 \x01(\tR\x05field\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\rR\x05index\"\xd9\x02\n" +
+	"\x05index\x18\x05 \x01(\rR\x05index\"\x81\x03\n" +
 	"\x13CreateSecretRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12B\n" +
 	"\x06labels\x18\x02 \x03(\v2*.warden.v1.CreateSecretRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -7639,7 +7706,8 @@ const file_control_proto_rawDesc = "" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x12'\n" +
 	"\x0ftemplate_driver\x18\x05 \x01(\tR\x0etemplateDriver\x123\n" +
 	"\bgenerate\x18\x06 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\x12'\n" +
-	"\x0fguarded_version\x18\a \x01(\x04R\x0eguardedVersion\x1a9\n" +
+	"\x0fguarded_version\x18\a \x01(\x04R\x0eguardedVersion\x12&\n" +
+	"\x0frotate_every_ns\x18\b \x01(\x03R\rrotateEveryNs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x01\n" +
@@ -7648,28 +7716,32 @@ const file_control_proto_rawDesc = "" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
 	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x1b\n" +
 	"\tall_zones\x18\x05 \x01(\bR\ballZones\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\"\xa5\x01\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"\xe6\x01\n" +
 	"\x13RotateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x123\n" +
 	"\bgenerate\x18\x03 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\x12'\n" +
-	"\x0fguarded_version\x18\x04 \x01(\x04R\x0eguardedVersion\"\xb4\x01\n" +
+	"\x0fguarded_version\x18\x04 \x01(\x04R\x0eguardedVersion\x12+\n" +
+	"\x0frotate_every_ns\x18\x05 \x01(\x03H\x00R\rrotateEveryNs\x88\x01\x01B\x12\n" +
+	"\x10_rotate_every_ns\"\xb4\x01\n" +
 	"\x11RotateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1a\n" +
 	"\bservices\x18\x04 \x03(\tR\bservices\x12\x1c\n" +
 	"\trefreshed\x18\x05 \x03(\tR\trefreshed\x12%\n" +
-	"\x0epruned_version\x18\x06 \x01(\x04R\rprunedVersion\"\xf9\x01\n" +
+	"\x0epruned_version\x18\x06 \x01(\x04R\rprunedVersion\"\xba\x02\n" +
 	"\x13UpdateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12B\n" +
 	"\x06labels\x18\x03 \x03(\v2*.warden.v1.UpdateSecretRequest.LabelsEntryR\x06labels\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x12\x17\n" +
-	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x1a9\n" +
+	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12+\n" +
+	"\x0frotate_every_ns\x18\x06 \x01(\x03H\x00R\rrotateEveryNs\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
+	"\x10_rotate_every_ns\"\x9a\x01\n" +
 	"\x11UpdateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12%\n" +
@@ -8131,61 +8203,62 @@ var file_control_proto_goTypes = []any{
 	nil,                               // 90: warden.v1.CreateVolumeRequest.LabelsEntry
 	(Kind)(0),                         // 91: warden.v1.Kind
 	(*Object)(nil),                    // 92: warden.v1.Object
-	(*KeyProtection)(nil),             // 93: warden.v1.KeyProtection
-	(*IdentityState)(nil),             // 94: warden.v1.IdentityState
-	(*KeyShares)(nil),                 // 95: warden.v1.KeyShares
-	(PlacementStrategy)(0),            // 96: warden.v1.PlacementStrategy
-	(RootPlace)(0),                    // 97: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 98: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 99: warden.v1.RootChain
-	(Role)(0),                         // 100: warden.v1.Role
-	(Availability)(0),                 // 101: warden.v1.Availability
-	(*Exposure)(nil),                  // 102: warden.v1.Exposure
-	(*HostPort)(nil),                  // 103: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 104: warden.v1.TaskPolicy
-	(Confinement)(0),                  // 105: warden.v1.Confinement
-	(*NetworkFinding)(nil),            // 106: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 107: warden.v1.ServiceSpec
-	(*SecretRecipe)(nil),              // 108: warden.v1.SecretRecipe
-	(*ResumeRequest)(nil),             // 109: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 110: warden.v1.ApproveKeyRequest
-	(*ExecInput)(nil),                 // 111: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 112: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 113: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 114: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 115: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 116: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 117: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 118: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 119: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 120: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 121: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 122: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 123: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 124: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 125: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 126: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 127: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 128: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 129: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 130: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 131: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 132: warden.v1.LogChunk
-	(*ExecOutput)(nil),                // 133: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 134: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 135: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 136: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 137: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 138: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 139: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 140: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 141: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 142: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 143: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 144: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 145: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 146: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 147: warden.v1.VerifyZoneReply
+	(*Renewal)(nil),                   // 93: warden.v1.Renewal
+	(*KeyProtection)(nil),             // 94: warden.v1.KeyProtection
+	(*IdentityState)(nil),             // 95: warden.v1.IdentityState
+	(*KeyShares)(nil),                 // 96: warden.v1.KeyShares
+	(PlacementStrategy)(0),            // 97: warden.v1.PlacementStrategy
+	(RootPlace)(0),                    // 98: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 99: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 100: warden.v1.RootChain
+	(Role)(0),                         // 101: warden.v1.Role
+	(Availability)(0),                 // 102: warden.v1.Availability
+	(*Exposure)(nil),                  // 103: warden.v1.Exposure
+	(*HostPort)(nil),                  // 104: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 105: warden.v1.TaskPolicy
+	(Confinement)(0),                  // 106: warden.v1.Confinement
+	(*NetworkFinding)(nil),            // 107: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 108: warden.v1.ServiceSpec
+	(*SecretRecipe)(nil),              // 109: warden.v1.SecretRecipe
+	(*ResumeRequest)(nil),             // 110: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 111: warden.v1.ApproveKeyRequest
+	(*ExecInput)(nil),                 // 112: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 113: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 114: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 115: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 116: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 117: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 118: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 119: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 120: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 121: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 122: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 123: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 124: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 125: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 126: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 127: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 128: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 129: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 130: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 131: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 132: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 133: warden.v1.LogChunk
+	(*ExecOutput)(nil),                // 134: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 135: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 136: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 137: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 138: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 139: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 140: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 141: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 142: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 143: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 144: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 145: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 146: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 147: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 148: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	91,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -8203,230 +8276,231 @@ var file_control_proto_depIdxs = []int32{
 	18,  // 12: warden.v1.Line.node:type_name -> warden.v1.NodeState
 	16,  // 13: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
 	17,  // 14: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
-	0,   // 15: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
-	93,  // 16: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
-	2,   // 17: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	94,  // 18: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
-	1,   // 19: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
-	95,  // 20: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	96,  // 21: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	95,  // 22: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	97,  // 23: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	98,  // 24: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	99,  // 25: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	100, // 26: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	101, // 27: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	85,  // 28: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	100, // 29: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	100, // 30: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	102, // 31: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	35,  // 32: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
-	103, // 33: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	104, // 34: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	103, // 35: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	103, // 36: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	105, // 37: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	86,  // 38: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	87,  // 39: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	41,  // 40: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	41,  // 41: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	106, // 42: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	107, // 43: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	107, // 44: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	107, // 45: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	50,  // 46: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	52,  // 47: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	38,  // 48: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	56,  // 49: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	56,  // 50: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	58,  // 51: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	58,  // 52: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	42,  // 53: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	43,  // 54: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	20,  // 55: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	54,  // 56: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	3,   // 57: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	55,  // 58: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	88,  // 59: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	108, // 60: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	108, // 61: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	89,  // 62: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	59,  // 63: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	90,  // 64: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	65,  // 65: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	18,  // 66: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	67,  // 67: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	73,  // 68: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	74,  // 69: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	76,  // 70: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	77,  // 71: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	69,  // 72: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	71,  // 73: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	70,  // 74: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	71,  // 75: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	68,  // 76: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	68,  // 77: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	75,  // 78: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	68,  // 79: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	68,  // 80: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	68,  // 81: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	69,  // 82: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	72,  // 83: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	78,  // 84: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	91,  // 85: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	91,  // 86: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	82,  // 87: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	4,   // 88: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 89: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 90: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 91: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 92: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 93: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 94: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 95: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 96: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 97: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	109, // 98: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 99: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 100: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 101: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 102: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	110, // 103: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 104: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 105: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 106: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 107: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 108: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 109: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 110: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 111: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 112: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 113: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 114: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 115: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 116: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 117: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 118: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 119: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 120: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 121: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 122: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 123: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 124: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 125: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 126: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 127: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	60,  // 128: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	60,  // 129: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	62,  // 130: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 131: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	63,  // 132: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	64,  // 133: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	83,  // 134: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 135: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	111, // 136: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	111, // 137: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	112, // 138: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 139: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	80,  // 140: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	113, // 141: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	114, // 142: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 143: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	115, // 144: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	116, // 145: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	117, // 146: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	118, // 147: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	119, // 148: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	120, // 149: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	121, // 150: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 151: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	122, // 152: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 153: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	123, // 154: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	124, // 155: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	125, // 156: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	126, // 157: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	127, // 158: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	128, // 159: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	129, // 160: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 161: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 162: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 163: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 164: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 165: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 166: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 167: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 168: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 169: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 170: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	130, // 171: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 172: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 173: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 174: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 175: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 176: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 177: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 178: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 179: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 180: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 181: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 182: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 183: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 184: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 185: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 186: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 187: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 188: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 189: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 190: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 191: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 192: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	131, // 193: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 194: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 195: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 196: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 197: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 198: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 199: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 200: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 201: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 202: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 203: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 204: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 205: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	66,  // 206: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	84,  // 207: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	132, // 208: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	133, // 209: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	133, // 210: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	134, // 211: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 212: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	81,  // 213: warden.v1.Control.Events:output_type -> warden.v1.Event
-	135, // 214: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 215: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 216: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	136, // 217: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	137, // 218: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 219: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	138, // 220: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	139, // 221: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	140, // 222: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	141, // 223: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 224: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 225: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 226: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	142, // 227: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	143, // 228: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 229: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	144, // 230: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	145, // 231: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	146, // 232: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	147, // 233: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	161, // [161:234] is the sub-list for method output_type
-	88,  // [88:161] is the sub-list for method input_type
-	88,  // [88:88] is the sub-list for extension type_name
-	88,  // [88:88] is the sub-list for extension extendee
-	0,   // [0:88] is the sub-list for field type_name
+	93,  // 15: warden.v1.Line.renewal:type_name -> warden.v1.Renewal
+	0,   // 16: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
+	94,  // 17: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
+	2,   // 18: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
+	95,  // 19: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
+	1,   // 20: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
+	96,  // 21: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	97,  // 22: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	96,  // 23: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	98,  // 24: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	99,  // 25: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	100, // 26: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	101, // 27: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	102, // 28: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	85,  // 29: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	101, // 30: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	101, // 31: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	103, // 32: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	35,  // 33: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
+	104, // 34: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	105, // 35: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	104, // 36: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	104, // 37: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	106, // 38: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	86,  // 39: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	87,  // 40: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	41,  // 41: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	41,  // 42: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	107, // 43: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	108, // 44: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	108, // 45: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	108, // 46: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	50,  // 47: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	52,  // 48: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	38,  // 49: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	56,  // 50: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	56,  // 51: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	58,  // 52: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	58,  // 53: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	42,  // 54: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	43,  // 55: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	20,  // 56: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	54,  // 57: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	3,   // 58: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	55,  // 59: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	88,  // 60: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	109, // 61: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	109, // 62: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	89,  // 63: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 64: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	90,  // 65: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	65,  // 66: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 67: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	67,  // 68: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	73,  // 69: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	74,  // 70: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	76,  // 71: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	77,  // 72: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	69,  // 73: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	71,  // 74: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	70,  // 75: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	71,  // 76: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	68,  // 77: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	68,  // 78: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	75,  // 79: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	68,  // 80: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	68,  // 81: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	68,  // 82: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	69,  // 83: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 84: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	78,  // 85: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	91,  // 86: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	91,  // 87: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	82,  // 88: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	4,   // 89: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 90: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 91: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 92: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 93: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 94: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 95: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 96: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 97: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 98: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	110, // 99: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 100: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 101: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 102: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 103: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	111, // 104: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 105: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 106: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 107: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 108: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 109: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 110: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 111: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 112: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 113: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 114: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 115: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 116: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 117: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 118: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 119: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 120: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 121: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 122: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 123: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 124: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 125: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 126: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 127: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 128: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	60,  // 129: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	60,  // 130: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	62,  // 131: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 132: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	63,  // 133: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	64,  // 134: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	83,  // 135: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 136: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	112, // 137: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	112, // 138: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	113, // 139: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 140: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	80,  // 141: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	114, // 142: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	115, // 143: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 144: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	116, // 145: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	117, // 146: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	118, // 147: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	119, // 148: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	120, // 149: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	121, // 150: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	122, // 151: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 152: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	123, // 153: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 154: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	124, // 155: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	125, // 156: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	126, // 157: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	127, // 158: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	128, // 159: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	129, // 160: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	130, // 161: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 162: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 163: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 164: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 165: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 166: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 167: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 168: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 169: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 170: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 171: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	131, // 172: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 173: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 174: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 175: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 176: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 177: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 178: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 179: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 180: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 181: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 182: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 183: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 184: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 185: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 186: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 187: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 188: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 189: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 190: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 191: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 192: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 193: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	132, // 194: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 195: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 196: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 197: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 198: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 199: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 200: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 201: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 202: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 203: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 204: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 205: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 206: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	66,  // 207: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	84,  // 208: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	133, // 209: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	134, // 210: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	134, // 211: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	135, // 212: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 213: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	81,  // 214: warden.v1.Control.Events:output_type -> warden.v1.Event
+	136, // 215: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 216: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 217: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	137, // 218: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	138, // 219: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 220: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	139, // 221: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	140, // 222: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	141, // 223: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	142, // 224: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 225: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 226: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 227: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	143, // 228: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	144, // 229: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 230: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	145, // 231: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	146, // 232: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	147, // 233: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	148, // 234: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	162, // [162:235] is the sub-list for method output_type
+	89,  // [89:162] is the sub-list for method input_type
+	89,  // [89:89] is the sub-list for extension type_name
+	89,  // [89:89] is the sub-list for extension extendee
+	0,   // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -8435,6 +8509,7 @@ func file_control_proto_init() {
 		return
 	}
 	file_objects_proto_init()
+	file_rounds_proto_init()
 	file_audit_export_proto_init()
 	file_audit_search_proto_init()
 	file_backup_proto_init()
@@ -8457,6 +8532,8 @@ func file_control_proto_init() {
 		(*PlanStep_UpdateService)(nil),
 		(*PlanStep_RemoveService)(nil),
 	}
+	file_control_proto_msgTypes[54].OneofWrappers = []any{}
+	file_control_proto_msgTypes[56].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -35,7 +35,10 @@ type TaskIdentity struct {
 	// The signal that the program gets after its files have changed, such as "SIGHUP", or empty.
 	Signal string `protobuf:"bytes,4,opt,name=signal,proto3" json:"signal,omitempty"`
 	// DNS names besides the service's name, in lower case and sorted. The zone must allow them.
-	DnsNames      []string `protobuf:"bytes,5,rep,name=dns_names,json=dnsNames,proto3" json:"dns_names,omitempty"`
+	DnsNames []string `protobuf:"bytes,5,rep,name=dns_names,json=dnsNames,proto3" json:"dns_names,omitempty"`
+	// The task gets a JWT-SVID for each of these audiences, sorted. The zone must allow them.
+	// Requires apply version 13.
+	Audiences     []string `protobuf:"bytes,6,rep,name=audiences,proto3" json:"audiences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -101,6 +104,13 @@ func (x *TaskIdentity) GetSignal() string {
 func (x *TaskIdentity) GetDnsNames() []string {
 	if x != nil {
 		return x.DnsNames
+	}
+	return nil
+}
+
+func (x *TaskIdentity) GetAudiences() []string {
+	if x != nil {
+		return x.Audiences
 	}
 	return nil
 }
@@ -1125,13 +1135,14 @@ var File_identity_proto protoreflect.FileDescriptor
 
 const file_identity_proto_rawDesc = "" +
 	"\n" +
-	"\x0eidentity.proto\x12\twarden.v1\"\x95\x01\n" +
+	"\x0eidentity.proto\x12\twarden.v1\"\xb3\x01\n" +
 	"\fTaskIdentity\x12\x15\n" +
 	"\x03uid\x18\x01 \x01(\rH\x00R\x03uid\x88\x01\x01\x12\x15\n" +
 	"\x03gid\x18\x02 \x01(\rH\x01R\x03gid\x88\x01\x01\x12\x12\n" +
 	"\x04mode\x18\x03 \x01(\rR\x04mode\x12\x16\n" +
 	"\x06signal\x18\x04 \x01(\tR\x06signal\x12\x1b\n" +
-	"\tdns_names\x18\x05 \x03(\tR\bdnsNamesB\x06\n" +
+	"\tdns_names\x18\x05 \x03(\tR\bdnsNames\x12\x1c\n" +
+	"\taudiences\x18\x06 \x03(\tR\taudiencesB\x06\n" +
 	"\x04_uidB\x06\n" +
 	"\x04_gid\"\x81\x03\n" +
 	"\n" +

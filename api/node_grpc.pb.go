@@ -26,6 +26,7 @@ const (
 	Session_Install_FullMethodName      = "/warden.v1.Session/Install"
 	Session_Network_FullMethodName      = "/warden.v1.Session/Network"
 	Session_Identify_FullMethodName     = "/warden.v1.Session/Identify"
+	Session_Collect_FullMethodName      = "/warden.v1.Session/Collect"
 	Session_CheckNetwork_FullMethodName = "/warden.v1.Session/CheckNetwork"
 	Session_Images_FullMethodName       = "/warden.v1.Session/Images"
 	Session_ListTasks_FullMethodName    = "/warden.v1.Session/ListTasks"
@@ -71,6 +72,9 @@ type SessionClient interface {
 	// public keys that need an SVID, and the next request has the SVIDs. A manager calls Identify
 	// only while the node has a task with an identity, and never twice at once.
 	Identify(ctx context.Context, in *IdentifyRequest, opts ...grpc.CallOption) (*IdentifyReply, error)
+	// Collect returns the values that a maker's complete task has written. It can be repeated until
+	// the task is told to stop. The error is "not found" if the node has lost the values.
+	Collect(ctx context.Context, in *CollectRequest, opts ...grpc.CallOption) (*CollectReply, error)
 	// CheckNetwork returns the problems that the node finds in its network.
 	CheckNetwork(ctx context.Context, in *CheckNetworkRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error)
 	// Images lists the images on the node, or removes the unneeded images.
@@ -183,6 +187,16 @@ func (c *sessionClient) Identify(ctx context.Context, in *IdentifyRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(IdentifyReply)
 	err := c.cc.Invoke(ctx, Session_Identify_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *sessionClient) Collect(ctx context.Context, in *CollectRequest, opts ...grpc.CallOption) (*CollectReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CollectReply)
+	err := c.cc.Invoke(ctx, Session_Collect_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -343,6 +357,9 @@ type SessionServer interface {
 	// public keys that need an SVID, and the next request has the SVIDs. A manager calls Identify
 	// only while the node has a task with an identity, and never twice at once.
 	Identify(context.Context, *IdentifyRequest) (*IdentifyReply, error)
+	// Collect returns the values that a maker's complete task has written. It can be repeated until
+	// the task is told to stop. The error is "not found" if the node has lost the values.
+	Collect(context.Context, *CollectRequest) (*CollectReply, error)
 	// CheckNetwork returns the problems that the node finds in its network.
 	CheckNetwork(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error)
 	// Images lists the images on the node, or removes the unneeded images.
@@ -402,6 +419,9 @@ func (UnimplementedSessionServer) Network(grpc.BidiStreamingServer[NetworkSet, N
 }
 func (UnimplementedSessionServer) Identify(context.Context, *IdentifyRequest) (*IdentifyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Identify not implemented")
+}
+func (UnimplementedSessionServer) Collect(context.Context, *CollectRequest) (*CollectReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Collect not implemented")
 }
 func (UnimplementedSessionServer) CheckNetwork(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckNetwork not implemented")
@@ -546,6 +566,24 @@ func _Session_Identify_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(SessionServer).Identify(ctx, req.(*IdentifyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Session_Collect_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CollectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SessionServer).Collect(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Session_Collect_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SessionServer).Collect(ctx, req.(*CollectRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -752,6 +790,10 @@ var Session_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Identify",
 			Handler:    _Session_Identify_Handler,
+		},
+		{
+			MethodName: "Collect",
+			Handler:    _Session_Collect_Handler,
 		},
 		{
 			MethodName: "CheckNetwork",

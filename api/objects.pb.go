@@ -4303,7 +4303,13 @@ type TaskPolicy struct {
 	// The DNS names that services may add to their identities, sorted. "*.example.org" stands for all
 	// names below example.org.
 	// Requires apply version 11.
-	IdentityDns   []string `protobuf:"bytes,9,rep,name=identity_dns,json=identityDns,proto3" json:"identity_dns,omitempty"`
+	IdentityDns []string `protobuf:"bytes,9,rep,name=identity_dns,json=identityDns,proto3" json:"identity_dns,omitempty"`
+	// If true, tasks cannot get secrets as environment variables.
+	// Requires apply version 13.
+	SecretEnvForbidden bool `protobuf:"varint,10,opt,name=secret_env_forbidden,json=secretEnvForbidden,proto3" json:"secret_env_forbidden,omitempty"`
+	// The audiences for which services may ask for tokens, sorted. A guarded zone has none.
+	// Requires apply version 13.
+	Audiences     []string `protobuf:"bytes,11,rep,name=audiences,proto3" json:"audiences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4397,6 +4403,20 @@ func (x *TaskPolicy) GetReadApi() bool {
 func (x *TaskPolicy) GetIdentityDns() []string {
 	if x != nil {
 		return x.IdentityDns
+	}
+	return nil
+}
+
+func (x *TaskPolicy) GetSecretEnvForbidden() bool {
+	if x != nil {
+		return x.SecretEnvForbidden
+	}
+	return false
+}
+
+func (x *TaskPolicy) GetAudiences() []string {
+	if x != nil {
+		return x.Audiences
 	}
 	return nil
 }
@@ -4874,7 +4894,10 @@ type SecretReference struct {
 	Signal string `protobuf:"bytes,9,opt,name=signal,proto3" json:"signal,omitempty"`
 	// True if the secret or config has a template driver. Managers fill it in.
 	// Requires apply version 6.
-	Templated     bool `protobuf:"varint,10,opt,name=templated,proto3" json:"templated,omitempty"`
+	Templated bool `protobuf:"varint,10,opt,name=templated,proto3" json:"templated,omitempty"`
+	// For a secret, the name of an environment variable that also gets the value, or empty.
+	// Requires apply version 13.
+	Env           string `protobuf:"bytes,11,opt,name=env,proto3" json:"env,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4977,6 +5000,13 @@ func (x *SecretReference) GetTemplated() bool {
 		return x.Templated
 	}
 	return false
+}
+
+func (x *SecretReference) GetEnv() string {
+	if x != nil {
+		return x.Env
+	}
+	return ""
 }
 
 type Resources struct {
@@ -5125,7 +5155,10 @@ type TaskSpec struct {
 	ServiceLabels map[string]string `protobuf:"bytes,34,rep,name=service_labels,json=serviceLabels,proto3" json:"service_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// If absent, the task gets no SVID.
 	// Requires apply version 11.
-	Identity      *TaskIdentity `protobuf:"bytes,35,opt,name=identity,proto3" json:"identity,omitempty"`
+	Identity *TaskIdentity `protobuf:"bytes,35,opt,name=identity,proto3" json:"identity,omitempty"`
+	// Set if the task makes the next values of secrets.
+	// Requires apply version 13.
+	Makes         *Making `protobuf:"bytes,36,opt,name=makes,proto3" json:"makes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5331,6 +5364,13 @@ func (x *TaskSpec) GetServiceLabels() map[string]string {
 func (x *TaskSpec) GetIdentity() *TaskIdentity {
 	if x != nil {
 		return x.Identity
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetMakes() *Making {
+	if x != nil {
+		return x.Makes
 	}
 	return nil
 }
@@ -6341,7 +6381,10 @@ type ServiceSpec struct {
 	DockerFields map[string]string `protobuf:"bytes,12,rep,name=docker_fields,json=dockerFields,proto3" json:"docker_fields,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Set if `docker run` or `docker create` made the service.
 	// Requires apply version 9.
-	Run           *Run `protobuf:"bytes,13,opt,name=run,proto3" json:"run,omitempty"`
+	Run *Run `protobuf:"bytes,13,opt,name=run,proto3" json:"run,omitempty"`
+	// If set, the job runs again and again.
+	// Requires apply version 13.
+	Schedule      *Schedule `protobuf:"bytes,14,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6463,6 +6506,13 @@ func (x *ServiceSpec) GetDockerFields() map[string]string {
 func (x *ServiceSpec) GetRun() *Run {
 	if x != nil {
 		return x.Run
+	}
+	return nil
+}
+
+func (x *ServiceSpec) GetSchedule() *Schedule {
+	if x != nil {
+		return x.Schedule
 	}
 	return nil
 }
@@ -6650,7 +6700,10 @@ type Service struct {
 	// volumes. The field can be set when the service is created. After that, only the store changes
 	// it.
 	// Requires apply version 13.
-	VolumesHeld   bool `protobuf:"varint,21,opt,name=volumes_held,json=volumesHeld,proto3" json:"volumes_held,omitempty"`
+	VolumesHeld bool `protobuf:"varint,21,opt,name=volumes_held,json=volumesHeld,proto3" json:"volumes_held,omitempty"`
+	// Present if the job has a schedule or makes secrets. Set by the store.
+	// Requires apply version 13.
+	Rounds        *Rounds `protobuf:"bytes,22,opt,name=rounds,proto3" json:"rounds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6767,6 +6820,13 @@ func (x *Service) GetVolumesHeld() bool {
 		return x.VolumesHeld
 	}
 	return false
+}
+
+func (x *Service) GetRounds() *Rounds {
+	if x != nil {
+		return x.Rounds
+	}
+	return nil
 }
 
 type VirtualIP struct {
@@ -7569,7 +7629,10 @@ type Secret struct {
 	// True if the charter of a guarded zone lists the versions. zones then names only that zone, and
 	// the value of a secret is a ciphertext that no manager can open.
 	// Requires apply version 12.
-	Guarded       bool `protobuf:"varint,23,opt,name=guarded,proto3" json:"guarded,omitempty"`
+	Guarded bool `protobuf:"varint,23,opt,name=guarded,proto3" json:"guarded,omitempty"`
+	// If not 0, the leader generates a new version when the current one has this age.
+	// Requires apply version 13.
+	RotateEveryNs int64 `protobuf:"varint,24,opt,name=rotate_every_ns,json=rotateEveryNs,proto3" json:"rotate_every_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7686,6 +7749,13 @@ func (x *Secret) GetGuarded() bool {
 		return x.Guarded
 	}
 	return false
+}
+
+func (x *Secret) GetRotateEveryNs() int64 {
+	if x != nil {
+		return x.RotateEveryNs
+	}
+	return 0
 }
 
 // SecretRecipe says how the value of a secret is generated. In a request, a field that is 0 or
@@ -7817,7 +7887,11 @@ type SecretVersion struct {
 	// keyset_generation.
 	Config bool `protobuf:"varint,9,opt,name=config,proto3" json:"config,omitempty"`
 	// The value of a config.
-	Data          []byte `protobuf:"bytes,10,opt,name=data,proto3" json:"data,omitempty"`
+	Data []byte `protobuf:"bytes,10,opt,name=data,proto3" json:"data,omitempty"`
+	// If the value of a secret has certificates in PEM, when the first one expires. 0 for a version
+	// that was stored before apply version 13.
+	// Requires apply version 13.
+	NotAfterNs    int64 `protobuf:"varint,11,opt,name=not_after_ns,json=notAfterNs,proto3" json:"not_after_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7920,6 +7994,13 @@ func (x *SecretVersion) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *SecretVersion) GetNotAfterNs() int64 {
+	if x != nil {
+		return x.NotAfterNs
+	}
+	return 0
 }
 
 // Exposure records that a version of a secret was assigned to a node. Only the store creates
@@ -8690,7 +8771,7 @@ var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
 	"\n" +
-	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\"t\n" +
+	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\frounds.proto\"t\n" +
 	"\x04Meta\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
@@ -8986,7 +9067,7 @@ const file_objects_proto_rawDesc = "" +
 	"\atrouble\x18\x03 \x01(\tR\atrouble\x12\x18\n" +
 	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1d\n" +
 	"\n" +
-	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\xdb\x02\n" +
+	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\xab\x03\n" +
 	"\n" +
 	"TaskPolicy\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
@@ -8998,7 +9079,10 @@ const file_objects_proto_rawDesc = "" +
 	"\x0esetuid_allowed\x18\x06 \x01(\bR\rsetuidAllowed\x12%\n" +
 	"\x0eexec_forbidden\x18\a \x01(\bR\rexecForbidden\x12\x19\n" +
 	"\bread_api\x18\b \x01(\bR\areadApi\x12!\n" +
-	"\fidentity_dns\x18\t \x03(\tR\videntityDns\"O\n" +
+	"\fidentity_dns\x18\t \x03(\tR\videntityDns\x120\n" +
+	"\x14secret_env_forbidden\x18\n" +
+	" \x01(\bR\x12secretEnvForbidden\x12\x1c\n" +
+	"\taudiences\x18\v \x03(\tR\taudiences\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\rR\x04port\"\xcf\x03\n" +
@@ -9049,7 +9133,7 @@ const file_objects_proto_rawDesc = "" +
 	"operatorId\x12\x1b\n" +
 	"\tstatic_ns\x18\x0e \x01(\x03R\bstaticNs\x12\x1b\n" +
 	"\tminter_id\x18\x0f \x01(\tR\bminterId\x12\"\n" +
-	"\rminter_key_id\x18\x10 \x01(\tR\vminterKeyId\"\xa1\x02\n" +
+	"\rminter_key_id\x18\x10 \x01(\tR\vminterKeyId\"\xb3\x02\n" +
 	"\x0fSecretReference\x12\x1b\n" +
 	"\tsecret_id\x18\x01 \x01(\tR\bsecretId\x12\x1f\n" +
 	"\vsecret_name\x18\x02 \x01(\tR\n" +
@@ -9062,7 +9146,8 @@ const file_objects_proto_rawDesc = "" +
 	"\ton_change\x18\b \x01(\x0e2\x13.warden.v1.OnChangeR\bonChange\x12\x16\n" +
 	"\x06signal\x18\t \x01(\tR\x06signal\x12\x1c\n" +
 	"\ttemplated\x18\n" +
-	" \x01(\bR\ttemplated\"\xd7\x02\n" +
+	" \x01(\bR\ttemplated\x12\x10\n" +
+	"\x03env\x18\v \x01(\tR\x03env\"\xd7\x02\n" +
 	"\tResources\x12*\n" +
 	"\x11reserve_nano_cpus\x18\x01 \x01(\x03R\x0freserveNanoCpus\x120\n" +
 	"\x14reserve_memory_bytes\x18\x02 \x01(\x03R\x12reserveMemoryBytes\x12&\n" +
@@ -9073,7 +9158,7 @@ const file_objects_proto_rawDesc = "" +
 	"\ageneric\x18\x06 \x03(\v2!.warden.v1.Resources.GenericEntryR\ageneric\x1a:\n" +
 	"\fGenericEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xb0\t\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xd9\t\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +
@@ -9100,7 +9185,8 @@ const file_objects_proto_rawDesc = "" +
 	"\ttemplates\x18  \x01(\bR\ttemplates\x12(\n" +
 	"\x04logs\x18! \x01(\v2\x14.warden.v1.LogLimitsR\x04logs\x12M\n" +
 	"\x0eservice_labels\x18\" \x03(\v2&.warden.v1.TaskSpec.ServiceLabelsEntryR\rserviceLabels\x123\n" +
-	"\bidentity\x18# \x01(\v2\x17.warden.v1.TaskIdentityR\bidentity\x1a9\n" +
+	"\bidentity\x18# \x01(\v2\x17.warden.v1.TaskIdentityR\bidentity\x12'\n" +
+	"\x05makes\x18$ \x01(\v2\x11.warden.v1.MakingR\x05makes\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
@@ -9201,7 +9287,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"monitor_ns\x18\x04 \x01(\x03R\tmonitorNs\x12*\n" +
 	"\x11max_failure_ratio\x18\x05 \x01(\x01R\x0fmaxFailureRatio\x12,\n" +
-	"\x05order\x18\x06 \x01(\x0e2\x16.warden.v1.UpdateOrderR\x05order\"\xe7\x05\n" +
+	"\x05order\x18\x06 \x01(\x0e2\x16.warden.v1.UpdateOrderR\x05order\"\x98\x06\n" +
 	"\vServiceSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x06labels\x18\x02 \x03(\v2\".warden.v1.ServiceSpec.LabelsEntryR\x06labels\x12\x1a\n" +
@@ -9216,7 +9302,8 @@ const file_objects_proto_rawDesc = "" +
 	" \x01(\x04R\rmaxConcurrent\x122\n" +
 	"\tplacement\x18\v \x01(\v2\x14.warden.v1.PlacementR\tplacement\x12M\n" +
 	"\rdocker_fields\x18\f \x03(\v2(.warden.v1.ServiceSpec.DockerFieldsEntryR\fdockerFields\x12 \n" +
-	"\x03run\x18\r \x01(\v2\x0e.warden.v1.RunR\x03run\x1a9\n" +
+	"\x03run\x18\r \x01(\v2\x0e.warden.v1.RunR\x03run\x12/\n" +
+	"\bschedule\x18\x0e \x01(\v2\x13.warden.v1.ScheduleR\bschedule\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -9235,7 +9322,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xef\x03\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\x9a\x04\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -9249,7 +9336,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x05nodes\x18\t \x01(\x04R\x05nodes\x12\x16\n" +
 	"\x06author\x18I \x01(\tR\x06author\x128\n" +
 	"\flost_volumes\x18\x14 \x03(\v2\x15.warden.v1.LostVolumeR\vlostVolumes\x12!\n" +
-	"\fvolumes_held\x18\x15 \x01(\bR\vvolumesHeld\"D\n" +
+	"\fvolumes_held\x18\x15 \x01(\bR\vvolumesHeld\x12)\n" +
+	"\x06rounds\x18\x16 \x01(\v2\x11.warden.v1.RoundsR\x06rounds\"D\n" +
 	"\tVirtualIP\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x18\n" +
@@ -9321,7 +9409,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x04arch\x18\x03 \x01(\tR\x04arch\"P\n" +
 	"\tStateTime\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x17\n" +
-	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xd6\x03\n" +
+	"\atime_ns\x18\x02 \x01(\x03R\x06timeNs\"\xfe\x03\n" +
 	"\x06Secret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9334,7 +9422,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x05login\x18\x14 \x01(\v2\x18.warden.v1.RegistryLoginR\x05login\x12'\n" +
 	"\x0ftemplate_driver\x18\x15 \x01(\tR\x0etemplateDriver\x12/\n" +
 	"\x06recipe\x18\x16 \x01(\v2\x17.warden.v1.SecretRecipeR\x06recipe\x12\x18\n" +
-	"\aguarded\x18\x17 \x01(\bR\aguarded\x1a9\n" +
+	"\aguarded\x18\x17 \x01(\bR\aguarded\x12&\n" +
+	"\x0frotate_every_ns\x18\x18 \x01(\x03R\rrotateEveryNs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
@@ -9343,7 +9432,7 @@ const file_objects_proto_rawDesc = "" +
 	"\balphabet\x18\x02 \x01(\tR\balphabet\"?\n" +
 	"\rRegistryLogin\x12\x1a\n" +
 	"\bregistry\x18\x01 \x01(\tR\bregistry\x12\x12\n" +
-	"\x04user\x18\x02 \x01(\tR\x04user\"\xb4\x02\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\"\xd6\x02\n" +
 	"\rSecretVersion\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -9359,7 +9448,9 @@ const file_objects_proto_rawDesc = "" +
 	"\x11keyset_generation\x18\b \x01(\x04R\x10keysetGeneration\x12\x16\n" +
 	"\x06config\x18\t \x01(\bR\x06config\x12\x12\n" +
 	"\x04data\x18\n" +
-	" \x01(\fR\x04data\"\xba\x02\n" +
+	" \x01(\fR\x04data\x12 \n" +
+	"\fnot_after_ns\x18\v \x01(\x03R\n" +
+	"notAfterNs\"\xba\x02\n" +
 	"\bExposure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x17\n" +
@@ -9694,6 +9785,9 @@ var file_objects_proto_goTypes = []any{
 	(*Restore)(nil),           // 102: warden.v1.Restore
 	(*WorkloadCA)(nil),        // 103: warden.v1.WorkloadCA
 	(*TaskIdentity)(nil),      // 104: warden.v1.TaskIdentity
+	(*Making)(nil),            // 105: warden.v1.Making
+	(*Schedule)(nil),          // 106: warden.v1.Schedule
+	(*Rounds)(nil),            // 107: warden.v1.Rounds
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -9764,83 +9858,86 @@ var file_objects_proto_depIdxs = []int32{
 	56,  // 65: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
 	94,  // 66: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
 	104, // 67: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	9,   // 68: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	95,  // 69: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	10,  // 70: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	96,  // 71: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	61,  // 72: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	62,  // 73: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	12,  // 74: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 75: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	13,  // 76: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	64,  // 77: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	6,   // 78: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	14,  // 79: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	16,  // 80: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	17,  // 81: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	97,  // 82: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	55,  // 83: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	66,  // 84: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	65,  // 85: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	15,  // 86: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	66,  // 87: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	19,  // 88: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	69,  // 89: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	98,  // 90: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	68,  // 91: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	18,  // 92: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	24,  // 93: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	67,  // 94: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	72,  // 95: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	73,  // 96: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	71,  // 97: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	65,  // 98: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	83,  // 99: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	20,  // 100: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	67,  // 101: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 102: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 103: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	49,  // 104: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	49,  // 105: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	24,  // 106: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 107: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	74,  // 108: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	55,  // 109: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	53,  // 110: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	77,  // 111: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	76,  // 112: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	21,  // 113: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 114: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	99,  // 115: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	80,  // 116: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	79,  // 117: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 118: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	24,  // 119: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	23,  // 120: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 121: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	100, // 122: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	25,  // 123: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	41,  // 124: warden.v1.Object.node:type_name -> warden.v1.Node
-	43,  // 125: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	44,  // 126: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	52,  // 127: warden.v1.Object.token:type_name -> warden.v1.Token
-	70,  // 128: warden.v1.Object.service:type_name -> warden.v1.Service
-	75,  // 129: warden.v1.Object.task:type_name -> warden.v1.Task
-	78,  // 130: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	81,  // 131: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	82,  // 132: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	50,  // 133: warden.v1.Object.network:type_name -> warden.v1.Network
-	51,  // 134: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	78,  // 135: warden.v1.Object.config:type_name -> warden.v1.Secret
-	81,  // 136: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	85,  // 137: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 138: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	46,  // 139: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	140, // [140:140] is the sub-list for method output_type
-	140, // [140:140] is the sub-list for method input_type
-	140, // [140:140] is the sub-list for extension type_name
-	140, // [140:140] is the sub-list for extension extendee
-	0,   // [0:140] is the sub-list for field type_name
+	105, // 68: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	9,   // 69: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	95,  // 70: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	10,  // 71: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	96,  // 72: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	61,  // 73: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	62,  // 74: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	12,  // 75: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 76: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	13,  // 77: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	64,  // 78: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	6,   // 79: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	14,  // 80: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	16,  // 81: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	17,  // 82: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	97,  // 83: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	55,  // 84: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	66,  // 85: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	65,  // 86: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	15,  // 87: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	66,  // 88: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	19,  // 89: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	69,  // 90: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	98,  // 91: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	68,  // 92: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	106, // 93: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	18,  // 94: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	24,  // 95: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	67,  // 96: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	72,  // 97: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	73,  // 98: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	71,  // 99: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	65,  // 100: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	83,  // 101: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	107, // 102: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	20,  // 103: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	67,  // 104: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 105: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 106: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	49,  // 107: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	49,  // 108: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 109: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 110: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	74,  // 111: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	55,  // 112: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	53,  // 113: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	77,  // 114: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	76,  // 115: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 116: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 117: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	99,  // 118: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	80,  // 119: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	79,  // 120: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 121: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	24,  // 122: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	23,  // 123: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 124: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	100, // 125: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	25,  // 126: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 127: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 128: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 129: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 130: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 131: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 132: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 133: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 134: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 135: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 136: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 137: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 138: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 139: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	85,  // 140: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 141: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 142: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	143, // [143:143] is the sub-list for method output_type
+	143, // [143:143] is the sub-list for method input_type
+	143, // [143:143] is the sub-list for extension type_name
+	143, // [143:143] is the sub-list for extension extendee
+	0,   // [0:143] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -9851,6 +9948,7 @@ func file_objects_proto_init() {
 	file_backup_proto_init()
 	file_identity_proto_init()
 	file_restore_proto_init()
+	file_rounds_proto_init()
 	file_objects_proto_msgTypes[62].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),

@@ -1047,7 +1047,7 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"peer.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x0eidentity.proto\x1a\x12audit_export.proto\x1a\vaudit.proto\x1a\n" +
 	"exec.proto\x1a\vguard.proto\x1a\rcommand.proto\x1a\n" +
-	"node.proto\"\x12\n" +
+	"node.proto\x1a\frounds.proto\"\x12\n" +
 	"\x10RecipientRequest\"7\n" +
 	"\x11FetchAuditRequest\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
@@ -1136,7 +1136,7 @@ const file_peer_proto_rawDesc = "" +
 	"\fcommit_index\x18\x01 \x01(\x04R\vcommitIndex\x12%\n" +
 	"\x0eclose_sessions\x18\x02 \x03(\tR\rcloseSessions\x12\x17\n" +
 	"\atime_ns\x18\x03 \x01(\x03R\x06timeNs\x12\x1b\n" +
-	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\xdb\x06\n" +
+	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\x9f\a\n" +
 	"\x04Peer\x12=\n" +
 	"\aForward\x12\x19.warden.v1.ForwardRequest\x1a\x17.warden.v1.ForwardReply\x12:\n" +
 	"\x06Report\x12\x18.warden.v1.ReportRequest\x1a\x16.warden.v1.ReportReply\x126\n" +
@@ -1147,7 +1147,8 @@ const file_peer_proto_rawDesc = "" +
 	"\vRelayImages\x12\x1d.warden.v1.RelayImagesRequest\x1a\x16.warden.v1.ImagesReply\x12H\n" +
 	"\vRelayAttest\x12\x1d.warden.v1.RelayAttestRequest\x1a\x1a.warden.v1.SignedStatement\x12<\n" +
 	"\tRelayExec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x12?\n" +
-	"\vRelaySignal\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\x120\n" +
+	"\vRelaySignal\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\x12B\n" +
+	"\fRelayCollect\x12\x19.warden.v1.CollectRequest\x1a\x17.warden.v1.CollectReply\x120\n" +
 	"\aPropose\x12\x12.warden.v1.Command\x1a\x11.warden.v1.Result\x12>\n" +
 	"\tRecipient\x12\x1b.warden.v1.RecipientRequest\x1a\x14.warden.v1.LockState\x12D\n" +
 	"\x0eCheckAuditCopy\x12\x1c.warden.v1.CheckAuditRequest\x1a\x14.warden.v1.AuditCopy\x12C\n" +
@@ -1199,18 +1200,20 @@ var file_peer_proto_goTypes = []any{
 	(*LogsRequest)(nil),         // 27: warden.v1.LogsRequest
 	(*ExecInput)(nil),           // 28: warden.v1.ExecInput
 	(*SignalRequest)(nil),       // 29: warden.v1.SignalRequest
-	(*Command)(nil),             // 30: warden.v1.Command
-	(*CheckAuditRequest)(nil),   // 31: warden.v1.CheckAuditRequest
-	(*LogChunk)(nil),            // 32: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 33: warden.v1.CheckNetworkReply
-	(*DeleteVolumeReply)(nil),   // 34: warden.v1.DeleteVolumeReply
-	(*ImagesReply)(nil),         // 35: warden.v1.ImagesReply
-	(*SignedStatement)(nil),     // 36: warden.v1.SignedStatement
-	(*ExecOutput)(nil),          // 37: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 38: warden.v1.SignalReply
-	(*Result)(nil),              // 39: warden.v1.Result
-	(*LockState)(nil),           // 40: warden.v1.LockState
-	(*AuditCopy)(nil),           // 41: warden.v1.AuditCopy
+	(*CollectRequest)(nil),      // 30: warden.v1.CollectRequest
+	(*Command)(nil),             // 31: warden.v1.Command
+	(*CheckAuditRequest)(nil),   // 32: warden.v1.CheckAuditRequest
+	(*LogChunk)(nil),            // 33: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 34: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 35: warden.v1.DeleteVolumeReply
+	(*ImagesReply)(nil),         // 36: warden.v1.ImagesReply
+	(*SignedStatement)(nil),     // 37: warden.v1.SignedStatement
+	(*ExecOutput)(nil),          // 38: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 39: warden.v1.SignalReply
+	(*CollectReply)(nil),        // 40: warden.v1.CollectReply
+	(*Result)(nil),              // 41: warden.v1.Result
+	(*LockState)(nil),           // 42: warden.v1.LockState
+	(*AuditCopy)(nil),           // 43: warden.v1.AuditCopy
 }
 var file_peer_proto_depIdxs = []int32{
 	18, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
@@ -1238,25 +1241,27 @@ var file_peer_proto_depIdxs = []int32{
 	7,  // 22: warden.v1.Peer.RelayAttest:input_type -> warden.v1.RelayAttestRequest
 	28, // 23: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
 	29, // 24: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
-	30, // 25: warden.v1.Peer.Propose:input_type -> warden.v1.Command
-	0,  // 26: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	31, // 27: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
-	1,  // 28: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
-	9,  // 29: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	14, // 30: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	32, // 31: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	33, // 32: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	34, // 33: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
-	35, // 34: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
-	36, // 35: warden.v1.Peer.RelayAttest:output_type -> warden.v1.SignedStatement
-	37, // 36: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
-	38, // 37: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
-	39, // 38: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	40, // 39: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	41, // 40: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
-	2,  // 41: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
-	29, // [29:42] is the sub-list for method output_type
-	16, // [16:29] is the sub-list for method input_type
+	30, // 25: warden.v1.Peer.RelayCollect:input_type -> warden.v1.CollectRequest
+	31, // 26: warden.v1.Peer.Propose:input_type -> warden.v1.Command
+	0,  // 27: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
+	32, // 28: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
+	1,  // 29: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
+	9,  // 30: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	14, // 31: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	33, // 32: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	34, // 33: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	35, // 34: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	36, // 35: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	37, // 36: warden.v1.Peer.RelayAttest:output_type -> warden.v1.SignedStatement
+	38, // 37: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
+	39, // 38: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
+	40, // 39: warden.v1.Peer.RelayCollect:output_type -> warden.v1.CollectReply
+	41, // 40: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	42, // 41: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	43, // 42: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
+	2,  // 43: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
+	30, // [30:44] is the sub-list for method output_type
+	16, // [16:30] is the sub-list for method input_type
 	16, // [16:16] is the sub-list for extension type_name
 	16, // [16:16] is the sub-list for extension extendee
 	0,  // [0:16] is the sub-list for field type_name
@@ -1275,6 +1280,7 @@ func file_peer_proto_init() {
 	file_guard_proto_init()
 	file_command_proto_init()
 	file_node_proto_init()
+	file_rounds_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -28,6 +28,7 @@ const (
 	Peer_RelayAttest_FullMethodName    = "/warden.v1.Peer/RelayAttest"
 	Peer_RelayExec_FullMethodName      = "/warden.v1.Peer/RelayExec"
 	Peer_RelaySignal_FullMethodName    = "/warden.v1.Peer/RelaySignal"
+	Peer_RelayCollect_FullMethodName   = "/warden.v1.Peer/RelayCollect"
 	Peer_Propose_FullMethodName        = "/warden.v1.Peer/Propose"
 	Peer_Recipient_FullMethodName      = "/warden.v1.Peer/Recipient"
 	Peer_CheckAuditCopy_FullMethodName = "/warden.v1.Peer/CheckAuditCopy"
@@ -67,6 +68,9 @@ type PeerClient interface {
 	// RelaySignal sends a signal to a task. The task's node must have its session with the called
 	// manager.
 	RelaySignal(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalReply, error)
+	// RelayCollect returns the values that a maker's task has written. The task's node must have its
+	// session with the called manager.
+	RelayCollect(ctx context.Context, in *CollectRequest, opts ...grpc.CallOption) (*CollectReply, error)
 	// Propose commits one command on the leader on behalf of another manager, for example for a join
 	// or a renewal.
 	Propose(ctx context.Context, in *Command, opts ...grpc.CallOption) (*Result, error)
@@ -191,6 +195,16 @@ func (c *peerClient) RelaySignal(ctx context.Context, in *SignalRequest, opts ..
 	return out, nil
 }
 
+func (c *peerClient) RelayCollect(ctx context.Context, in *CollectRequest, opts ...grpc.CallOption) (*CollectReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CollectReply)
+	err := c.cc.Invoke(ctx, Peer_RelayCollect_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) Propose(ctx context.Context, in *Command, opts ...grpc.CallOption) (*Result, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Result)
@@ -273,6 +287,9 @@ type PeerServer interface {
 	// RelaySignal sends a signal to a task. The task's node must have its session with the called
 	// manager.
 	RelaySignal(context.Context, *SignalRequest) (*SignalReply, error)
+	// RelayCollect returns the values that a maker's task has written. The task's node must have its
+	// session with the called manager.
+	RelayCollect(context.Context, *CollectRequest) (*CollectReply, error)
 	// Propose commits one command on the leader on behalf of another manager, for example for a join
 	// or a renewal.
 	Propose(context.Context, *Command) (*Result, error)
@@ -321,6 +338,9 @@ func (UnimplementedPeerServer) RelayExec(grpc.BidiStreamingServer[ExecInput, Exe
 }
 func (UnimplementedPeerServer) RelaySignal(context.Context, *SignalRequest) (*SignalReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RelaySignal not implemented")
+}
+func (UnimplementedPeerServer) RelayCollect(context.Context, *CollectRequest) (*CollectReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RelayCollect not implemented")
 }
 func (UnimplementedPeerServer) Propose(context.Context, *Command) (*Result, error) {
 	return nil, status.Error(codes.Unimplemented, "method Propose not implemented")
@@ -499,6 +519,24 @@ func _Peer_RelaySignal_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_RelayCollect_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CollectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).RelayCollect(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_RelayCollect_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).RelayCollect(ctx, req.(*CollectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_Propose_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(Command)
 	if err := dec(in); err != nil {
@@ -598,6 +636,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RelaySignal",
 			Handler:    _Peer_RelaySignal_Handler,
+		},
+		{
+			MethodName: "RelayCollect",
+			Handler:    _Peer_RelayCollect_Handler,
 		},
 		{
 			MethodName: "Propose",

@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/internal/fieldrule"
 	"warden/policy"
 	"warden/taskspec"
 )
@@ -184,6 +185,8 @@ func tooNew(node *api.Node, task *api.Task) string {
 		return spec.NewSetting()
 	case !node.GetDescription().KnowsIdentities() && spec.GetIdentity() != nil && task.GetDesiredState() == api.TaskState_TASK_RUNNING:
 		return "--identity"
+	case version < warden.RoundsVersion && task.GetDesiredState() == api.TaskState_TASK_RUNNING && len(fieldrule.Newer(spec, warden.GuardVersion)) > 0:
+		return "--makes, --audience or env= of a secret"
 	}
 	return ""
 }

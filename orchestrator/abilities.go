@@ -17,6 +17,7 @@ import (
 // versionNeeds has the ability to apply the fields that an apply version has added to a task.
 var versionNeeds = map[uint32]scheduler.Needs{
 	warden.NoNewPrivilegesVersion: scheduler.ForbidSetuid, warden.RunVersion: scheduler.Attach, warden.IdentityVersion: scheduler.Identify,
+	warden.RoundsVersion: scheduler.Renew,
 }
 
 // needsOf returns the abilities that a node needs to run the spec.
@@ -58,7 +59,7 @@ func needsOf(spec *api.TaskSpec) scheduler.Needs {
 	if container.HighestID() > lowIDsMax {
 		all |= scheduler.HighIDs
 	}
-	if spec.GetIdentity() != nil {
+	if spec.GetIdentity() != nil || spec.GetMakes() != nil {
 		all |= scheduler.DetachMounts
 	}
 	if spec.NewSetting() != "" {

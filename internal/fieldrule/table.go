@@ -64,6 +64,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed}
 	case "warden.v1.TaskIdentity.dns_names":
 		return Rule{words: Private | Signed}
+	case "warden.v1.TaskIdentity.audiences":
+		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.IdentifyRequest.sequence":
 		return Rule{words: Obeyed}
 	case "warden.v1.IdentifyRequest.bundle":
@@ -570,6 +572,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Ignored, Since: 8}
 	case "warden.v1.TaskPolicy.identity_dns":
 		return Rule{words: Signed, Since: 11}
+	case "warden.v1.TaskPolicy.secret_env_forbidden":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.TaskPolicy.audiences":
+		return Rule{words: Ignored, Since: 13}
 	case "warden.v1.HostPort.protocol":
 		return Rule{words: Signed}
 	case "warden.v1.HostPort.port":
@@ -622,6 +628,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed}
 	case "warden.v1.SecretReference.templated":
 		return Rule{words: Private | Signed, Since: 6}
+	case "warden.v1.SecretReference.env":
+		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.Resources.reserve_nano_cpus":
 		return Rule{words: Public | Ignored}
 	case "warden.v1.Resources.reserve_memory_bytes":
@@ -684,6 +692,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed | Unaudited | Replaces, Since: 6}
 	case "warden.v1.TaskSpec.identity":
 		return Rule{words: Private | Signed | Audited | Replaces, Since: 11}
+	case "warden.v1.TaskSpec.makes":
+		return Rule{words: Private | Signed | Audited | Replaces, Since: 13}
 	case "warden.v1.LogLimits.file_bytes":
 		return Rule{words: Private | Signed}
 	case "warden.v1.LogLimits.files":
@@ -838,6 +848,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Ignored | Audited | Uninspected, Since: 8}
 	case "warden.v1.ServiceSpec.run":
 		return Rule{words: Public | Ignored | Audited, Since: 9}
+	case "warden.v1.ServiceSpec.schedule":
+		return Rule{words: Public | Ignored | Audited, Since: 13}
 	case "warden.v1.Run.stopped":
 		return Rule{words: Public}
 	case "warden.v1.Run.auto_remove":
@@ -878,6 +890,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private, Since: 13}
 	case "warden.v1.Service.volumes_held":
 		return Rule{words: Private, Since: 13}
+	case "warden.v1.Service.rounds":
+		return Rule{words: Public, Since: 13}
 	case "warden.v1.VirtualIP.network_id":
 		return Rule{words: Public}
 	case "warden.v1.VirtualIP.address":
@@ -1002,6 +1016,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Audited, Since: 11}
 	case "warden.v1.Secret.guarded":
 		return Rule{words: Audited, Since: 12}
+	case "warden.v1.Secret.rotate_every_ns":
+		return Rule{words: Audited, Since: 13}
 	case "warden.v1.SecretVersion.id":
 		return Rule{words: Private | Unaudited}
 	case "warden.v1.SecretVersion.meta":
@@ -1022,6 +1038,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Unaudited}
 	case "warden.v1.SecretVersion.data":
 		return Rule{words: Sensitive | Unaudited}
+	case "warden.v1.SecretVersion.not_after_ns":
+		return Rule{words: Private | Unaudited, Since: 13}
 	case "warden.v1.Volume.id":
 		return Rule{words: Unaudited}
 	case "warden.v1.Volume.meta":
@@ -1044,6 +1062,44 @@ func ruleOf(field string) Rule {
 		return Rule{words: Unaudited, Since: 13}
 	case "warden.v1.Volume.confirmed":
 		return Rule{words: Unaudited, Since: 13}
+	case "warden.v1.Making.secrets":
+		return Rule{words: Private | Signed, Since: 13}
+	case "warden.v1.Making.seed":
+		return Rule{words: Private | Signed, Since: 13}
+	case "warden.v1.Making.timeout_ns":
+		return Rule{words: Private | Signed, Since: 13}
+	case "warden.v1.Schedule.every_ns":
+		return Rule{words: Public | Ignored, Since: 13}
+	case "warden.v1.Schedule.cron":
+		return Rule{words: Public | Ignored, Since: 13}
+	case "warden.v1.Schedule.time_zone":
+		return Rule{words: Public | Ignored, Since: 13}
+	case "warden.v1.Rounds.open":
+		return Rule{words: Public | Uninspected}
+	case "warden.v1.Rounds.serial":
+		return Rule{words: Private | Uninspected}
+	case "warden.v1.Rounds.scheduled_ns":
+		return Rule{words: Private}
+	case "warden.v1.Rounds.begun_ns":
+		return Rule{words: Private}
+	case "warden.v1.Rounds.ended_ns":
+		return Rule{words: Private}
+	case "warden.v1.Rounds.succeeded_ns":
+		return Rule{words: Private}
+	case "warden.v1.Rounds.failures":
+		return Rule{words: Private}
+	case "warden.v1.Rounds.message":
+		return Rule{words: Sensitive}
+	case "warden.v1.Rounds.owed":
+		return Rule{words: Private}
+	case "warden.v1.Rounds.cause":
+		return Rule{words: Private}
+	case "warden.v1.Rounds.prompt":
+		return Rule{words: Private | Uninspected}
+	case "warden.v1.Rounds.keeps_seed":
+		return Rule{words: Private | Uninspected}
+	case "warden.v1.CollectRequest.task_id":
+		return Rule{words: Obeyed}
 	}
 	return Rule{}
 }
