@@ -127,7 +127,7 @@ var may = map[string]string{
 	"orchestrator":         ". internal/fieldrule api store scheduler taskspec internal/tally",
 
 	"control": ". api store" +
-		belowControl("core secrets networks volumes tasks audits nodes services access reads zones cluster authority status"),
+		belowControl("core renewal secrets networks volumes tasks audits nodes services access reads zones cluster authority status"),
 	"control/internal/report":  ". api internal/namelist",
 	"control/internal/needs":   ".",
 	"control/internal/lookup":  ". api secrets store taskspec" + belowControl("needs"),
@@ -135,21 +135,22 @@ var may = map[string]string{
 	"control/internal/core": ". api audit guard internal/callrule internal/fairshare internal/pasted internal/sensitive " +
 		"internal/browse policy store" + belowControl("report needs lookup guarded"),
 	"control/internal/secrets":  handlers + " internal/sensitive secrets secrets/recipe",
+	"control/internal/renewal":  handlers + belowControl("secrets"),
 	"control/internal/networks": handlers + " internal/shellword",
 	"control/internal/volumes":  handlers + " internal/namelist internal/shellword",
 	"control/internal/tasks":    handlers,
 	"control/internal/audits":   handlers + " audit store/auditlog",
 	"control/internal/nodes":    handlers + " internal/namelist clusterhealth identity tokens" + belowControl("secrets networks volumes"),
 	"control/internal/services": handlers + " internal/callrule internal/fieldrule internal/servicehost scheduler servicespec" +
-		belowControl("secrets networks volumes"),
+		belowControl("renewal secrets networks volumes"),
 	"control/internal/access": handlers + " ca/subject tokens" + belowControl("nodes"),
-	"control/internal/reads":  handlers + " audit store/auditlog" + belowControl("secrets networks volumes audits nodes"),
+	"control/internal/reads":  handlers + " audit store/auditlog" + belowControl("renewal secrets networks volumes audits nodes"),
 	"control/internal/zones":  handlers + " guard internal/charterwarn" + belowControl("nodes"),
 	"control/internal/cluster": handlers + " autolock backup backup/backupkey guard identity" +
 		belowControl("networks volumes nodes zones"),
 	"control/internal/authority": handlers + " clusterhealth identity" + belowControl("nodes cluster"),
 	"control/internal/status": handlers + " clusterhealth guard internal/tally scheduler" +
-		belowControl("secrets networks volumes nodes zones cluster authority"),
+		belowControl("renewal secrets networks volumes nodes zones cluster authority"),
 	"control/internal/gencalls": "api internal/callrule",
 
 	"internal/allowance":  ".",
@@ -218,7 +219,7 @@ var ctlMay = map[string]string{
 	"cli":      "opt ui",
 	"await":    "ui cli",
 	"signing":  "opt ui cli",
-	"secrets":  "opt ui cli signing",
+	"secrets":  "opt ui cli await signing",
 	"networks": "opt ui cli signing",
 	"volumes":  "opt ui cli",
 	"tasks":    "opt ui cli",

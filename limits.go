@@ -205,4 +205,5 @@ const (
 	MadeBytesMax     = 768 << 10        // bytes of the values of one round; they must fit into a command
 	MakingTimeout    = 10 * time.Minute // how long a maker's task may take by default
 	MakingTimeoutMax = 24 * time.Hour
+	RenewalPeriodMax = 10 * 366 * 24 * time.Hour // RenewalPeriodMin depends on the build
 )

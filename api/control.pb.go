@@ -1097,7 +1097,7 @@ func (x *BrowseReply) GetWhole() bool {
 type Line struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The record, without the fields that lists never show. A node has no certificate. A task spec
-	// has only the image, the zone and, for a service, the secrets.
+	// has only the image, the zone and, for a service, the secrets that it uses or makes.
 	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
 	// Set for nodes.
 	Node *NodeState `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
@@ -1110,7 +1110,7 @@ type Line struct {
 	Current *bool `protobuf:"varint,5,opt,name=current,proto3,oneof" json:"current,omitempty"`
 	// Set for secrets and configs.
 	Users *SecretUsers `protobuf:"bytes,6,opt,name=users,proto3" json:"users,omitempty"`
-	// Set for secrets.
+	// Set for secrets, and for jobs that have rounds.
 	Renewal *Renewal `protobuf:"bytes,22,opt,name=renewal,proto3" json:"renewal,omitempty"`
 	// For volumes, the names of the services whose tasks use the volume or wait for it.
 	Services []string `protobuf:"bytes,7,rep,name=services,proto3" json:"services,omitempty"`
@@ -4596,6 +4596,9 @@ type RotateSecretRequest struct {
 	GuardedVersion uint64 `protobuf:"varint,4,opt,name=guarded_version,json=guardedVersion,proto3" json:"guarded_version,omitempty"`
 	// See CreateSecretRequest.rotate_every_ns. If absent, a generated value keeps the secret's period.
 	RotateEveryNs *int64 `protobuf:"varint,5,opt,name=rotate_every_ns,json=rotateEveryNs,proto3,oneof" json:"rotate_every_ns,omitempty"`
+	// If set, the request has neither data nor generate. The call returns once the job owes a round,
+	// and the reply has no version. Requires apply version 13.
+	Job           *RoundOptions `protobuf:"bytes,6,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4665,6 +4668,13 @@ func (x *RotateSecretRequest) GetRotateEveryNs() int64 {
 	return 0
 }
 
+func (x *RotateSecretRequest) GetJob() *RoundOptions {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
 type RotateSecretReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -4676,6 +4686,10 @@ type RotateSecretReply struct {
 	Refreshed []string `protobuf:"bytes,5,rep,name=refreshed,proto3" json:"refreshed,omitempty"`
 	// The unused version that was removed to make room for the new one, or 0.
 	PrunedVersion uint64 `protobuf:"varint,6,opt,name=pruned_version,json=prunedVersion,proto3" json:"pruned_version,omitempty"`
+	// The name of the job that makes the secret, or whose seed it is.
+	Job string `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`
+	// True if the secret was rotated on a schedule, and the supplied value has ended that schedule.
+	Unscheduled   bool `protobuf:"varint,8,opt,name=unscheduled,proto3" json:"unscheduled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4750,6 +4764,20 @@ func (x *RotateSecretReply) GetPrunedVersion() uint64 {
 		return x.PrunedVersion
 	}
 	return 0
+}
+
+func (x *RotateSecretReply) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *RotateSecretReply) GetUnscheduled() bool {
+	if x != nil {
+		return x.Unscheduled
+	}
+	return false
 }
 
 // UpdateSecretRequest states what a secret or config should be. The reply tells whether the value
@@ -4851,6 +4879,7 @@ type UpdateSecretReply struct {
 	LabelsChanged bool                   `protobuf:"varint,3,opt,name=labels_changed,json=labelsChanged,proto3" json:"labels_changed,omitempty"`
 	// Set if the value differs. It names the new version and the services that follow it.
 	Rotation      *RotateSecretReply `protobuf:"bytes,4,opt,name=rotation,proto3" json:"rotation,omitempty"`
+	PeriodChanged bool               `protobuf:"varint,5,opt,name=period_changed,json=periodChanged,proto3" json:"period_changed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4911,6 +4940,13 @@ func (x *UpdateSecretReply) GetRotation() *RotateSecretReply {
 		return x.Rotation
 	}
 	return nil
+}
+
+func (x *UpdateSecretReply) GetPeriodChanged() bool {
+	if x != nil {
+		return x.PeriodChanged
+	}
+	return false
 }
 
 type CreateVolumeRequest struct {
@@ -6498,6 +6534,14 @@ type ClusterFacts struct {
 	Unplaced []*ReasonCount `protobuf:"bytes,22,rep,name=unplaced,proto3" json:"unplaced,omitempty"`
 	// The number of nodes that report a disk that is short of space.
 	NodesShortOfDisk uint64 `protobuf:"varint,23,opt,name=nodes_short_of_disk,json=nodesShortOfDisk,proto3" json:"nodes_short_of_disk,omitempty"`
+	// The number of jobs whose last round has failed.
+	RoundsFailing uint64 `protobuf:"varint,24,opt,name=rounds_failing,json=roundsFailing,proto3" json:"rounds_failing,omitempty"`
+	// Among the secrets that renew themselves, the oldest renewal, and the earliest time at which a
+	// renewal is due. 0 if there is none.
+	RenewedNs    int64 `protobuf:"varint,25,opt,name=renewed_ns,json=renewedNs,proto3" json:"renewed_ns,omitempty"`
+	RenewalDueNs int64 `protobuf:"varint,26,opt,name=renewal_due_ns,json=renewalDueNs,proto3" json:"renewal_due_ns,omitempty"`
+	// The earliest expiry of a certificate in a secret that a service uses, or 0.
+	SecretNotAfterNs int64 `protobuf:"varint,27,opt,name=secret_not_after_ns,json=secretNotAfterNs,proto3" json:"secret_not_after_ns,omitempty"`
 	// The time at which the last backup was stored, or 0 if there is none.
 	LastBackupNs     int64  `protobuf:"varint,120,opt,name=last_backup_ns,json=lastBackupNs,proto3" json:"last_backup_ns,omitempty"`
 	BackupRecipients uint64 `protobuf:"varint,121,opt,name=backup_recipients,json=backupRecipients,proto3" json:"backup_recipients,omitempty"`
@@ -6699,6 +6743,34 @@ func (x *ClusterFacts) GetUnplaced() []*ReasonCount {
 func (x *ClusterFacts) GetNodesShortOfDisk() uint64 {
 	if x != nil {
 		return x.NodesShortOfDisk
+	}
+	return 0
+}
+
+func (x *ClusterFacts) GetRoundsFailing() uint64 {
+	if x != nil {
+		return x.RoundsFailing
+	}
+	return 0
+}
+
+func (x *ClusterFacts) GetRenewedNs() int64 {
+	if x != nil {
+		return x.RenewedNs
+	}
+	return 0
+}
+
+func (x *ClusterFacts) GetRenewalDueNs() int64 {
+	if x != nil {
+		return x.RenewalDueNs
+	}
+	return 0
+}
+
+func (x *ClusterFacts) GetSecretNotAfterNs() int64 {
+	if x != nil {
+		return x.SecretNotAfterNs
 	}
 	return 0
 }
@@ -7716,21 +7788,24 @@ const file_control_proto_rawDesc = "" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
 	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x1b\n" +
 	"\tall_zones\x18\x05 \x01(\bR\ballZones\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\"\xe6\x01\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"\x91\x02\n" +
 	"\x13RotateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x123\n" +
 	"\bgenerate\x18\x03 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\x12'\n" +
 	"\x0fguarded_version\x18\x04 \x01(\x04R\x0eguardedVersion\x12+\n" +
-	"\x0frotate_every_ns\x18\x05 \x01(\x03H\x00R\rrotateEveryNs\x88\x01\x01B\x12\n" +
-	"\x10_rotate_every_ns\"\xb4\x01\n" +
+	"\x0frotate_every_ns\x18\x05 \x01(\x03H\x00R\rrotateEveryNs\x88\x01\x01\x12)\n" +
+	"\x03job\x18\x06 \x01(\v2\x17.warden.v1.RoundOptionsR\x03jobB\x12\n" +
+	"\x10_rotate_every_ns\"\xe8\x01\n" +
 	"\x11RotateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1a\n" +
 	"\bservices\x18\x04 \x03(\tR\bservices\x12\x1c\n" +
 	"\trefreshed\x18\x05 \x03(\tR\trefreshed\x12%\n" +
-	"\x0epruned_version\x18\x06 \x01(\x04R\rprunedVersion\"\xba\x02\n" +
+	"\x0epruned_version\x18\x06 \x01(\x04R\rprunedVersion\x12\x10\n" +
+	"\x03job\x18\a \x01(\tR\x03job\x12 \n" +
+	"\vunscheduled\x18\b \x01(\bR\vunscheduled\"\xba\x02\n" +
 	"\x13UpdateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12B\n" +
@@ -7741,12 +7816,13 @@ const file_control_proto_rawDesc = "" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
-	"\x10_rotate_every_ns\"\x9a\x01\n" +
+	"\x10_rotate_every_ns\"\xc1\x01\n" +
 	"\x11UpdateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12%\n" +
 	"\x0elabels_changed\x18\x03 \x01(\bR\rlabelsChanged\x128\n" +
-	"\brotation\x18\x04 \x01(\v2\x1c.warden.v1.RotateSecretReplyR\brotation\"\xec\x01\n" +
+	"\brotation\x18\x04 \x01(\v2\x1c.warden.v1.RotateSecretReplyR\brotation\x12%\n" +
+	"\x0eperiod_changed\x18\x05 \x01(\bR\rperiodChanged\"\xec\x01\n" +
 	"\x13CreateVolumeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12B\n" +
@@ -7900,7 +7976,7 @@ const file_control_proto_rawDesc = "" +
 	"\raudit_missing\x18\x12 \x01(\x04R\fauditMissing\x12#\n" +
 	"\raudit_failing\x18\x13 \x01(\bR\fauditFailing\x12\x1f\n" +
 	"\vaudit_bytes\x18\x14 \x01(\x04R\n" +
-	"auditBytes\"\x83\b\n" +
+	"auditBytes\"\x9e\t\n" +
 	"\fClusterFacts\x12)\n" +
 	"\x11root_not_after_ns\x18\x01 \x01(\x03R\x0erootNotAfterNs\x12/\n" +
 	"\x14issuing_not_after_ns\x18\x02 \x01(\x03R\x11issuingNotAfterNs\x12-\n" +
@@ -7926,7 +8002,12 @@ const file_control_proto_rawDesc = "" +
 	"\ftasks_wanted\x18\x14 \x01(\x04R\vtasksWanted\x12*\n" +
 	"\x05tasks\x18\x15 \x03(\v2\x14.warden.v1.TaskCountR\x05tasks\x122\n" +
 	"\bunplaced\x18\x16 \x03(\v2\x16.warden.v1.ReasonCountR\bunplaced\x12-\n" +
-	"\x13nodes_short_of_disk\x18\x17 \x01(\x04R\x10nodesShortOfDisk\x12$\n" +
+	"\x13nodes_short_of_disk\x18\x17 \x01(\x04R\x10nodesShortOfDisk\x12%\n" +
+	"\x0erounds_failing\x18\x18 \x01(\x04R\rroundsFailing\x12\x1d\n" +
+	"\n" +
+	"renewed_ns\x18\x19 \x01(\x03R\trenewedNs\x12$\n" +
+	"\x0erenewal_due_ns\x18\x1a \x01(\x03R\frenewalDueNs\x12-\n" +
+	"\x13secret_not_after_ns\x18\x1b \x01(\x03R\x10secretNotAfterNs\x12$\n" +
 	"\x0elast_backup_ns\x18x \x01(\x03R\flastBackupNs\x12+\n" +
 	"\x11backup_recipients\x18y \x01(\x04R\x10backupRecipients\"\x94\x03\n" +
 	"\vLeaderFacts\x122\n" +
@@ -8220,45 +8301,46 @@ var file_control_proto_goTypes = []any{
 	(*NetworkFinding)(nil),            // 107: warden.v1.NetworkFinding
 	(*ServiceSpec)(nil),               // 108: warden.v1.ServiceSpec
 	(*SecretRecipe)(nil),              // 109: warden.v1.SecretRecipe
-	(*ResumeRequest)(nil),             // 110: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 111: warden.v1.ApproveKeyRequest
-	(*ExecInput)(nil),                 // 112: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 113: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 114: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 115: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 116: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 117: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 118: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 119: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 120: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 121: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 122: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 123: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 124: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 125: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 126: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 127: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 128: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 129: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 130: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 131: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 132: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 133: warden.v1.LogChunk
-	(*ExecOutput)(nil),                // 134: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 135: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 136: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 137: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 138: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 139: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 140: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 141: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 142: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 143: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 144: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 145: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 146: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 147: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 148: warden.v1.VerifyZoneReply
+	(*RoundOptions)(nil),              // 110: warden.v1.RoundOptions
+	(*ResumeRequest)(nil),             // 111: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 112: warden.v1.ApproveKeyRequest
+	(*ExecInput)(nil),                 // 113: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 114: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 115: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 116: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 117: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 118: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 119: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 120: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 121: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 122: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 123: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 124: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 125: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 126: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 127: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 128: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 129: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 130: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 131: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 132: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 133: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 134: warden.v1.LogChunk
+	(*ExecOutput)(nil),                // 135: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 136: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 137: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 138: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 139: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 140: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 141: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 142: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 143: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 144: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 145: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 146: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 147: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 148: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 149: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	91,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -8324,183 +8406,184 @@ var file_control_proto_depIdxs = []int32{
 	88,  // 60: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
 	109, // 61: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
 	109, // 62: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	89,  // 63: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	59,  // 64: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	90,  // 65: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	65,  // 66: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	18,  // 67: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	67,  // 68: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	73,  // 69: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	74,  // 70: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	76,  // 71: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	77,  // 72: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	69,  // 73: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	71,  // 74: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	70,  // 75: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	71,  // 76: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	68,  // 77: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	68,  // 78: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	75,  // 79: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	68,  // 80: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	68,  // 81: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	68,  // 82: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	69,  // 83: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	72,  // 84: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	78,  // 85: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	91,  // 86: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	91,  // 87: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	82,  // 88: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	4,   // 89: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 90: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 91: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 92: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 93: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 94: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 95: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 96: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 97: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 98: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	110, // 99: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 100: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 101: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 102: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 103: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	111, // 104: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 105: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 106: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 107: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 108: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 109: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 110: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 111: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 112: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 113: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 114: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 115: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 116: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 117: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 118: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 119: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 120: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 121: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 122: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 123: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 124: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 125: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 126: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 127: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 128: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	60,  // 129: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	60,  // 130: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	62,  // 131: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 132: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	63,  // 133: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	64,  // 134: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	83,  // 135: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 136: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	112, // 137: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	112, // 138: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	113, // 139: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 140: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	80,  // 141: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	114, // 142: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	115, // 143: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 144: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	116, // 145: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	117, // 146: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	118, // 147: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	119, // 148: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	120, // 149: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	121, // 150: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	122, // 151: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 152: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	123, // 153: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 154: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	124, // 155: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	125, // 156: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	126, // 157: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	127, // 158: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	128, // 159: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	129, // 160: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	130, // 161: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 162: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 163: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 164: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 165: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 166: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 167: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 168: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 169: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 170: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 171: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	131, // 172: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 173: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 174: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 175: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 176: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 177: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 178: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 179: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 180: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 181: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 182: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 183: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 184: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 185: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 186: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 187: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 188: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 189: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 190: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 191: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 192: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 193: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	132, // 194: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 195: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 196: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 197: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 198: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 199: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 200: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 201: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 202: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 203: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 204: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 205: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 206: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	66,  // 207: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	84,  // 208: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	133, // 209: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	134, // 210: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	134, // 211: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	135, // 212: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 213: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	81,  // 214: warden.v1.Control.Events:output_type -> warden.v1.Event
-	136, // 215: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 216: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 217: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	137, // 218: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	138, // 219: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 220: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	139, // 221: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	140, // 222: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	141, // 223: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	142, // 224: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 225: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 226: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 227: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	143, // 228: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	144, // 229: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 230: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	145, // 231: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	146, // 232: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	147, // 233: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	148, // 234: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	162, // [162:235] is the sub-list for method output_type
-	89,  // [89:162] is the sub-list for method input_type
-	89,  // [89:89] is the sub-list for extension type_name
-	89,  // [89:89] is the sub-list for extension extendee
-	0,   // [0:89] is the sub-list for field type_name
+	110, // 63: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
+	89,  // 64: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 65: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	90,  // 66: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	65,  // 67: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 68: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	67,  // 69: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	73,  // 70: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	74,  // 71: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	76,  // 72: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	77,  // 73: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	69,  // 74: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	71,  // 75: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	70,  // 76: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	71,  // 77: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	68,  // 78: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	68,  // 79: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	75,  // 80: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	68,  // 81: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	68,  // 82: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	68,  // 83: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	69,  // 84: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 85: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	78,  // 86: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	91,  // 87: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	91,  // 88: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	82,  // 89: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	4,   // 90: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 91: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 92: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 93: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 94: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 95: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 96: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 97: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 98: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 99: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	111, // 100: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 101: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 102: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 103: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 104: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	112, // 105: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 106: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 107: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 108: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 109: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 110: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 111: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 112: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 113: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 114: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 115: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 116: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 117: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 118: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 119: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 120: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 121: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 122: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 123: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 124: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 125: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 126: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 127: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 128: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 129: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	60,  // 130: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	60,  // 131: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	62,  // 132: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 133: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	63,  // 134: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	64,  // 135: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	83,  // 136: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 137: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	113, // 138: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	113, // 139: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	114, // 140: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 141: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	80,  // 142: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	115, // 143: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	116, // 144: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 145: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	117, // 146: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	118, // 147: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	119, // 148: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	120, // 149: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	121, // 150: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	122, // 151: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	123, // 152: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 153: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	124, // 154: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 155: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	125, // 156: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	126, // 157: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	127, // 158: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	128, // 159: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	129, // 160: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	130, // 161: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	131, // 162: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 163: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 164: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 165: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 166: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 167: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 168: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 169: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 170: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 171: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 172: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	132, // 173: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 174: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 175: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 176: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 177: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 178: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 179: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 180: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 181: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 182: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 183: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 184: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 185: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 186: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 187: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 188: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 189: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 190: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 191: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 192: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 193: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 194: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	133, // 195: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 196: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 197: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 198: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 199: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 200: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 201: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 202: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 203: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 204: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 205: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 206: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 207: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	66,  // 208: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	84,  // 209: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	134, // 210: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	135, // 211: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	135, // 212: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	136, // 213: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 214: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	81,  // 215: warden.v1.Control.Events:output_type -> warden.v1.Event
+	137, // 216: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 217: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 218: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	138, // 219: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	139, // 220: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 221: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	140, // 222: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	141, // 223: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	142, // 224: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	143, // 225: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 226: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 227: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 228: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	144, // 229: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	145, // 230: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 231: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	146, // 232: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	147, // 233: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	148, // 234: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	149, // 235: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	163, // [163:236] is the sub-list for method output_type
+	90,  // [90:163] is the sub-list for method input_type
+	90,  // [90:90] is the sub-list for extension type_name
+	90,  // [90:90] is the sub-list for extension extendee
+	0,   // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }

@@ -240,9 +240,12 @@ type Rounds struct {
 	Owed uint32 `protobuf:"varint,9,opt,name=owed,proto3" json:"owed,omitempty"`
 	// Why these rounds are owed.
 	Cause RoundCause `protobuf:"varint,10,opt,name=cause,proto3,enum=warden.v1.RoundCause" json:"cause,omitempty"`
-	// True if the next round begins without the delay that follows a failure.
+	// True if the next round begins without the delay that follows a failure. A round that is open
+	// meanwhile pays nothing that is owed, because it began before the request.
 	Prompt bool `protobuf:"varint,11,opt,name=prompt,proto3" json:"prompt,omitempty"`
-	// True if the next round keeps the seed, because the last round has failed with it.
+	// The cause of the open round.
+	OpenCause RoundCause `protobuf:"varint,13,opt,name=open_cause,json=openCause,proto3,enum=warden.v1.RoundCause" json:"open_cause,omitempty"`
+	// True if the next round keeps the seed, because no round has succeeded with it yet.
 	KeepsSeed     bool `protobuf:"varint,12,opt,name=keeps_seed,json=keepsSeed,proto3" json:"keeps_seed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -353,6 +356,13 @@ func (x *Rounds) GetPrompt() bool {
 		return x.Prompt
 	}
 	return false
+}
+
+func (x *Rounds) GetOpenCause() RoundCause {
+	if x != nil {
+		return x.OpenCause
+	}
+	return RoundCause_ROUND_CAUSE_SCHEDULE
 }
 
 func (x *Rounds) GetKeepsSeed() bool {
@@ -567,33 +577,32 @@ func (x *EndRound) GetTaskId() string {
 	return ""
 }
 
-type RequestRoundRequest struct {
+// RoundOptions asks the job that makes a secret for a round.
+type RoundOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name or ID of the job.
-	Reference string `protobuf:"bytes,1,opt,name=reference,proto3" json:"reference,omitempty"`
 	// If true, the cause is an eviction. A job with a seed then owes two rounds, because the other
 	// side accepts the previous value until the second round.
-	Eviction bool `protobuf:"varint,2,opt,name=eviction,proto3" json:"eviction,omitempty"`
+	Eviction bool `protobuf:"varint,1,opt,name=eviction,proto3" json:"eviction,omitempty"`
 	// See RequestRound.new_seed.
-	NewSeed       bool `protobuf:"varint,3,opt,name=new_seed,json=newSeed,proto3" json:"new_seed,omitempty"`
+	NewSeed       bool `protobuf:"varint,2,opt,name=new_seed,json=newSeed,proto3" json:"new_seed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *RequestRoundRequest) Reset() {
-	*x = RequestRoundRequest{}
+func (x *RoundOptions) Reset() {
+	*x = RoundOptions{}
 	mi := &file_rounds_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *RequestRoundRequest) String() string {
+func (x *RoundOptions) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*RequestRoundRequest) ProtoMessage() {}
+func (*RoundOptions) ProtoMessage() {}
 
-func (x *RequestRoundRequest) ProtoReflect() protoreflect.Message {
+func (x *RoundOptions) ProtoReflect() protoreflect.Message {
 	mi := &file_rounds_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -605,33 +614,27 @@ func (x *RequestRoundRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use RequestRoundRequest.ProtoReflect.Descriptor instead.
-func (*RequestRoundRequest) Descriptor() ([]byte, []int) {
+// Deprecated: Use RoundOptions.ProtoReflect.Descriptor instead.
+func (*RoundOptions) Descriptor() ([]byte, []int) {
 	return file_rounds_proto_rawDescGZIP(), []int{6}
 }
 
-func (x *RequestRoundRequest) GetReference() string {
-	if x != nil {
-		return x.Reference
-	}
-	return ""
-}
-
-func (x *RequestRoundRequest) GetEviction() bool {
+func (x *RoundOptions) GetEviction() bool {
 	if x != nil {
 		return x.Eviction
 	}
 	return false
 }
 
-func (x *RequestRoundRequest) GetNewSeed() bool {
+func (x *RoundOptions) GetNewSeed() bool {
 	if x != nil {
 		return x.NewSeed
 	}
 	return false
 }
 
-// Renewal says when a secret last got a value, and what will renew it.
+// Renewal says when a secret last got a value, and what will renew it. For a job, only due_ns,
+// running, failures and held_by are set.
 type Renewal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// When the current version was stored, or 0 if the secret has no value yet.
@@ -894,7 +897,7 @@ const file_rounds_proto_rawDesc = "" +
 	"\bSchedule\x12\x19\n" +
 	"\bevery_ns\x18\x01 \x01(\x03R\aeveryNs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
-	"\ttime_zone\x18\x03 \x01(\tR\btimeZone\"\xde\x02\n" +
+	"\ttime_zone\x18\x03 \x01(\tR\btimeZone\"\x94\x03\n" +
 	"\x06Rounds\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\x04R\x04open\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x12!\n" +
@@ -907,7 +910,9 @@ const file_rounds_proto_rawDesc = "" +
 	"\x04owed\x18\t \x01(\rR\x04owed\x12+\n" +
 	"\x05cause\x18\n" +
 	" \x01(\x0e2\x15.warden.v1.RoundCauseR\x05cause\x12\x16\n" +
-	"\x06prompt\x18\v \x01(\bR\x06prompt\x12\x1d\n" +
+	"\x06prompt\x18\v \x01(\bR\x06prompt\x124\n" +
+	"\n" +
+	"open_cause\x18\r \x01(\x0e2\x15.warden.v1.RoundCauseR\topenCause\x12\x1d\n" +
 	"\n" +
 	"keeps_seed\x18\f \x01(\bR\tkeepsSeed\"u\n" +
 	"\fRequestRound\x12\x1d\n" +
@@ -927,11 +932,10 @@ const file_rounds_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\bR\x06failed\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x17\n" +
-	"\atask_id\x18\x05 \x01(\tR\x06taskId\"j\n" +
-	"\x13RequestRoundRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\x12\x1a\n" +
-	"\beviction\x18\x02 \x01(\bR\beviction\x12\x19\n" +
-	"\bnew_seed\x18\x03 \x01(\bR\anewSeed\"\xd6\x01\n" +
+	"\atask_id\x18\x05 \x01(\tR\x06taskId\"E\n" +
+	"\fRoundOptions\x12\x1a\n" +
+	"\beviction\x18\x01 \x01(\bR\beviction\x12\x19\n" +
+	"\bnew_seed\x18\x02 \x01(\bR\anewSeed\"\xd6\x01\n" +
 	"\aRenewal\x12\x1d\n" +
 	"\n" +
 	"renewed_ns\x18\x01 \x01(\x03R\trenewedNs\x12\x15\n" +
@@ -973,28 +977,29 @@ func file_rounds_proto_rawDescGZIP() []byte {
 var file_rounds_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_rounds_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_rounds_proto_goTypes = []any{
-	(RoundCause)(0),             // 0: warden.v1.RoundCause
-	(*Making)(nil),              // 1: warden.v1.Making
-	(*Schedule)(nil),            // 2: warden.v1.Schedule
-	(*Rounds)(nil),              // 3: warden.v1.Rounds
-	(*RequestRound)(nil),        // 4: warden.v1.RequestRound
-	(*BeginRound)(nil),          // 5: warden.v1.BeginRound
-	(*EndRound)(nil),            // 6: warden.v1.EndRound
-	(*RequestRoundRequest)(nil), // 7: warden.v1.RequestRoundRequest
-	(*Renewal)(nil),             // 8: warden.v1.Renewal
-	(*CollectRequest)(nil),      // 9: warden.v1.CollectRequest
-	(*CollectReply)(nil),        // 10: warden.v1.CollectReply
-	(*MadeValue)(nil),           // 11: warden.v1.MadeValue
+	(RoundCause)(0),        // 0: warden.v1.RoundCause
+	(*Making)(nil),         // 1: warden.v1.Making
+	(*Schedule)(nil),       // 2: warden.v1.Schedule
+	(*Rounds)(nil),         // 3: warden.v1.Rounds
+	(*RequestRound)(nil),   // 4: warden.v1.RequestRound
+	(*BeginRound)(nil),     // 5: warden.v1.BeginRound
+	(*EndRound)(nil),       // 6: warden.v1.EndRound
+	(*RoundOptions)(nil),   // 7: warden.v1.RoundOptions
+	(*Renewal)(nil),        // 8: warden.v1.Renewal
+	(*CollectRequest)(nil), // 9: warden.v1.CollectRequest
+	(*CollectReply)(nil),   // 10: warden.v1.CollectReply
+	(*MadeValue)(nil),      // 11: warden.v1.MadeValue
 }
 var file_rounds_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Rounds.cause:type_name -> warden.v1.RoundCause
-	0,  // 1: warden.v1.RequestRound.cause:type_name -> warden.v1.RoundCause
-	11, // 2: warden.v1.CollectReply.values:type_name -> warden.v1.MadeValue
-	3,  // [3:3] is the sub-list for method output_type
-	3,  // [3:3] is the sub-list for method input_type
-	3,  // [3:3] is the sub-list for extension type_name
-	3,  // [3:3] is the sub-list for extension extendee
-	0,  // [0:3] is the sub-list for field type_name
+	0,  // 1: warden.v1.Rounds.open_cause:type_name -> warden.v1.RoundCause
+	0,  // 2: warden.v1.RequestRound.cause:type_name -> warden.v1.RoundCause
+	11, // 3: warden.v1.CollectReply.values:type_name -> warden.v1.MadeValue
+	4,  // [4:4] is the sub-list for method output_type
+	4,  // [4:4] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_rounds_proto_init() }

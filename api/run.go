@@ -21,8 +21,12 @@ func (s *Service) Exited(newest *Task) bool {
 }
 
 // Outdated is like the function Outdated, for the tasks of this service. A container that runs once
-// takes a new spec only at its next start.
+// takes a new spec only at its next start. In a job with rounds, the tasks of the open round count
+// as up to date.
 func (s *Service) Outdated(want *TaskSpec) func(*Task) bool {
+	if s.GetRounds() != nil {
+		return func(t *Task) bool { return !s.InRound(t) }
+	}
 	if s.RunsOnce() {
 		return func(t *Task) bool { return !s.Started(t) || t.Refreshing() }
 	}

@@ -240,10 +240,10 @@ func (s *Service) MayRebalance() error {
 }
 
 // Wanted returns the number of tasks that the service should have. All code that creates, counts or
-// waits for tasks calls Wanted, so that global services and stopped containers need a special case
-// only here.
+// waits for tasks calls Wanted, so that global services, stopped containers and jobs between two
+// rounds need a special case only here.
 func (s *Service) Wanted() uint64 {
-	if s.GetSpec().GetRun().GetStopped() {
+	if s.GetSpec().GetRun().GetStopped() || s.GetRounds() != nil && s.GetRounds().GetOpen() == 0 {
 		return 0
 	}
 	if s.GetSpec().GetMode().Global() {

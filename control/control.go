@@ -30,6 +30,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/control/internal/renewal"
 	"warden/control/internal/services"
 	"warden/control/internal/status"
 	"warden/store"
@@ -101,6 +102,13 @@ func (s *Server) Run(ctx context.Context, method string, request []byte, actor *
 	}
 	raw, err := proto.Marshal(reply.(proto.Message))
 	return raw, warden.Recode(warden.CodeInternal, op, err)
+}
+
+// Renew runs the rounds of jobs and rotates the secrets that have a period, until ctx ends. Call it
+// only while this manager leads and the cluster is not held. collect asks a node for the values
+// that a maker's task has written.
+func (s *Server) Renew(ctx context.Context, collect func(context.Context, string, *api.CollectRequest) (*api.CollectReply, error)) {
+	renewal.Run(ctx, s.core, collect)
 }
 
 // Note queues a note about the actor for the audit log and returns at once. SendNotes commits the

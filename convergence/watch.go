@@ -83,7 +83,9 @@ func (w *Watch) Look(s *api.Service, tasks []*api.Line, now time.Time) Progress 
 	if p.Running < p.Total {
 		p.Verifying = 0
 	}
-	p.Verdict = w.verdict(update, p)
+	if p.Verdict = w.verdict(update, p); s.GetRounds() != nil {
+		p.judgeRounds(s)
+	}
 	return p
 }
 

@@ -14,7 +14,11 @@ func Secret(s *api.Secret, uses []*api.SecretUse) Object {
 		spec = append(spec, Member{"Login", Object{{"Registry", l.GetRegistry()}, {"User", l.GetUser()}}})
 	}
 	if r := s.GetRecipe(); r != nil {
-		spec = append(spec, Member{"Generated", Object{{"Length", r.GetLength()}, {"Alphabet", recipe.FormatAlphabet(r.GetAlphabet())}}})
+		generated := Object{{"Length", r.GetLength()}, {"Alphabet", recipe.FormatAlphabet(r.GetAlphabet())}}
+		if every := s.GetRotateEveryNs(); every != 0 {
+			generated = append(generated, Member{"RotateEvery", length(every)})
+		}
+		spec = append(spec, Member{"Generated", generated})
 	}
 	return file(s, uses, spec...)
 }

@@ -35,6 +35,11 @@ func Service(s *api.Service, r *api.Rollout) Object {
 		}
 		members = append(members, Member{"PreviousSpec", ServiceSpec(spec)}, Member{"PreviousSpecVersion", p.GetSpecVersion()})
 	}
+	if r := s.GetRounds(); r != nil {
+		members = append(members, Member{"Rounds", Object{{"Running", r.GetOpen() != 0}, {"ScheduledAt", Stamp(r.GetScheduledNs())},
+			{"BegunAt", Stamp(r.GetBegunNs())}, {"EndedAt", Stamp(r.GetEndedNs())}, {"SucceededAt", Stamp(r.GetSucceededNs())},
+			{"Failures", r.GetFailures()}, {"Message", r.GetMessage()}, {"Owed", r.GetOwed()}, {"Cause", r.GetCause().Word()}}})
+	}
 	return record(s.GetId(), s.GetMeta(), append(members, lostVolumes(s)...)...)
 }
 
@@ -62,6 +67,11 @@ func ServiceSpec(spec *api.ServiceSpec) Object {
 		{"UpdateConfig", updatePolicy(spec.GetUpdate())},
 		{"RollbackConfig", updatePolicy(spec.GetRollback())},
 		{"EndpointSpec", endpointSpec(spec)},
+	}
+	if at := spec.GetSchedule(); at.GetEveryNs() != 0 {
+		view = append(view, Member{"Schedule", Object{{"Every", length(at.GetEveryNs())}}})
+	} else if at != nil {
+		view = append(view, Member{"Schedule", Object{{"Cron", at.GetCron()}, {"TimeZone", cmp.Or(at.GetTimeZone(), "UTC")}}})
 	}
 	if run := spec.GetRun(); run != nil {
 		view = append(view, Member{"Run", Object{{"Stopped", run.GetStopped()}, {"AutoRemove", run.GetAutoRemove()}, {"AwaitClient", run.GetAwaitClient()}}})

@@ -120,6 +120,9 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 	if t.GetIdentity() != nil {
 		view = append(view, Member{"Identity", taskIdentity(t.GetIdentity())})
 	}
+	if m := t.GetMakes(); m != nil {
+		view = append(view, Member{"Makes", Object{{"Secrets", List(m.GetSecrets())}, {"Seed", m.GetSeed()}, {"Timeout", m.Timeout().String()}}})
+	}
 	if t.GetEdition() != 0 {
 		view = append(view, Member{"Edition", t.GetEdition()})
 	}

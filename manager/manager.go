@@ -109,6 +109,7 @@ type Manager struct {
 	members    *membership.Members
 	images     *peers.Images
 	logs       *peers.Logs
+	outputs    *peers.Outputs
 	docker     dockerPort
 	backups    *backup.Schedule
 
@@ -226,6 +227,7 @@ func Start(cfg Config) (*Manager, error) {
 	checks := &peers.Checks{Peers: m.peers, Own: m.dispatcher.CheckNetwork, Claim: claim}
 	volumes := &peers.Volumes{Peers: m.peers, Own: m.dispatcher.DeleteVolume, Claim: claim}
 	m.images = &peers.Images{Peers: m.peers, Own: m.dispatcher.Images, Claim: claim}
+	m.outputs = &peers.Outputs{Peers: m.peers, Own: m.dispatcher.Collect, Claim: claim}
 	m.control = control.New(control.Config{
 		NodeID: cfg.NodeID, ClusterID: cfg.ClusterID, Store: m.store, Forward: m.peers.Forward, Propose: m.peers.Propose, Cluster: controlled{m, m.members, m.keys, m.logs, checks, volumes, m.images}, Address: completed, Facts: cfg.Facts, Logger: cfg.Logger.With("part", "control"),
 		Resolve: (&image.Client{Mirrors: cfg.Mirrors}).Resolve, LogIn: image.LogIn, Explain: orchestrator.Explain, CommonVersion: m.members.CommonVersion,
@@ -253,6 +255,7 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 		Exec:    m.dispatcher.OpenExec,
 		Signal:  m.dispatcher.Signal,
 		Attest:  m.dispatcher.Attest,
+		Collect: m.dispatcher.Collect,
 		Judge:   func(id ca.Identity) error { return judge(m.store.View(), warden.DoorPeer, id, true, true) },
 		Refused: func(err error) { m.counts.refusal(warden.DoorPeer, err) },
 		Lock:    func() *api.LockState { return clusterkeys.LockStateOf(m.store.View().Cluster()) },
@@ -481,6 +484,7 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 		loops.Go(func() { m.tidyImages(ctx) })
 		loops.Go(func() { m.endRotations(ctx) })
 		loops.Go(func() { m.stepWorkloadCA(ctx) })
+		loops.Go(func() { m.control.Renew(ctx, m.outputs.Collect) })
 		err = m.newOrchestrator().Run(ctx)
 	})
 	loops.Go(func() { m.members.Run(ctx) })

@@ -21,6 +21,8 @@ type cluster struct {
 	ids    func() []string // returns all node IDs, sorted
 	live   func(nodeID string) contact
 	secret func(id string) *api.Secret
+	// secretNamed returns the secret with the name, or nil. It never returns a config.
+	secretNamed func(name string) *api.Secret
 	// exists reports whether the secret has the version. If exists is nil, every version exists.
 	exists func(secretID string, version uint64) bool
 	zone   func(name string) *api.Zone
@@ -122,7 +124,8 @@ func newCluster(in Input) *cluster {
 		record: lookup(nodes), secret: lookup(secrets), zone: lookup(zones), service: lookup(services), named: lookup(names),
 		volumes: lookup(volumes), tasks: lookup(byNode), live: contacts(in.Liveness, in.Absence),
 		services: func() []*api.Service { return in.Services }, present: func() []*api.Task { return in.Tasks },
-		addresses: in.Addresses, strategy: in.Strategy, opens: in.Opens, exists: in.Versions, version: in.ApplyVersion,
+		secretNamed: lookup(index(slices.DeleteFunc(slices.Clone(in.Secrets), (*api.Secret).GetConfig), (*api.Secret).GetName)),
+		addresses:   in.Addresses, strategy: in.Strategy, opens: in.Opens, exists: in.Versions, version: in.ApplyVersion,
 	}
 }
 

@@ -107,6 +107,7 @@ type Step []*api.Operation
 //     none.
 //   - A container of `docker run` has rules of its own (see container). Without a restart policy,
 //     its task is never replaced once it has a node.
+//   - A job with rounds has tasks only while a round is open (see job).
 //
 // Steps that take a task off a node come first. Once the steps are applied, a second call at the
 // same time only deletes orphaned tasks. Delays are measured from the command times in the records,
@@ -130,6 +131,8 @@ func reconcile(in Input, c *cluster) *reconciler {
 	for _, s := range in.Services {
 		if s.GetSpec().GetRun() != nil {
 			r.container(s, tasks[s.GetId()])
+		} else if s.GetRounds() != nil {
+			r.job(s, tasks[s.GetId()])
 		} else {
 			r.service(s, tasks[s.GetId()])
 		}
@@ -230,7 +233,11 @@ func (r *reconciler) want(s *api.Service) *want {
 			return w
 		}
 	}
-	w.ask(api.Resolve(s.GetSpec().GetTask(), func(id string) uint64 { return r.cluster.secret(id).GetCurrentVersion() }), s.GetSpecVersion())
+	spec := s.GetSpec().GetTask()
+	if s.GetRounds() != nil {
+		spec = s.RoundSpec(r.cluster.secretNamed)
+	}
+	w.ask(api.Resolve(spec, func(id string) uint64 { return r.cluster.secret(id).GetCurrentVersion() }), s.GetSpecVersion())
 	return w
 }
 
@@ -313,6 +320,9 @@ func (r *reconciler) service(s *api.Service, tasks []*api.Task) {
 	w.limit(used, vacated)
 	for _, x := range used {
 		r.keep(w, x)
+	}
+	if s.GetRounds() != nil && len(used) == replicas {
+		r.closeRound(w, used)
 	}
 	r.rebalance(w, used)
 	r.roll(w, used, replicas)
@@ -544,10 +554,10 @@ func (r *reconciler) replace(w *want, x *slot, why string) *api.Task {
 }
 
 // waitsFor reports whether the new task of a slot must wait until the old task has stopped. It must
-// if their specs differ, or if they belong to a container, whose program never runs twice at once.
-// Any other task that only moves to another node starts at once.
+// if their specs differ, or if they belong to a container or a maker, whose program never runs
+// twice at once. Any other task that only moves to another node starts at once.
 func waitsFor(fresh, old *api.Task) bool {
-	return fresh.GetOfRun() || api.Changed(fresh.GetSpec(), old.GetSpec()) || api.Behind(fresh.GetSpec(), old.GetSpec()) || !slices.Equal(fresh.GetSpec().GetConstraints(), old.GetSpec().GetConstraints())
+	return fresh.GetOfRun() || fresh.GetSpec().GetMakes() != nil || api.Changed(fresh.GetSpec(), old.GetSpec()) || api.Behind(fresh.GetSpec(), old.GetSpec()) || !slices.Equal(fresh.GetSpec().GetConstraints(), old.GetSpec().GetConstraints())
 }
 
 // tidy cleans up the tasks of a slot that were told to stop. It orphans those whose node is lost,
@@ -577,7 +587,7 @@ func (r *reconciler) tidy(w *want, x *slot) {
 	slices.SortFunc(ended, newest)
 	for _, t := range ended[min(keep, len(ended)):] {
 		// A task with a lower desired state is skipped, because this pass already changes it.
-		if t.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN {
+		if t.GetDesiredState() >= api.TaskState_TASK_SHUTDOWN && !r.lingers(t) {
 			r.deletes = append(r.deletes, Step{store.Delete(t)})
 		}
 	}

@@ -33,6 +33,8 @@ type ServerConfig struct {
 	Delete func(ctx context.Context, nodeID, name string) error
 	// Exec offers a command to a node that has its session with this manager.
 	Exec func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error)
+	// Collect returns the values of a task on a node that has its session with this manager.
+	Collect func(ctx context.Context, nodeID string, req *api.CollectRequest) (*api.CollectReply, error)
 	// Signal sends a signal to a task on a node that has its session with this manager.
 	Signal func(ctx context.Context, nodeID string, req *api.SignalRequest) error
 }

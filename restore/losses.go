@@ -68,6 +68,9 @@ func (r *restorer) listLosses() {
 		case !known:
 			lose("was created%s", mend)
 		case v.Object(f.Kind, f.ID) != nil:
+			if maker := v.Maker(f.name); maker != nil && f.Kind == api.Kind_KIND_SECRET {
+				mend = "; job " + maker.Spec.Name + " renews it after the resume"
+			}
 			if f.touched("current_version") {
 				lose("was rotated to version %s, and is back at version %d%s",
 					f.value("current_version"), v.File(f.ID).GetCurrentVersion(), cmp.Or(mend, ": rotate it again"))

@@ -88,7 +88,7 @@ func Prepare(ctx context.Context, in Input) (*store.Seed, Report, error) {
 		return nil, Report{}, err
 	}
 	for _, step := range []func() error{r.raiseVersion, r.revokeTokens, r.suspendNodes, r.repeatThefts, r.repeatRemovals, r.repeatExposures,
-		r.lockOperatorsOut, func() error { return r.takeOver(ctx) }} {
+		r.lockOperatorsOut, r.requestRounds, func() error { return r.takeOver(ctx) }} {
 		if err := step(); err != nil {
 			return nil, Report{}, err
 		}
@@ -145,6 +145,19 @@ func (r *restorer) lockOperatorsOut() error {
 		ops = append(ops, store.Put(next, o.Meta.Version))
 	}
 	r.Operators = len(ops)
+	return r.applyAll(ops)
+}
+
+// requestRounds makes each maker run after the resume, because the other side may have got newer
+// values since the backup.
+func (r *restorer) requestRounds() error {
+	var ops []*api.Operation
+	for _, s := range r.seed.View().ServicesWithRounds() {
+		if s.Spec.Task.Makes != nil {
+			request := &api.RequestRound{ServiceId: s.Id, Cause: api.RoundCause_ROUND_CAUSE_RESTORE}
+			ops = append(ops, &api.Operation{Of: &api.Operation_RequestRound{RequestRound: request}})
+		}
+	}
 	return r.applyAll(ops)
 }
 

@@ -3,6 +3,8 @@ package servicespec
 import (
 	"cmp"
 	"maps"
+	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -22,8 +24,16 @@ import (
 func Normalize(spec *api.ServiceSpec, applyVersion uint32) {
 	t := spec.Task
 	restart := api.RestartCondition_RESTART_ANY
-	if spec.Mode.Job() {
+	if spec.HasRounds() { // The next round is the next attempt.
+		restart = api.RestartCondition_RESTART_NONE
+	} else if spec.Mode.Job() {
 		restart = api.RestartCondition_RESTART_ON_FAILURE
+	}
+	if m := t.Makes; m != nil {
+		m.Secrets = slices.Compact(slices.Sorted(slices.Values(m.Secrets)))
+	}
+	if at := spec.Schedule; at != nil {
+		at.Cron, at.TimeZone = strings.ToLower(strings.Join(strings.Fields(at.Cron), " ")), strings.TrimSpace(at.TimeZone)
 	}
 	t.Restart = cmp.Or(t.Restart, restart)
 	t.StopGraceNs = cmp.Or(t.StopGraceNs, int64(warden.StopGraceDefault))

@@ -35,6 +35,10 @@ func (e *Edit) SetService(spec *api.ServiceSpec) error {
 	if err := e.checkZones(object{api.Kind_KIND_SERVICE, spec.Name}, []string{t.Zone}); err != nil {
 		return err
 	}
+	if spec.HasRounds() {
+		return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s is guarded, so managers cannot start jobs there", t.Zone),
+			api.GuardedRoundsHint)
+	}
 	for i, r := range t.Files() {
 		config := i >= len(t.Secrets)
 		r.Templated = e.charter.Value(config, r.SecretName, r.Version).GetTemplated()

@@ -1096,6 +1096,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private}
 	case "warden.v1.Rounds.prompt":
 		return Rule{words: Private | Uninspected}
+	case "warden.v1.Rounds.open_cause":
+		return Rule{words: Private | Uninspected}
 	case "warden.v1.Rounds.keeps_seed":
 		return Rule{words: Private | Uninspected}
 	case "warden.v1.CollectRequest.task_id":

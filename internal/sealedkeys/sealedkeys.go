@@ -92,7 +92,8 @@ func Check(v *state.View) error {
 		clear(key)
 	}
 	for _, s := range v.Secrets() {
-		if v.SecretVersion(s.Id, s.CurrentVersion) == nil {
+		// A secret has no version until its job has made the first one.
+		if s.CurrentVersion != 0 && v.SecretVersion(s.Id, s.CurrentVersion) == nil {
 			return warden.Errorf(warden.CodeCorrupt, "", "version %d of secret %q is missing", s.CurrentVersion, warden.Clip(s.Name))
 		}
 		for _, sv := range v.SecretVersions(s.Id) {

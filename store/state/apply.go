@@ -32,6 +32,7 @@ type tx struct {
 	company company                   // cache for the checks of affinities
 	moments moments                   // state times that the command's tasks share
 	meta    *api.Meta                 // of the last stored record; a task may share it
+	maker   *api.Task                 // the task whose values the command stores, or nil
 	cursors
 
 	age   *api.AuditAge      // replaces the value in the state if the command succeeds
@@ -168,6 +169,11 @@ func (x *tx) run() error {
 				return errUnknownOperation
 			}
 			version, err = decideVolumes(x, of.DecideVolumes)
+		case *api.Operation_RequestRound, *api.Operation_BeginRound, *api.Operation_EndRound:
+			if x.version() < warden.RoundsVersion {
+				return errUnknownOperation
+			}
+			err = stepRound(x, o)
 		case *api.Operation_CountNodes:
 			if x.version() < warden.ModesVersion {
 				return errUnknownOperation

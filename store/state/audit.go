@@ -110,6 +110,11 @@ func (x *tx) changeRecords() []*api.AuditRecord {
 			add(action, x.describe(k, old, next))
 		}
 	}
+	if t := x.maker; t != nil {
+		hostname, zone := x.nodeNamed(t.GetNodeId())
+		add("finish round", &api.AuditObject{Kind: api.Kind_KIND_TASK, Id: t.GetId(), Name: t.Name(), Zones: []string{zone},
+			Fields: []*api.AuditField{{Name: "node", Values: []string{t.GetNodeId()}}, {Name: "hostname", Values: []string{hostname}}}})
+	}
 	// The orchestrator and the reports of nodes name no action.
 	if t := x.removedTask(); t != nil {
 		add("", &api.AuditObject{Kind: api.Kind_KIND_TASK, Id: t.GetId(), Name: t.Name(), Zones: []string{t.GetSpec().GetZone()}, Change: changeOf(t, nil), Version: t.GetMeta().GetVersion()})
@@ -190,6 +195,10 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 		} else if x.version() >= warden.LostVolumesVersion {
 			return Key{api.Kind_KIND_SERVICE, of.DecideVolumes.GetServiceId()}, "accept empty volumes"
 		}
+	case *api.Operation_RequestRound, *api.Operation_BeginRound, *api.Operation_EndRound:
+		if x.version() >= warden.RoundsVersion {
+			return Key{api.Kind_KIND_SERVICE, roundService(o)}, x.roundAction(o)
+		}
 	case *api.Operation_WithdrawJoin:
 		return Key{api.Kind_KIND_NODE, of.WithdrawJoin.GetNodeId()}, "withdraw join"
 	case *api.Operation_AcceptInvitation:
@@ -212,6 +221,22 @@ func (x *tx) target(o *api.Operation) (Key, string) {
 		return Key{api.Kind_KIND_SERVICE, of.AdvanceUpdate.GetServiceId()}, advances
 	}
 	return Key{}, ""
+}
+
+// roundAction returns the action of a step of a round. The scheduled rounds of a job that makes no
+// secrets get no record, because they may come every minute.
+func (x *tx) roundAction(o *api.Operation) string {
+	switch {
+	case o.GetRequestRound() != nil:
+		return "request round"
+	case x.service(roundService(o)).GetSpec().GetTask().GetMakes() == nil:
+		return reports
+	case o.GetBeginRound() != nil:
+		return "begin round"
+	case o.GetEndRound().GetFailed():
+		return "fail round"
+	}
+	return "finish round"
 }
 
 // askedActions sets the action of each object that an operation names. A report cannot hide another

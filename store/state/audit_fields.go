@@ -226,6 +226,9 @@ func (x *tx) facts(r Record) facts {
 			f.number("lost_volumes", uint64(len(r.GetLostVolumes())))
 			f.flag("volumes_held", r.GetVolumesHeld())
 		}
+		if r.GetRounds() != nil {
+			f.rounds(r)
+		}
 		if x.stopped(r) {
 			f.add("container", "stopped")
 		} else if x.isContainer(r) {
@@ -236,6 +239,9 @@ func (x *tx) facts(r Record) facts {
 		f.add("allowed_zones", r.GetZones()...)
 		f.add("registry", r.GetLogin().GetRegistry())
 		f.flag("generated", x.version() >= warden.GenerateVersion && r.GetRecipe() != nil)
+		if x.version() >= warden.RoundsVersion {
+			f.seconds("rotate_every_seconds", r.GetRotateEveryNs())
+		}
 	case *api.SecretVersion:
 		f.add("secret", r.GetSecretId())
 		f.number("secret_version", r.GetVersion())
@@ -403,6 +409,18 @@ func (f *facts) service(s *api.Service) {
 	f.add("bind_mounts", binds...)
 	if status := s.GetUpdateStatus(); status != nil {
 		f.add("update_state", status.GetState().Word())
+	}
+}
+
+func (f *facts) rounds(s *api.Service) {
+	at, m := s.GetSpec().GetSchedule(), s.GetSpec().GetTask().GetMakes()
+	f.add("makes", m.GetSecrets()...)
+	f.add("seed", m.GetSeed())
+	f.seconds("every_seconds", at.GetEveryNs())
+	f.add("schedule", at.GetCron())
+	f.add("time_zone", at.GetTimeZone())
+	if r := s.GetRounds(); !r.Settled() {
+		f.add("round_cause", r.GetCause().Word())
 	}
 }
 

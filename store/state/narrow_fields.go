@@ -55,8 +55,8 @@ func failure(st *api.TaskStatus) string {
 	return "the node reported an error"
 }
 
-// veiledService hides the message of an update, which quotes the error of a task. Of a previous
-// spec in a hidden zone it keeps only the zone, which decides who may roll the service back.
+// veiledService hides the message of an update or round, which quotes the error of a task. Of a
+// previous spec in a hidden zone it keeps only the zone, which decides who may roll the service back.
 func (s *sight) veiledService(r *api.Service) *api.Service {
 	zone := r.GetSpec().GetTask().GetZone()
 	was := zone
@@ -67,6 +67,11 @@ func (s *sight) veiledService(r *api.Service) *api.Service {
 		r = api.Shallow(r)
 		r.UpdateStatus = api.Shallow(r.UpdateStatus)
 		r.UpdateStatus.Message = detailsHidden
+	}
+	if r.GetRounds().GetMessage() != "" && !s.read.has(zone) {
+		r = api.Shallow(r)
+		r.Rounds = api.Shallow(r.Rounds)
+		r.Rounds.Message = detailsHidden
 	}
 	if !s.view.has(was) {
 		r = api.Shallow(r)

@@ -77,6 +77,7 @@ type guard struct {
 	operator *api.Operator // as it was before the command
 	gone     error         // why the operator cannot act at all
 	txn      *db
+	checking []string // the made secrets that have passed, or are being checked; see made
 	find     func(kind api.Kind, id string) Record
 }
 
@@ -161,6 +162,10 @@ func (g *guard) operation(op *api.Operation) error {
 		case *api.Operation_Rebalance:
 			s := g.find(api.Kind_KIND_SERVICE, of.Rebalance.GetServiceId())
 			return g.write(s, s)
+		case *api.Operation_RequestRound:
+			if s := g.find(api.Kind_KIND_SERVICE, of.RequestRound.GetServiceId()); g.version() >= warden.RoundsVersion {
+				return g.write(s, s)
+			}
 		case *api.Operation_DecideVolumes:
 			if g.version() >= warden.LostVolumesVersion {
 				return g.service(as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.DecideVolumes.GetServiceId())), nil)

@@ -23,7 +23,7 @@ func setAuthor(x *tx, old, next Record) {
 	case *api.Secret:
 		was := as[*api.Secret](old)
 		widened := slices.ContainsFunc(r.Zones, func(zone string) bool { return !slices.Contains(was.GetZones(), zone) })
-		if r.Author = was.GetAuthor(); old == nil || r.Login != nil && (r.CurrentVersion != was.GetCurrentVersion() || widened) {
+		if r.Author = was.GetAuthor(); old == nil || r.Login != nil && x.maker == nil && (r.CurrentVersion != was.GetCurrentVersion() || widened) {
 			r.Author = author
 		}
 	case *api.Tombstone:

@@ -42,7 +42,7 @@ func ruleSecret(x *tx, kind api.Kind, old, next *api.Secret) error {
 			return err
 		}
 	}
-	if err := cmp.Or(ruleTemplateDriver(x, old, next), ruleRecipe(x, old, next)); err != nil {
+	if err := cmp.Or(ruleTemplateDriver(x, old, next), ruleRecipe(x, old, next), ruleRenewal(x, old, next)); err != nil {
 		return err
 	}
 	x.after = append(x.after, func(x *tx) error {
@@ -163,6 +163,10 @@ func checkFollowers(x *tx, kind api.Kind, secretID string) error {
 
 func ruleDeleteSecret(x *tx, kind api.Kind, old *api.Secret) error {
 	services := list[*api.Service](x.txn, api.Kind_KIND_SERVICE, bySecret, old.GetId())
+	if maker := makerOf(x.txn, old.GetName()); maker != nil && !old.GetConfig() && x.version() >= warden.RoundsVersion &&
+		!slices.Contains(services, maker) {
+		services = append(services, maker)
+	}
 	if err := release(x, services, list[*api.Task](x.txn, api.Kind_KIND_TASK, bySecret, old.GetId())); err != nil {
 		return err
 	}

@@ -10,12 +10,13 @@ import (
 
 // ruleUpdate maintains the update status and the previous spec of a service. An update begins when
 // the task spec changes. A paused update starts again if the proposer leaves out the update status.
-// A container has no updates, because a rollback would start it again.
+// A container has no updates, because a rollback would start it again. A job with rounds has none
+// either, because each round uses the spec as it is then.
 func ruleUpdate(x *tx, old, next *api.Service) {
 	if x.version() < warden.UpdatesVersion {
 		return
 	}
-	if x.isContainer(next) {
+	if x.isContainer(next) || next.GetRounds() != nil {
 		next.UpdateStatus, next.Previous = nil, nil
 		return
 	}
@@ -41,7 +42,10 @@ func updateFollowers(x *tx, secretID string) {
 		return r.GetSecretId() == secretID && r.GetVersion() == 0 && (x.version() < warden.RefreshVersion || !r.InPlace())
 	}
 	for _, s := range followers(x, secretID) {
-		if x.isContainer(s) || !slices.ContainsFunc(s.GetSpec().GetTask().Files(), replaces) {
+		if s.GetRounds() != nil && x.cmd.GetActor().GetKind() != "system" {
+			setRounds(x, s, s.GetRounds().Mended())
+		}
+		if x.isContainer(s) || s.GetRounds() != nil || !slices.ContainsFunc(s.GetSpec().GetTask().Files(), replaces) {
 			continue
 		}
 		next := api.Shallow(s)

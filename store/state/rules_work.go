@@ -53,7 +53,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 			return err
 		}
 	}
-	if err := ruleRun(x, old, next); err != nil {
+	if err := cmp.Or(ruleRun(x, old, next), ruleRounds(x, old, next)); err != nil {
 		return err
 	}
 	ruleServiceVolumes(x, old, next)

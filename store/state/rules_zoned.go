@@ -146,7 +146,10 @@ func (g *guard) taskSpec(t *api.TaskSpec) error {
 				fmt.Sprintf("the zone needs a login of its own: `wardenctl registry login --zone %s --username USER %s`", zone, registry))
 		}
 	}
-	return nil
+	if g.version() < warden.RoundsVersion {
+		return nil
+	}
+	return g.made(t.GetMakes())
 }
 
 // fileOf returns the secret or config that the reference names, or nil.

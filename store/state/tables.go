@@ -41,6 +41,8 @@ const (
 	byBars    = "bars"   // services with anti-affinities, all under the key yes
 	byVolume  = "volume" // tasks by the IDs of the volumes that they hold
 
+	byRounds    = "rounds"   // jobs with rounds, all under the key yes
+	byMade      = "made"     // makers by the names of their secrets
 	byRegistry  = "registry" // logins by the host of their registry
 	byLowerName = "lower"    // like byName, but in lower case
 	byFolded    = "folded"   // nodes by host name; see folded
@@ -142,6 +144,13 @@ func newSchema() [][]*index {
 		many(bySecret, func(o any) []string { return secretIDs(o.(*api.Service).GetSpec().GetTask()) }),
 		many(byNetwork, func(o any) []string { return o.(*api.Service).GetSpec().GetTask().NetworkIDs() }),
 		many(byPort, func(o any) []string { return portKeys(o.(*api.Service)) }),
+		many(byMade, func(o any) []string { return o.(*api.Service).GetSpec().GetTask().GetMakes().Names() }),
+		one(byRounds, func(o any) string {
+			if o.(*api.Service).GetRounds() != nil {
+				return yes
+			}
+			return ""
+		}),
 		one(byBars, func(o any) string {
 			if len(o.(*api.Service).GetSpec().GetPlacement().GetAntiAffinities()) > 0 {
 				return yes

@@ -155,6 +155,9 @@ func pastTimes(r Record) []*int64 {
 		if update := r.GetUpdateStatus(); update != nil {
 			times = append(times, &update.StartedNs, &update.EndedNs)
 		}
+		if rounds := r.GetRounds(); rounds != nil {
+			times = append(times, &rounds.ScheduledNs, &rounds.BegunNs, &rounds.EndedNs, &rounds.SucceededNs)
+		}
 	case *api.Task:
 		times = append(times, &r.RunningNs, &r.AttemptsSinceNs, &r.MovingSinceNs, &r.AbsentSinceNs)
 		if status := r.GetStatus(); status != nil {

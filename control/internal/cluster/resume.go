@@ -101,7 +101,9 @@ func Outdated(v *store.View) (lines []string) {
 	for _, o := range v.Outdated() {
 		f := v.File(o.Id)
 		until := "you run `wardenctl " + lookup.NounOf(f) + " rotate`"
-		if f.Guarded {
+		if maker := v.Maker(f.Name); maker != nil && !f.Config {
+			until = "job " + maker.Spec.Name + " has run after the resume"
+		} else if f.Guarded {
 			until = "a signer runs `wardenctl zone push " + f.Zones[0] + "`"
 		}
 		text := fmt.Sprintf("these %ss were rotated after the backup, and have their old values until %s: ", lookup.NounOf(f), until)

@@ -50,6 +50,7 @@ func Redact(o *api.Object) *api.Object {
 		sv := o.GetSecretVersion()
 		o = store.Wrap(&api.SecretVersion{
 			Id: sv.Id, Meta: sv.Meta, SecretId: sv.SecretId, Version: sv.Version, SizeBytes: sv.SizeBytes, KeysetGeneration: sv.KeysetGeneration,
+			NotAfterNs: sv.NotAfterNs,
 		})
 	}
 	return o

@@ -143,6 +143,7 @@ func ReferencesOf(kind api.Kind, req any) (all []Reference) {
 		for _, file := range t.GetSecrets() {
 			add(api.Kind_KIND_SECRET, cmp.Or(file.GetSecretName(), file.GetSecretId()))
 		}
+		add(api.Kind_KIND_SECRET, t.GetMakes().Names()...)
 		for _, file := range t.GetConfigs() {
 			add(api.Kind_KIND_CONFIG, cmp.Or(file.GetSecretName(), file.GetSecretId()))
 		}

@@ -15,6 +15,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/lookup"
 	"warden/control/internal/networks"
+	"warden/control/internal/renewal"
 	"warden/control/internal/secrets"
 	"warden/control/internal/volumes"
 	"warden/internal/browse"
@@ -53,7 +54,9 @@ func Browse(ctx context.Context, s *core.Call, r *api.BrowseRequest, send func(*
 	defer view.drop()
 	l := lister{r: r}
 	for first := true; ; first = false {
-		reply, more := l.next(view.get(s.Seen), first)
+		v := view.get(s.Seen)
+		reply, more := l.next(v, first)
+		addRenewals(renewal.Describe(ctx, s, v), v, reply.Lines)
 		if r.Kind == api.Kind_KIND_NODE {
 			if err := addStates(ctx, s, r.Local, reply.Lines); err != nil {
 				return err
@@ -116,6 +119,17 @@ func addStates(ctx context.Context, s *core.Call, local bool, lines []*api.Line)
 		l.Node = byID[ids[i]]
 	}
 	return nil
+}
+
+// addRenewals adds the renewal of each secret and job to the lines.
+func addRenewals(d *renewal.Describer, v *store.View, lines []*api.Line) {
+	for _, l := range lines {
+		if s := l.Object.GetSecret(); s != nil {
+			l.Renewal = d.Secret(s)
+		} else if s := l.Object.GetService(); s.GetRounds() != nil {
+			l.Renewal = d.Job(v.Service(s.Id))
+		}
+	}
 }
 
 // held keeps the view that a list is built from, and drops it after viewHeld. The zero value holds
@@ -466,7 +480,7 @@ func (p *page) finish(line *api.Line) {
 		s := api.Shallow(o.Service)
 		s.Spec, s.Previous = api.Shallow(s.Spec), nil
 		t := s.Spec.GetTask()
-		s.Spec.Task = &api.TaskSpec{Image: t.GetImage(), Zone: t.GetZone(), Secrets: t.GetSecrets()}
+		s.Spec.Task = &api.TaskSpec{Image: t.GetImage(), Zone: t.GetZone(), Secrets: t.GetSecrets(), Makes: t.GetMakes()}
 		o.Service = s
 	case *api.Object_Task:
 		t := api.Shallow(o.Task)

@@ -31,14 +31,14 @@ func checkSource(op string, kind api.Kind, data []byte, asked *api.SecretRecipe)
 func newValue(v *store.View, op string, next *api.Secret, data []byte, asked *api.SecretRecipe) (_ []byte, err error) {
 	switch {
 	case asked == nil:
-		next.Recipe = nil
+		next.Recipe, next.RotateEveryNs = nil, 0
 		return bytes.Clone(data), nil
 	case v.ApplyVersion() < warden.GenerateVersion:
 		return nil, needs.Upgrade(op, "older managers cannot generate secrets")
 	case next.TemplateDriver != "":
 		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a template cannot be generated"),
 			"generate a separate secret, and insert that secret into the template with {{secret \"NAME\"}}")
-	case evictionPending(v.Whole()):
+	case EvictionPending(v.Whole()):
 		// The keyset is replaced only after the manager has left raft. Until then, that manager
 		// might receive the value, and could open it.
 		return nil, warden.Hint(warden.Errorf(warden.CodeConflict, op, "a removed manager still knows the key that would seal the value"),
@@ -50,10 +50,10 @@ func newValue(v *store.View, op string, next *api.Secret, data []byte, asked *ap
 	return recipe.Generate(next.Recipe), nil
 }
 
-// evictionPending reports whether the keys that an evicted manager knows are still in use. A
+// EvictionPending reports whether the keys that an evicted manager knows are still in use. A
 // manager that a recovery has left behind does not count, because that manager has left raft
 // already.
-func evictionPending(v *store.View) bool {
+func EvictionPending(v *store.View) bool {
 	return slices.ContainsFunc(v.Tombstones(), func(t *api.Tombstone) bool {
 		return t.WasManager && !t.LeftBehind && t.GetMeta().GetIndex() > v.Cluster().GetRotatedIndex()
 	})

@@ -84,6 +84,9 @@ func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest)
 				return c, lookup.NoZone(op, z)
 			}
 		}
+		if err := setPeriod(v, op, record, r.RotateEveryNs, r.Generate != nil); err != nil {
+			return c, err
+		}
 		value, err := newValue(v, op, record, r.Data, r.Generate)
 		if err != nil {
 			return c, err
@@ -126,6 +129,9 @@ func seal(v *store.View, of *api.Secret, version uint64, data []byte) (*api.Secr
 		return nil, err
 	}
 	sv.KeysetGeneration = cluster.KeysetGeneration
+	if v.ApplyVersion() >= warden.RoundsVersion && !of.Guarded {
+		sv.NotAfterNs = notAfter(data)
+	}
 	sv.Ciphertext, sv.WrappedKey, err = secrets.SealVersion(ks, cluster.Id, of.Id, version, data)
 	return sv, err
 }
@@ -140,9 +146,13 @@ func RotateConfig(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest) (*api.RotateSecretReply, error) {
 	kind := s.Kind()
 	op := "rotating " + store.Noun(kind) + " " + r.Reference
+	if r.Job != nil {
+		return requestRound(ctx, s, op, r)
+	}
 	if err := checkSource(op, kind, r.Data, r.Generate); err != nil {
 		return nil, err
 	}
+	unscheduled := false
 	full := "" // the secret's ID, if it has reached the limit of versions
 	var pruned *api.SecretVersion
 	done, err := s.Alter(ctx, func(v *store.View) (core.Change, error) {
@@ -164,6 +174,16 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 		if err := s.GuardValue(v, next, r.GuardedVersion, r.Data, "rotate"); err != nil {
 			return c, warden.Wrap(op, err)
 		}
+		if r.Generate != nil {
+			err = mayGenerate(v, op, now)
+		}
+		if err == nil && r.RotateEveryNs != nil {
+			err = setPeriod(v, op, next, *r.RotateEveryNs, r.Generate != nil)
+		}
+		if err != nil {
+			return c, err
+		}
+		unscheduled = r.Generate == nil && now.RotateEveryNs != 0
 		if err := addVersion(s, &c, v, op, next, r.Data, r.Generate); err != nil {
 			if len(v.SecretVersions(id)) >= warden.SecretVersionsMax {
 				full = id
@@ -188,7 +208,8 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 		return nil, core.DoneBefore(done.Index, nil)
 	}
 	reply := rotation(v, done.Id, version, done.Index)
-	reply.PrunedVersion = removedVersion(v, pruned)
+	reply.PrunedVersion, reply.Unscheduled = removedVersion(v, pruned), unscheduled
+	reply.Job = makerOf(v, v.File(done.Id)).GetSpec().GetName()
 	return reply, nil
 }
 
@@ -269,7 +290,7 @@ func mayRotate(v *store.View, op string, secret *api.Secret, size uint64) error 
 	if secret.Config {
 		bytesMax = warden.TaskConfigsMax
 	}
-	for _, sv := range v.Services() {
+	for sv := range v.ServicesBySecret(secret.Id) {
 		if !follows(sv, secret.Id) {
 			continue
 		}

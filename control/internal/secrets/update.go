@@ -18,7 +18,8 @@ func UpdateConfig(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 }
 
 // UpdateSecret sets the labels of a secret or config, and rotates it if the value differs from the
-// current version. Both changes are one command.
+// current version. It can also set the period of a generated secret. All changes are one command.
+// A value for a secret that belongs to a job counts only as the first value.
 func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
 	kind := s.Kind()
 	noun := store.Noun(kind)
@@ -50,16 +51,22 @@ func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 		next.Labels = r.Labels
 		c.Ops = []*api.Operation{store.Put(next, now.Meta.Version)}
 		reply.LabelsChanged, version = !maps.Equal(now.Labels, r.Labels), 0
+		if r.RotateEveryNs != nil {
+			if err := setPeriod(v, op, next, *r.RotateEveryNs, now.Recipe != nil && len(r.Data) == 0); err != nil {
+				return c, err
+			}
+		}
+		reply.PeriodChanged = next.RotateEveryNs != now.RotateEveryNs
 		if differs, err := valueDiffers(v, now, r.Data); err != nil {
 			return c, warden.Wrap(op, err)
-		} else if differs {
+		} else if differs && (makerOf(v, now) == nil || now.CurrentVersion == 0) {
 			next.CurrentVersion++
 			if err := addVersion(s, &c, v, op, next, r.Data, nil); err != nil {
 				return c, err
 			}
 			pruned, version, c.Action = c.Pruned, next.CurrentVersion, "rotate "+noun
 		}
-		if !r.DryRun && (reply.LabelsChanged || version != 0) {
+		if !r.DryRun && (reply.LabelsChanged || reply.PeriodChanged || version != 0) {
 			c.Already = nil
 		} else {
 			c.Ops = nil

@@ -63,7 +63,8 @@ func CreateService(ctx context.Context, s *core.Call, r *api.CreateServiceReques
 			return c, err
 		}
 		service.VolumesHeld = r.Recreated && volumes.HoldsRecreated(v, service)
-		return c, nil
+		err = secrets.PlanMade(s, &c, v, op, spec.Task)
+		return c, err
 	})
 	if err == nil {
 		reply.Warnings = append(reply.Warnings, volumes.NewVolumeWarnings(s.Seen(), id)...)
@@ -111,7 +112,8 @@ func UpdateService(ctx context.Context, s *core.Call, r *api.UpdateServiceReques
 			c.Already = now.Meta
 		}
 		c.Ops, c.Warnings = []*api.Operation{store.Put(next, r.Version)}, runWarnings(now, next)
-		return c, nil
+		err = secrets.PlanMade(s, &c, v, op, next.Spec.Task)
+		return c, err
 	})
 	if stale { // an earlier call with this request ID may have changed the version
 		if res := s.Request.Effect(s.Seen()); res != nil {
@@ -179,6 +181,10 @@ func RollBackService(ctx context.Context, s *core.Call, r *api.ReferenceRequest)
 		}
 		if now.Spec.Run != nil {
 			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is a container of `docker run`, which keeps no earlier settings"),
+				"change the settings with `wardenctl service update "+now.Spec.Name+"`")
+		}
+		if now.Rounds != nil {
+			return c, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "it is a job with rounds, which keeps no earlier settings"),
 				"change the settings with `wardenctl service update "+now.Spec.Name+"`")
 		}
 		has := func(id string, version uint64) bool { return v.FileVersion(id, version) != nil }
@@ -309,7 +315,7 @@ func checkService(v *store.View, op string, spec *api.ServiceSpec, now *api.Task
 	if err := taskspec.Check(t.Values(rules)); err != nil {
 		return warden.Recode(warden.CodeInvalid, op, err)
 	}
-	if err := checkTaskIdentity(v, op, spec); err != nil {
+	if err := cmp.Or(checkTaskIdentity(v, op, spec), checkRounds(v, op, spec)); err != nil {
 		return err
 	}
 	if newer := fieldrule.Newer(spec, rules); len(newer) > 0 {
@@ -419,6 +425,10 @@ func resolveFiles(v *store.View, op string, t *api.TaskSpec, kind api.Kind, crea
 		}
 		n := cmp.Or(ref.Version, file.CurrentVersion)
 		version := v.FileVersion(id, n)
+		if maker := v.Maker(file.Name); n == 0 && maker != nil {
+			return warden.Hint(warden.Errorf(warden.CodeNotFound, op, "secret %q has no value yet", file.Name),
+				fmt.Sprintf("wait for the first round of job %s: `wardenctl secret rotate --job %s`", maker.Spec.Name, file.Name))
+		}
 		if version == nil {
 			return warden.Hint(warden.Errorf(warden.CodeNotFound, op, "%s %q has no version %d", noun, file.Name, n),
 				fmt.Sprintf("see `wardenctl %s inspect %s`; without a version the service follows the current one", noun, file.Name))

@@ -9,6 +9,7 @@ import (
 	"warden/control/internal/cluster"
 	"warden/control/internal/core"
 	"warden/control/internal/nodes"
+	"warden/control/internal/renewal"
 	"warden/internal/tally"
 	"warden/scheduler"
 	"warden/store"
@@ -56,6 +57,7 @@ func ClusterFacts(v *store.View, now time.Time) *api.ClusterFacts {
 		f.Services++
 		f.TasksWanted += s.Wanted()
 	}
+	renewal.AddFacts(f, v)
 	states, unplaced := map[api.TaskState]uint64{}, map[string]uint64{}
 	for t := range v.EachTask("") {
 		states[t.GetStatus().GetState()]++

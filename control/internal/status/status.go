@@ -18,6 +18,7 @@ import (
 	"warden/control/internal/core"
 	"warden/control/internal/networks"
 	"warden/control/internal/nodes"
+	"warden/control/internal/renewal"
 	"warden/control/internal/report"
 	"warden/control/internal/secrets"
 	"warden/control/internal/volumes"
@@ -119,6 +120,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	r.Notes = slices.Concat(r.Notes, sharedRoots(v), cluster.TunnelNotes(c, visible), zones.CharterNotes(s, v),
 		networks.WithheldPorts(v, v.Services()), networks.NodesInSubnets(v))
 	secrets.ReportStolen(out, v)
+	renewal.Describe(ctx, s, v).Report(out)
 	volumes.Report(out, v)
 	authority.ReportIdentities(out, v, now)
 	reportEngines(out, v)

@@ -115,6 +115,9 @@ func (a *Flags) Service(ctx context.Context, d *cli.Daemon, id, name, was string
 		if err != nil && ctx.Err() == nil && !api.Transient(err) {
 			return err
 		}
+		if s.GetRounds() != nil {
+			return w.Rounds(d, id, name)
+		}
 		if err == nil {
 			now = watch.Look(s, tasks, time.Now())
 			shown.Show(progressLines(now, name, shown.Rows()))
@@ -159,7 +162,7 @@ func (a *Flags) Service(ctx context.Context, d *cli.Daemon, id, name, was string
 // WarnOfGaps warns if a converged service is global and fits no node, or if nothing listens on
 // some of its ports.
 func (a *Flags) WarnOfGaps(name string, s *api.Service, p convergence.Progress) {
-	if p.Total == 0 && s.GetSpec().GetMode().Global() {
+	if p.Total == 0 && s.GetSpec().GetMode().Global() && s.GetRounds() == nil {
 		a.C.Warn("no node fits service %s, so it has no tasks: see `wardenctl service explain %[1]s`", name)
 	}
 	if len(p.Silent) > 0 {

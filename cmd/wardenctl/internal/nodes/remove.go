@@ -50,7 +50,11 @@ what Warden has done, and what you have to do. An admin can also pass it for a n
 leader replaces the values of generated secrets, which needs no terminal. For each other secret, the command asks for the value
 without showing it. If the answer is empty, the command creates a random value. With --generate, the command creates all these
 values without asking. A random value has 32 bytes, written as base64url text, and is not shown. Services that follow these
-secrets replace their tasks.`,
+secrets replace their tasks.
+
+For a secret that a job makes, --rotate starts a round and waits for it. A job with a seed runs twice, because the other side accepts
+the previous value for one more round. A secret that such a job uses, such as an admin's password, is only named, because a random
+value would lock the job out.`,
 		Example: `  wardenctl node rm worker-3
   wardenctl node rm --dry-run manager-3
   wardenctl node rm --force --compromised worker-2

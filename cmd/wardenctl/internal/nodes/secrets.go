@@ -34,11 +34,14 @@ func allSecrets(c *cli.Run, cmd *cobra.Command) ([]*api.Secret, error) {
 	return secrets, err
 }
 
-// mayRotateUnasked refuses --rotate without a terminal if there is no generated secret, because the
-// command could then replace nothing.
+// mayRotateUnasked refuses --rotate without a terminal if no secret is generated or made by a job,
+// because the command could then replace nothing.
 func mayRotateUnasked(c *cli.Run, cmd *cobra.Command) error {
 	secrets, err := allSecrets(c, cmd)
 	if err != nil || slices.ContainsFunc(secrets, func(s *api.Secret) bool { return s.GetRecipe() != nil }) {
+		return err
+	}
+	if makers, err := allMakers(c, cmd); err != nil || len(makers) > 0 {
 		return err
 	}
 	return warden.Hint(warden.Errorf(warden.CodeUsage, "", "--rotate needs a terminal to ask for the new values; nothing was done"),
@@ -50,6 +53,10 @@ func mayRotateUnasked(c *cli.Run, cmd *cobra.Command) error {
 // each failed step.
 func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, generate bool) error {
 	secrets, err := allSecrets(c, cmd)
+	var makers []*api.Service
+	if err == nil {
+		makers, err = allMakers(c, cmd)
+	}
 	if err != nil {
 		return leftToDo(err,
 			"the nodes were removed, but no secret has a new value yet: "+
@@ -63,9 +70,12 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 	// A signer is not asked for values, so the managers get only random ones: see newValue.
 	c.Unguarded = true
 	c.Println("\nNew values:")
-	renewed, failed := regenerate(c, cmd, seen) // first, so that no prompt delays these secrets
+	// The rounds and the generated secrets come first, so that no prompt delays them.
+	plain, jobs, logins := withoutMade(seen, makers)
+	awaitRounds := requestRounds(c, cmd, jobs)
+	renewed, failed := regenerate(c, cmd, plain)
 	made := false
-	for _, s := range seen {
+	for _, s := range plain {
 		generated := s.Secret.GetRecipe() != nil
 		if generated && s.Current() {
 			continue
@@ -110,6 +120,7 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 		}
 		made = made || random
 	}
+	failed = slices.Concat(failed, awaitRounds(), logins)
 	if len(renewed) > 0 {
 		c.Printf("Generated again, and not shown: %s.\n", ui.Clean(strings.Join(renewed, ", ")))
 		c.Println("The other side, such as a database, must learn each new value. Until then, it accepts the value that the node had.")

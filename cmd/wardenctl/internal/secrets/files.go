@@ -61,6 +61,7 @@ func creates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
 		}
 		defer clear(data)
 		request.Name, request.Data, request.Generate, request.Labels = args[0], data, asked, labels
+		request.RotateEveryNs = int64(source.every)
 		return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			if err := source.known(ctx, d, "create"); err != nil {
 				return err
@@ -89,7 +90,19 @@ func rotates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
 	cmd.Use, cmd.ValidArgsFunction = "rotate NAME FILE|-", c.FirstName(k.Kind, opt.Files)
 	source := &valueSource{of: k}
 	source.add(c, cmd)
+	if k.Kind == api.Kind_KIND_SECRET {
+		source.addJob(cmd)
+	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if source.job {
+			return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
+				round, err := RequestRound(ctx, d, args[0], &source.round)
+				if err == nil {
+					_, err = round.Await(ctx, c, cmd, d, "")
+				}
+				return err
+			})(cmd, args)
+		}
 		data, asked, err := source.read(c, cmd, "new value of the "+k.Noun, args)
 		if err != nil {
 			return err
@@ -99,9 +112,19 @@ func rotates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
 			if err := source.known(ctx, d, "rotate"); err != nil {
 				return err
 			}
-			reply, err := k.rotateSigned(c, ctx, d, &api.RotateSecretRequest{Reference: args[0], Data: data, Generate: asked})
+			request := &api.RotateSecretRequest{Reference: args[0], Data: data, Generate: asked}
+			if cmd.Flags().Changed("rotate-every") {
+				request.RotateEveryNs = new(int64(source.every))
+			}
+			reply, err := k.rotateSigned(c, ctx, d, request)
 			if reply == nil {
 				return err
+			}
+			if reply.GetUnscheduled() {
+				c.Warn("secret %s has a supplied value, so it does not rotate by itself any more", args[0])
+			}
+			if job := reply.GetJob(); job != "" && asked == nil {
+				c.Warn("job %s replaces this value in its next round", job)
 			}
 			c.Printf("%s: %s\n", ui.Clean(args[0]), Rotated(reply))
 			return nil

@@ -3,6 +3,7 @@ package secrets
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,6 +20,9 @@ type valueSource struct {
 	generate bool
 	length   uint32
 	alphabet string
+	every    time.Duration // --rotate-every
+	job      bool          // a job makes the value; only "rotate" has this flag
+	round    api.RoundOptions
 }
 
 // add completes the command's usage line, and gives the command its arguments. Only the commands
@@ -36,6 +40,18 @@ func (s *valueSource) add(c *cli.Run, cmd *cobra.Command) {
 	f.BoolVar(&s.generate, "generate", false, "make a random value that is shown to nobody")
 	f.Uint32Var(&s.length, "length", 0, "generate `N` characters")
 	f.StringVar(&s.alphabet, "alphabet", "", "generate from this `ALPHABET`: "+recipe.Choices())
+	opt.Var(f, &s.every, "rotate-every", "duration", "generate a new value with this period, such as 30d; 0 means never",
+		opt.ZeroOr(opt.ParseDuration))
+}
+
+// addJob declares the flags that ask a job for the value.
+func (s *valueSource) addJob(cmd *cobra.Command) {
+	cmd.Use += "|--job"
+	f := cmd.Flags()
+	f.BoolVar(&s.job, "job", false, "start a round of the job that makes the secret, and wait for it")
+	f.BoolVar(&s.round.NewSeed, "new-seed", false, "give up an open or failed round, and generate another seed (with --job)")
+	f.BoolVar(&s.round.Eviction, "compromised", false,
+		"the value has leaked: run the rounds that follow an eviction, and do not wait for silent nodes (with --job)")
 }
 
 // check refuses arguments and flags that contradict each other.
@@ -44,6 +60,13 @@ func (s *valueSource) check(cmd *cobra.Command, args []string) error {
 	switch {
 	case !s.generate && (given("length") || given("alphabet")):
 		return opt.Usage(cmd, "--length and --alphabet require --generate")
+	case !s.generate && given("rotate-every"):
+		return opt.Usage(cmd, "--rotate-every requires --generate")
+	case !s.job && (s.round.NewSeed || s.round.Eviction):
+		return opt.Usage(cmd, "--new-seed and --compromised require --job")
+	case s.job && (s.generate || len(args) == 2):
+		return opt.Usage(cmd, "--job conflicts with --generate, and with a value from a file")
+	case s.job:
 	case !s.generate:
 		return opt.Takes(2, 2)(cmd, args)
 	case len(args) == 2:
@@ -72,6 +95,9 @@ func (s *valueSource) read(c *cli.Run, cmd *cobra.Command, what string, args []s
 
 // known refuses the command if the managers do not support its kind of file, or --generate.
 func (s *valueSource) known(ctx context.Context, d *cli.Daemon, command string) error {
+	if s.every != 0 {
+		return d.Needs(ctx, warden.RoundsVersion, "--rotate-every")
+	}
 	if s.generate {
 		return d.Needs(ctx, warden.GenerateVersion, "--generate")
 	}

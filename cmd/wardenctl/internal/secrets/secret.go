@@ -38,7 +38,8 @@ unchanged, including a final newline such as echo writes. At a terminal "-" asks
 then press Enter. A paste may have many lines.
 
 With --generate the leader makes a random value, which only tasks receive. The value has %d letters and digits, unless you give
---length or --alphabet. It does not end with a newline.
+--length or --alphabet. It does not end with a newline. With --rotate-every, the leader makes a new value whenever the present one
+has that age.
 
 With --zone only nodes in these zones can receive the secret. Without it, nodes in any zone can.
 
@@ -46,7 +47,7 @@ With a folder of guarded zones (--guard-dir), give either --zone with one guarde
 wardenctl generates and seals the value on this machine, and no manager can read it.`, warden.SecretBytesMax>>10, recipe.DefaultLength),
 		Example: `  wardenctl secret create db-password ./password.txt
   wardenctl secret create db-password --generate
-  wardenctl secret create session-key --generate --length 64 --alphabet hex
+  wardenctl secret create session-key --generate --length 64 --alphabet hex --rotate-every 30d
   head -c 32 /dev/urandom | wardenctl secret create --zone pci --label team=payments card-key -`,
 	})
 }
@@ -58,7 +59,9 @@ func rotateCommand(c *cli.Run) *cobra.Command {
 becomes a new version, which is the current one.
 
 With --generate the leader makes the value. A generated secret keeps its length and alphabet, unless you give --length or
---alphabet.
+--alphabet, and its period, unless you give --rotate-every.
+
+With --job the command starts a round of the job that makes the secret (see "service create --makes"), and waits for the result.
 
 Services that follow the secret replace their tasks, each by its own update settings; with on-change=signal:HUP or on-change=none in
 --secret, running tasks get the new value in place instead. Services that pin a version (--secret NAME@3) keep it. `+
@@ -66,7 +69,8 @@ Services that follow the secret replace their tasks, each by its own update sett
 removes a version sooner.`,
 			warden.SecretVersionsMax),
 		Example: `  wardenctl secret rotate db-password ./password.txt
-  wardenctl secret rotate db-password --generate`,
+  wardenctl secret rotate db-password --generate
+  wardenctl secret rotate db-password --job`,
 	})
 }
 
@@ -99,12 +103,14 @@ func SecretListing(kind api.Kind, secrets *cli.Lines, now time.Time) ui.Listing 
 				"Labels": ui.LabelText(s.GetLabels()), "CreatedAt": ui.Ago(s.GetMeta().GetCreatedNs(), now),
 				"UpdatedAt": ui.Ago(s.GetMeta().GetUpdatedNs(), now),
 				"Generated": map[bool]string{true: "yes"}[s.GetRecipe() != nil],
+				"Renewed":   ui.Ago(line.GetRenewal().GetRenewedNs(), now), "Next": RenewalText(line.GetRenewal(), now),
+				"Expires": expiryText(line.GetRenewal(), now),
 			}
 		}),
 	}
 	if kind == api.Kind_KIND_SECRET {
-		l.Fields = append(l.Fields, "Generated")
-		l.Shown = append(l.Shown, "Generated")
+		l.Fields = append(l.Fields, "Generated", "Renewed", "Next", "Expires")
+		l.Shown = append(l.Shown, "Generated", "Renewed", "Next", "Expires")
 	}
 	return l
 }

@@ -65,6 +65,7 @@ type serviceChange struct {
 	health                       healthChange
 	logs                         logChange
 	identity                     identityChange
+	rounds                       roundsChange
 	rollBack                     bool // --rollback
 	envFiles                     []string
 	wait                         await.Flags
@@ -93,6 +94,7 @@ func newServiceChange(c *cli.Run, cmd *cobra.Command, create bool) *serviceChang
 	u.addHealth(flags)
 	u.addLogs(flags)
 	u.addIdentity(flags)
+	u.addRounds(flags)
 	c.SignFlags(cmd)
 	u.wait.AddForService(c, cmd)
 	return u
@@ -204,7 +206,7 @@ func (u *serviceChange) check(cmd *cobra.Command) error {
 	return cmp.Or(
 		u.checkFiles("secret", secrets.SecretForm, u.secretAdd, u.secretRemove),
 		u.checkFiles("config", secrets.ConfigForm, u.configAdd, u.configRemove),
-		u.checkHealth(), u.checkIdentity(), u.checkNetwork(),
+		u.checkHealth(), u.checkIdentity(), u.checkNetwork(), u.checkRounds(),
 	)
 }
 
@@ -267,6 +269,7 @@ func (u *serviceChange) apply(spec *api.ServiceSpec, secretRecords, configRecord
 	missing = append(missing, u.contain(t)...)
 	missing = append(missing, u.place(spec)...)
 	missing = append(missing, u.identify(t)...)
+	missing = append(missing, u.repeat(spec)...)
 	u.watch(t)
 	u.limitLogs(t)
 	missing = append(missing, relabel(&spec.Labels, "label", u.labelRemove, u.labelAdd)...)

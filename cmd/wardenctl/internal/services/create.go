@@ -42,10 +42,11 @@ each other by name. Without these flags, tasks of the image "host" use the netwo
 --network bridge prevents that. Tasks of other images reach only the outside world and published ports.
 
 A constraint compares node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.KEY or
-engine.labels.KEY with a value, by == or !=. A node must match all constraints.` + mountHelp + taskIdentityHelp,
+engine.labels.KEY with a value, by == or !=. A node must match all constraints.` + mountHelp + roundsHelp + taskIdentityHelp,
 		Example: `  wardenctl service create --name web --replicas 3 -p 80:8080 host python3 -m http.server 8080
   wardenctl service create --name db --zone pci --network backend --secret source=db-password,target=password,mode=0440 host redis-server
-  wardenctl service create --name backup --restart-delay 1h host /usr/local/bin/backup
+  wardenctl service create --name backup --schedule "30 4 * * *" --time-zone Europe/Berlin host /usr/local/bin/backup
+  wardenctl service create --name db-login --secret db-admin --makes db-password --seed db-seed --every 30d host /usr/local/bin/rotate
   wardenctl service create --name job --restart-condition on-failure --constraint node.labels.disk==ssd --reserve-memory 512m host /usr/bin/job`,
 		Args:              func(cmd *cobra.Command, args []string) error { return createArgs(c, cmd, args) },
 		ValidArgsFunction: opt.FileNames, // complete the path of a program

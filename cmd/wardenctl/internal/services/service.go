@@ -17,6 +17,7 @@ import (
 	"warden/cmd/wardenctl/internal/await"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/secrets"
 	"warden/cmd/wardenctl/internal/signing"
 	"warden/cmd/wardenctl/internal/tasks"
 	"warden/cmd/wardenctl/internal/ui"
@@ -62,8 +63,12 @@ func ServiceListing(services *cli.Lines, flags *cli.ListFlags, now time.Time) ui
 		if len(ports) == 0 && !spec.GetRun().GetStopped() {
 			ports = spec.GetPorts()
 		}
+		replicas := dockerview.ReplicasText(s, r)
+		if next := secrets.RenewalText(line.GetRenewal(), now); next != "" && !line.GetRenewal().GetRunning() {
+			replicas = "0/0 (next round: " + next + ")"
+		}
 		return ui.Row{
-			"ID": flags.ID(s.GetId()), "Name": spec.GetName(), "Mode": dockerview.ModeText(spec), "Replicas": dockerview.ReplicasText(s, r),
+			"ID": flags.ID(s.GetId()), "Name": spec.GetName(), "Mode": dockerview.ModeText(spec), "Replicas": replicas,
 			"UpToDate": fmt.Sprintf("%d/%d", r.GetUpdated(), r.GetTotal()), "Update": dockerview.UpdateState(s, r),
 			"Image": flags.Image(spec.GetTask().GetImage()), "Zone": spec.GetTask().GetZone(), "Ports": dockerview.PortsText(ports),
 			"Labels":    ui.LabelText(spec.GetLabels()),
@@ -98,13 +103,16 @@ func tasksCommand(c *cli.Run) *cobra.Command {
 	return cmd
 }
 
-// SayPaused warns if the service's last update is paused or was rolled back.
+// SayPaused warns if the service's last update is paused or was rolled back, or if its last round
+// has failed.
 func SayPaused(ctx context.Context, c *cli.Run, d *cli.Daemon, s *api.Service) {
 	if st := s.GetUpdateStatus(); st.GetState().Paused() {
 		c.Warn("the update of service %s is paused: %s", s.GetSpec().GetName(), st.GetMessage())
 		c.Note("%s", await.PauseHint(ctx, d, s))
 	} else if st.GetMessage() != "" {
 		c.Warn("the last update of service %s failed and was rolled back: %s", s.GetSpec().GetName(), st.GetMessage())
+	} else if r := s.GetRounds(); r.GetFailures() > 0 {
+		c.Warn("the last round of job %s has failed: %s", s.GetSpec().GetName(), r.GetMessage())
 	}
 }
 

@@ -1,0 +1,178 @@
+package renewal
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/report"
+	"warden/store"
+)
+
+// This file says how the renewals stand, for lists, the status and the metrics.
+
+const (
+	// lateAfter is how long a renewal may be due before the status reports it. A round usually waits
+	// a little for the update of the last one.
+	lateAfter = 5 * time.Minute
+	// expiryWarning is how long before its end the status reports a certificate in a secret, unless
+	// a quarter of the certificate's time in the cluster is shorter.
+	expiryWarning = 14 * 24 * time.Hour
+)
+
+// Describer tells the renewals of one view. It is not safe for concurrent use.
+type Describer struct {
+	v     *store.View
+	now   int64
+	ready func(nodeID string) bool
+	jobs  map[string]*api.Renewal // by ID
+}
+
+// Describe returns a Describer. It asks the leader only about the nodes of lost tasks.
+func Describe(ctx context.Context, s *core.Call, v *store.View) *Describer {
+	known := map[string]bool{}
+	return &Describer{v: v, now: max(time.Now().UnixNano(), v.Time()), jobs: map[string]*api.Renewal{}, ready: func(id string) bool {
+		if _, asked := known[id]; !asked {
+			states, _ := s.StatesOf(ctx, []string{id}) // Without a leader, this manager's view counts.
+			known[id] = states[0].GetLiveness() == api.Liveness_LIVENESS_READY
+		}
+		return known[id]
+	}}
+}
+
+// Job returns the renewal of a job, or nil if the job has no rounds.
+func (d *Describer) Job(s *api.Service) *api.Renewal {
+	if s.GetRounds() == nil || d.jobs[s.Id] != nil {
+		return d.jobs[s.GetId()]
+	}
+	r := &api.Renewal{Running: s.Rounds.Open != 0, Failures: s.Rounds.Failures}
+	r.DueNs, _ = jobDue(s) // Report names a schedule that does not parse.
+	if !r.Running && r.DueNs != 0 && r.DueNs <= d.now {
+		held := holders(d.v, s, d.now, d.ready)
+		r.HeldBy = held[:min(len(held), api.SecretNamesMax)]
+	}
+	d.jobs[s.Id] = r
+	return r
+}
+
+// Secret returns the renewal of a secret.
+func (d *Describer) Secret(s *api.Secret) *api.Renewal {
+	r := &api.Renewal{DueNs: secretDue(d.v, s)}
+	if job := d.v.Maker(s.Name); job != nil {
+		r = api.Clone(d.Job(job))
+		r.Job, r.Seed = job.Spec.Name, job.Spec.Task.Makes.Seed == s.Name
+	}
+	version := d.v.SecretVersion(s.Id, s.CurrentVersion)
+	r.RenewedNs, r.NotAfterNs = version.GetMeta().GetCreatedNs(), version.GetNotAfterNs()
+	return r
+}
+
+// Report adds the failing and the late renewals, and the certificates that expire, to the status.
+func (d *Describer) Report(out report.Status) {
+	var unwell, notes, expiring []string
+	for _, s := range d.v.ServicesWithRounds() {
+		switch text, bad := d.trouble(s); {
+		case bad:
+			unwell = append(unwell, "job "+s.Spec.Name+": "+text)
+		case text != "":
+			notes = append(notes, "job "+s.Spec.Name+": "+text)
+		}
+	}
+	for _, s := range d.v.Secrets() {
+		if due := secretDue(d.v, s); d.late(due) {
+			unwell = append(unwell, fmt.Sprintf("secret %s: its rotation was due at %s; `wardenctl secret rotate --generate %[1]s` shows the cause",
+				s.Name, moment(due)))
+		}
+		if version := usedCertificate(d.v, s); version != nil {
+			end, verb := version.NotAfterNs, "expires"
+			if end <= d.now {
+				verb = "expired"
+			}
+			if end-d.now <= max(0, min(int64(expiryWarning), (end-version.Meta.CreatedNs)/4)) {
+				expiring = append(expiring, fmt.Sprintf("secret %s: its certificate %s at %s", s.Name, verb, moment(end)))
+			}
+		}
+	}
+	first := func(lines []string) []string {
+		slices.Sort(lines)
+		return report.First(lines, report.ProblemsMax, "and %d more such lines: see `wardenctl secret ls` and `wardenctl service ls`")
+	}
+	expiring = first(expiring)
+	out.Certificates = append(out.Certificates, expiring...)
+	out.Unwell, out.Notes = slices.Concat(out.Unwell, first(unwell), expiring), append(out.Notes, first(notes)...)
+}
+
+// trouble returns what is wrong with a job's rounds, or "". bad is false for a mere note.
+func (d *Describer) trouble(s *api.Service) (text string, bad bool) {
+	rounds, r := s.Rounds, d.Job(s)
+	switch _, err := jobDue(s); {
+	case err != nil:
+		return err.Error(), true
+	case suspended(s):
+		return "it is scaled to 0, so no round begins", !rounds.Settled()
+	case rounds.Failures > 0:
+		text = "the last round has failed: "
+		if rounds.Failures > 1 {
+			text = fmt.Sprintf("the last %d rounds have failed: ", rounds.Failures)
+		}
+		if text += rounds.Message; !r.Running && r.DueNs > d.now {
+			text += "; the next one is due at " + moment(r.DueNs)
+		}
+		return text + "; see `wardenctl service logs " + s.Spec.Name + "`", true
+	case len(r.HeldBy) > 0:
+		return "its round " + api.HeldText(s.Spec.Name, r.HeldBy), d.late(r.DueNs) || rounds.Cause == api.RoundCause_ROUND_CAUSE_EVICTION
+	case r.Running && rounds.Settled() && d.late(r.DueNs):
+		return "the round that began at " + moment(rounds.BegunNs) + " still runs, and delays the next one", true
+	case !r.Running && rounds.Settled() && d.late(r.DueNs):
+		return "its round was due at " + moment(r.DueNs) + ", and has not begun; the leader's log says why", true
+	}
+	return "", false
+}
+
+// late reports whether a step should have happened by now. Nothing happens in a held cluster.
+func (d *Describer) late(due int64) bool {
+	return due != 0 && d.now-due > int64(lateAfter) && !d.v.Held()
+}
+
+func moment(ns int64) string { return warden.FormatTime(time.Unix(0, ns)) }
+
+// usedCertificate returns the secret's current version if that has a certificate and a service
+// uses the secret. Otherwise it returns nil.
+func usedCertificate(v *store.View, s *api.Secret) *api.SecretVersion {
+	version := v.SecretVersion(s.Id, s.CurrentVersion)
+	if version.GetNotAfterNs() == 0 {
+		return nil
+	}
+	for range v.ServicesBySecret(s.Id) {
+		return version
+	}
+	return nil
+}
+
+// AddFacts adds the statistics of renewals to f. It makes one pass over the secrets.
+func AddFacts(f *api.ClusterFacts, v *store.View) {
+	earliest := func(least *int64, ns int64) {
+		if ns != 0 && (*least == 0 || ns < *least) {
+			*least = ns
+		}
+	}
+	for _, s := range v.ServicesWithRounds() {
+		if s.Rounds.Failures > 0 {
+			f.RoundsFailing++
+		}
+		if due, _ := jobDue(s); s.Spec.Task.Makes != nil && s.Rounds.Open == 0 {
+			earliest(&f.RenewalDueNs, due)
+		}
+	}
+	for _, s := range v.Secrets() {
+		if s.RotateEveryNs != 0 || v.Maker(s.Name) != nil {
+			earliest(&f.RenewedNs, v.SecretVersion(s.Id, s.CurrentVersion).GetMeta().GetCreatedNs())
+		}
+		earliest(&f.RenewalDueNs, secretDue(v, s))
+		earliest(&f.SecretNotAfterNs, usedCertificate(v, s).GetNotAfterNs())
+	}
+}

@@ -1,0 +1,175 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+
+	"warden"
+	"warden/api"
+)
+
+// This file has the rules for jobs with rounds, and for the secrets that such jobs make. They apply
+// from warden.RoundsVersion on. api/rounds.go has the steps of a round.
+
+// Maker returns the job that makes the named secret or has it as its seed, or nil.
+func (v *View) Maker(secret string) *api.Service { return makerOf(v.txn(), secret) }
+
+// ServicesWithRounds returns the jobs that have a schedule or make secrets.
+func (v *View) ServicesWithRounds() []*api.Service {
+	return list[*api.Service](v.txn(), api.Kind_KIND_SERVICE, byRounds, yes)
+}
+
+func makerOf(txn source, secret string) *api.Service {
+	return first[*api.Service](txn, api.Kind_KIND_SERVICE, byMade, secret)
+}
+
+func (x *tx) secretNamed(name string) *api.Secret {
+	return first[*api.Secret](x.txn, api.Kind_KIND_SECRET, byName, name)
+}
+
+// ruleRounds checks the schedule and the Making of a service, and maintains Service.rounds.
+func ruleRounds(x *tx, old, next *api.Service) error {
+	if x.version() < warden.RoundsVersion {
+		return nil
+	}
+	spec := next.GetSpec()
+	if next.Rounds = nil; !spec.HasRounds() {
+		return nil
+	}
+	if zone := spec.GetTask().GetZone(); x.zoneNamed(zone).GetGuard() != nil {
+		return warden.Errorf(warden.CodeWrongZone, "", "zone %s is guarded, so managers cannot start rounds there", zone)
+	}
+	if err := spec.CheckRounds(); err != nil {
+		return err
+	}
+	for _, name := range spec.GetTask().GetMakes().Names() {
+		if other := makerOf(x.txn, name); other != nil && other.GetId() != next.GetId() {
+			return warden.Errorf(warden.CodeInUse, "", "secret %s already belongs to job %s", name, other.GetSpec().GetName())
+		}
+	}
+	next.Rounds = old.GetRounds().Respecified(old.GetSpec(), spec, x.now)
+	x.after = append(x.after, func(x *tx) error { return checkMade(x, x.service(next.GetId())) })
+	return nil
+}
+
+// checkMade checks that the secrets of a maker exist, may be made, and fit into the maker's task.
+func checkMade(x *tx, s *api.Service) error {
+	t := s.GetSpec().GetTask()
+	if t.GetMakes() == nil {
+		return nil
+	}
+	for _, name := range t.GetMakes().Names() {
+		secret := x.secretNamed(name)
+		if secret == nil {
+			return warden.Errorf(warden.CodeNotFound, "", "there is no secret %s", name)
+		}
+		if err := secret.MayBeMade(t.GetZone(), name == t.GetMakes().GetSeed()); err != nil {
+			return err
+		}
+	}
+	return warden.Wrap("job "+s.GetSpec().GetName(), filesMayEnter(x, s.RoundSpec(x.secretNamed), t.GetZone()))
+}
+
+// ruleRenewal checks what renews a secret. If an operator gives a maker's secret a value, the open
+// round is given up, so that its result cannot replace that value.
+func ruleRenewal(x *tx, old, next *api.Secret) error {
+	if x.version() < warden.RoundsVersion {
+		return nil
+	}
+	if every := next.GetRotateEveryNs(); every < 0 || every > int64(warden.RenewalPeriodMax) ||
+		every > 0 && (next.GetRecipe() == nil || next.GetGuarded()) {
+		return invalid("only a secret that the leader generates can be rotated on a schedule, with a period of at most 10 years")
+	}
+	maker := makerOf(x.txn, next.GetName())
+	if maker == nil || next.GetConfig() {
+		return nil
+	}
+	if old.GetCurrentVersion() != next.GetCurrentVersion() && x.cmd.GetActor().GetKind() != "system" {
+		setRounds(x, maker, maker.GetRounds().Dropped("an operator rotated secret "+next.GetName()+" during the round", x.now).Mended())
+	}
+	x.after = append(x.after, func(x *tx) error { return checkMade(x, x.service(maker.GetId())) })
+	return nil
+}
+
+func setRounds(x *tx, s *api.Service, r *api.Rounds) {
+	if r != s.GetRounds() {
+		s = api.Shallow(s)
+		s.Rounds = r
+		x.amend(api.Kind_KIND_SERVICE, s)
+	}
+}
+
+// stepRound applies a RequestRound, a BeginRound or an EndRound. A step that rests on a stale view
+// gets CodeConflict.
+func stepRound(x *tx, o *api.Operation) error {
+	request, begin, end := o.GetRequestRound(), o.GetBeginRound(), o.GetEndRound()
+	s := x.service(roundService(o))
+	r, m := s.GetRounds(), s.GetSpec().GetTask().GetMakes()
+	switch {
+	case r == nil, begin != nil && (begin.GetSerial() != r.GetSerial() || r.GetOpen() != 0 || begin.GetId() == 0),
+		end != nil && (r.GetOpen() == 0 || end.GetId() != r.GetOpen()):
+		return warden.Errorf(warden.CodeConflict, "", "the job's rounds have changed meanwhile")
+	case request != nil && api.RoundCause_name[int32(request.GetCause())] == "":
+		return invalid("the cause of the round is unknown")
+	case request != nil:
+		r = r.Requested(request.GetCause(), request.GetNewSeed(), m, x.now)
+	case begin != nil:
+		r = r.Begun(begin.GetId(), x.now)
+	default:
+		if m != nil && !end.GetFailed() {
+			if err := takeValues(x, s, as[*api.Task](x.find(api.Kind_KIND_TASK, end.GetTaskId()))); err != nil {
+				return err
+			}
+		}
+		r = r.Ended(end, m != nil, x.now)
+		r.Message = warden.Cut(r.Message, statusTextMax)
+	}
+	setRounds(x, s, r)
+	return nil
+}
+
+// roundService returns the ID of the job that a step of a round names.
+func roundService(o *api.Operation) string {
+	return cmp.Or(o.GetRequestRound().GetServiceId(), o.GetBeginRound().GetServiceId(), o.GetEndRound().GetServiceId())
+}
+
+// takeValues checks that the task may end the maker's round, and that the command changes only the
+// secrets that the job makes. It records that the task's node knows the new values.
+func takeValues(x *tx, s *api.Service, t *api.Task) error {
+	if !s.InRound(t) || t.GetDesiredState() != api.TaskState_TASK_RUNNING || !api.Finished(t.GetSpec(), t) ||
+		x.node(t.GetNodeId()) == nil || x.find(api.Kind_KIND_TOMBSTONE, t.GetNodeId()) != nil {
+		return warden.Errorf(warden.CodeConflict, "", "the values do not come from a complete task of the round")
+	}
+	x.maker = t
+	x.after = append(x.after, func(x *tx) error {
+		for _, key := range sortedKeys(x.written) {
+			secret := as[*api.Secret](x.written[key])
+			if secret == nil {
+				continue
+			}
+			if secret.GetConfig() || !slices.Contains(s.GetSpec().GetTask().GetMakes().GetSecrets(), secret.GetName()) {
+				return warden.Errorf(warden.CodeDenied, "", "job %s does not make %s", s.GetSpec().GetName(), secret.GetName())
+			}
+			expose(x, t, &api.SecretReference{SecretId: secret.GetId(), SecretName: secret.GetName(), Version: secret.GetCurrentVersion()})
+		}
+		return nil
+	})
+	return nil
+}
+
+// made checks a maker like a rotation of each of its secrets.
+func (g *guard) made(m *api.Making) error {
+	for _, name := range m.Names() {
+		// A maker may follow its own secrets, so each secret is checked only once.
+		secret := first[*api.Secret](g.txn, api.Kind_KIND_SECRET, byName, name)
+		if secret == nil || slices.Contains(g.checking, name) {
+			continue
+		}
+		g.checking = append(g.checking, name)
+		if err := cmp.Or(g.file(secret), g.followers(secret)); err != nil {
+			g.checking = nil
+			return err
+		}
+	}
+	return nil
+}
