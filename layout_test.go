@@ -115,10 +115,10 @@ var may = map[string]string{
 	"executor/mounts":  ". executor/confine taskspec internal/durable internal/thread internal/shellword",
 	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/host internal/sensitive internal/thread",
 	"executor/process": ". executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
-		"executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
+		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
 		"internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",
 	"executor/docker": ". executor executor/internal/etcfile executor/internal/gate executor/confine executor/health " +
-		"executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns " +
+		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns " +
 		"internal/sensitive internal/thread internal/cpulevel image internal/backoff internal/host internal/unixsocket",
 	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel internal/unixsocket",
 	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
@@ -198,6 +198,7 @@ var may = map[string]string{
 
 	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain internal/unixsocket",
 	"executor/process/helper":   "executor/process executor/internal/gate",
+	"executor/internal/nextdir": ". executor tmpfsmount internal/sensitive",
 	"executor/internal/etcfile": "executor taskspec",
 	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner internal/hosttasks",
 }

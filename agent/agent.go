@@ -12,6 +12,7 @@
 //     it. This is the node's part of invariant I6.
 //   - Secrets are held in memory while they are assigned, are passed to the executor, and are wiped
 //     afterwards.
+//   - The values that a maker's task has written are held in memory, and only for a bounded time.
 //   - When Run returns, tasks keep running with their secrets (invariant I7). StopAll and Evict
 //     remove all tasks and secrets.
 //   - The state of a task only moves forward.
@@ -198,6 +199,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.mu.Lock()
 	a.life = nil
 	a.secrets.keep(nil)
+	a.wipeMade()
 	a.mu.Unlock()
 	close(ended)
 	return err
@@ -229,6 +231,9 @@ func (a *Agent) adopt(ctx context.Context) error {
 		t.status = &api.TaskStatus{State: api.TaskState_TASK_RUNNING, Message: "adopted", TimeNs: time.Now().UnixNano(), Health: api.Health(t.health.State)}
 		if t.health.State == executor.HealthStarting {
 			t.status.State = api.TaskState_TASK_STARTING
+		}
+		if hasLostNext(e) {
+			t.making = making{deadline: time.Now(), failure: nextLost}
 		}
 		a.tasks[t.id] = t
 		a.cfg.Logger.Info("adopted task", "task_id", t.id)

@@ -22,3 +22,8 @@ var GuardedCalls = guardedCalls
 
 // Vet returns the record that a guarded node builds for a new task.
 func (a *Agent) Vet(claimed *api.Task) (*api.Task, error) { return a.vet(claimed, a.cfg.Describe()) }
+
+// Collect asks for the values of a maker's task in a new session.
+func (a *Agent) Collect(taskID string) (*api.CollectReply, error) {
+	return newSession(a, "manager").Collect(atOnce, &api.CollectRequest{TaskId: taskID})
+}

@@ -145,6 +145,8 @@ type fakeTask struct {
 	identity executor.IdentityFiles // guarded by e.mu
 	jammed   error                  // the error of each access to identity; guarded by e.mu
 
+	next fakeNext
+
 	health chan executor.Health // results of health checks; nil unless the image is "checked"
 	known  executor.Health      // the latest result; guarded by e.mu
 }

@@ -25,6 +25,7 @@ var refusedCalls = map[string]string{
 	api.Session_Exec_FullMethodName:         "run a command in a task, or attach to a task",
 	api.Session_Signal_FullMethodName:       "send a signal to a task",
 	api.Session_DeleteVolume_FullMethodName: "delete a volume",
+	api.Session_Collect_FullMethodName:      "collect the values that a job has made",
 	api.ZoneView_Push_FullMethodName:        "feed the read-only API",
 }
 

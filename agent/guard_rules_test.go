@@ -14,7 +14,7 @@ import (
 )
 
 // closedCalls lists the calls that a guarded node refuses. agent.GuardedCalls lists the others.
-const closedCalls = "Exec Signal DeleteVolume Push"
+const closedCalls = "Exec Signal DeleteVolume Collect Push"
 
 // TestEveryMessageHasARule walks each call that a node serves, the grant of a join, and a spec.
 func TestEveryMessageHasARule(t *testing.T) {

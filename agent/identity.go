@@ -132,8 +132,8 @@ func (a *Agent) resumeIdentities(ctx context.Context) (adopted []*task) {
 	return adopted
 }
 
-// ServeIdentities serves the Workload API to the running tasks until ctx ends, and leaves the tasks
-// alone otherwise. A locked manager calls it in place of Run.
+// ServeIdentities serves the Workload API to the running tasks until ctx ends. It kills the makers
+// of an earlier daemon, and leaves other tasks alone. A locked manager calls it in place of Run.
 func (a *Agent) ServeIdentities(ctx context.Context) error {
 	if err := a.adopt(ctx); err != nil {
 		return err
@@ -141,6 +141,9 @@ func (a *Agent) ServeIdentities(ctx context.Context) error {
 	defer a.cfg.WorkloadAPI.Close()
 	var served sync.WaitGroup
 	for _, t := range a.resumeIdentities(ctx) {
+		if hasLostNext(t.exec) {
+			served.Go(func() { _ = t.exec.Stop(ctx, 0) }) // ends with the task or with ctx
+		}
 		if t.keptIdentity() != nil {
 			served.Go(func() { // ends with the task or with ctx
 				_, _ = t.exec.Wait(ctx)

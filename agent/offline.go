@@ -86,6 +86,7 @@ func (a *Agent) cutOff(cut *Cut) {
 	}
 	a.session, a.next = nil, nil
 	a.secrets.keep(nil)
+	a.wipeMade()
 	a.viewRefusal = errViewCut
 	a.mu.Unlock()
 	a.ruleView()

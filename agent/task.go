@@ -82,6 +82,8 @@ type task struct {
 	identity  *keeper.Task // nil if the task has no identity or has ended
 	anonymous bool         // an earlier daemon started the task without an identity
 	unrenewed string       // why the task lacks the newest SVID or bundle
+
+	making making
 }
 
 // order tells the task to stop. If drop is true, the task is also wiped and removed. The caller
@@ -90,6 +92,7 @@ func (t *task) order(drop bool) {
 	if !t.stopping {
 		t.stopping = true
 		t.unwant()
+		t.making.wipe()
 		t.wantIdentity()
 	}
 	if drop && !t.dropping {
@@ -105,6 +108,7 @@ func (t *task) told() bool { return chans.IsClosed(t.stop) }
 // returns when the task is removed or ctx ends. If ctx ends, the task stays as it is (invariant
 // I7), and live may be called again.
 func (t *task) live(ctx context.Context) {
+	endLimit := t.limitMaker(ctx)
 	if !t.ended() && t.exec == nil {
 		// The start runs in its own goroutine, so that its large stack is freed when it ends.
 		var starting sync.WaitGroup
@@ -117,6 +121,7 @@ func (t *task) live(ctx context.Context) {
 	if !t.ended() && t.exec != nil {
 		t.attend(ctx)
 	}
+	endLimit()
 	t.dropIdentity()
 	if t.ended() {
 		t.closeReadAPI()
@@ -226,6 +231,9 @@ func (t *task) start(life context.Context, yield func()) (executor.Task, error) 
 		}
 	}
 	if err := t.openReadAPI(&spec, record, policy); err != nil {
+		return nil, err
+	}
+	if err := t.a.addNext(&spec, record); err != nil {
 		return nil, err
 	}
 	wipeKey, err := t.addIdentity(&spec, record)
@@ -358,6 +366,10 @@ func (t *task) finish(exit executor.Exit, err error) {
 	case exit.Code != 0:
 		t.setExit(api.TaskState_TASK_FAILED, "failed", fmt.Sprintf("exit code %d%s", exit.Code, after), exit)
 	default:
+		if err := t.takeMade(); err != nil {
+			t.setExit(api.TaskState_TASK_FAILED, "failed", err.Error(), exit)
+			return
+		}
 		t.setExit(api.TaskState_TASK_COMPLETE, "complete"+after, "", exit)
 	}
 }
@@ -405,6 +417,8 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 		return
 	}
 	switch {
+	case state.Ended() && t.making.failure != "":
+		state, message, problem = api.TaskState_TASK_FAILED, "failed", t.making.failure
 	case state == api.TaskState_TASK_RUNNING:
 		problem = t.problem()
 	case state == api.TaskState_TASK_SHUTDOWN && t.cut != nil:

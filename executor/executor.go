@@ -44,6 +44,7 @@ type Spec struct {
 	Login   sensitive.Login // used to pull the image; the task never sees it
 
 	Identity *Identity // nil if the task has none
+	Makes    bool      // whether the task gets warden.NextDir; see Maker
 
 	// Connect connects the network namespace of a task with taskspec.NetworkOwn. Start calls it
 	// before the program runs, when the namespace has only a loopback device. netns is a path to

@@ -50,21 +50,20 @@ func CheckIdentity(serviceName string, s Spec) error {
 			return invalid("the identity's DNS name %s is repeated or out of order", name)
 		}
 	}
-	return checkIdentityDir(s)
+	return checkOwnDir(s, warden.IdentityDir, "the task's identity")
 }
 
-// checkIdentityDir refuses mounts and files at or below warden.IdentityDir. The folders above it
-// also hold warden.SecretsDir, so Check guards them.
-func checkIdentityDir(s Spec) error {
-	const whose = "the task's identity"
+// checkOwnDir refuses mounts and files at or below dir, a sibling of warden.SecretsDir. Check guards
+// the folders above both.
+func checkOwnDir(s Spec, dir, whose string) error {
 	for _, m := range s.Mounts {
-		if Within(m.Target, warden.IdentityDir) {
-			return errTaken(m, warden.IdentityDir, whose)
+		if Within(m.Target, dir) {
+			return errTaken(m, dir, whose)
 		}
 	}
 	for _, f := range slices.Concat(s.Files, s.Configs) {
-		if Within(f.Target, warden.IdentityDir) {
-			return warden.Hint(invalid("%q cannot have the target %s: %s is for %s", warden.Clip(f.Secret), warden.Clip(f.Target), warden.IdentityDir, whose), "choose another target=")
+		if Within(f.Target, dir) {
+			return warden.Hint(invalid("%q cannot have the target %s: %s is for %s", warden.Clip(f.Secret), warden.Clip(f.Target), dir, whose), "choose another target=")
 		}
 	}
 	return nil

@@ -1,5 +1,5 @@
 // Package tmpfsmount creates the read-only tmpfs on which a task finds its secrets, its configs or
-// its identity.
+// its identity, and the Dropbox in which a task leaves new values.
 //
 // The mount is built detached. It has no path on the host and belongs to no mount namespace, so
 // nobody sees it until Attach moves it into its task's namespace. That needs fsopen(2), fsmount(2)
@@ -10,7 +10,7 @@
 //
 // Invariants:
 //   - A mount is nosuid, nodev and read-only before anyone else sees it. The mount of a plan from
-//     NewPlan is also noexec.
+//     NewPlan is also noexec. Only a Dropbox stays writable.
 //   - The plan limits the mount's size and inodes. A Folder has fixed limits.
 //   - The mount is noswap if the kernel supports that (Linux 6.4).
 //   - A file gets its owner and mode before its content.

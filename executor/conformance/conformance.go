@@ -64,6 +64,7 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 		{"SecretsOfOthers", testSecretsOfOthers}, {"Configs", testConfigs}, {"Refresh", testRefresh},
 		{"SecretPaths", testSecretPaths}, {"SecretPathsRefused", testSecretPathsRefused}, {"FolderOwners", testFolderOwners}, {"Shares", testShares},
 		{"Identity", testIdentity}, {"IdentityRenewals", testIdentityRenewals}, {"IdentityRefusals", testIdentityRefusals},
+		{"Next", testNext}, {"NextRefusals", testNextRefusals}, {"NextLost", testNextLost},
 		{"Health", testHealth}, {"HealthFails", testHealthFails}, {"HealthLeavesNothing", testHealthLeavesNothing}, {"HealthAdopt", testHealthAdopt},
 		{"Volumes", testVolumes}, {"MountOverSecrets", testMountOverSecrets}, {"VolumeFill", testVolumeFill}, {"VolumeOwners", testVolumeOwners}, {"BindMounts", testBindMounts}, {"Socket", testSocket}, {"Tmpfs", testTmpfs}, {"Isolation", testIsolation}, {"SystemCalls", testSystemCalls},
 		{"LimitsVisible", testLimitsVisible}, {"MemoryLimit", testMemoryLimit}, {"PidsLimit", testPidsLimit}, {"Adopt", testAdopt}, {"Remove", testRemove}, {"Many", testMany},

@@ -10,6 +10,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/executor/internal/nextdir"
 	"warden/internal/durable"
 )
 
@@ -83,6 +84,7 @@ func (e *Executor) adopt(id string) (*task, error) {
 	}
 	t := &task{e: e, id: id, record: r, done: make(chan struct{}), running: make(chan struct{}), over: make(chan struct{})}
 	close(t.running)
+	nextdir.Adopt(&t.Holder, e.taskDir(id))
 	if r.Exit == nil {
 		if t.pidfd, err = r.findProcess(); err != nil {
 			return nil, warden.Recode(warden.CodeInternal, op, err)

@@ -65,10 +65,14 @@ func (e *Executor) giveConfigs(g *gateConn, spec executor.Spec) error {
 }
 
 // misplaced returns a clearer error if err means that the engine could not mount a config, or the
-// placeholder of a secret or an identity, at its target. Otherwise it returns err.
+// placeholder of a secret or a folder, at its target. Otherwise it returns err.
 func misplaced(spec executor.Spec, err error) error {
-	if text := err.Error(); spec.Identity != nil && strings.Contains(text, warden.IdentityDir) && (strings.Contains(text, "not a directory") || strings.Contains(text, "inside /proc")) {
-		return mounts.ErrIdentityPath
+	text := err.Error()
+	for _, dir := range ownFolders(spec) {
+		blocked := strings.Contains(text, "not a directory") || strings.Contains(text, "inside /proc")
+		if blocked && dir != warden.SecretsDir && strings.Contains(text, dir) {
+			return mounts.Blocked(dir)
+		}
 	}
 	_, apart := executor.SplitSecrets(spec.Secrets)
 	for _, f := range slices.Concat(spec.Configs, apart) {

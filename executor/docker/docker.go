@@ -58,6 +58,7 @@ import (
 	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/internal/gate"
+	"warden/executor/internal/nextdir"
 	"warden/executor/mounts"
 	"warden/executor/refresh"
 	"warden/internal/durable"
@@ -165,7 +166,7 @@ func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task
 	op := "starting task " + spec.TaskID
 	plan, err := check(spec)
 	if err == nil {
-		err = refresh.CheckIdentity(spec.Identity, e.mounts)
+		err = cmp.Or(refresh.CheckIdentity(spec.Identity, e.mounts), nextdir.Check(spec, e.mounts))
 	}
 	if err != nil {
 		return nil, warden.Wrap(op, err)
@@ -316,6 +317,7 @@ func (e *Executor) launch(ctx context.Context, spec executor.Spec, plan plan, im
 	g.hasOwnUID = uid != 0
 	t := &task{e: e, id: spec.TaskID, pidfd: g.pidfd, done: make(chan struct{}), running: make(chan struct{}), over: make(chan struct{})}
 	if err := e.release(ctx, g, t, id, img, plan, spec, sources); err != nil {
+		t.DropNext()
 		close(t.over)
 		return nil, err
 	}
@@ -385,6 +387,9 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 		return err
 	}
 	if err := e.giveIdentity(g, spec, places); err != nil {
+		return err
+	}
+	if err := t.giveNext(g, spec, places); err != nil {
 		return err
 	}
 	if err := e.placeFiles(g, spec, places); err != nil {

@@ -13,13 +13,16 @@ import (
 	"warden/tmpfsmount"
 )
 
-// ownFolders returns the folders in which the daemon mounts the task's secrets and its identity.
+// ownFolders returns the folders that the daemon mounts: for secrets, an identity and a maker.
 func ownFolders(spec executor.Spec) (all []string) {
 	if together, _ := executor.SplitSecrets(spec.Secrets); len(together) > 0 {
 		all = append(all, warden.SecretsDir)
 	}
 	if spec.Identity != nil {
 		all = append(all, warden.IdentityDir)
+	}
+	if spec.Makes {
+		all = append(all, warden.NextDir)
 	}
 	return all
 }
@@ -59,7 +62,7 @@ func (e *Executor) placeFiles(g *gateConn, spec executor.Spec, places *mounts.Ta
 		return nil
 	}
 	// The engine has placed the configs, and those of an older service need no further check.
-	if len(apart)+len(spec.Mounts) == 0 && spec.Identity == nil && spec.Container.Edition < warden.EditionsVersion {
+	if len(apart)+len(spec.Mounts) == 0 && spec.Identity == nil && !spec.Makes && spec.Container.Edition < warden.EditionsVersion {
 		return nil
 	}
 	o, err := g.owner()

@@ -22,6 +22,7 @@ import (
 	"warden/executor"
 	"warden/executor/health"
 	"warden/executor/internal/gate"
+	"warden/executor/internal/nextdir"
 	"warden/executor/internal/runner"
 	"warden/executor/refresh"
 	"warden/internal/durable"
@@ -69,6 +70,8 @@ type record struct {
 // task implements executor.Task. The fields e and id, and all fields of record except Engine,
 // StopBy and Exit, are set before the task is shared and never change.
 type task struct {
+	nextdir.Holder
+
 	e  *Executor
 	id string
 	// pidfd refers to the container's process 1. It is nil if that process had already exited when
@@ -451,6 +454,7 @@ func stopSignal(text string) unix.Signal {
 // Remove kills the task and deletes its container, anonymous volumes, log and record. It is
 // idempotent.
 func (t *task) Remove(ctx context.Context) error {
+	t.DropNext()
 	if err := t.Stop(ctx, 0); err != nil {
 		return err
 	}

@@ -97,9 +97,9 @@ func (t *Targets) collides(f File, real string) string {
 			return "the mount at " + warden.Clip(t.taken[at])
 		}
 	}
-	// A config of an older service may cover another file, but not a file of the identity.
-	inIdentity := slices.Contains(t.Files, warden.IdentityDir) && taskspec.Within(real, warden.IdentityDir)
-	if !f.IsSecret && f.Edition < warden.EditionsVersion && !inIdentity {
+	// A config of an older service may cover another file, but none of the identity or a maker.
+	inFolder := slices.ContainsFunc(t.Files, func(dir string) bool { return dir != warden.SecretsDir && taskspec.Within(real, dir) })
+	if !f.IsSecret && f.Edition < warden.EditionsVersion && !inFolder {
 		return ""
 	}
 	for _, dir := range t.Files {

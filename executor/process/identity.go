@@ -32,16 +32,6 @@ func (j job) sealIdentity(mount *os.File, u user) error {
 	return tmpfsmount.Folder{Mount: mount}.Seal(uid, gid)
 }
 
-// identity attaches the folder of the task's identity, if the task has one. The calling process
-// must already have the task's root and mounts.
-func (b *builder) identity(j initJob) {
-	if b.err == nil && j.IdentityFD != 0 {
-		mount := os.NewFile(uintptr(j.IdentityFD), "identity")
-		defer mount.Close()
-		b.err = b.targets.AttachIdentity(mount, b.unlock)
-	}
-}
-
 // ResumeIdentity implements executor.Identified.
 func (t *task) ResumeIdentity(ctx context.Context) (executor.IdentityFiles, *os.File, error) {
 	withInit := func(f func(refresh.Init) error) error {

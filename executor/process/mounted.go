@@ -66,16 +66,19 @@ func closeAll(files []*os.File) {
 	}
 }
 
-// mounts attaches the task's mounts, and then its identity. The calling process must already have
-// the task's root. With strict confinement, owner becomes the owner of new volumes and tmpfs
-// mounts, because such a task cannot change owners itself. hasSecrets says whether
-// warden.SecretsDir will be mounted.
+// mounts attaches the task's mounts, and then its identity and warden.NextDir. The calling process
+// must already have the task's root. With strict confinement, owner becomes the owner of new
+// volumes and tmpfs mounts, because such a task cannot change owners itself. hasSecrets says
+// whether warden.SecretsDir will be mounted.
 func (b *builder) mounts(j initJob, owner user, isStrict, hasSecrets bool) {
 	if hasSecrets {
 		b.targets.Files = []string{warden.SecretsDir}
 	}
 	if j.IdentityFD != 0 {
 		b.targets.Files = append(b.targets.Files, warden.IdentityDir)
+	}
+	if j.NextFD != 0 {
+		b.targets.Files = append(b.targets.Files, warden.NextDir)
 	}
 	for _, m := range j.Mounted {
 		if b.err != nil {
@@ -97,7 +100,17 @@ func (b *builder) mounts(j initJob, owner user, isStrict, hasSecrets bool) {
 			b.err = mounts.Memory(m.Mount, 0, 0)
 		}
 	}
-	b.identity(j)
+	b.ownFolder(warden.IdentityDir, j.IdentityFD)
+	b.ownFolder(warden.NextDir, j.NextFD)
+}
+
+// ownFolder attaches the detached mount fd at dir, unless fd is 0.
+func (b *builder) ownFolder(dir string, fd int) {
+	if b.err == nil && fd != 0 {
+		mount := os.NewFile(uintptr(fd), dir)
+		defer mount.Close()
+		b.err = b.targets.AttachFolder(dir, mount, b.unlock)
+	}
 }
 
 func (m mounted) attach(owner user, isStrict bool) error {

@@ -65,6 +65,7 @@ import (
 	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/health"
+	"warden/executor/internal/nextdir"
 	"warden/executor/internal/runner"
 	"warden/executor/mounts"
 	"warden/executor/refresh"
@@ -300,7 +301,7 @@ func (e *Executor) job(spec executor.Spec) (job, error) {
 	if err := e.checkContainer(spec.Program); err != nil {
 		return job{}, err
 	}
-	if err := refresh.CheckIdentity(spec.Identity, e.mounts); err != nil {
+	if err := cmp.Or(refresh.CheckIdentity(spec.Identity, e.mounts), nextdir.Check(spec, e.mounts)); err != nil {
 		return job{}, err
 	}
 	if len(spec.Mounts) > 0 && e.mounts != tmpfsmount.Detached {
@@ -429,6 +430,12 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		defer identity.Mount.Close()
 		j.IdentityOwner = &identityOwner{id.UID, id.GID}
 	}
+	var next *os.File
+	if j.Makes = spec.Makes; j.Makes {
+		if next, err = nextdir.Open(&t.Holder, j.Dir); err != nil {
+			return nil, err
+		}
+	}
 	jobR, jobW, err := os.Pipe()
 	if err != nil {
 		return nil, warden.Recode(warden.CodeInternal, op, err)
@@ -443,7 +450,7 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		hold = lock
 	}
 	cmd := &exec.Cmd{Path: e.self, Args: []string{"warden", superviseVerb, j.TaskID}, Dir: "/", Env: []string{"GOMAXPROCS=1"}, Stderr: stderr,
-		ExtraFiles: []*os.File{jobR, reportW, lock, hold, checks, commands, identity.Mount}, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
+		ExtraFiles: []*os.File{jobR, reportW, lock, hold, checks, commands, identity.Mount, next}, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	err = cmd.Start()
 	jobR.Close()
 	reportW.Close()
@@ -624,6 +631,7 @@ func (e *Executor) adopt(ctx context.Context, id string) (*task, error) {
 		return nil, t.wipe()
 	}
 	t.idBase, t.pid, t.netns, t.grace, t.exposed = r.IDBase, r.PID, r.Netns, r.StopGrace, r.Exposed
+	nextdir.Adopt(&t.Holder, t.dir)
 	if r.Cgroup != nil {
 		t.cgroup = *r.Cgroup
 	}

@@ -27,13 +27,14 @@ import (
 
 // File descriptors that a supervisor inherits, in addition to 0, 1 and 2.
 const (
-	jobFD      = 3 // carries the job from the daemon
-	reportFD   = 4 // carries reports to the daemon
-	lockFD     = 5 // the lock file, already locked
-	holdFD     = 6 // Unpacked.Hold
-	checksFD   = 7 // the socket for health checks, if any
-	execFD     = 8 // the socket for commands
-	identityFD = 9 // the detached mount with the identity, if any
+	jobFD      = 3  // carries the job from the daemon
+	reportFD   = 4  // carries reports to the daemon
+	lockFD     = 5  // the lock file, already locked
+	holdFD     = 6  // Unpacked.Hold
+	checksFD   = 7  // the socket for health checks, if any
+	execFD     = 8  // the socket for commands
+	identityFD = 9  // the detached mount with the identity, if any
+	nextFD     = 10 // the detached mount for warden.NextDir, if any
 )
 
 // drainTime is how long a supervisor keeps reading output after the task's processes have ended. It
@@ -48,7 +49,7 @@ func supervise() int {
 	signal.Notify(orders, unix.SIGTERM, scopeSignal)
 	_ = unix.Umask(0o077)
 	daemon := os.NewFile(reportFD, "report")
-	for _, fd := range []int{jobFD, reportFD, lockFD, holdFD, checksFD, execFD, identityFD} {
+	for _, fd := range []int{jobFD, reportFD, lockFD, holdFD, checksFD, execFD, identityFD, nextFD} {
 		unix.CloseOnExec(fd)
 	}
 	if err := hide(); err != nil {
@@ -183,6 +184,12 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 		defer identity.Close()
 		ij.IdentityFD = initMountFD + len(inherited)
 		inherited = append(inherited, identity)
+	}
+	if s.job.Makes {
+		next := os.NewFile(nextFD, "next")
+		defer next.Close()
+		ij.NextFD = initMountFD + len(inherited)
+		inherited = append(inherited, next)
 	}
 	toInit, err := s.spawn(log, inherited...)
 	closeAll(trees)

@@ -15,6 +15,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/health"
+	"warden/executor/internal/nextdir"
 	"warden/executor/refresh"
 	"warden/internal/chans"
 	"warden/internal/host"
@@ -25,8 +26,11 @@ import (
 // the daemon kills the supervisor.
 const killSlack = 15 * time.Second
 
-// task implements executor.Task. All fields except exit are set before the task is shared.
+// task implements executor.Task. All fields except exit and Holder are set before the task is
+// shared.
 type task struct {
+	nextdir.Holder
+
 	e       *Executor
 	id, dir string
 	idBase  uint32
@@ -231,6 +235,7 @@ func (t *task) Remove(ctx context.Context) error {
 // wipe removes the task's cgroup and directory. It renames the directory first, so that a later
 // Adopt never finds a partly deleted task.
 func (t *task) wipe() error {
+	t.DropNext()
 	if err := t.cgroup.remove(); err != nil {
 		return err
 	}

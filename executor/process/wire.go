@@ -53,6 +53,7 @@ type job struct {
 	Exposed      []string       // the ports that the image declares
 
 	IdentityOwner *identityOwner // nil if the task has no identity
+	Makes         bool           // whether the task gets warden.NextDir
 
 	hold      *os.File // keeps the image on the node while the supervisor has it open
 	FromImage bool     // whether the root is an image rather than the host's files
@@ -90,6 +91,7 @@ type initJob struct {
 	SecretsDir string
 	ConfigsFD  bool
 	IdentityFD int // init's descriptor of the mount with the identity, or 0
+	NextFD     int // init's descriptor of the mount for warden.NextDir, or 0
 	// Configs lists the targets of the configs. In the mount with the configs, each file is named
 	// after its index in this list.
 	Configs      []string
