@@ -51,6 +51,9 @@ func (e *Edit) CreateValue(config bool, r *api.CreateSecretRequest) (*Value, err
 // SetValue gives a secret or config the value and the labels of the request. It adds a version
 // unless the newest version is known to have the value. It generates a value only for a new secret.
 func (e *Edit) SetValue(config bool, r *api.CreateSecretRequest) (*Value, error) {
+	if r.RotateEveryNs != 0 {
+		return nil, e.noPeriod()
+	}
 	o, listed := valueObject(config, r.Name), e.charter.Value(config, r.Name, 0)
 	if err := e.checkZones(o, r.Zones); err != nil {
 		return nil, err
@@ -67,11 +70,20 @@ func (e *Edit) SetValue(config bool, r *api.CreateSecretRequest) (*Value, error)
 // RotateValue adds a version to a listed secret or config, unless the newest version is known to
 // have the value. It generates only one value for each request ID.
 func (e *Edit) RotateValue(config bool, r *api.RotateSecretRequest, requestID string) (*Value, error) {
+	if r.GetRotateEveryNs() != 0 {
+		return nil, e.noPeriod()
+	}
 	o, listed := valueObject(config, r.Reference), e.charter.Value(config, r.Reference, 0)
 	if listed == nil {
 		return nil, e.unlisted(o.String())
 	}
 	return e.put(&api.ValueLine{Config: config, Name: listed.Name, Labels: listed.Labels, Templated: listed.Templated}, r.Data, r.Generate, requestID)
+}
+
+// noPeriod refuses a secret that the leader would rotate.
+func (e *Edit) noPeriod() error {
+	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %s is guarded, so only its signers can rotate a secret", e.charter.Zone()),
+		"leave out --rotate-every, and let a signer's CI system run `wardenctl secret rotate --generate` on a schedule")
 }
 
 // put completes and lists the line, with data or with a value that put generates as asked.

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"time"
 
 	"warden"
@@ -33,5 +34,9 @@ func checkRounds(v *store.View, op string, spec *api.ServiceSpec) error {
 	task := (&api.Service{Spec: spec}).RoundSpec(func(name string) *api.Secret {
 		return &api.Secret{Id: name, CurrentVersion: 1, Login: v.SecretByName(name).GetLogin()}
 	}).Values(v.ApplyVersion())
-	return warden.Recode(warden.CodeInvalid, op, taskspec.Check(task))
+	var nextDir error
+	if spec.Task.Makes != nil {
+		nextDir = taskspec.CheckNextDir(task)
+	}
+	return warden.Recode(warden.CodeInvalid, op, cmp.Or(taskspec.Check(task), nextDir))
 }
