@@ -157,12 +157,13 @@ func takeValues(x *tx, s *api.Service, t *api.Task) error {
 	return nil
 }
 
-// made checks a maker like a rotation of each of its secrets.
-func (g *guard) made(m *api.Making) error {
-	for _, name := range m.Names() {
+// made checks a maker like a rotation of each of its secrets. checkMade refuses the secrets of other
+// zones.
+func (g *guard) made(t *api.TaskSpec) error {
+	for _, name := range t.GetMakes().Names() {
 		// A maker may follow its own secrets, so each secret is checked only once.
 		secret := first[*api.Secret](g.txn, api.Kind_KIND_SECRET, byName, name)
-		if secret == nil || slices.Contains(g.checking, name) {
+		if !slices.Contains(secret.GetZones(), t.GetZone()) || slices.Contains(g.checking, name) {
 			continue
 		}
 		g.checking = append(g.checking, name)

@@ -149,7 +149,7 @@ func (g *guard) taskSpec(t *api.TaskSpec) error {
 	if g.version() < warden.RoundsVersion {
 		return nil
 	}
-	return g.made(t.GetMakes())
+	return g.made(t)
 }
 
 // fileOf returns the secret or config that the reference names, or nil.

@@ -24,6 +24,7 @@ import (
 // PlanMade adds to c the operations that give a maker its secrets. A missing secret is created
 // without a value. A secret without zones is limited to the maker's zone.
 func PlanMade(s *core.Call, c *core.Change, v *store.View, op string, t *api.TaskSpec) error {
+	var ops []*api.Operation
 	for _, name := range t.GetMakes().Names() {
 		now, isSeed := v.SecretByName(name), name == t.Makes.Seed
 		next := &api.Secret{Id: s.Request.NewID(s.ClusterID+"/"+name, api.Kind_KIND_SECRET), Name: name, Zones: []string{t.Zone}}
@@ -45,16 +46,18 @@ func PlanMade(s *core.Call, c *core.Change, v *store.View, op string, t *api.Tas
 			next.CurrentVersion = 1
 		}
 		if pretend || len(now.GetZones()) == 0 {
-			c.Ops = append(c.Ops, store.Put(next, now.GetMeta().GetVersion()))
+			ops = append(ops, store.Put(next, now.GetMeta().GetVersion()))
 		}
 		if pretend {
 			version, err := seal(v, next, 1, []byte{0})
 			if err != nil {
 				return warden.Wrap(op, err)
 			}
-			c.Ops = append(c.Ops, store.Put(version, 0))
+			ops = append(ops, store.Put(version, 0))
 		}
 	}
+	// The secrets come first. If the name of one is taken in a hidden zone, the refusal says only that.
+	c.Ops = append(ops, c.Ops...)
 	return nil
 }
 

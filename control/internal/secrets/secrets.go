@@ -473,7 +473,11 @@ func VersionsOf(s *api.Secret, spec *api.TaskSpec) []uint64 {
 // them only if no service uses the secret.
 func SecretUsers(v *store.View, s *api.Secret) *api.SecretUsers {
 	u := &api.SecretUsers{Versions: uint32(len(v.SecretVersions(s.Id)))}
-	for sv := range v.ServicesBySecret(s.Id) {
+	services := slices.Collect(v.ServicesBySecret(s.Id))
+	if maker := makerOf(v, s); maker != nil && !slices.ContainsFunc(services, func(sv *api.Service) bool { return sv.Id == maker.Id }) {
+		services = append(services, maker)
+	}
+	for _, sv := range services {
 		u.Services++
 		at, _ := slices.BinarySearch(u.Names, sv.Spec.GetName())
 		u.Names = slices.Insert(u.Names, at, sv.Spec.GetName())

@@ -56,10 +56,15 @@ type Wait struct {
 	patience time.Duration // time allowed without progress; if 0, only Ctx ends the wait
 }
 
+func newWait(ctx context.Context, c *cli.Run) *Wait {
+	w := &Wait{Ctx: ctx, Screen: ui.TerminalOf(c.Stderr)}
+	w.Attended = w.Screen != nil && ui.TerminalOf(c.Stdin) != nil && ui.TerminalOf(c.Stdout.W) != nil
+	return w
+}
+
 // Begin starts a wait. It returns nil if the command should not wait.
 func (a *Flags) Begin(ctx context.Context, d *cli.Daemon) *Wait {
-	w := &Wait{Ctx: ctx, Screen: ui.TerminalOf(a.C.Stderr)}
-	w.Attended = w.Screen != nil && ui.TerminalOf(a.C.Stdin) != nil && ui.TerminalOf(a.C.Stdout.W) != nil
+	w := newWait(ctx, a.C)
 	if a.detach && (a.cmd.Flags().Changed("detach") || !w.Attended) {
 		return nil
 	}
