@@ -159,13 +159,13 @@ func TestAMakerMayWriteNothing(t *testing.T) {
 func TestBadOutputFailsAMaker(t *testing.T) {
 	full := bytes.Repeat([]byte("canary.."), warden.SecretBytesMax/8+1)
 	for want, write := range map[string]func(dir string) error{
-		`reading /run/next: "a" is a symbolic link`: func(dir string) error { return os.Symlink("/etc/passwd", dir+"/a") },
-		`"a" is a folder`:       func(dir string) error { return os.Mkdir(dir+"/a", 0o700) },
-		`"a" is a pipe`:         func(dir string) error { return syscall.Mkfifo(dir+"/a", 0o600) },
-		`"\n" is not a secret`:  files("a\n", []byte("canary")),
-		`"a" is empty`:          files("a", nil),
-		`bytes; the limit`:      files("a", full),
-		`bytes together; the l`: files("abcdefghijklmnopqrstuvwxyz"[:warden.MadeBytesMax/warden.SecretBytesMax+1], full[:warden.SecretBytesMax]),
+		`"a" is a symbolic link`: func(dir string) error { return os.Symlink("/etc/passwd", dir+"/a") },
+		`"a" is a folder`:        func(dir string) error { return os.Mkdir(dir+"/a", 0o700) },
+		`"a" is a pipe`:          func(dir string) error { return syscall.Mkfifo(dir+"/a", 0o600) },
+		`"\n" is not a secret`:   files("a\n", []byte("canary")),
+		`"a" is empty`:           files("a", nil),
+		`bytes; the limit`:       files("a", full),
+		`bytes together; the l`:  files("abcdefghijklmnopqrstuvwxyz"[:warden.MadeBytesMax/warden.SecretBytesMax+1], full[:warden.SecretBytesMax]),
 	} {
 		m := newMaker(t, "host")
 		m.end(0, write)

@@ -122,7 +122,9 @@ func wanted(v view, nodeID, leafZone string, broken map[version]string) (assignm
 		if len(want.tasks) >= warden.AssignTasksMax {
 			break
 		}
-		if task.GetDesiredState() == api.TaskState_TASK_RUNNING {
+		// A node wipes the values of a maker's complete task when it is told to stop the task.
+		holdsValues := task.GetSpec().GetMakes() != nil && task.GetStatus().GetState() == api.TaskState_TASK_COMPLETE
+		if task.GetDesiredState() == api.TaskState_TASK_RUNNING && !holdsValues {
 			task = api.Clone(task)
 			// The node must not start an ended task again, whatever its own state of the task is.
 			task.DesiredState = api.TaskState_TASK_SHUTDOWN
@@ -143,8 +145,8 @@ func deliverable(v view, node *api.Node, task *api.Task, known func(string) bool
 	if setting := tooNew(node, task); setting != "" {
 		return nil, "the node's daemon is too old for " + setting
 	}
-	if task.GetDesiredState() != api.TaskState_TASK_RUNNING {
-		return nil, "" // A task that must stop needs no secrets.
+	if task.GetDesiredState() != api.TaskState_TASK_RUNNING || task.GetStatus().GetState().Ended() {
+		return nil, "" // A task that must stop or has ended needs no secrets.
 	}
 	needs := map[version]int{}
 	for _, ref := range task.GetSpec().Files() {
