@@ -24,8 +24,8 @@ func CheckSchedule(s *api.Schedule, now time.Time) error {
 	return err
 }
 
-// nextRun returns the first time of a cron schedule that follows after. If the clocks go back, a
-// job with fixed hours runs only in the first of the two equal hours.
+// nextRun returns the first time of a cron schedule that follows after. A schedule for all hours
+// follows the real time when the clocks change.
 func nextRun(s *api.Schedule, after time.Time) (time.Time, error) {
 	const syntax = `write minute, hour, day, month and weekday, such as "30 4 * * mon-fri", or a word such as @daily`
 	refuse := func(hint, format string, args ...any) (time.Time, error) {
@@ -46,13 +46,14 @@ func nextRun(s *api.Schedule, after time.Time) (time.Time, error) {
 	if !isCron {
 		return refuse("give a period with --every", "the schedule %q is not in cron's syntax", warden.Clip(s.Cron))
 	}
-	const allHours = 1<<24 - 1
-	// The 29th of February may be eight years away.
 	own := *times
-	own.Location, own.MaxSearchYears = zone, 9
-	next := own.Next(after.In(zone))
-	for own.Hour&allHours != allHours && !next.IsZero() && repeated(next) {
-		next = own.Next(next)
+	own.MaxSearchYears = 9 // The 29th of February may be eight years away.
+	var next time.Time
+	if allHours := uint64(1<<24 - 1); own.Hour&allHours == allHours {
+		own.Location = zone
+		next = own.Next(after)
+	} else {
+		next = nextOnWall(own, after.In(zone))
 	}
 	if next.IsZero() {
 		return refuse(syntax, "the schedule %q names no day that exists", warden.Clip(s.Cron))
@@ -60,10 +61,20 @@ func nextRun(s *api.Schedule, after time.Time) (time.Time, error) {
 	return next, nil
 }
 
-// repeated reports whether the clocks of t's zone have shown the same time shortly before.
-func repeated(t time.Time) bool {
-	change, _ := t.ZoneBounds()
-	_, before := change.Add(-time.Second).Zone()
-	_, now := t.Zone()
-	return !change.IsZero() && t.Sub(change) < time.Duration(before-now)*time.Second
+// nextOnWall returns the first time after the given one at which the clocks of its zone show a time
+// of the schedule, or the zero time. Each such time counts once, even if the clocks skip it or show
+// it twice. The library alone would lose a run where the clocks skip midnight.
+func nextOnWall(times cron.SpecSchedule, after time.Time) time.Time {
+	in := func(t time.Time, zone *time.Location) time.Time {
+		return time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), t.Second(), 0, zone)
+	}
+	times.Location = time.UTC
+	for wall := times.Next(in(after, time.UTC)); !wall.IsZero(); wall = times.Next(wall) {
+		next := in(wall, after.Location())
+		// time.Date may put a skipped time before the change of the clocks.
+		if next = next.Add(max(0, wall.Sub(in(next, time.UTC)))); next.After(after) {
+			return next
+		}
+	}
+	return time.Time{}
 }

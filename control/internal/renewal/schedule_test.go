@@ -29,7 +29,10 @@ func TestNextRun(t *testing.T) {
 		{"a day and a weekday mean either", "0 0 13 * fri", "", "2027-01-05T00:00:00Z", "2027-01-08T00:00:00Z"},
 		{"a leap day", "0 0 29 2 *", "", "2096-03-01T00:00:00Z", "2104-02-29T00:00:00Z"},
 		{"a skipped hour still gets its run", "30 2 * * *", "Europe/Berlin", "2027-03-27T12:00:00Z", "2027-03-28T01:30:00Z"},
-		{"a repeated hour gets one run", "30 2 * * *", "Europe/Berlin", "2027-10-31T00:30:00Z", "2027-11-01T01:30:00Z"},
+		{"so does a skipped midnight", "@daily", "America/Santiago", "2027-09-04T12:00:00Z", "2027-09-05T04:00:00Z"},
+		{"a repeated hour gets a run", "30 1 * * *", "America/New_York", "2027-11-06T12:00:00Z", "2027-11-07T05:30:00Z"},
+		{"but no second run", "30 1 * * *", "America/New_York", "2027-11-07T05:30:00Z", "2027-11-08T06:30:00Z"},
+		{"nor does it east of Greenwich", "30 2 * * *", "Europe/Berlin", "2027-10-31T01:30:00Z", "2027-11-01T01:30:00Z"},
 		{"an hourly job runs in both hours", "30 * * * *", "Europe/Berlin", "2027-10-31T00:30:00Z", "2027-10-31T01:30:00Z"},
 	} {
 		got, err := nextRun(&api.Schedule{Cron: c.cron, TimeZone: c.zone}, at(t, c.after))
