@@ -292,3 +292,25 @@ func TestATaskThatHasRunAndIsGoneIsNoRefusal(t *testing.T) {
 		t.Errorf("the node's refusal = %q, want none", got)
 	}
 }
+
+func TestAManagerCannotTurnASecretIntoAVariable(t *testing.T) {
+	g := newGuarded(t)
+	spec, value := g.withSecret("web", "true")
+	g.sendCharter()
+	task := taskOf(spec)
+	task.Spec.Secrets[0].Env = "KEY"
+	g.want(task, "have not signed this spec", value)
+}
+
+func TestAGuardedNodeRunsNoMaker(t *testing.T) {
+	g := newGuarded(t)
+	spec := g.Spec("maker", "true")
+	spec.Task.Makes = &api.Making{Secrets: []string{"db"}}
+	g.Order(spec)
+	g.sendCharter()
+	task := taskOf(spec)
+	g.want(task, "makes secrets")
+	if _, err := g.client.Collect(t.Context(), &api.CollectRequest{TaskId: task.Id}); err == nil || !strings.Contains(err.Error(), "does not let a manager") {
+		t.Errorf("Collect() = %v, want a refusal", err)
+	}
+}

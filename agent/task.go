@@ -444,6 +444,9 @@ func (t *task) spec(record *api.Task) (executor.Spec, error) {
 	s := record.GetSpec()
 	t.opened = nil
 	values, err := taskspec.Expand(s.Values(0), record.Facts())
+	if err == nil {
+		err = taskspec.CheckSecretEnv(values)
+	}
 	if err != nil {
 		return executor.Spec{}, err
 	}
@@ -479,7 +482,8 @@ func (t *task) files(refs []*api.SecretReference, noun string, mode uint32, byte
 				return files, err
 			}
 		}
-		files = append(files, executor.SecretFile{Target: ref.GetTarget(), UID: ref.GetUid(), GID: ref.GetGid(), Mode: cmp.Or(ref.GetMode(), mode), Data: data, Signal: ref.GetSignal()})
+		files = append(files, executor.SecretFile{Target: ref.GetTarget(), UID: ref.GetUid(), GID: ref.GetGid(), Mode: cmp.Or(ref.GetMode(), mode),
+			Data: data, Signal: ref.GetSignal(), Env: ref.GetEnv()})
 		if total += data.Len(); total > bytesMax {
 			return files, tooLarge("the sum of the task's %ss", noun)
 		}

@@ -49,3 +49,19 @@ func TestZoneGrants(t *testing.T) {
 		t.Errorf("the task has Setuid %t and the capabilities %q, want true and no SYS_CHROOT", got.Setuid, got.Capabilities())
 	}
 }
+
+func TestANodeRejectsAForbiddenSecretVariable(t *testing.T) {
+	var task *api.Task
+	c := newCluster(t, func(c *cluster) []*api.Object {
+		c.taskPolicy, c.node.Description = &api.TaskPolicy{SecretEnvForbidden: true}, &api.NodeDescription{ApplyVersion: warden.ApplyVersion}
+		secret := c.secret("db", "canary")
+		task = c.task("host", secret[0].GetSecret().GetId())
+		task.Spec.Secrets[0].Env = "DB"
+		return append(secret, store.Wrap(task))
+	})
+	c.run()
+	c.awaitState(task.Id, api.TaskState_TASK_REJECTED)
+	if got := c.store.View().Task(task.Id).GetStatus().GetError(); !strings.Contains(got, "does not allow secrets as environment variables") {
+		t.Errorf("the task's error is %q, want the zone's rule", got)
+	}
+}

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"fmt"
+	"maps"
 
 	"warden"
 	"warden/api"
@@ -32,8 +33,13 @@ func expandFiles(spec *executor.Spec, record *api.Task) error {
 		total := 0
 		for i, ref := range refs {
 			if ref.GetTemplated() {
-				result, err := taskspec.Template{Text: texts[ref.GetTarget()], Secret: noun == "secret"}.Expand(from)
+				template := taskspec.Template{Text: texts[ref.GetTarget()], Secret: noun == "secret"}
+				result, err := template.Expand(from)
+				if err == nil && ref.GetEnv() != "" {
+					err = checkSteady(template, from, s)
+				}
 				if err != nil {
+					clear(result)
 					return warden.Wrap(fmt.Sprintf("expanding version %d of %s %q", ref.GetVersion(), noun, ref.GetSecretName()), err)
 				}
 				replaced, files[i].Data = append(replaced, files[i].Data), sensitive.New(result)
@@ -65,6 +71,23 @@ func expandFiles(spec *executor.Spec, record *api.Task) error {
 		}
 	}
 	spec.Configs = plain
+	return nil
+}
+
+// checkSteady refuses a template for a variable if the template inserts a file that is replaced in
+// place. The variable would keep the old value without notice.
+func checkSteady(template taskspec.Template, from taskspec.Sources, s *api.TaskSpec) error {
+	from.Secrets, from.Configs = maps.Clone(from.Secrets), maps.Clone(from.Configs)
+	for _, ref := range s.Files() {
+		if !ref.InPlace() {
+			continue
+		}
+		delete(from.Secrets, ref.GetTarget())
+		delete(from.Configs, ref.GetTarget())
+		if _, err := template.Size(from); err != nil {
+			return invalid("it has env= and inserts %q, which therefore needs on-change=restart", ref.GetSecretName())
+		}
+	}
 	return nil
 }
 

@@ -85,3 +85,18 @@ func TestNodeRejectsItsOwnHostname(t *testing.T) {
 		t.Errorf("spec() = %v, and managers see the host name %q; want a refusal, no host name and no volume", err, record.Hostname())
 	}
 }
+
+func TestATemplateForAVariableInsertsNothingThatChangesInPlace(t *testing.T) {
+	for template, want := range map[string]string{`db://{{secret "pw"}}`: "", `{{config "plain"}}`: `inserts "plain"`} {
+		task, record := templated(template)
+		s, url := record.Spec, record.Spec.Configs[0]
+		url.Env, s.Configs[1].OnChange = "URL", api.OnChange_ON_CHANGE_NONE
+		s.Secrets, s.Configs = append(s.Secrets, url), s.Configs[1:]
+		spec, err := task.spec(record)
+		if want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+			t.Errorf("spec() with %s = %v, want %q", template, err, want)
+		} else if want == "" && (err != nil || spec.Secrets[1].Env != "URL" || contents(spec.Secrets)[1] != "/etc/conf=db://hush") {
+			t.Errorf("spec() with %s = %q, %v, want the result as the variable URL", template, contents(spec.Secrets), err)
+		}
+	}
+}

@@ -10,7 +10,8 @@ import (
 
 // Values converts the policy to the type that package taskspec uses.
 func (p *TaskPolicy) Values() taskspec.Policy {
-	return taskspec.Policy{Strict: p.GetConfinement() == Confinement_CONFINEMENT_STRICT, CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), Images: p.GetImages(), BindMounts: p.GetBindMounts(),
+	return taskspec.Policy{NoSecretEnv: p.GetSecretEnvForbidden(),
+		Strict: p.GetConfinement() == Confinement_CONFINEMENT_STRICT, CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), Images: p.GetImages(), BindMounts: p.GetBindMounts(),
 		Setuid: p.GetSetuidAllowed(), ReadAPI: p.GetReadApi(), IdentityDNS: p.GetIdentityDns()}
 }
 
@@ -20,6 +21,10 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 	if applyVersion < warden.ReadAPIVersion && p.GetReadApi() {
 		p = Clone(p)
 		p.ReadApi = false
+	}
+	if applyVersion < warden.SecretEnvVersion && p.GetSecretEnvForbidden() {
+		p = Clone(p)
+		p.SecretEnvForbidden = false
 	}
 	added := p.GetCapabilityAdd()
 	if applyVersion >= warden.PrivilegesVersion || slices.Contains(added, "SYS_CHROOT") || slices.Contains(added, "ALL") {
@@ -50,11 +55,24 @@ func (p *TaskPolicy) CheckAt(applyVersion uint32, spec, had *TaskSpec) error {
 }
 
 func checkPolicy(p taskspec.Policy, spec, had *TaskSpec, dnsNames []string) error {
+	if err := checkSecretEnv(p, spec, had); err != nil {
+		return err
+	}
 	zone, now := spec.GetZone(), spec.program()
 	if had == nil || had.GetZone() != zone {
 		return cmp.Or(p.Check(zone, now, nil), p.CheckDNSNames(zone, dnsNames, nil))
 	}
 	return cmp.Or(p.Check(zone, now, new(had.program())), p.CheckDNSNames(zone, dnsNames, had.GetIdentity().GetDnsNames()))
+}
+
+func checkSecretEnv(p taskspec.Policy, spec, had *TaskSpec) error {
+	if !p.NoSecretEnv {
+		return nil
+	}
+	if had.GetZone() != spec.GetZone() {
+		had = nil
+	}
+	return p.CheckSecretEnv(spec.GetZone(), filesOf(spec.GetSecrets()), filesOf(had.GetSecrets()))
 }
 
 // GivesReadAPI reports whether a task with this spec gets the read-only API of its zone.

@@ -100,7 +100,7 @@ func (h *HealthCheck) values() taskspec.Health {
 func filesOf(refs []*SecretReference) (files []taskspec.File) {
 	for _, r := range refs {
 		files = append(files, taskspec.File{Secret: r.GetSecretName(), Target: r.GetTarget(), UID: r.GetUid(), GID: r.GetGid(), Mode: r.GetMode(),
-			OnChange: r.GetOnChange().Word(), Signal: r.GetSignal()})
+			OnChange: r.GetOnChange().Word(), Signal: r.GetSignal(), Env: r.GetEnv()})
 	}
 	return files
 }

@@ -109,6 +109,7 @@ func sameSecrets(a, b []*SecretReference) bool {
 
 func sameSecret(a, b *SecretReference) bool {
 	return a.GetSecretId() == b.GetSecretId() && (a.GetVersion() == b.GetVersion() || a.InPlace()) && a.GetTarget() == b.GetTarget() &&
+		a.GetEnv() == b.GetEnv() &&
 		a.GetUid() == b.GetUid() && a.GetGid() == b.GetGid() && cmp.Or(a.GetMode(), taskspec.SecretFileMode) == cmp.Or(b.GetMode(), taskspec.SecretFileMode)
 }
 

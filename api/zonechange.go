@@ -12,7 +12,8 @@ import (
 
 // Normalized returns the policy as a new zone stores it. Errors: those of Changed.
 func (p *TaskPolicy) Normalized() (*TaskPolicy, error) {
-	return new(TaskPolicy).Changed(&UpdateZoneRequest{Confinement: p.GetConfinement(), CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), ImagesAdd: p.GetImages(), BindMountsAdd: p.GetBindMounts(),
+	return new(TaskPolicy).Changed(&UpdateZoneRequest{SecretEnvForbidden: new(p.GetSecretEnvForbidden()),
+		Confinement: p.GetConfinement(), CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), ImagesAdd: p.GetImages(), BindMountsAdd: p.GetBindMounts(),
 		ExecForbidden: new(p.GetExecForbidden()), SetuidAllowed: new(p.GetSetuidAllowed()), ReadApi: new(p.GetReadApi()), IdentityDnsAdd: p.GetIdentityDns()})
 }
 
@@ -35,6 +36,9 @@ func (p *TaskPolicy) Changed(r *UpdateZoneRequest) (*TaskPolicy, error) {
 	next.CapabilityAdd, next.CapabilityDrop = taskspec.ChangeCapabilities(next.CapabilityAdd, next.CapabilityDrop, r.GetCapabilityAdd(), r.GetCapabilityDrop())
 	if r.SetuidAllowed != nil {
 		next.SetuidAllowed = r.GetSetuidAllowed()
+	}
+	if r.SecretEnvForbidden != nil {
+		next.SecretEnvForbidden = *r.SecretEnvForbidden
 	}
 	var err error
 	if next.Images, err = changeImages(next.Images, r.GetImagesRemove(), r.GetImagesAdd()); err != nil {

@@ -6,6 +6,7 @@ import (
 	"math"
 	"os"
 	"path"
+	"slices"
 	"strconv"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -34,6 +35,7 @@ func (p *serviceParser) files(secrets []*swarm.SecretReference, configs []*swarm
 			}
 		}
 	}
+	keepVariables(t.Secrets, p.current.GetSecrets())
 	if p.fits(configsPath, len(configs), warden.SecretRefsMax) {
 		for i, c := range configs {
 			if c == nil {
@@ -53,6 +55,28 @@ func (p *serviceParser) files(secrets []*swarm.SecretReference, configs []*swarm
 		// The targets must not collide.
 		_ = p.check(configsPath, &api.TaskSpec{Configs: targets(t.Configs...)}) &&
 			p.check(secretsPath, &api.TaskSpec{Secrets: targets(t.Secrets...), Configs: targets(t.Configs...)})
+	}
+}
+
+// keepVariables gives each variable of the current secrets to the reference with the same target,
+// because Swarm's users rotate a secret by putting another secret at its target. If the target is
+// gone, the variable stays with its secret.
+func keepVariables(next, current []*api.SecretReference) {
+	var moved []*api.SecretReference
+	for _, c := range current {
+		if i := slices.IndexFunc(next, func(r *api.SecretReference) bool { return r.Target == taskspec.SecretTarget(c.Target) }); i >= 0 {
+			next[i].Env = c.Env
+		} else {
+			moved = append(moved, c)
+		}
+	}
+	for _, c := range moved {
+		isNew := func(r *api.SecretReference) bool {
+			return !slices.ContainsFunc(current, func(o *api.SecretReference) bool { return taskspec.SecretTarget(o.Target) == r.Target })
+		}
+		if i := slices.IndexFunc(next, func(r *api.SecretReference) bool { return r.SecretName == c.SecretName && r.Env == "" && isNew(r) }); i >= 0 {
+			next[i].Env = c.Env
+		}
 	}
 }
 

@@ -255,6 +255,29 @@ func TestUpdateKeepsWhatOnlyWardenHas(t *testing.T) {
 	}
 }
 
+func TestUpdateKeepsTheVariablesOfSecrets(t *testing.T) {
+	ref := func(name, target string) string {
+		return fmt.Sprintf(`{"SecretName":%q,"File":{"Name":%q,"Mode":292}}`, name, target)
+	}
+	for posted, want := range map[string]string{
+		ref("db", "db"):                           "DB",
+		ref("db", "/run/secrets/db"):              "DB",
+		ref("db", "moved"):                        "DB",
+		ref("db-v2", "db"):                        "DB",
+		ref("db", "copy") + "," + ref("db", "db"): ",DB",
+		ref("other", "other"):                     "",
+	} {
+		current := fromText(t, `name:"web" task:{image:"nginx:1" secrets:{secret_name:"db" target:"db" env:"DB"}}`)
+		var got []string
+		for _, r := range accept(t, webJSON(`"Secrets":[`+posted+`]`, "", ""), current).Task.Secrets {
+			got = append(got, r.Env)
+		}
+		if strings.Join(got, ",") != want {
+			t.Errorf("after an update to %s, the variables are %q, want %q", posted, got, want)
+		}
+	}
+}
+
 func TestUpdateNeverMovesTasksToTheNodesNetwork(t *testing.T) {
 	for _, network := range []string{`mode:NETWORK_MODE_OWN networks:{network_name:"back"}`, `mode:NETWORK_MODE_OWN`, `mode:NETWORK_MODE_NONE`} {
 		current := store(t, fromText(t, `name:"web" task:{image:"host" network:{`+network+`}}`), nil, warden.ApplyVersion)

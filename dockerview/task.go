@@ -186,6 +186,9 @@ func files(noun string, refs []*api.SecretReference) []Object {
 			{"File", Object{{"Name", r.GetTarget()}, {"UID", r.GetUid()}, {"GID", r.GetGid()}, {"Mode", r.GetMode()}}},
 			{"OnChange", onChange},
 		})
+		if r.GetEnv() != "" {
+			all[len(all)-1] = append(all[len(all)-1], Member{"Env", r.GetEnv()})
+		}
 	}
 	return all
 }

@@ -30,7 +30,7 @@ func Zone(z *api.Zone) Object {
 	view := record(z.GetId(), z.GetMeta(), Member{"Name", z.GetName()}, Member{"HostNetwork", HostNetwork(z)}, Member{"HostPorts", portTexts(z.GetHostPorts())},
 		Member{"Confinement", policy.Confinement()}, Member{"Capabilities", List(policy.Capabilities())}, Member{"Images", policy.AllowedImages()}, Member{"BindMounts", List(policy.BindMounts)},
 		Member{"OfflineLimit", OfflineLimit(z)}, Member{"Exec", Exec(z)}, Member{"Setuid", Setuid(z)}, Member{"DockerAPI", DockerAPI(z)}, Member{"IdentityDNS", List(policy.IdentityDNS)})
-	view = append(view, Member{"LostVolume", LostVolume(z)})
+	view = append(view, Member{"LostVolume", LostVolume(z)}, Member{"SecretEnv", SecretEnv(z)})
 	// The pin is left out, so that nobody gives a new node a pin that a manager has chosen.
 	if g := z.GetGuard(); g != nil {
 		view = append(view, Member{"Guard", Object{{"Entries", g.GetLength()}}})
@@ -52,6 +52,14 @@ func Setuid(z *api.Zone) string {
 		return "allow"
 	}
 	return "forbid"
+}
+
+// SecretEnv says whether the zone's tasks may get secrets as environment variables.
+func SecretEnv(z *api.Zone) string {
+	if z.GetTaskPolicy().GetSecretEnvForbidden() {
+		return "forbid"
+	}
+	return "allow"
 }
 
 // HostNetwork says whether tasks of the zone may share their node's network.

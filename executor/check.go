@@ -33,8 +33,14 @@ func (s Spec) Check() error {
 		if f.Data.Len() > warden.ConfigBytesMax {
 			return warden.Errorf(warden.CodeTooLarge, op, "the secret for %.200q has more than %d bytes", f.Target, warden.ConfigBytesMax)
 		}
+		if err := f.checkEnvValue(); err != nil {
+			return warden.Wrap(op, err)
+		}
 	}
 	configs := described(s.Configs)
+	if err := taskspec.CheckSecretEnv(taskspec.Spec{Program: s.Program, Files: described(s.Secrets), Configs: configs}); err != nil {
+		return warden.Wrap(op, err)
+	}
 	if err := taskspec.Check(taskspec.Spec{Program: s.Program, Configs: configs}); err != nil {
 		return warden.Wrap(op, err)
 	}
@@ -44,7 +50,7 @@ func (s Spec) Check() error {
 // described returns the files without their values. Messages name each file by its target.
 func described(files []SecretFile) (all []taskspec.File) {
 	for _, f := range files {
-		all = append(all, taskspec.File{Secret: f.Target, Target: f.Target, UID: f.UID, GID: f.GID, Mode: f.Mode})
+		all = append(all, taskspec.File{Secret: f.Target, Target: f.Target, UID: f.UID, GID: f.GID, Mode: f.Mode, Env: f.Env})
 	}
 	return all
 }

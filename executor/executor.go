@@ -9,7 +9,9 @@
 // Every implementation keeps these invariants:
 //   - Secrets, configs and the identity are in place before the program's first instruction.
 //   - A secret is visible only to its task, and disappears when the task ends.
-//   - A secret never appears in an argument, environment variable, log, error or file on disk.
+//   - A secret never appears in an argument, log, error or file on disk.
+//   - A secret is in no environment, unless SecretFile.Env asks for that. Then only the task's own
+//     programs have the variable.
 //   - Tasks and their secrets are unaffected if the daemon dies.
 //   - A task with strict confinement never runs as uid 0 of the host.
 package executor
@@ -32,6 +34,9 @@ type SecretFile struct {
 	// Signal names the signal, such as "SIGHUP", that Refresh sends when the file's value changes.
 	// If it is empty, no signal is sent.
 	Signal string
+	// Env names an environment variable that also gets a secret's value, as EnvValue returns it.
+	// The program, its health check and commands have the variable. Refresh leaves it alone.
+	Env string
 }
 
 // Spec describes the task that Start is to run.

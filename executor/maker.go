@@ -6,8 +6,9 @@ import "warden/internal/sensitive"
 // task holds its warden.NextDir, because the folder has no path on the host.
 type Maker interface {
 	// TakeNext returns the files that the ended task has left in warden.NextDir, by name, and lets
-	// the folder go. The caller must wipe the values. Errors: CodeInvalid or CodeTooLarge if an entry
-	// breaks a rule of tmpfsmount.Dropbox.Read; CodeNotFound if this daemon does not hold the folder.
+	// the folder go. The caller must wipe the values. Errors: CodeInvalid or CodeTooLarge if an
+	// entry breaks a rule of tmpfsmount.Dropbox.Read; CodeNotFound if this daemon does not hold the
+	// folder.
 	TakeNext(names []string) (map[string]sensitive.Bytes, error)
 	// DropNext lets the folder go unread, if this daemon holds it. Task.Remove does that too.
 	DropNext()

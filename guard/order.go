@@ -96,7 +96,7 @@ func parseSpec(zone, service string, encoded []byte) (*api.ServiceSpec, error) {
 	if err := cmp.Or(checkPlaceholders(spec.Task), taskspec.CheckEndpoint(spec.Endpoint())); err != nil {
 		return nil, err
 	}
-	if err := taskspec.Check(spec.Task.Values(0)); err != nil {
+	if err := cmp.Or(taskspec.Check(spec.Task.Values(0)), taskspec.CheckSecretEnv(spec.Task.Values(0))); err != nil {
 		return nil, err
 	}
 	return spec, nil

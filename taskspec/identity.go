@@ -53,8 +53,8 @@ func CheckIdentity(serviceName string, s Spec) error {
 	return checkOwnDir(s, warden.IdentityDir, "the task's identity")
 }
 
-// checkOwnDir refuses mounts and files at or below dir, a sibling of warden.SecretsDir. Check guards
-// the folders above both.
+// checkOwnDir refuses mounts and files at or below dir, a sibling of warden.SecretsDir. Check
+// guards the folders above both.
 func checkOwnDir(s Spec, dir, whose string) error {
 	for _, m := range s.Mounts {
 		if Within(m.Target, dir) {

@@ -23,6 +23,8 @@ type Policy struct {
 	// empty list allows none.
 	BindMounts []string
 	Setuid     bool // set-uid programs gain their privileges in tasks with ordinary confinement
+	// NoSecretEnv keeps secrets out of environment variables.
+	NoSecretEnv bool
 	// ReadAPI gives a task the read-only API for a mount of the engine's socket that BindMounts
 	// does not allow.
 	ReadAPI bool

@@ -105,6 +105,7 @@ type File struct {
 	// OnChangeSignal or OnChangeNone.
 	OnChange string
 	Signal   string // with OnChangeSignal, as SignalName returns it
+	Env      string // the environment variable that also gets a secret's value, or ""
 }
 
 // Check refuses a spec that is out of bounds. Errors: CodeInvalid, CodeTooLarge. No error contains
@@ -172,6 +173,11 @@ func Check(s Spec) error {
 	}
 	for _, f := range slices.Concat(s.Files, s.Configs) {
 		if err := f.checkOnChange(); err != nil {
+			return err
+		}
+	}
+	if p.ApplyVersion >= warden.SecretEnvVersion {
+		if err := CheckSecretEnv(s); err != nil {
 			return err
 		}
 	}

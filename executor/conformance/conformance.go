@@ -32,6 +32,9 @@ type Host struct {
 	// Paths returns files and directories of the host that must never hold a secret, the executor's
 	// state among them.
 	Paths func(e executor.Executor) []string
+	// Stored fails the test if an engine shows or stores the canary for the running task.
+	// It is nil if the executor has no engine.
+	Stored func(t *testing.T, taskID, canary string)
 	// Residue lists the directories, cgroups, containers and mounts that a task left on this host.
 	Residue func(t *testing.T, e executor.Executor, taskID string) []string
 	// OwnFiles is true if the image has its own files. Otherwise tasks see the host's files, some
@@ -64,6 +67,7 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 		{"SecretsOfOthers", testSecretsOfOthers}, {"Configs", testConfigs}, {"Refresh", testRefresh},
 		{"SecretPaths", testSecretPaths}, {"SecretPathsRefused", testSecretPathsRefused}, {"FolderOwners", testFolderOwners}, {"Shares", testShares},
 		{"Identity", testIdentity}, {"IdentityRenewals", testIdentityRenewals}, {"IdentityRefusals", testIdentityRefusals},
+		{"SecretEnv", testSecretEnv}, {"SecretEnvRefusals", testSecretEnvRefusals},
 		{"Next", testNext}, {"NextRefusals", testNextRefusals}, {"NextLost", testNextLost},
 		{"Health", testHealth}, {"HealthFails", testHealthFails}, {"HealthLeavesNothing", testHealthLeavesNothing}, {"HealthAdopt", testHealthAdopt},
 		{"Volumes", testVolumes}, {"MountOverSecrets", testMountOverSecrets}, {"VolumeFill", testVolumeFill}, {"VolumeOwners", testVolumeOwners}, {"BindMounts", testBindMounts}, {"Socket", testSocket}, {"Tmpfs", testTmpfs}, {"Isolation", testIsolation}, {"SystemCalls", testSystemCalls},

@@ -20,7 +20,9 @@
 // this machine, and the package does not defend against such a user.
 //
 // Invariants:
-//   - No secret reaches the engine, a file, an argument or an environment variable.
+//   - No secret reaches the engine, a file or an argument.
+//   - A secret becomes an environment variable only if the service asks. The gate then reads the
+//     mounted file, and passes the value to the program, its health check and commands.
 //   - No program runs before its secrets are in place.
 //   - Every task has Warden's seccomp filter. It lies on top of the engine's, with no_new_privs,
 //     unless the task may run set-uid programs. Then it replaces the engine's (privileges.go).
@@ -399,6 +401,9 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 		if err := spec.Connect(ctx, netns.Of(g.pid)); err != nil {
 			return warden.Wrap("connecting the task's network", err)
 		}
+	}
+	if err := g.giveVariables(spec); err != nil {
+		return err
 	}
 	if err := e.giveChecks(g, spec, img); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package docker_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -36,6 +37,23 @@ func (l *lab) conforms(t *testing.T) conformance.Host {
 		Reopen:  func(t *testing.T, e executor.Executor) executor.Executor { return l.executor(t, e.(opened).dir) },
 		Residue: func(t *testing.T, e executor.Executor, id string) []string { return l.residue(t, e.(opened).dir, id) },
 		Paths:   func(e executor.Executor) []string { return []string{e.(opened).dir, "/dev/shm", "/run"} },
+		Stored:  l.storesNot,
+	}
+}
+
+// storesNot checks that the canary is neither in `docker inspect` nor in the engine's files about
+// the task's container.
+func (l *lab) storesNot(t *testing.T, taskID, canary string) {
+	c := l.inspect(t, taskID)
+	if shown, err := json.Marshal(c); err != nil || strings.Contains(string(shown), canary) {
+		t.Errorf("the engine shows the secret, or nothing: %v", err)
+	}
+	info, err := l.cli.Info(t.Context(), client.InfoOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if dir := filepath.Join(info.Info.DockerRootDir, "containers", c.ID); conformance.Search(t, dir, canary, "in the engine's folder") == 0 {
+		t.Errorf("the engine's folder %s has no files", dir)
 	}
 }
 

@@ -39,7 +39,7 @@ type (
 )
 
 // runFirst starts the program as process 1 of a new PID namespace. It is otherwise like run.
-func (j initJob) runFirst(filled func()) (pid int, drained func(), err error) {
+func (j *initJob) runFirst(filled func()) (pid int, drained func(), err error) {
 	const op = "starting the task's process 1"
 	var l launch
 	if j.hasPipe() {
@@ -68,6 +68,9 @@ func (j initJob) runFirst(filled func()) (pid int, drained func(), err error) {
 		if err := step(); err != nil {
 			return 0, nil, warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err)
 		}
+	}
+	if j.secretEnv, err = runner.ReadVariables(j.Variables); err != nil {
+		return 0, nil, err
 	}
 	terminal, drained, err := j.terminal()
 	if err != nil {
@@ -134,9 +137,12 @@ func runForerunner() int {
 }
 
 // become replaces this process with the program. It returns only on failure.
-func (j initJob) become(l launch) error {
+func (j initJob) become(l launch) (err error) {
 	if err := errors.Join(j.retire(), takeInput(l)); err != nil {
 		return warden.Recode(warden.CodeInternal, "starting the command", err)
+	}
+	if j.secretEnv, err = runner.ReadVariables(j.Variables); err != nil {
+		return err
 	}
 	path, err := runner.Find(j.Command[0], "", j.Env)
 	if err == nil {

@@ -244,13 +244,16 @@ func closeOnExec() error { return unix.CloseRange(3, math.MaxUint32, unix.CLOSE_
 // run builds the root, calls filled, and starts the program. The returned function drained copies
 // the remaining output of the program's terminal, if it has one. Errors: CodeInvalid if the program
 // can never run.
-func (j initJob) run(filled func()) (pid int, drained func(), err error) {
+func (j *initJob) run(filled func()) (pid int, drained func(), err error) {
 	if err := j.enter(); err != nil {
 		return 0, nil, err
 	}
 	filled()
 	if err := j.retire(); err != nil {
 		return 0, nil, warden.Recode(warden.CodeInternal, "dropping the privileges of the task's init", err)
+	}
+	if j.secretEnv, err = runner.ReadVariables(j.Variables); err != nil {
+		return 0, nil, err
 	}
 	attr := &syscall.ProcAttr{Env: j.environment(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Setsid: true}}
 	terminal, drained, err := j.terminal()
@@ -343,7 +346,7 @@ func (j initJob) environment() []string {
 	if j.Container.TTY {
 		defaults = append(defaults, "TERM=xterm")
 	}
-	return runner.Merge(defaults, j.Env)
+	return runner.Merge(runner.Merge(defaults, j.Env), j.secretEnv)
 }
 
 // reap reaps children until the program exits. It then reports the exit status to the supervisor,

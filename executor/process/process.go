@@ -27,6 +27,8 @@
 //   - Secrets travel through a pipe from the daemon to the supervisor, which writes them to a tmpfs
 //     that has no path on the host and then wipes its copy. Package refresh replaces that tmpfs
 //     without the supervisor.
+//   - A secret becomes an environment variable only if the service asks. Init then reads the
+//     mounted file, and passes the value to its children.
 //   - The task's directory contains no secret, command or environment variable.
 //   - No process of a task has more privileges on the host than the user nobody.
 //   - Remove leaves no file, mount, cgroup or process behind.
@@ -323,6 +325,7 @@ func (e *Executor) job(spec executor.Spec) (job, error) {
 		return job{}, warden.Hint(warden.Errorf(warden.CodeInvalid, op, "the task has no command, and the image host has no default"),
 			"give a command after the image")
 	}
+	j.Variables = runner.SecretVariables(spec.Secrets)
 	spec, j.SecretsApart = asJob(spec)
 	files := make([]tmpfsmount.File, 0, len(spec.Secrets))
 	for _, s := range spec.Secrets {

@@ -18,6 +18,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/confine"
+	"warden/executor/internal/runner"
 	"warden/executor/mounts"
 	"warden/internal/durable"
 	"warden/internal/sensitive"
@@ -51,6 +52,7 @@ type job struct {
 	Check        []string       // the health check command; empty if there is none
 	AwaitClient  bool           // whether the daemon attaches clients before the program starts
 	Exposed      []string       // the ports that the image declares
+	Variables    []runner.SecretVariable
 
 	IdentityOwner *identityOwner // nil if the task has no identity
 	Makes         bool           // whether the task gets warden.NextDir
@@ -107,6 +109,8 @@ type initJob struct {
 	TerminalSize executor.TerminalSize
 	// HasCgroupNS is set by init, if it could make a cgroup namespace.
 	HasCgroupNS bool
+	Variables   []runner.SecretVariable
+	secretEnv   []string // the Variables with their values; never part of a frame
 }
 
 // report is a message from init to the supervisor, or from the supervisor to the daemon. It says

@@ -37,7 +37,7 @@ func serviceExtensionShape() *shape {
 }
 
 func referenceExtensionShape() *shape {
-	return object(keys{"on_change": oneOf("restart", "signal", "none"), "signal": aText, "version": aText})
+	return object(keys{"on_change": oneOf("restart", "signal", "none"), "signal": aText, "version": aText, "env": aText})
 }
 
 // checkExtensionVersion warns about x-warden in a file whose version has no extensions there.
@@ -226,6 +226,10 @@ func (b *builder) extendReferences(section string, refs []fileReference) {
 		if pin != nil && pin.text != "latest" && (err != nil || version == 0) {
 			b.fail(pin, pin.shown()+" is not a version", "write a number from 1, or latest to follow new versions")
 		}
+		env := x.get("env")
+		if env != nil && section == "configs" {
+			b.fail(env, "is only for secrets", "put a value that is not secret into environment")
+		}
 		b.extend(func(spec *api.ServiceSpec) {
 			list, folder := spec.Task.Secrets, "/run/secrets"
 			if section == "configs" {
@@ -240,6 +244,9 @@ func (b *builder) extendReferences(section string, refs []fileReference) {
 				}
 				if pin != nil {
 					r.Version = version
+				}
+				if env != nil {
+					r.Env = env.text
 				}
 			}
 		})

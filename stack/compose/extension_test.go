@@ -39,7 +39,7 @@ services:
   app:
     image: app
     ports: ["80:8080", "53:53/udp", {target: 8443, published: 443, x-warden: {zones: [edge]}}]
-    secrets: [key, {source: key, target: second, x-warden: {version: 3}}]
+    secrets: [key, {source: key, target: second, x-warden: {version: 3, env: KEY}}]
     configs: [{source: site, target: etc/site, x-warden: {signal: hup}}]
     x-warden:
       zone: pci
@@ -53,7 +53,7 @@ services:
   app:
     image: app
     ports: ["80:8080", "53:53/udp", "443:8443"]
-    secrets: [key, {source: key, target: second, x-warden: {version: latest}}]
+    secrets: [key, {source: key, target: second, x-warden: {version: latest, env: ""}}]
     configs: [{source: site, target: etc/site, x-warden: {on_change: restart}}]
     x-warden:
       zone: default
@@ -70,7 +70,7 @@ services:
 	want.Placement = &api.Placement{Affinities: []string{"service==shop_db", "service==other_db"},
 		AntiAffinities: []string{"service.labels.tier==web"}, Strategy: api.PlacementStrategy_PLACEMENT_STRATEGY_BINPACK}
 	want.Ports[0].Zones, want.Ports[1].Zones, want.Ports[2].Zones = []string{"dns"}, []string{"b", "dmz"}, []string{"edge"}
-	want.Task.Secrets[1].Version = 3
+	want.Task.Secrets[1].Version, want.Task.Secrets[1].Env = 3, "KEY"
 	want.Task.Configs[0].OnChange, want.Task.Configs[0].Signal = api.OnChange_ON_CHANGE_SIGNAL, "SIGHUP"
 	// The last file names the default zone.
 	plain.DockerFields["Labels."+dockerspec.ZoneLabel] = "stated"

@@ -378,6 +378,7 @@ func (f *facts) zone(z *api.Zone, version uint32) {
 	f.add("images", p.GetImages()...)
 	f.add("bind_mounts", p.GetBindMounts()...)
 	f.flag("setuid_allowed", p.GetSetuidAllowed())
+	f.flag("secret_env_forbidden", p.At(version).GetSecretEnvForbidden())
 	f.flag("exec_forbidden", p.GetExecForbidden())
 	f.flag("read_api", p.At(version).GetReadApi())
 	if version >= warden.IdentityVersion {

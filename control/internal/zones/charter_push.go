@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/control/internal/needs"
 	"warden/guard"
 	"warden/policy"
 	"warden/store"
@@ -60,6 +61,9 @@ func PushCharter(ctx context.Context, s *core.Call, r *api.PushCharterRequest) (
 			return stored.Progress(), warden.Wrap(op, err)
 		}
 		zone := p.zone()
+		if err := needs.SecretEnv.CheckIf(zone.TaskPolicy.GetSecretEnvForbidden(), op, v.ApplyVersion()); err != nil {
+			return nil, err
+		}
 		if p.first != nil && v.ApplyVersion() >= warden.CharterPastVersion {
 			zone.Guard.RemovedBeforeKey = core.Kept[keyEntries](s).removedBefore(p.v, stored, p.first)
 		}

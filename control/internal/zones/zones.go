@@ -50,6 +50,7 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 		return c, cmp.Or(
 			needs.Offline.CheckIf(z.OfflineLimitNs != 0, op, version),
 			needs.LostVolumes.CheckIf(z.WaitForLostVolumes, op, version),
+			needs.SecretEnv.CheckIf(policy.GetSecretEnvForbidden(), op, version),
 			needs.Exec.CheckIf(policy.GetExecForbidden(), op, version),
 			needs.Setuid.CheckIf(policy.GetSetuidAllowed(), op, version),
 			needs.ReadAPI.CheckIf(policy.GetReadApi(), op, version),
@@ -91,6 +92,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 		version := v.ApplyVersion()
 		if err := cmp.Or(
 			needs.Containers.CheckIf(!proto.Equal(now.TaskPolicy, z.TaskPolicy), op, version),
+			needs.SecretEnv.CheckIf(r.GetSecretEnvForbidden(), op, version),
 			needs.Exec.CheckIf(r.GetExecForbidden(), op, version),
 			needs.Setuid.CheckIf(z.TaskPolicy.GetSetuidAllowed(), op, version),
 			needs.ReadAPI.CheckIf(r.GetReadApi(), op, version),

@@ -23,15 +23,25 @@ type duties struct {
 	commands *os.File
 	pids     int64   // the limit on the processes of the task
 	checks   *checks // nil if the task has no health check
+
+	variables []runner.SecretVariable
+	env       []string // of the program, its health check and commands; set by readEnv
+}
+
+// readEnv adds the secret variables to a copy of this process's environment.
+func (d *duties) readEnv() error {
+	secret, err := runner.ReadVariables(d.variables)
+	d.env = runner.Merge(os.Environ(), secret)
+	return err
 }
 
 // serve answers the daemon in the background, for as long as this process lives. The caller must
 // run the Until of the returned Reaper.
 func (d duties) serve(mark *health.Mark) *confine.Reaper {
 	reaper := confine.NewReaper()
-	go (&runner.Server{Env: os.Environ(), Reaper: reaper, Mark: mark, Fork: syscall.ForkExec}).Serve(d.commands)
+	go (&runner.Server{Env: d.env, Reaper: reaper, Mark: mark, Fork: syscall.ForkExec}).Serve(d.commands)
 	if d.checks != nil {
-		go (&health.Runner{Start: d.checks.start, Reaper: reaper, Mark: mark}).Serve(d.checks.socket)
+		go (&health.Runner{Start: d.check, Reaper: reaper, Mark: mark}).Serve(d.checks.socket)
 	}
 	return reaper
 }
@@ -42,7 +52,7 @@ type checks struct {
 	socket  *os.File
 }
 
-// receiveDuties reads the packets that bring a socket, and the next word of the protocol.
+// receiveDuties reads the packets that bring a socket or a variable, and the next word.
 func receiveDuties(conn net.Conn) (d duties, word string, err error) {
 	b, rights := make([]byte, ChecksMax), make([]byte, unix.CmsgSpace(4))
 	for {
@@ -55,6 +65,10 @@ func receiveDuties(conn net.Conn) (d duties, word string, err error) {
 			if err := conn.SetDeadline(time.Time{}); err != nil {
 				return d, "", err
 			}
+			continue
+		}
+		if words[0] == WordVariable && len(words) == 3 {
+			d.variables = append(d.variables, runner.SecretVariable{Name: words[1], Path: words[2]})
 			continue
 		}
 		if rn == 0 {
@@ -80,19 +94,19 @@ func receiveDuties(conn net.Conn) (d duties, word string, err error) {
 	}
 }
 
-// start starts the health check command in the same way as begin starts the program.
-func (c *checks) start(output *os.File) (pid int, err error) {
+// check starts the health check command in the same way as begin starts the program.
+func (d duties) check(output *os.File) (pid int, err error) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		return 0, err
 	}
 	defer null.Close()
-	pid, err = fork(c.command, &syscall.SysProcAttr{Setsid: true}, null.Fd(), output.Fd(), output.Fd())
+	pid, err = fork(d.checks.command, d.env, &syscall.SysProcAttr{Setsid: true}, null.Fd(), output.Fd(), output.Fd())
 	if search, ok := errors.AsType[*exec.Error](err); ok {
 		err = search.Err
 	}
 	if err != nil {
-		return 0, fmt.Errorf("%.200q: %w", c.command[0], err)
+		return 0, fmt.Errorf("%.200q: %w", d.checks.command[0], err)
 	}
 	return pid, nil
 }

@@ -46,7 +46,7 @@ func becomeProgram(conn net.Conn, d duties, command []string) (Refusal, error) {
 	}
 	path, err := find(command[0])
 	if err == nil {
-		err = syscall.Exec(path, command, os.Environ()) // closes conn, which the daemon waits for
+		err = syscall.Exec(path, command, d.env) // closes conn, which the daemon waits for
 	}
 	return refused(command[0], err), nil
 }
@@ -65,7 +65,7 @@ func startRunner(d duties) error {
 		return err
 	}
 	defer conn.Close()
-	err = SendSocket(conn, CommandsPacket(d.pids), d.commands)
+	err = errors.Join(SendVariables(conn, d.variables), SendSocket(conn, CommandsPacket(d.pids), d.commands))
 	if err == nil && d.checks != nil {
 		err = SendSocket(conn, strings.Join(append([]string{WordChecks}, d.checks.command...), "\x00"), d.checks.socket)
 	}
@@ -109,6 +109,9 @@ func runRunner() error {
 		return errors.New("this program is internal to Warden and cannot be run by hand")
 	}
 	d, _, err := receiveDuties(conn)
+	if err == nil {
+		err = d.readEnv()
+	}
 	if err != nil {
 		return err
 	}

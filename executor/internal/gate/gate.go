@@ -55,9 +55,9 @@ func Main(args []string) (handled bool) {
 	return true
 }
 
-// gate is the main function of a task's process 1. It never sees a secret. The task controls the
-// gate's environment variables, and therefore the settings of its Go runtime. On failure, the
-// connection to the daemon is closed by the exit of the process.
+// gate is the main function of a task's process 1. It reads only the secrets that become
+// variables. The task controls the gate's own environment, and therefore the settings of its Go
+// runtime. On failure, the connection to the daemon is closed by the exit of the process.
 func gate(command []string) (code int, err error) {
 	runtime.GOMAXPROCS(1)
 	// NewMark must come first, because an undumpable process does not own its files in /proc.
@@ -99,6 +99,9 @@ func gate(command []string) (code int, err error) {
 	if err := confine.Apply(); err != nil {
 		return refuse(Refusal{warden.CodeInternal, "installing the seccomp filter: " + err.Error(), "the kernel and the engine must allow seccomp(2)", 0})
 	}
+	if err := duties.readEnv(); err != nil {
+		return refuse(Refusal{warden.CodeInvalid, err.Error(), warden.HintOf(err), 0})
+	}
 	if word == WordRunner {
 		r, err := becomeProgram(conn, duties, command)
 		if err != nil {
@@ -114,7 +117,7 @@ func gate(command []string) (code int, err error) {
 	signals := make(chan os.Signal, 64)
 	signal.Notify(signals) // catch every signal
 	runner.ReserveThreads(duties.pids)
-	pid, err := begin(command)
+	pid, err := begin(command, duties.env)
 	if err != nil {
 		return refuse(refused(command[0], err))
 	}
@@ -143,24 +146,24 @@ func gate(command []string) (code int, err error) {
 // closes its input or the daemon hangs up.
 func Forwards(s unix.Signal) bool { return s != unix.SIGCHLD && s != unix.SIGURG && s != unix.SIGPIPE }
 
-// begin starts the program with this process's environment, directory and output.
-func begin(command []string) (pid int, err error) {
+// begin starts the program with this process's directory and output.
+func begin(command, env []string) (pid int, err error) {
 	// If the container has a terminal, it is the controlling terminal of the gate's session. The
 	// program must then stay in that session, as its foreground job.
 	if _, err := unix.IoctlGetUint32(0, unix.TIOCGPGRP); err == nil {
-		return fork(command, &syscall.SysProcAttr{Foreground: true, Ctty: 0}, 0, 1, 2)
+		return fork(command, env, &syscall.SysProcAttr{Foreground: true, Ctty: 0}, 0, 1, 2)
 	}
-	return fork(command, &syscall.SysProcAttr{Setsid: true}, 0, 1, 2)
+	return fork(command, env, &syscall.SysProcAttr{Setsid: true}, 0, 1, 2)
 }
 
-// fork starts a program with this process's environment and working directory. The program gets
-// files as its file descriptors 0, 1 and 2.
-func fork(command []string, session *syscall.SysProcAttr, files ...uintptr) (pid int, err error) {
+// fork starts a program in this process's working directory. The program gets files as its file
+// descriptors 0, 1 and 2.
+func fork(command, env []string, session *syscall.SysProcAttr, files ...uintptr) (pid int, err error) {
 	path, err := find(command[0])
 	if err != nil {
 		return 0, err
 	}
-	return syscall.ForkExec(path, command, &syscall.ProcAttr{Env: os.Environ(), Files: files, Sys: session})
+	return syscall.ForkExec(path, command, &syscall.ProcAttr{Env: env, Files: files, Sys: session})
 }
 
 // find returns the path of the named program. It returns ENOEXEC for a 32-bit program, which the

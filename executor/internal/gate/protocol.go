@@ -3,6 +3,7 @@ package gate
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/executor/internal/runner"
 	"warden/internal/hosttasks"
 )
 
@@ -31,6 +33,9 @@ const (
 	WordHello = "hello"
 	// The gate responds, which proves that it was alive when the daemon opened its pidfd.
 	WordHere = "here"
+	// The daemon names a secret that becomes an environment variable, in one packet for each. The
+	// name of the variable and the path of the file each follow after a zero byte.
+	WordVariable = "variable"
 	// The daemon sends the socket for runner.Server, which is attached. The task's limit on
 	// processes follows after a zero byte.
 	WordCommands = "commands"
@@ -83,6 +88,16 @@ func CommandsPacket(pids int64) string { return WordCommands + "\x00" + strconv.
 func SendSocket(conn *net.UnixConn, packet string, socket *os.File) error {
 	_, _, err := conn.WriteMsgUnix([]byte(packet), unix.UnixRights(int(socket.Fd())), nil)
 	return err
+}
+
+// SendVariables sends a WordVariable packet for each variable.
+func SendVariables(conn io.Writer, all []runner.SecretVariable) error {
+	for _, v := range all {
+		if _, err := io.WriteString(conn, WordVariable+"\x00"+v.Name+"\x00"+v.Path); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // errAnswer means that the gate received an unexpected packet.

@@ -16,16 +16,16 @@ import (
 
 // SecretForm is the hint for a malformed reference to a secret.
 const SecretForm = "write NAME or NAME@VERSION, or " +
-	"source=NAME,target=FILE|/PATH,uid=N,gid=N,mode=0400,on-change=restart|signal:HUP|none; only source is required"
+	"source=NAME,target=FILE|/PATH,uid=N,gid=N,mode=0400,on-change=restart|signal:HUP|none,env=VARIABLE; only source is required"
 
 // ConfigForm is the hint for a malformed reference to a config.
 const ConfigForm = "write NAME or NAME@VERSION, or source=NAME,target=/PATH,uid=N,gid=N,mode=0444,on-change=restart|signal:HUP|none; " +
 	"only source is required"
 
 // ParseReference parses NAME or
-// source=S[,target=T][,uid=N][,gid=N][,mode=OCTAL][,on-change=restart|signal:SIGNAL|none]; NAME and
-// S may be pinned to a version, as db@3. S is a secret or a config. Its name goes into secret_name;
-// the daemon resolves it and, where no target is given, uses the name.
+// source=S[,target=T][,uid=N][,gid=N][,mode=OCTAL][,on-change=restart|signal:SIGNAL|none][,env=V];
+// NAME and S may be pinned to a version, as db@3. S is a secret or a config. Its name goes into
+// secret_name; the daemon resolves it and, where no target is given, uses the name.
 func ParseReference(s string) (*api.SecretReference, error) {
 	ref := &api.SecretReference{}
 	if !strings.ContainsAny(s, "=,") {
@@ -62,15 +62,19 @@ func ParseReference(s string) (*api.SecretReference, error) {
 	return ref, nil
 }
 
-// Following returns the value for --secret-add that gives tasks of t the same file as r, but
-// follows the secret's current version. ParseReference is its inverse.
+// Following returns the value for --secret-add that gives tasks of t the same file and variable
+// as r, but follows the secret's current version. ParseReference is its inverse.
 func Following(r *api.SecretReference, t *api.TaskSpec) string {
 	mode := cmp.Or(r.GetMode(), taskspec.SecretFileMode)
+	text := fmt.Sprintf("source=%s,target=%s,uid=%d,gid=%d,mode=%04o", r.GetSecretName(), r.GetTarget(), r.GetUid(), r.GetGid(), mode)
+	if r.GetEnv() != "" {
+		return text + ",env=" + r.GetEnv()
+	}
 	if r.GetTarget() == r.GetSecretName() && r.GetUid() == 0 && r.GetGid() == 0 &&
 		mode == servicespec.DefaultFileMode(api.Kind_KIND_SECRET, t) {
 		return r.GetSecretName()
 	}
-	return fmt.Sprintf("source=%s,target=%s,uid=%d,gid=%d,mode=%04o", r.GetSecretName(), r.GetTarget(), r.GetUid(), r.GetGid(), mode)
+	return text
 }
 
 // SetField sets one field of ref from a key=value pair of a reference's long form, such as
@@ -99,10 +103,12 @@ func SetField(ref *api.SecretReference, key, value string) error {
 			return fmt.Errorf("mode=%s is not an octal file mode such as 0400", value)
 		}
 		ref.Mode = uint32(n)
+	case "env":
+		ref.Env = value
 	case "on-change":
 		return setOnChange(ref, value)
 	default:
-		return fmt.Errorf("%q is not one of source, target, uid, gid, mode, on-change", key)
+		return fmt.Errorf("%q is not one of source, target, uid, gid, mode, on-change, env", key)
 	}
 	return nil
 }

@@ -40,6 +40,8 @@ func TestParseSecretReference(t *testing.T) {
 		"source=a,mode=4755":      nil,
 		"source=a,colour=red":     nil,
 
+		"source=a,env=DB":                   {SecretName: "a", Env: "DB"},
+		"source=a,env=":                     nil,
 		"source=a,on-change=restart":        {SecretName: "a", OnChange: api.OnChange_ON_CHANGE_RESTART},
 		"source=a,on-change=none":           {SecretName: "a", OnChange: api.OnChange_ON_CHANGE_NONE},
 		"source=a,on-change=signal:HUP":     {SecretName: "a", OnChange: api.OnChange_ON_CHANGE_SIGNAL, Signal: "SIGHUP"},

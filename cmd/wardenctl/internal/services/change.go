@@ -124,7 +124,7 @@ func (u *serviceChange) addLists(flags *pflag.FlagSet) {
 		"run only on nodes that match `KEY==VALUE` or KEY!=VALUE, such as node.labels.disk==ssd (repeatable)")
 	flags.StringArrayVar(&u.secretAdd, u.adds("secret"), nil,
 		"secret to provide: `NAME`[@VERSION] or "+
-			"source=NAME[@VERSION][,target=FILE|/PATH][,uid=N][,gid=N][,mode=0400][,on-change=restart|signal:HUP|none] (repeatable)")
+			"source=NAME[@VERSION][,target=FILE|/PATH][,uid=N][,gid=N][,mode=0400][,on-change=restart|signal:HUP|none][,env=VARIABLE] (repeatable)")
 	flags.StringArrayVar(&u.configAdd, u.adds("config"), nil,
 		"config to provide: `NAME`[@VERSION] or "+
 			"source=NAME[@VERSION][,target=/PATH][,uid=N][,gid=N][,mode=0444][,on-change=restart|signal:HUP|none] (repeatable)")
@@ -212,10 +212,19 @@ func (u *serviceChange) check(cmd *cobra.Command) error {
 
 // checkFiles refuses malformed references to secrets or configs.
 func (u *serviceChange) checkFiles(noun, form string, add, remove []string) error {
+	variables := map[string]string{} // by the target of the file
 	for _, s := range add {
-		if _, err := secrets.ParseReference(s); err != nil {
+		r, err := secrets.ParseReference(s)
+		if err != nil {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --"+u.adds(noun), "%w", err), form)
 		}
+		// The last reference to a target wins, which would drop an earlier variable.
+		target := cmp.Or(taskspec.SecretTarget(r.Target), r.SecretName)
+		if earlier := variables[target]; earlier != "" && earlier != r.Env {
+			return warden.Hint(warden.Errorf(warden.CodeUsage, "parsing --"+u.adds(noun), "two references have the target %q", target),
+				"each variable needs a file of its own: give one of the references another target=")
+		}
+		variables[target] = r.Env
 	}
 	for _, s := range remove {
 		if _, _, err := opt.CutVersion(s); err != nil || s == "" {

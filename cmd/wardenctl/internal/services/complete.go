@@ -49,7 +49,9 @@ func (u *serviceChange) complete(c *cli.Run, ctx context.Context, d *cli.Daemon,
 	opt servicespec.Options) (*api.ServiceSpec, error) {
 	had := fieldrule.Newer(opt.Current, opt.ApplyVersion)
 	for _, f := range fieldrule.Newer(spec, opt.ApplyVersion) {
-		if !slices.Contains(had, f) {
+		if !slices.Contains(had, f) && f.FullName() == "warden.v1.SecretReference.env" {
+			return nil, cli.NotUpgraded("--" + u.adds("secret") + " with env")
+		} else if !slices.Contains(had, f) {
 			return nil, cli.NotUpgraded("--" + strings.ReplaceAll(string(f.Name()), "_", "-"))
 		}
 	}

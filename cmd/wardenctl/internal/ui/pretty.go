@@ -63,7 +63,7 @@ var (
 		{label: "Mounts", path: "Spec.TaskTemplate.ContainerSpec.Mounts",
 			below: []Fact{{path: "Target"}, {path: "Source"}, {path: "ReadOnly"}, {path: "Type"}}},
 		{label: "Configs", path: "Spec.TaskTemplate.ContainerSpec.Configs", below: fileFacts("ConfigName")},
-		{label: "Secrets", path: "Spec.TaskTemplate.ContainerSpec.Secrets", below: fileFacts("SecretName")},
+		{label: "Secrets", path: "Spec.TaskTemplate.ContainerSpec.Secrets", below: append(fileFacts("SecretName"), Fact{path: "Env"})},
 		{label: "Identity", path: "Spec.TaskTemplate.Identity", below: []Fact{{path: "Dir"}, {path: "UID"}, {path: "GID"},
 			{label: "Key Mode", path: "Mode", text: octal}, {path: "Signal"}, {label: "DNS Names", path: "DNSNames"}}},
 		{label: "Log Driver", path: "Spec.TaskTemplate.LogDriver", below: []Fact{{path: "Name"}, {label: "LogOpts", path: "Options"}}},

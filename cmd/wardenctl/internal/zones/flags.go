@@ -17,6 +17,8 @@ func execFlag(flags *pflag.FlagSet, forbidden **bool) {
 		"whether operators can run commands in tasks, and so read the tasks' secrets (a new zone allows it)")
 }
 
+const secretEnvHelp = "whether tasks can get secrets as environment variables"
+
 const lostVolumeHelp = `
 
 --lost-volume says what a task does if its volume is gone, for example because the volume's node was removed. With empty, the task
@@ -36,6 +38,7 @@ func newZoneFlags(flags *pflag.FlagSet, forbid *bool, ports *[]*api.HostPort, po
 	taskPolicyFlags(flags, &policy.Confinement, &policy.CapabilityAdd, &policy.CapabilityDrop)
 	opt.Var(flags, &policy.SetuidAllowed, "setuid", "allow|forbid", "whether set-uid programs such as sudo work (default forbid)",
 		either("allow|forbid", "allow"))
+	opt.Var(flags, &policy.SecretEnvForbidden, "secret-env", "allow|forbid", secretEnvHelp+" (default allow)", either("allow|forbid", "forbid"))
 	flags.StringArrayVar(&policy.BindMounts, "bind-mount", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
 	flags.StringArrayVar(&policy.Images, "image", nil,

@@ -92,6 +92,9 @@ func (u *rulesChange) update(ctx context.Context, c *cli.Run, d *cli.Daemon, nam
 		return false, warden.Wrap("updating zone "+name, err)
 	}
 	warnOfRules(c, z.Charter(), rules)
+	if err := checkNodesKnow(ctx, d, name, z.Charter().Rules(), rules); err != nil {
+		return false, warden.Wrap("updating zone "+name, err)
+	}
 	draft := z.Charter().Draft()
 	draft.SetRules(rules)
 	if signed, err := signing.Sign(ctx, c, d, z, draft); !signed {
@@ -168,6 +171,22 @@ func warnOfRules(c *cli.Run, charter *guard.Charter, next *api.CharterRules) {
 			c.Warn("with these rules, service %s cannot start new tasks", service)
 		}
 	}
+}
+
+// checkNodesKnow refuses a rule that a node of the zone is too old to read. Such a node could not
+// follow the charter beyond that entry, and a signed entry cannot be taken back.
+func checkNodesKnow(ctx context.Context, d *cli.Daemon, zone string, old, next *api.CharterRules) error {
+	if old.TaskPolicy.GetSecretEnvForbidden() || !next.TaskPolicy.GetSecretEnvForbidden() {
+		return nil
+	}
+	nodes, err := cli.Listed(ctx, d, api.Kind_KIND_NODE, false, (*api.Object).GetNode)
+	for _, n := range nodes {
+		if n.GetZone() == zone && n.GetDescription() != nil && n.GetDescription().GetApplyVersion() < warden.SecretEnvVersion {
+			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "node %s is too old to read a charter with --secret-env forbid",
+				n.GetHostname()), "upgrade the zone's nodes first. They give no task a secret as a variable until then")
+		}
+	}
+	return err
 }
 
 // checkGuardable refuses the settings that the nodes of a guarded zone would not honour.

@@ -58,6 +58,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 			}
 			if err := d.NeedsAll(ctx, []cli.Feature{
 				{forbid || len(ports) > 0, warden.NetworksVersion, "--host-network or --host-port"},
+				{policy.SecretEnvForbidden, warden.SecretEnvVersion, "--secret-env"},
 				{policy.ExecForbidden, warden.ExecVersion, "--exec"},
 				{policy.ReadApi, warden.ReadAPIVersion, "--docker-api"},
 				{len(policy.IdentityDns) > 0, warden.IdentityVersion, "--identity-dns"},
@@ -112,6 +113,9 @@ Running tasks continue when the zone forbids what they have, but their services 
 		if err := d.NeedsIf(ctx, request.SetuidAllowed != nil, warden.PrivilegesVersion, "--setuid"); err != nil {
 			return err
 		}
+		if err := d.NeedsIf(ctx, request.SecretEnvForbidden != nil, warden.SecretEnvVersion, "--secret-env"); err != nil {
+			return err
+		}
 		if proto.Size(&request) == 0 && rules.given() == "" {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "`wardenctl zone update --help` lists the flags")
 		}
@@ -146,6 +150,7 @@ Running tasks continue when the zone forbids what they have, but their services 
 	taskPolicyFlags(cmd.Flags(), &request.Confinement, &request.CapabilityAdd, &request.CapabilityDrop)
 	switchFlag(cmd.Flags(), &request.SetuidAllowed, "setuid", "allow|forbid", "allow",
 		"whether set-uid programs such as sudo work in new tasks")
+	switchFlag(cmd.Flags(), &request.SecretEnvForbidden, "secret-env", "allow|forbid", "forbid", secretEnvHelp)
 	cmd.Flags().StringArrayVar(&request.BindMountsAdd, "bind-mount-add", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable)")
 	cmd.Flags().StringArrayVar(&request.BindMountsRemove, "bind-mount-rm", nil, "remove `PATH` from those that tasks may mount (repeatable)")
@@ -188,7 +193,7 @@ func listCommand(c *cli.Run) *cobra.Command {
 func ZoneListing(zones []*api.Zone, f opt.Filters, now time.Time) ui.Listing {
 	l := ui.Listing{
 		Fields: []string{"ID", "Name", "HostNetwork", "HostPorts", "Confinement", "Capabilities", "Images", "BindMounts",
-			"OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded", "LostVolume"},
+			"OfflineLimit", "CreatedAt", "Exec", "Setuid", "DockerAPI", "IdentityDNS", "Guarded", "LostVolume", "SecretEnv"},
 		Shown: []string{"ID", "Name", "Confinement", "CreatedAt", "Exec", "DockerAPI", "Guarded"},
 	}
 	zones = slices.SortedFunc(slices.Values(zones), func(a, b *api.Zone) int { return cmp.Compare(a.GetName(), b.GetName()) })
@@ -201,6 +206,7 @@ func ZoneListing(zones []*api.Zone, f opt.Filters, now time.Time) ui.Listing {
 			}
 			policy := z.GetTaskPolicy().Values()
 			rows = append(rows, ui.Row{"ID": z.GetId(), "Name": z.GetName(), "HostNetwork": dockerview.HostNetwork(z),
+				"SecretEnv": dockerview.SecretEnv(z),
 				"HostPorts": strings.Join(ports, ","), "Exec": dockerview.Exec(z), "Setuid": dockerview.Setuid(z),
 				"DockerAPI": dockerview.DockerAPI(z), "IdentityDNS": strings.Join(policy.IdentityDNS, ","),
 				"Confinement": policy.Confinement(), "Capabilities": strings.Join(policy.Capabilities(), ","),
