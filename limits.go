@@ -193,6 +193,11 @@ const (
 	IdentityBundleMax  = 8   // CAs in the trust bundle
 	IdentityBatchMax   = 256 // keys or SVIDs in one message between a node and a manager
 
+	IdentityTokenTTL = time.Hour // lifetime of a JWT-SVID, unless X.509-SVIDs have a shorter one
+	AudiencesMax     = 8         // audiences of one service
+	ZoneAudiencesMax = 64        // audiences that one zone allows
+	AudienceBytes    = 250       // leaves room for the ending of the token's file name
+
 	ExternalTTL    = 30 * 24 * time.Hour // default lifetime of a certificate for an outside host
 	ExternalTTLMax = 366 * 24 * time.Hour
 	ExternalsMax   = 1_000 // outside hosts with an unexpired certificate

@@ -1734,6 +1734,8 @@ type UpdateClusterRequest struct {
 	TrustDomain string `protobuf:"bytes,140,opt,name=trust_domain,json=trustDomain,proto3" json:"trust_domain,omitempty"`
 	// The lifetime of the tasks' SVIDs. 0 keeps the current value.
 	IdentityTtlNs int64 `protobuf:"varint,141,opt,name=identity_ttl_ns,json=identityTtlNs,proto3" json:"identity_ttl_ns,omitempty"`
+	// See Cluster.identity_issuer. If absent, the setting is unchanged.
+	IdentityIssuer *string `protobuf:"bytes,142,opt,name=identity_issuer,json=identityIssuer,proto3,oneof" json:"identity_issuer,omitempty"`
 	// The period of the heartbeat. 0 keeps the current value.
 	HeartbeatNs int64 `protobuf:"varint,150,opt,name=heartbeat_ns,json=heartbeatNs,proto3" json:"heartbeat_ns,omitempty"`
 	// If true, the tasks of the nodes that are silent now are replaced without the brake.
@@ -1861,6 +1863,13 @@ func (x *UpdateClusterRequest) GetIdentityTtlNs() int64 {
 		return x.IdentityTtlNs
 	}
 	return 0
+}
+
+func (x *UpdateClusterRequest) GetIdentityIssuer() string {
+	if x != nil && x.IdentityIssuer != nil {
+		return *x.IdentityIssuer
+	}
+	return ""
 }
 
 func (x *UpdateClusterRequest) GetHeartbeatNs() int64 {
@@ -7543,7 +7552,7 @@ const file_control_proto_rawDesc = "" +
 	"\x0fsilent_managers\x18\x04 \x03(\tR\x0esilentManagers\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"0\n" +
 	"\x10ReferenceRequest\x12\x1c\n" +
-	"\treference\x18\x01 \x01(\tR\treference\"\xc0\x05\n" +
+	"\treference\x18\x01 \x01(\tR\treference\"\x83\x06\n" +
 	"\x14UpdateClusterRequest\x12\x1e\n" +
 	"\vleaf_ttl_ns\x18\x01 \x01(\x03R\tleafTtlNs\x12\x1f\n" +
 	"\bautolock\x18\x02 \x01(\bH\x00R\bautolock\x88\x01\x01\x12)\n" +
@@ -7558,12 +7567,14 @@ const file_control_proto_rawDesc = "" +
 	"\x12audit_retention_ns\x18\a \x01(\x03R\x10auditRetentionNs\x12\x18\n" +
 	"\aversion\x18\b \x01(\x04R\aversion\x12\"\n" +
 	"\ftrust_domain\x18\x8c\x01 \x01(\tR\vtrustDomain\x12'\n" +
-	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNs\x12\"\n" +
+	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNs\x12-\n" +
+	"\x0fidentity_issuer\x18\x8e\x01 \x01(\tH\x03R\x0eidentityIssuer\x88\x01\x01\x12\"\n" +
 	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12$\n" +
 	"\rrelease_brake\x18\x97\x01 \x01(\bR\freleaseBrakeB\v\n" +
 	"\t_autolockB\x0e\n" +
 	"\f_auto_unlockB\x12\n" +
-	"\x10_shares_required\"~\n" +
+	"\x10_shares_requiredB\x12\n" +
+	"\x10_identity_issuer\"~\n" +
 	"\x16RotateUnlockKeyRequest\x12)\n" +
 	"\x10unlock_recipient\x18\x01 \x01(\fR\x0funlockRecipient\x129\n" +
 	"\runlock_shares\x18d \x01(\v2\x14.warden.v1.KeySharesR\funlockShares\"\x12\n" +

@@ -5,7 +5,7 @@
 // source: identity.proto
 
 // This file defines the identities of tasks: X.509-SVIDs from a CA of their own, the workload CA.
-// Everything here requires apply version 11.
+// Everything here requires apply version 11. Tokens (JWT-SVIDs) require apply version 13.
 
 package api
 
@@ -139,9 +139,19 @@ type WorkloadCA struct {
 	// Requires apply version 13.
 	UrgentRemovals []string `protobuf:"bytes,73,rep,name=urgent_removals,json=urgentRemovals,proto3" json:"urgent_removals,omitempty"`
 	// The newest certificate of each host outside the cluster, sorted by name.
-	Externals     []*ExternalIdentity `protobuf:"bytes,9,rep,name=externals,proto3" json:"externals,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Externals []*ExternalIdentity `protobuf:"bytes,9,rep,name=externals,proto3" json:"externals,omitempty"`
+	// The RSA public key that verifies new tokens, in PKIX. It is replaced together with cert. Empty
+	// until a zone allows an audience.
+	TokenKey []byte `protobuf:"bytes,10,opt,name=token_key,json=tokenKey,proto3" json:"token_key,omitempty"`
+	// The private key of token_key in PKCS #8, sealed with the keyset and bound to (cluster,
+	// "workload-token-key").
+	SealedTokenKey []byte `protobuf:"bytes,11,opt,name=sealed_token_key,json=sealedTokenKey,proto3" json:"sealed_token_key,omitempty"`
+	// These fields are to token_key what next_cert, sealed_next_key and old_certs are to cert.
+	NextTokenKey       []byte   `protobuf:"bytes,12,opt,name=next_token_key,json=nextTokenKey,proto3" json:"next_token_key,omitempty"`
+	SealedNextTokenKey []byte   `protobuf:"bytes,13,opt,name=sealed_next_token_key,json=sealedNextTokenKey,proto3" json:"sealed_next_token_key,omitempty"`
+	OldTokenKeys       [][]byte `protobuf:"bytes,14,rep,name=old_token_keys,json=oldTokenKeys,proto3" json:"old_token_keys,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *WorkloadCA) Reset() {
@@ -240,6 +250,41 @@ func (x *WorkloadCA) GetUrgentRemovals() []string {
 func (x *WorkloadCA) GetExternals() []*ExternalIdentity {
 	if x != nil {
 		return x.Externals
+	}
+	return nil
+}
+
+func (x *WorkloadCA) GetTokenKey() []byte {
+	if x != nil {
+		return x.TokenKey
+	}
+	return nil
+}
+
+func (x *WorkloadCA) GetSealedTokenKey() []byte {
+	if x != nil {
+		return x.SealedTokenKey
+	}
+	return nil
+}
+
+func (x *WorkloadCA) GetNextTokenKey() []byte {
+	if x != nil {
+		return x.NextTokenKey
+	}
+	return nil
+}
+
+func (x *WorkloadCA) GetSealedNextTokenKey() []byte {
+	if x != nil {
+		return x.SealedNextTokenKey
+	}
+	return nil
+}
+
+func (x *WorkloadCA) GetOldTokenKeys() [][]byte {
+	if x != nil {
+		return x.OldTokenKeys
 	}
 	return nil
 }
@@ -439,8 +484,18 @@ type IdentifyRequest struct {
 	TtlNs int64 `protobuf:"varint,4,opt,name=ttl_ns,json=ttlNs,proto3" json:"ttl_ns,omitempty"`
 	// The leader's time, by which SVIDs become due. A node whose own clock differs too much from this
 	// time sends no keys.
-	TimeNs        int64       `protobuf:"varint,5,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
-	Svids         []*TaskSVID `protobuf:"bytes,6,rep,name=svids,proto3" json:"svids,omitempty"`
+	TimeNs int64       `protobuf:"varint,5,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	Svids  []*TaskSVID `protobuf:"bytes,6,rep,name=svids,proto3" json:"svids,omitempty"`
+	// The public keys that verify tokens, in PKIX.
+	TokenKeys [][]byte `protobuf:"bytes,7,rep,name=token_keys,json=tokenKeys,proto3" json:"token_keys,omitempty"`
+	// The ID of the key that signs tokens, or empty if the cluster has no such key.
+	TokenKeyId string `protobuf:"bytes,8,opt,name=token_key_id,json=tokenKeyId,proto3" json:"token_key_id,omitempty"`
+	// The claim "iss" of new tokens.
+	Issuer string `protobuf:"bytes,9,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	// The audiences that the node's zone allows.
+	Audiences []string `protobuf:"bytes,10,rep,name=audiences,proto3" json:"audiences,omitempty"`
+	// The answers to IdentifyReply.tokens_due.
+	Tokens        []*TaskTokens `protobuf:"bytes,11,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -517,6 +572,104 @@ func (x *IdentifyRequest) GetSvids() []*TaskSVID {
 	return nil
 }
 
+func (x *IdentifyRequest) GetTokenKeys() [][]byte {
+	if x != nil {
+		return x.TokenKeys
+	}
+	return nil
+}
+
+func (x *IdentifyRequest) GetTokenKeyId() string {
+	if x != nil {
+		return x.TokenKeyId
+	}
+	return ""
+}
+
+func (x *IdentifyRequest) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *IdentifyRequest) GetAudiences() []string {
+	if x != nil {
+		return x.Audiences
+	}
+	return nil
+}
+
+func (x *IdentifyRequest) GetTokens() []*TaskTokens {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+// TaskTokens has a new token for each audience of a task that the task's zone allows.
+type TaskTokens struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// JWT-SVIDs in the compact form. Empty if the manager refuses.
+	Tokens []string `protobuf:"bytes,2,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	// Why the manager refuses.
+	Refusal       string `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskTokens) Reset() {
+	*x = TaskTokens{}
+	mi := &file_identity_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskTokens) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskTokens) ProtoMessage() {}
+
+func (x *TaskTokens) ProtoReflect() protoreflect.Message {
+	mi := &file_identity_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskTokens.ProtoReflect.Descriptor instead.
+func (*TaskTokens) Descriptor() ([]byte, []int) {
+	return file_identity_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TaskTokens) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *TaskTokens) GetTokens() []string {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *TaskTokens) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
 // TaskSVID is a manager's answer to one TaskKey.
 type TaskSVID struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -531,7 +684,7 @@ type TaskSVID struct {
 
 func (x *TaskSVID) Reset() {
 	*x = TaskSVID{}
-	mi := &file_identity_proto_msgTypes[5]
+	mi := &file_identity_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -543,7 +696,7 @@ func (x *TaskSVID) String() string {
 func (*TaskSVID) ProtoMessage() {}
 
 func (x *TaskSVID) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[5]
+	mi := &file_identity_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -556,7 +709,7 @@ func (x *TaskSVID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSVID.ProtoReflect.Descriptor instead.
 func (*TaskSVID) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{5}
+	return file_identity_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TaskSVID) GetTaskId() string {
@@ -585,19 +738,22 @@ type IdentifyReply struct {
 	// New keys of tasks that need an SVID, at most warden.IdentityBatchMax.
 	Keys []*TaskKey `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 	// True if every task has the request's bundle and an SVID of the request's signer, and has been
-	// sent its signal. A task whose files cannot be replaced counts only for a minute.
+	// sent its signal. The same must hold for its tokens and their keys. A task whose files cannot be
+	// replaced counts only for a minute.
 	Settled bool `protobuf:"varint,2,opt,name=settled,proto3" json:"settled,omitempty"`
 	// When the node wants to be called again, in the managers' time. 0 if it has no SVID to renew.
 	DueNs int64 `protobuf:"varint,3,opt,name=due_ns,json=dueNs,proto3" json:"due_ns,omitempty"`
 	// The earliest expiry among the SVIDs that the node's tasks have, or 0 if they have none.
-	ExpiresNs     int64 `protobuf:"varint,4,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
+	ExpiresNs int64 `protobuf:"varint,4,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
+	// The IDs of tasks that need new tokens, at most warden.IdentityBatchMax.
+	TokensDue     []string `protobuf:"bytes,5,rep,name=tokens_due,json=tokensDue,proto3" json:"tokens_due,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IdentifyReply) Reset() {
 	*x = IdentifyReply{}
-	mi := &file_identity_proto_msgTypes[6]
+	mi := &file_identity_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -609,7 +765,7 @@ func (x *IdentifyReply) String() string {
 func (*IdentifyReply) ProtoMessage() {}
 
 func (x *IdentifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[6]
+	mi := &file_identity_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -622,7 +778,7 @@ func (x *IdentifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdentifyReply.ProtoReflect.Descriptor instead.
 func (*IdentifyReply) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{6}
+	return file_identity_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *IdentifyReply) GetKeys() []*TaskKey {
@@ -653,6 +809,13 @@ func (x *IdentifyReply) GetExpiresNs() int64 {
 	return 0
 }
 
+func (x *IdentifyReply) GetTokensDue() []string {
+	if x != nil {
+		return x.TokensDue
+	}
+	return nil
+}
+
 type TaskKey struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -664,7 +827,7 @@ type TaskKey struct {
 
 func (x *TaskKey) Reset() {
 	*x = TaskKey{}
-	mi := &file_identity_proto_msgTypes[7]
+	mi := &file_identity_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -676,7 +839,7 @@ func (x *TaskKey) String() string {
 func (*TaskKey) ProtoMessage() {}
 
 func (x *TaskKey) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[7]
+	mi := &file_identity_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -689,7 +852,7 @@ func (x *TaskKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskKey.ProtoReflect.Descriptor instead.
 func (*TaskKey) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{7}
+	return file_identity_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TaskKey) GetTaskId() string {
@@ -719,7 +882,7 @@ type IdentityState struct {
 
 func (x *IdentityState) Reset() {
 	*x = IdentityState{}
-	mi := &file_identity_proto_msgTypes[8]
+	mi := &file_identity_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -731,7 +894,7 @@ func (x *IdentityState) String() string {
 func (*IdentityState) ProtoMessage() {}
 
 func (x *IdentityState) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[8]
+	mi := &file_identity_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -744,7 +907,7 @@ func (x *IdentityState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdentityState.ProtoReflect.Descriptor instead.
 func (*IdentityState) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{8}
+	return file_identity_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *IdentityState) GetSequence() uint64 {
@@ -769,7 +932,7 @@ type IdentityStatusRequest struct {
 
 func (x *IdentityStatusRequest) Reset() {
 	*x = IdentityStatusRequest{}
-	mi := &file_identity_proto_msgTypes[9]
+	mi := &file_identity_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -781,7 +944,7 @@ func (x *IdentityStatusRequest) String() string {
 func (*IdentityStatusRequest) ProtoMessage() {}
 
 func (x *IdentityStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[9]
+	mi := &file_identity_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -794,7 +957,7 @@ func (x *IdentityStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdentityStatusRequest.ProtoReflect.Descriptor instead.
 func (*IdentityStatusRequest) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{9}
+	return file_identity_proto_rawDescGZIP(), []int{10}
 }
 
 type IdentityStatusReply struct {
@@ -809,14 +972,16 @@ type IdentityStatusReply struct {
 	// The earliest expiry that a node has reported, or 0.
 	ExpiresNs int64 `protobuf:"varint,5,opt,name=expires_ns,json=expiresNs,proto3" json:"expires_ns,omitempty"`
 	// The nodes whose tasks lack the present bundle or an SVID of the signing CA.
-	LateNodes     []*LateNode `protobuf:"bytes,6,rep,name=late_nodes,json=lateNodes,proto3" json:"late_nodes,omitempty"`
+	LateNodes []*LateNode `protobuf:"bytes,6,rep,name=late_nodes,json=lateNodes,proto3" json:"late_nodes,omitempty"`
+	// The claim "iss" of new tokens.
+	Issuer        string `protobuf:"bytes,7,opt,name=issuer,proto3" json:"issuer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IdentityStatusReply) Reset() {
 	*x = IdentityStatusReply{}
-	mi := &file_identity_proto_msgTypes[10]
+	mi := &file_identity_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -828,7 +993,7 @@ func (x *IdentityStatusReply) String() string {
 func (*IdentityStatusReply) ProtoMessage() {}
 
 func (x *IdentityStatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[10]
+	mi := &file_identity_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -841,7 +1006,7 @@ func (x *IdentityStatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdentityStatusReply.ProtoReflect.Descriptor instead.
 func (*IdentityStatusReply) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{10}
+	return file_identity_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *IdentityStatusReply) GetTrustDomain() string {
@@ -886,6 +1051,13 @@ func (x *IdentityStatusReply) GetLateNodes() []*LateNode {
 	return nil
 }
 
+func (x *IdentityStatusReply) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
 type LateNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -897,7 +1069,7 @@ type LateNode struct {
 
 func (x *LateNode) Reset() {
 	*x = LateNode{}
-	mi := &file_identity_proto_msgTypes[11]
+	mi := &file_identity_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +1081,7 @@ func (x *LateNode) String() string {
 func (*LateNode) ProtoMessage() {}
 
 func (x *LateNode) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[11]
+	mi := &file_identity_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +1094,7 @@ func (x *LateNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateNode.ProtoReflect.Descriptor instead.
 func (*LateNode) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{11}
+	return file_identity_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LateNode) GetNodeId() string {
@@ -958,7 +1130,7 @@ type RotateIdentityRequest struct {
 
 func (x *RotateIdentityRequest) Reset() {
 	*x = RotateIdentityRequest{}
-	mi := &file_identity_proto_msgTypes[12]
+	mi := &file_identity_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -970,7 +1142,7 @@ func (x *RotateIdentityRequest) String() string {
 func (*RotateIdentityRequest) ProtoMessage() {}
 
 func (x *RotateIdentityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[12]
+	mi := &file_identity_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -983,7 +1155,7 @@ func (x *RotateIdentityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateIdentityRequest.ProtoReflect.Descriptor instead.
 func (*RotateIdentityRequest) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{12}
+	return file_identity_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RotateIdentityRequest) GetOverlapNs() int64 {
@@ -1014,7 +1186,7 @@ type IssueIdentityRequest struct {
 
 func (x *IssueIdentityRequest) Reset() {
 	*x = IssueIdentityRequest{}
-	mi := &file_identity_proto_msgTypes[13]
+	mi := &file_identity_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1198,7 @@ func (x *IssueIdentityRequest) String() string {
 func (*IssueIdentityRequest) ProtoMessage() {}
 
 func (x *IssueIdentityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[13]
+	mi := &file_identity_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1211,7 @@ func (x *IssueIdentityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueIdentityRequest.ProtoReflect.Descriptor instead.
 func (*IssueIdentityRequest) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{13}
+	return file_identity_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *IssueIdentityRequest) GetName() string {
@@ -1082,7 +1254,7 @@ type IssueIdentityReply struct {
 
 func (x *IssueIdentityReply) Reset() {
 	*x = IssueIdentityReply{}
-	mi := &file_identity_proto_msgTypes[14]
+	mi := &file_identity_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1266,7 @@ func (x *IssueIdentityReply) String() string {
 func (*IssueIdentityReply) ProtoMessage() {}
 
 func (x *IssueIdentityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_identity_proto_msgTypes[14]
+	mi := &file_identity_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1279,7 @@ func (x *IssueIdentityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueIdentityReply.ProtoReflect.Descriptor instead.
 func (*IssueIdentityReply) Descriptor() ([]byte, []int) {
-	return file_identity_proto_rawDescGZIP(), []int{14}
+	return file_identity_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *IssueIdentityReply) GetCert() []byte {
@@ -1144,7 +1316,7 @@ const file_identity_proto_rawDesc = "" +
 	"\tdns_names\x18\x05 \x03(\tR\bdnsNames\x12\x1c\n" +
 	"\taudiences\x18\x06 \x03(\tR\taudiencesB\x06\n" +
 	"\x04_uidB\x06\n" +
-	"\x04_gid\"\x81\x03\n" +
+	"\x04_gid\"\xc7\x04\n" +
 	"\n" +
 	"WorkloadCA\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x12\n" +
@@ -1157,7 +1329,13 @@ const file_identity_proto_rawDesc = "" +
 	"\brotation\x18\a \x01(\v2\x1b.warden.v1.IdentityRotationR\brotation\x12%\n" +
 	"\x0eremovals_index\x18\b \x01(\x04R\rremovalsIndex\x12'\n" +
 	"\x0furgent_removals\x18I \x03(\tR\x0eurgentRemovals\x129\n" +
-	"\texternals\x18\t \x03(\v2\x1b.warden.v1.ExternalIdentityR\texternals\"\xbd\x01\n" +
+	"\texternals\x18\t \x03(\v2\x1b.warden.v1.ExternalIdentityR\texternals\x12\x1b\n" +
+	"\ttoken_key\x18\n" +
+	" \x01(\fR\btokenKey\x12(\n" +
+	"\x10sealed_token_key\x18\v \x01(\fR\x0esealedTokenKey\x12$\n" +
+	"\x0enext_token_key\x18\f \x01(\fR\fnextTokenKey\x121\n" +
+	"\x15sealed_next_token_key\x18\r \x01(\fR\x12sealedNextTokenKey\x12$\n" +
+	"\x0eold_token_keys\x18\x0e \x03(\fR\foldTokenKeys\"\xbd\x01\n" +
 	"\x10IdentityRotation\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x17\n" +
 	"\astep_ns\x18\x02 \x01(\x03R\x06stepNs\x12\x1d\n" +
@@ -1174,24 +1352,39 @@ const file_identity_proto_rawDesc = "" +
 	"\fnot_after_ns\x18\x04 \x01(\x03R\n" +
 	"notAfterNs\x12\"\n" +
 	"\rissuer_key_id\x18\x05 \x01(\fR\vissuerKeyId\x12\x19\n" +
-	"\bkey_hash\x18\x06 \x01(\fR\akeyHash\"\xc4\x01\n" +
+	"\bkey_hash\x18\x06 \x01(\fR\akeyHash\"\xea\x02\n" +
 	"\x0fIdentifyRequest\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x16\n" +
 	"\x06bundle\x18\x02 \x03(\fR\x06bundle\x12\"\n" +
 	"\rsigner_key_id\x18\x03 \x01(\fR\vsignerKeyId\x12\x15\n" +
 	"\x06ttl_ns\x18\x04 \x01(\x03R\x05ttlNs\x12\x17\n" +
 	"\atime_ns\x18\x05 \x01(\x03R\x06timeNs\x12)\n" +
-	"\x05svids\x18\x06 \x03(\v2\x13.warden.v1.TaskSVIDR\x05svids\"Q\n" +
+	"\x05svids\x18\x06 \x03(\v2\x13.warden.v1.TaskSVIDR\x05svids\x12\x1d\n" +
+	"\n" +
+	"token_keys\x18\a \x03(\fR\ttokenKeys\x12 \n" +
+	"\ftoken_key_id\x18\b \x01(\tR\n" +
+	"tokenKeyId\x12\x16\n" +
+	"\x06issuer\x18\t \x01(\tR\x06issuer\x12\x1c\n" +
+	"\taudiences\x18\n" +
+	" \x03(\tR\taudiences\x12-\n" +
+	"\x06tokens\x18\v \x03(\v2\x15.warden.v1.TaskTokensR\x06tokens\"W\n" +
+	"\n" +
+	"TaskTokens\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x16\n" +
+	"\x06tokens\x18\x02 \x03(\tR\x06tokens\x12\x18\n" +
+	"\arefusal\x18\x03 \x01(\tR\arefusal\"Q\n" +
 	"\bTaskSVID\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04cert\x18\x02 \x01(\fR\x04cert\x12\x18\n" +
-	"\arefusal\x18\x03 \x01(\tR\arefusal\"\x87\x01\n" +
+	"\arefusal\x18\x03 \x01(\tR\arefusal\"\xa6\x01\n" +
 	"\rIdentifyReply\x12&\n" +
 	"\x04keys\x18\x01 \x03(\v2\x12.warden.v1.TaskKeyR\x04keys\x12\x18\n" +
 	"\asettled\x18\x02 \x01(\bR\asettled\x12\x15\n" +
 	"\x06due_ns\x18\x03 \x01(\x03R\x05dueNs\x12\x1d\n" +
 	"\n" +
-	"expires_ns\x18\x04 \x01(\x03R\texpiresNs\"A\n" +
+	"expires_ns\x18\x04 \x01(\x03R\texpiresNs\x12\x1d\n" +
+	"\n" +
+	"tokens_due\x18\x05 \x03(\tR\ttokensDue\"A\n" +
 	"\aTaskKey\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1d\n" +
 	"\n" +
@@ -1200,7 +1393,7 @@ const file_identity_proto_rawDesc = "" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x1d\n" +
 	"\n" +
 	"expires_ns\x18\x02 \x01(\x03R\texpiresNs\"\x17\n" +
-	"\x15IdentityStatusRequest\"\xdf\x01\n" +
+	"\x15IdentityStatusRequest\"\xf7\x01\n" +
 	"\x13IdentityStatusReply\x12!\n" +
 	"\ftrust_domain\x18\x01 \x01(\tR\vtrustDomain\x12\x15\n" +
 	"\x06ttl_ns\x18\x02 \x01(\x03R\x05ttlNs\x12%\n" +
@@ -1209,7 +1402,8 @@ const file_identity_proto_rawDesc = "" +
 	"\n" +
 	"expires_ns\x18\x05 \x01(\x03R\texpiresNs\x122\n" +
 	"\n" +
-	"late_nodes\x18\x06 \x03(\v2\x13.warden.v1.LateNodeR\tlateNodes\"S\n" +
+	"late_nodes\x18\x06 \x03(\v2\x13.warden.v1.LateNodeR\tlateNodes\x12\x16\n" +
+	"\x06issuer\x18\a \x01(\tR\x06issuer\"S\n" +
 	"\bLateNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x12\x12\n" +
@@ -1242,36 +1436,38 @@ func file_identity_proto_rawDescGZIP() []byte {
 	return file_identity_proto_rawDescData
 }
 
-var file_identity_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_identity_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_identity_proto_goTypes = []any{
 	(*TaskIdentity)(nil),          // 0: warden.v1.TaskIdentity
 	(*WorkloadCA)(nil),            // 1: warden.v1.WorkloadCA
 	(*IdentityRotation)(nil),      // 2: warden.v1.IdentityRotation
 	(*ExternalIdentity)(nil),      // 3: warden.v1.ExternalIdentity
 	(*IdentifyRequest)(nil),       // 4: warden.v1.IdentifyRequest
-	(*TaskSVID)(nil),              // 5: warden.v1.TaskSVID
-	(*IdentifyReply)(nil),         // 6: warden.v1.IdentifyReply
-	(*TaskKey)(nil),               // 7: warden.v1.TaskKey
-	(*IdentityState)(nil),         // 8: warden.v1.IdentityState
-	(*IdentityStatusRequest)(nil), // 9: warden.v1.IdentityStatusRequest
-	(*IdentityStatusReply)(nil),   // 10: warden.v1.IdentityStatusReply
-	(*LateNode)(nil),              // 11: warden.v1.LateNode
-	(*RotateIdentityRequest)(nil), // 12: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),  // 13: warden.v1.IssueIdentityRequest
-	(*IssueIdentityReply)(nil),    // 14: warden.v1.IssueIdentityReply
+	(*TaskTokens)(nil),            // 5: warden.v1.TaskTokens
+	(*TaskSVID)(nil),              // 6: warden.v1.TaskSVID
+	(*IdentifyReply)(nil),         // 7: warden.v1.IdentifyReply
+	(*TaskKey)(nil),               // 8: warden.v1.TaskKey
+	(*IdentityState)(nil),         // 9: warden.v1.IdentityState
+	(*IdentityStatusRequest)(nil), // 10: warden.v1.IdentityStatusRequest
+	(*IdentityStatusReply)(nil),   // 11: warden.v1.IdentityStatusReply
+	(*LateNode)(nil),              // 12: warden.v1.LateNode
+	(*RotateIdentityRequest)(nil), // 13: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),  // 14: warden.v1.IssueIdentityRequest
+	(*IssueIdentityReply)(nil),    // 15: warden.v1.IssueIdentityReply
 }
 var file_identity_proto_depIdxs = []int32{
 	2,  // 0: warden.v1.WorkloadCA.rotation:type_name -> warden.v1.IdentityRotation
 	3,  // 1: warden.v1.WorkloadCA.externals:type_name -> warden.v1.ExternalIdentity
-	5,  // 2: warden.v1.IdentifyRequest.svids:type_name -> warden.v1.TaskSVID
-	7,  // 3: warden.v1.IdentifyReply.keys:type_name -> warden.v1.TaskKey
-	1,  // 4: warden.v1.IdentityStatusReply.ca:type_name -> warden.v1.WorkloadCA
-	11, // 5: warden.v1.IdentityStatusReply.late_nodes:type_name -> warden.v1.LateNode
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	6,  // 2: warden.v1.IdentifyRequest.svids:type_name -> warden.v1.TaskSVID
+	5,  // 3: warden.v1.IdentifyRequest.tokens:type_name -> warden.v1.TaskTokens
+	8,  // 4: warden.v1.IdentifyReply.keys:type_name -> warden.v1.TaskKey
+	1,  // 5: warden.v1.IdentityStatusReply.ca:type_name -> warden.v1.WorkloadCA
+	12, // 6: warden.v1.IdentityStatusReply.late_nodes:type_name -> warden.v1.LateNode
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_identity_proto_init() }
@@ -1280,14 +1476,14 @@ func file_identity_proto_init() {
 		return
 	}
 	file_identity_proto_msgTypes[0].OneofWrappers = []any{}
-	file_identity_proto_msgTypes[12].OneofWrappers = []any{}
+	file_identity_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_identity_proto_rawDesc), len(file_identity_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

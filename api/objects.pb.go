@@ -1638,6 +1638,9 @@ type Cluster struct {
 	// Absent until an identity is first asked for.
 	// Requires apply version 11.
 	WorkloadCa *WorkloadCA `protobuf:"bytes,142,opt,name=workload_ca,json=workloadCa,proto3" json:"workload_ca,omitempty"`
+	// The URL that the tasks' tokens name as their issuer, or empty for the default.
+	// Requires apply version 13.
+	IdentityIssuer string `protobuf:"bytes,143,opt,name=identity_issuer,json=identityIssuer,proto3" json:"identity_issuer,omitempty"`
 	// The period of the heartbeat, or 0 for the default. A node is down after four periods without an
 	// answer.
 	// Requires apply version 13.
@@ -2070,6 +2073,13 @@ func (x *Cluster) GetWorkloadCa() *WorkloadCA {
 		return x.WorkloadCa
 	}
 	return nil
+}
+
+func (x *Cluster) GetIdentityIssuer() string {
+	if x != nil {
+		return x.IdentityIssuer
+	}
+	return ""
 }
 
 func (x *Cluster) GetHeartbeatNs() int64 {
@@ -8778,7 +8788,7 @@ const file_objects_proto_rawDesc = "" +
 	"\n" +
 	"created_ns\x18\x03 \x01(\x03R\tcreatedNs\x12\x1d\n" +
 	"\n" +
-	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xf8\x12\n" +
+	"updated_ns\x18\x04 \x01(\x03R\tupdatedNs\"\xa2\x13\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1b\n" +
@@ -8845,7 +8855,8 @@ const file_objects_proto_rawDesc = "" +
 	"\ftrust_domain\x18\x8c\x01 \x01(\tR\vtrustDomain\x12'\n" +
 	"\x0fidentity_ttl_ns\x18\x8d\x01 \x01(\x03R\ridentityTtlNs\x127\n" +
 	"\vworkload_ca\x18\x8e\x01 \x01(\v2\x15.warden.v1.WorkloadCAR\n" +
-	"workloadCa\x12\"\n" +
+	"workloadCa\x12(\n" +
+	"\x0fidentity_issuer\x18\x8f\x01 \x01(\tR\x0eidentityIssuer\x12\"\n" +
 	"\fheartbeat_ns\x18\x96\x01 \x01(\x03R\vheartbeatNs\x12+\n" +
 	"\x11brake_released_ns\x18\x97\x01 \x01(\x03R\x0fbrakeReleasedNs\"Z\n" +
 	"\tKeyShares\x12\x15\n" +

@@ -78,6 +78,22 @@ func ruleOf(field string) Rule {
 		return Rule{words: Obeyed}
 	case "warden.v1.IdentifyRequest.svids":
 		return Rule{words: Obeyed}
+	case "warden.v1.IdentifyRequest.token_keys":
+		return Rule{words: Obeyed}
+	case "warden.v1.IdentifyRequest.token_key_id":
+		return Rule{words: Obeyed}
+	case "warden.v1.IdentifyRequest.issuer":
+		return Rule{words: Obeyed}
+	case "warden.v1.IdentifyRequest.audiences":
+		return Rule{words: Obeyed}
+	case "warden.v1.IdentifyRequest.tokens":
+		return Rule{words: Obeyed}
+	case "warden.v1.TaskTokens.task_id":
+		return Rule{words: Obeyed}
+	case "warden.v1.TaskTokens.tokens":
+		return Rule{words: Obeyed}
+	case "warden.v1.TaskTokens.refusal":
+		return Rule{words: Obeyed}
 	case "warden.v1.TaskSVID.task_id":
 		return Rule{words: Obeyed}
 	case "warden.v1.TaskSVID.cert":
@@ -410,6 +426,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Global | Audited, Since: 11}
 	case "warden.v1.Cluster.workload_ca":
 		return Rule{words: Global | Audited, Since: 11}
+	case "warden.v1.Cluster.identity_issuer":
+		return Rule{words: Global | Audited, Since: 13}
 	case "warden.v1.Cluster.heartbeat_ns":
 		return Rule{words: Global | Audited, Since: 13}
 	case "warden.v1.Cluster.brake_released_ns":
