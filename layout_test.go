@@ -84,9 +84,10 @@ var may = map[string]string{
 	"door":                          ". ca",
 	"join":                          ". advertise api ca tokens",
 	"dispatcher": ". api taskspec store policy network/feed zoneview/feed identity internal/allowance internal/fairshare " +
-		"internal/sensitive internal/tally guard internal/fieldrule",
-	"identity/keeper":      ". api executor internal/keystore internal/sensitive",
-	"identity":             ". api ca secrets taskspec internal/servicehost",
+		"internal/sensitive internal/tally guard internal/fieldrule internal/jwtsvid",
+	"identity/keeper":      ". api executor internal/jwtsvid internal/keystore internal/sensitive",
+	"identity":             ". api ca secrets taskspec internal/jwtsvid internal/servicehost",
+	"internal/jwtsvid":     "",
 	"internal/charterwarn": "api guard internal/namelist",
 	"guard/ledger":         ". api guard internal/durable",
 	"guard":                ". api taskspec internal/sensitive internal/textfile",
@@ -104,7 +105,7 @@ var may = map[string]string{
 	"internal/fairshare":   "",
 	"internal/servicehost": "",
 	"internal/keystore":    ". executor internal/sensitive",
-	"identity/workloadapi": ". executor executor/confine internal/fairshare internal/sensitive",
+	"identity/workloadapi": ". executor executor/confine internal/fairshare internal/jwtsvid internal/sensitive",
 	"network/ready":        ". api internal/netns",
 	"network/plane": ". api guard network network/vetted network/names network/ready network/rules network/tunnel " +
 		"internal/durable internal/hosttasks internal/netns internal/systemd internal/unixsocket",
@@ -194,7 +195,7 @@ var may = map[string]string{
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
 		" internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
-		"internal/charterwarn internal/namelist internal/releases internal/shellword internal/browse internal/backupcmd",
+		"internal/charterwarn internal/namelist internal/releases internal/shellword internal/browse internal/backupcmd internal/jwtsvid",
 
 	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain internal/unixsocket",
 	"executor/process/helper":   "executor/process executor/internal/gate",

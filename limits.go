@@ -197,6 +197,7 @@ const (
 	AudiencesMax     = 8         // audiences of one service
 	ZoneAudiencesMax = 64        // audiences that one zone allows
 	AudienceBytes    = 250       // leaves room for the ending of the token's file name
+	IssuerBytes      = 300       // the URL of the tokens' issuer
 
 	ExternalTTL    = 30 * 24 * time.Hour // default lifetime of a certificate for an outside host
 	ExternalTTLMax = 366 * 24 * time.Hour

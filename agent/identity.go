@@ -61,25 +61,30 @@ func (t *task) wantIdentity() {
 		t.identity = t.a.identities.Add(t.id, t.exec != nil)
 	}
 	if t.identity != nil {
+		t.identity.WantTokens(t.record.GetSpec().GetIdentity().GetAudiences())
 		t.identity.Want(asks)
 	}
 }
 
-// awaitIdentity waits for the first SVID of a task that asks for one. It returns false if the task
-// is told to stop, if ctx ends, or if a wrong clock has made the task fail. Another node may then
-// run a replacement.
+// awaitIdentity waits for the first SVID and tokens of a task that asks for them. It returns false
+// if the task is told to stop, if ctx ends, or if a wrong clock or a withdrawn audience has made
+// the task fail. Another node may then run a replacement.
 func (t *task) awaitIdentity(ctx context.Context) bool {
 	id := t.keptIdentity()
 	if id == nil {
 		return true
 	}
 	t.set(api.TaskState_TASK_PREPARING, "preparing its identity", "")
-	for began, logged := time.Now(), false; ; {
+	for began, logged, patience := time.Now(), false, time.After(clockPatience); ; {
 		switch ready, trouble := id.State(); {
 		case ready:
 			return true
 		case warden.CodeOf(trouble) == warden.CodeClock && time.Since(began) >= clockPatience:
 			t.set(api.TaskState_TASK_FAILED, "could not be started", "the task cannot get a certificate: "+trouble.Error())
+			return false
+		// The request that lacks the audience may be older than the task, so this case waits too.
+		case warden.CodeOf(trouble) == warden.CodeWrongZone && time.Since(began) >= clockPatience:
+			t.set(api.TaskState_TASK_FAILED, "could not be started", reportable(trouble.Error()))
 			return false
 		case trouble != nil && !logged:
 			logged = true
@@ -87,6 +92,7 @@ func (t *task) awaitIdentity(ctx context.Context) bool {
 		}
 		select {
 		case <-id.News():
+		case <-patience:
 		case <-t.stop:
 			t.stoppedUnstarted()
 			return false
@@ -107,7 +113,7 @@ func (t *task) addIdentity(spec *executor.Spec, record *api.Task) (wipe func(), 
 	}
 	values := record.GetSpec().Values(0)
 	values.Program = spec.Program // A placeholder may have changed the target of a mount.
-	if err := taskspec.CheckIdentity(record.GetServiceName(), values); err != nil {
+	if err := cmp.Or(taskspec.CheckIdentity(record.GetServiceName(), values), taskspec.CheckAudiences(asked.Audiences)); err != nil {
 		return nil, err
 	}
 	var files executor.IdentityFiles

@@ -30,3 +30,11 @@ func (d *NodeDescription) KnowsIdentities() bool {
 // DetachesMounts reports whether the node can build mounts that have no path on the host. The
 // folder of an identity is such a mount.
 func (d *NodeDescription) DetachesMounts() bool { return d.GetSecretMounts() == "detached" }
+
+// CheckAudiences refuses a malformed list of audiences, and any audience in a guarded zone.
+func (z *Zone) CheckAudiences() error {
+	if z.GetGuard() != nil {
+		return taskspec.RefuseGuardedAudiences(z.GetTaskPolicy().GetAudiences())
+	}
+	return taskspec.CheckZoneAudiences(z.GetTaskPolicy().GetAudiences())
+}

@@ -12,7 +12,7 @@ import (
 func (p *TaskPolicy) Values() taskspec.Policy {
 	return taskspec.Policy{NoSecretEnv: p.GetSecretEnvForbidden(),
 		Strict: p.GetConfinement() == Confinement_CONFINEMENT_STRICT, CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), Images: p.GetImages(), BindMounts: p.GetBindMounts(),
-		Setuid: p.GetSetuidAllowed(), ReadAPI: p.GetReadApi(), IdentityDNS: p.GetIdentityDns()}
+		Setuid: p.GetSetuidAllowed(), ReadAPI: p.GetReadApi(), IdentityDNS: p.GetIdentityDns(), Audiences: p.GetAudiences()}
 }
 
 // At returns the policy as managers and nodes of an apply version understand it. Before
@@ -41,7 +41,7 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 // Check returns a CodeWrongZone error if the zone's policy does not allow spec. had is the
 // service's current task spec, or nil for a new service.
 func (p *TaskPolicy) Check(spec, had *TaskSpec) error {
-	return checkPolicy(p.Values(), spec, had, spec.GetIdentity().GetDnsNames())
+	return cmp.Or(checkPolicy(p.Values(), spec, had, spec.GetIdentity().GetDnsNames()), p.checkAudiences(spec, had))
 }
 
 // CheckAt is like Check, with the rules and the hints of an apply version.
@@ -51,7 +51,18 @@ func (p *TaskPolicy) CheckAt(applyVersion uint32, spec, had *TaskSpec) error {
 	if applyVersion < warden.IdentityVersion {
 		return checkPolicy(values, spec, had, nil)
 	}
-	return checkPolicy(values, spec, had, spec.GetIdentity().GetDnsNames())
+	if err := checkPolicy(values, spec, had, spec.GetIdentity().GetDnsNames()); err != nil || applyVersion < warden.AudiencesVersion {
+		return err
+	}
+	return p.checkAudiences(spec, had)
+}
+
+func (p *TaskPolicy) checkAudiences(spec, had *TaskSpec) error {
+	if had.GetZone() != spec.GetZone() {
+		had = nil
+	}
+	allowed := taskspec.Policy{Audiences: p.GetAudiences()}
+	return allowed.CheckAudiences(spec.GetZone(), spec.GetIdentity().GetAudiences(), had.GetIdentity().GetAudiences())
 }
 
 func checkPolicy(p taskspec.Policy, spec, had *TaskSpec, dnsNames []string) error {

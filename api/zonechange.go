@@ -14,7 +14,8 @@ import (
 func (p *TaskPolicy) Normalized() (*TaskPolicy, error) {
 	return new(TaskPolicy).Changed(&UpdateZoneRequest{SecretEnvForbidden: new(p.GetSecretEnvForbidden()),
 		Confinement: p.GetConfinement(), CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), ImagesAdd: p.GetImages(), BindMountsAdd: p.GetBindMounts(),
-		ExecForbidden: new(p.GetExecForbidden()), SetuidAllowed: new(p.GetSetuidAllowed()), ReadApi: new(p.GetReadApi()), IdentityDnsAdd: p.GetIdentityDns()})
+		ExecForbidden: new(p.GetExecForbidden()), SetuidAllowed: new(p.GetSetuidAllowed()), ReadApi: new(p.GetReadApi()), IdentityDnsAdd: p.GetIdentityDns(),
+		AudiencesAdd: p.GetAudiences()})
 }
 
 // Changed returns a zone's task policy after applying r, or nil if the result is the default
@@ -56,6 +57,10 @@ func (p *TaskPolicy) Changed(r *UpdateZoneRequest) (*TaskPolicy, error) {
 	}
 	next.IdentityDns = taskspec.ChangeDNSNames(next.IdentityDns, r.GetIdentityDnsRemove(), r.GetIdentityDnsAdd())
 	if err := taskspec.CheckIdentityPatterns(next.IdentityDns); err != nil {
+		return nil, err
+	}
+	next.Audiences = taskspec.ChangeAudiences(next.Audiences, r.GetAudiencesRemove(), r.GetAudiencesAdd())
+	if err := taskspec.CheckZoneAudiences(next.Audiences); err != nil {
 		return nil, err
 	}
 	if err := next.Values().Valid(); err != nil {

@@ -86,3 +86,37 @@ func TestTendWorkloadCA(t *testing.T) {
 	bury(stolen, true)
 	expect("after the theft of a node that had an SVID", 2, true)
 }
+
+func TestTheFirstAudienceAddsAKeyForTokens(t *testing.T) {
+	manager := storetest.Manager(warden.NewID())
+	c := newCluster(t, storetest.Manager(warden.NewID()), manager)
+	tend := func() *api.WorkloadCA {
+		t.Helper()
+		if err := c.keys.TendWorkloadCA(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		return c.store.View().Cluster().WorkloadCa
+	}
+	service := storetest.Service("db", warden.DefaultZone)
+	service.Spec.Task.Identity = &api.TaskIdentity{}
+	storetest.Propose(t, c.store, store.Put(service, 0))
+	before := tend()
+	zone := api.Clone(c.store.View().Zone(warden.DefaultZone))
+	zone.TaskPolicy = &api.TaskPolicy{Audiences: []string{"vault"}}
+	storetest.Propose(t, c.store, store.Put(zone, zone.Meta.Version))
+	after := tend()
+	if len(before.TokenKeys()) != 0 || len(after.TokenKeys()) != 1 || !slices.Equal(after.Cert, before.Cert) || tend().Sequence != before.Sequence+1 {
+		t.Fatalf("the CA has %d keys for tokens and then %d, want 0 and then 1 beside the same certificate", len(before.TokenKeys()), len(after.TokenKeys()))
+	}
+
+	storetest.Propose(t, c.store, store.Put(&api.Tombstone{Id: manager.Id, Hostname: manager.Hostname, Role: manager.Role, Zone: manager.Zone}, 0),
+		store.Delete(c.store.View().Node(manager.Id)))
+	if got := len(tend().TokenKeys()); got != 2 {
+		t.Errorf("after the removal of a manager, the CA has %d keys for tokens, want 2", got)
+	}
+	c.keys.Resume(t.Context())
+	if slices.Equal(tend().SealedTokenKey, after.SealedTokenKey) {
+		t.Error("the key for tokens is still sealed with the old keyset")
+	}
+	must[*identity.Signer](t)(identity.Open(c.store.View().Cluster()))
+}

@@ -12,6 +12,7 @@ import (
 	"warden/identity"
 	"warden/internal/allowance"
 	"warden/internal/chans"
+	"warden/internal/jwtsvid"
 	"warden/store"
 )
 
@@ -35,15 +36,20 @@ type svids struct {
 	// asked limits the keys that one node can send. A full node with the shortest lifetime needs a
 	// fifth of the rate.
 	asked allowance.Allowance
+	// tokens limits the tokens that one node can ask for. The rate suffices for a full node whose
+	// tasks have the most audiences and the shortest lifetime.
+	tokens allowance.Allowance
 }
 
 func newSVIDs() *svids {
-	return &svids{turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1)), asked: allowance.Allowance{Burst: 4 * warden.AssignTasksMax, Period: 10 * time.Millisecond}}
+	return &svids{turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1)), asked: allowance.Allowance{Burst: 4 * warden.AssignTasksMax, Period: 10 * time.Millisecond},
+		tokens: allowance.Allowance{Burst: warden.AudiencesMax * warden.AssignTasksMax, Period: 5 * time.Millisecond}}
 }
 
 // open returns the CA that signs according to c.
 func (s *svids) open(c *api.Cluster) (*identity.Signer, error) {
-	if last := s.signer.Load(); last != nil && bytes.Equal(last.Cert.Raw, c.GetWorkloadCa().GetCert()) {
+	w := c.GetWorkloadCa()
+	if last := s.signer.Load(); last != nil && bytes.Equal(last.Cert.Raw, w.GetCert()) && bytes.Equal(last.TokenKey, w.GetTokenKey()) {
 		return last, nil
 	}
 	signer, err := identity.Open(c)
@@ -61,6 +67,7 @@ type identifier struct {
 
 	// Only run uses the fields below.
 	keys   []*api.TaskKey // from the last reply
+	due    []string       // from the last reply: the tasks that need tokens
 	warned bool           // a refusal was logged
 }
 
@@ -110,8 +117,8 @@ func (i *identifier) run(ctx context.Context) error {
 	}
 }
 
-// serve calls the node until the node sends no more keys. It returns the time until the next SVID
-// is due, or 0 if the node is not settled.
+// serve calls the node until the node asks for nothing more. It returns the time until the next
+// SVID or token is due, or 0 if the node is not settled.
 func (i *identifier) serve(ctx context.Context) (wait time.Duration, err error) {
 	// A lagging manager must not undo a step that the node has confirmed to another manager.
 	if catchUp := i.s.d.cfg.CatchUp; catchUp != nil {
@@ -119,7 +126,7 @@ func (i *identifier) serve(ctx context.Context) (wait time.Duration, err error) 
 			return 0, warden.Wrap("catching up with the leader", err)
 		}
 	}
-	for i.keys = nil; ; {
+	for i.keys, i.due = nil, nil; ; {
 		req, err := i.request(ctx)
 		if err != nil {
 			return 0, err
@@ -138,9 +145,9 @@ func (i *identifier) serve(ctx context.Context) (wait time.Duration, err error) 
 			state.Sequence = req.Sequence
 		}
 		i.s.identity.Store(state)
-		switch i.keys = i.admit(reply.Keys); {
-		case len(i.keys) > 0:
-		case !reply.Settled || len(reply.Keys) > 0:
+		switch i.keys, i.due = i.admit(reply.Keys), i.admitTokens(reply.TokensDue); {
+		case len(i.keys)+len(i.due) > 0:
+		case !reply.Settled || len(reply.Keys)+len(reply.TokensDue) > 0:
 			return 0, nil
 		case reply.DueNs == 0:
 			return identifyPeriod, nil
@@ -167,7 +174,7 @@ func (i *identifier) admit(keys []*api.TaskKey) []*api.TaskKey {
 // call or the cluster has no workload CA yet. The request comes from a view that the lease covers.
 func (i *identifier) request(ctx context.Context) (*api.IdentifyRequest, error) {
 	d := i.s.d
-	if len(i.keys) > 0 {
+	if len(i.keys)+len(i.due) > 0 {
 		select {
 		case d.svids.turns <- struct{}{}:
 			defer func() { <-d.svids.turns }()
@@ -186,8 +193,11 @@ func (i *identifier) request(ctx context.Context) (*api.IdentifyRequest, error) 
 	if err != nil {
 		return nil, err
 	}
+	zone := v.Zone(i.s.peer.Zone)
 	return &api.IdentifyRequest{Sequence: w.Sequence, Bundle: w.Bundle(), SignerKeyId: signer.Cert.SubjectKeyId,
-		TtlNs: int64(identity.TTL(v.Cluster(), v.Zone(i.s.peer.Zone))), TimeNs: now.UnixNano(), Svids: i.sign(signer, v, now)}, nil
+		TtlNs: int64(identity.TTL(v.Cluster(), zone)), TimeNs: now.UnixNano(), Svids: i.sign(signer, v, now),
+		TokenKeys: w.TokenKeys(), TokenKeyId: jwtsvid.KeyID(w.TokenKey), Issuer: identity.Issuer(v.Cluster()),
+		Audiences: identity.Audiences(zone), Tokens: i.signTokens(signer, v, now)}, nil
 }
 
 // sign answers each of i.keys with an SVID or a refusal. It stops when the request is full, and the

@@ -62,6 +62,38 @@ func TestI15ANodeGetsSVIDsOnlyForItsOwnTasks(t *testing.T) {
 	})
 }
 
+func TestANodeGetsTokensOnlyForItsOwnTasks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, key := withIdentities(t)
+		var got []*api.TaskTokens
+		m.identifyFor(time.Second, func(r *api.IdentifyRequest) *api.IdentifyReply {
+			if got = append(got, r.Tokens...); len(got) > 0 {
+				return &api.IdentifyReply{Settled: true}
+			}
+			return &api.IdentifyReply{TokensDue: []string{key("b").TaskId, key("c").TaskId, "€"}}
+		})
+		if m.refused != 3 || !slices.EqualFunc(got, []string{"no such task", "no identity", "no such task"}, func(a *api.TaskTokens, refusal string) bool {
+			return strings.HasSuffix(a.Refusal, refusal) && len(a.Tokens) == 0
+		}) {
+			t.Errorf("the node got %v and %d refusals were counted, want three refusals", got, m.refused)
+		}
+	})
+}
+
+func TestANodeCannotAskForEndlessTokens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := withIdentities(t)
+		answers, largest := 0, 0
+		m.identifyFor(10*time.Second, func(r *api.IdentifyRequest) *api.IdentifyReply {
+			answers, largest = answers+len(r.Tokens), max(largest, len(r.Tokens))
+			return &api.IdentifyReply{TokensDue: slices.Repeat([]string{"x"}, warden.IdentityBatchMax+1)}
+		})
+		if limit := (warden.AudiencesMax + 1) * warden.AssignTasksMax; largest != warden.IdentityBatchMax || answers > limit {
+			t.Errorf("the manager gave %d answers, up to %d at once, want at most %d, and %d at once", answers, largest, limit, warden.IdentityBatchMax)
+		}
+	})
+}
+
 func TestNoSVIDWithoutTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, key := withIdentities(t)

@@ -145,7 +145,15 @@ func taskIdentity(id *api.TaskIdentity) Object {
 	if id.Gid != nil {
 		view = append(view, Member{"GID", id.GetGid()})
 	}
-	return append(view, Member{"Mode", cmp.Or(id.GetMode(), taskspec.SecretFileMode)}, Member{"Signal", id.GetSignal()}, Member{"DNSNames", List(id.GetDnsNames())})
+	view = append(view, Member{"Mode", cmp.Or(id.GetMode(), taskspec.SecretFileMode)}, Member{"Signal", id.GetSignal()}, Member{"DNSNames", List(id.GetDnsNames())})
+	if len(id.GetAudiences()) == 0 {
+		return view
+	}
+	var files []string
+	for _, audience := range id.GetAudiences() {
+		files = append(files, warden.IdentityDir+"/"+taskspec.TokenFile(audience))
+	}
+	return append(view, Member{"Audiences", List(id.GetAudiences())}, Member{"TokenFiles", List(files)})
 }
 
 // logDriver shows the limits of a task's log as options of Docker's driver "local".

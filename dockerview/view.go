@@ -31,6 +31,9 @@ func Zone(z *api.Zone) Object {
 		Member{"Confinement", policy.Confinement()}, Member{"Capabilities", List(policy.Capabilities())}, Member{"Images", policy.AllowedImages()}, Member{"BindMounts", List(policy.BindMounts)},
 		Member{"OfflineLimit", OfflineLimit(z)}, Member{"Exec", Exec(z)}, Member{"Setuid", Setuid(z)}, Member{"DockerAPI", DockerAPI(z)}, Member{"IdentityDNS", List(policy.IdentityDNS)})
 	view = append(view, Member{"LostVolume", LostVolume(z)}, Member{"SecretEnv", SecretEnv(z)})
+	if len(policy.Audiences) > 0 {
+		view = append(view, Member{"Audiences", List(policy.Audiences)})
+	}
 	// The pin is left out, so that nobody gives a new node a pin that a manager has chosen.
 	if g := z.GetGuard(); g != nil {
 		view = append(view, Member{"Guard", Object{{"Entries", g.GetLength()}}})

@@ -7,11 +7,17 @@ import (
 	"warden/internal/sensitive"
 )
 
-// IdentityFiles holds the contents of the files in warden.IdentityDir, all in PEM. Whoever passes
-// the files to a function remains responsible for wiping Key.
+// IdentityFiles holds the contents of the files in warden.IdentityDir. Whoever passes the files
+// to a function remains responsible for wiping Key.
 type IdentityFiles struct {
-	SVID, Bundle []byte
-	Key          sensitive.Bytes // PKCS #8
+	SVID, Bundle []byte          // in PEM
+	Key          sensitive.Bytes // PKCS #8 in PEM
+	// Tokens has the JWT-SVID for each audience of the task, or "" if the task's zone has stopped
+	// allowing the audience. Tokens are secret. Nobody modifies the map.
+	Tokens map[string]string
+	// KeySet and Discovery are the documents with which OIDC's verifiers check tokens. If KeySet is
+	// empty, the folder has neither file.
+	KeySet, Discovery []byte
 	// Derive returns further files that hold the same contents in other formats. It may be nil. The
 	// executor calls Derive before it writes a version, and wipes the results. Derive is a function
 	// so that the supervisor of each task, which imports this package, needs no code for PKCS #12.
@@ -43,7 +49,8 @@ type Identified interface {
 	// one. Errors: CodeNotFound if the task has no identity or has ended.
 	ResumeIdentity(ctx context.Context) (files IdentityFiles, listener *os.File, err error)
 	// RenewIdentity replaces all files at once, with the same owner and mode. The program then gets
-	// the signal, unless the signal is "". The call returns when the signal is sent.
+	// the signal, unless the signal is "" or the SVID, its key and the bundle are unchanged. The
+	// call returns when the signal is sent.
 	//
 	// If the task has these files already, the call only sends a signal that an earlier call still
 	// owes, even a call of an earlier daemon. The call does nothing if the task has ended.

@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
 // Append checks an entry and applies it. After an error, the charter is unchanged. The cost depends
@@ -115,6 +116,9 @@ func (c *Charter) needs(entry *api.CharterEntry) (rules *api.CharterRules, need 
 
 func checkRules(r *api.CharterRules) error {
 	if err := cmp.Or(checkSigners("owner", r.Owners), checkSigners("deployer", r.Deployers), checkPublicKey(r.Key), r.TaskPolicy.Values().Valid()); err != nil {
+		return err
+	}
+	if err := taskspec.RefuseGuardedAudiences(r.TaskPolicy.GetAudiences()); err != nil {
 		return err
 	}
 	if r.TaskPolicy.GetReadApi() {

@@ -3,6 +3,7 @@ package guard
 import (
 	"warden"
 	"warden/api"
+	"warden/taskspec"
 )
 
 // Review is what a proposal would do. Everything in a Review comes from the bytes that get signed.
@@ -58,6 +59,9 @@ func (c *Charter) CheckRunnable(o *Order) error {
 	}
 	if c.rules.HostNetworkForbidden && o.Spec.Task.SharesHostNetwork() {
 		return warden.Errorf(warden.CodeWrongZone, "", "zone %s forbids the host network", c.zone)
+	}
+	if err := taskspec.RefuseGuardedAudiences(o.Spec.Task.GetIdentity().GetAudiences()); err != nil {
+		return err
 	}
 	return c.rules.TaskPolicy.Check(o.Spec.Task, nil)
 }

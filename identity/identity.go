@@ -1,5 +1,5 @@
 // Package identity is the managers' side of the identities of tasks. It decides which names an SVID
-// gets, signs SVIDs, and takes the workload CA through the steps of a rotation.
+// gets, signs SVIDs and tokens, and takes the workload CA through the steps of a rotation.
 //
 // The package reads no clock and does no I/O. A function that changes the cluster's record leaves
 // the commit to its caller. Package dispatcher talks to nodes, and identity/keeper is the nodes'
@@ -8,7 +8,7 @@
 // Invariants:
 //   - Every name in a task's SVID comes from the task's record, never from its node.
 //   - In a rotation, a CA enters the bundle before it signs for tasks, and leaves the bundle after
-//     it has stopped signing.
+//     it has stopped signing. The CA's key for tokens takes each step together with the CA.
 package identity
 
 import (

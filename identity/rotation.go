@@ -30,9 +30,13 @@ func Create(c *api.Cluster, index uint64, now time.Time) error {
 	if err != nil {
 		return err
 	}
+	signedTokens := len(c.WorkloadCa.GetTokenKey()) > 0
 	// Starting at the index keeps the sequence above that of any CA that the cluster has dropped.
 	c.WorkloadCa = &api.WorkloadCA{Sequence: max(index, c.WorkloadCa.GetSequence()+1), Cert: cert, SealedKey: sealed, RemovalsIndex: index,
 		Externals: c.WorkloadCa.GetExternals()}
+	if signedTokens {
+		return AddTokenKeys(c)
+	}
 	return nil
 }
 
@@ -72,6 +76,11 @@ func announce(c *api.Cluster, r *api.IdentityRotation, now time.Time) (err error
 	if w.NextCert, w.SealedNextKey, err = newCA(c, now); err != nil {
 		return err
 	}
+	if len(w.TokenKey) > 0 {
+		if w.NextTokenKey, w.SealedNextTokenKey, err = newTokenKey(c); err != nil {
+			return err
+		}
+	}
 	r = api.Clone(r)
 	if r.Compromised = r.Compromised || w.Rotation.GetCompromised(); r.Compromised {
 		r.OverlapNs = 0
@@ -79,6 +88,7 @@ func announce(c *api.Cluster, r *api.IdentityRotation, now time.Time) (err error
 	r.Slowed = !r.Compromised && (r.Slowed || w.Rotation.GetSlowed())
 	r.StepNs, w.Rotation = now.UnixNano(), r
 	w.OldCerts = w.OldCerts[max(0, len(w.OldCerts)+2-warden.IdentityBundleMax):]
+	w.OldTokenKeys = w.OldTokenKeys[max(0, len(w.OldTokenKeys)-len(w.OldCerts)):]
 	w.Sequence++
 	return nil
 }
@@ -176,11 +186,15 @@ func MayStep(c *api.Cluster, settled, led time.Duration, now time.Time) bool {
 func Step(w *api.WorkloadCA, now time.Time) (action string) {
 	w.Sequence++
 	if len(w.NextCert) == 0 {
-		w.OldCerts, w.Rotation = nil, nil
+		w.OldCerts, w.OldTokenKeys, w.Rotation = nil, nil, nil
 		return "finish workload CA rotation"
 	}
 	w.OldCerts = append(w.OldCerts, w.Cert)
 	w.Cert, w.SealedKey, w.NextCert, w.SealedNextKey = w.NextCert, w.SealedNextKey, nil, nil
+	if len(w.TokenKey) > 0 {
+		w.OldTokenKeys = append(w.OldTokenKeys, w.TokenKey)
+		w.TokenKey, w.SealedTokenKey, w.NextTokenKey, w.SealedNextTokenKey = w.NextTokenKey, w.SealedNextTokenKey, nil, nil
+	}
 	w.Rotation.StepNs, w.Rotation.OvertimeNs = now.UnixNano(), 0
 	return "switch workload CA"
 }

@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/ca"
+	"warden/internal/jwtsvid"
 	"warden/internal/servicehost"
 	"warden/secrets"
 	"warden/taskspec"
@@ -25,11 +26,23 @@ const KeyPurpose = "workload-ca-key"
 type Signer struct {
 	Cert *x509.Certificate
 	key  crypto.Signer
+
+	TokenKey []byte          // a copy of WorkloadCA.TokenKey
+	tokens   *jwtsvid.Signer // nil if TokenKey is empty
 }
 
 // Open returns the CA that signs for the cluster's tasks. The cluster must have a workload CA.
 func Open(c *api.Cluster) (*Signer, error) {
-	return open(c, c.GetWorkloadCa().GetCert(), c.GetWorkloadCa().GetSealedKey())
+	w := c.GetWorkloadCa()
+	s, err := open(c, w.GetCert(), w.GetSealedKey())
+	if err != nil || len(w.TokenKey) == 0 {
+		return s, err
+	}
+	s.TokenKey = w.TokenKey
+	if s.tokens, err = openTokenKey(c); err != nil {
+		return nil, err
+	}
+	return s, nil
 }
 
 func open(c *api.Cluster, certDER, sealed []byte) (*Signer, error) {
@@ -51,26 +64,31 @@ func open(c *api.Cluster, certDER, sealed []byte) (*Signer, error) {
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
-	return &Signer{cert, key}, nil
+	return &Signer{Cert: cert, key: key}, nil
 }
 
 // newCA returns a new workload CA, whose key is sealed with c's keyset.
 func newCA(c *api.Cluster, now time.Time) (cert, sealed []byte, err error) {
-	ks, err := secrets.ParseKeyset(c.Keyset)
-	if err != nil {
-		return nil, nil, err
-	}
 	cert, key, err := ca.NewWorkloadCA(c.Id, TrustDomain(c), now)
 	if err != nil {
 		return nil, nil, err
 	}
-	der, err := ca.MarshalKey(key)
+	sealed, err = sealKey(c, key, KeyPurpose)
+	return cert, sealed, err
+}
+
+// sealKey seals a private key with c's keyset.
+func sealKey(c *api.Cluster, key crypto.Signer, purpose string) ([]byte, error) {
+	ks, err := secrets.ParseKeyset(c.Keyset)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return nil, warden.Recode(warden.CodeInternal, "encoding a key", err)
 	}
 	defer clear(der)
-	sealed, err = ks.Seal(der, c.Id, KeyPurpose)
-	return cert, sealed, err
+	return ks.Seal(der, c.Id, purpose)
 }
 
 // Records is the part of the replicated state that Sign reads.
@@ -88,29 +106,17 @@ type Records interface {
 // CodeConflict if the task must stop, which an honest node may not know yet; CodeInvalid.
 func (s *Signer) Sign(v Records, nodeID string, k *api.TaskKey, now time.Time) ([]byte, error) {
 	op := "signing for task " + warden.Clip(k.GetTaskId())
-	task, node := v.Task(k.GetTaskId()), v.Node(nodeID)
-	name, zone := task.GetServiceName(), v.Zone(task.GetSpec().GetZone())
-	switch {
-	case node == nil || task.GetNodeId() != nodeID:
-		return nil, warden.Errorf(warden.CodeForeign, op, "node %s has no such task", nodeID)
-	case task.GetSpec().GetIdentity() == nil:
-		return nil, warden.Errorf(warden.CodeDenied, op, "the task has no identity")
-	// Without HadIdentity, the removal of the node would start no rotation.
-	case !node.GetHadIdentity():
-		return nil, warden.Errorf(warden.CodeDenied, op, "the task was placed before all managers were upgraded: replace it with `wardenctl service update --force`")
-	// The desired state counts too, because only the node reports that a task has ended.
-	case !Holds(task) || task.GetDesiredState() != api.TaskState_TASK_RUNNING || zone == nil || zone.GetName() != node.GetZone():
-		return nil, warden.Errorf(warden.CodeConflict, op, "the task has ended or must stop")
+	task, zone, err := entitled(op, v, nodeID, k.GetTaskId())
+	if err != nil {
+		return nil, err
 	}
-	if err := taskspec.CheckIdentityName(name); err != nil {
-		return nil, warden.Wrap(op, err)
-	}
+	name := task.GetServiceName()
 	pub, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), k.GetPublicKey())
 	if err != nil {
 		return nil, warden.Errorf(warden.CodeInvalid, op, "the key is not a P-256 key")
 	}
 	names := ca.SVIDNames{
-		Path:    "/zone/" + zone.GetName() + "/service/" + name,
+		Path:    pathOf(task, zone),
 		Subject: pkix.Name{CommonName: name, OrganizationalUnit: []string{zone.GetName()}},
 		DNS:     []string{strings.ToLower(name), servicehost.Of(name)},
 	}
@@ -121,4 +127,32 @@ func (s *Signer) Sign(v Records, nodeID string, k *api.TaskKey, now time.Time) (
 		}
 	}
 	return ca.IssueSVID(s.Cert, s.key, pub, names, now, TTL(v.Cluster(), zone))
+}
+
+// entitled returns the records of a task and of its zone, if the node may have credentials for that
+// task. Errors: see Sign.
+func entitled(op string, v Records, nodeID, taskID string) (*api.Task, *api.Zone, error) {
+	task, node := v.Task(taskID), v.Node(nodeID)
+	zone := v.Zone(task.GetSpec().GetZone())
+	switch {
+	case node == nil || task.GetNodeId() != nodeID:
+		return nil, nil, warden.Errorf(warden.CodeForeign, op, "node %s has no such task", nodeID)
+	case task.GetSpec().GetIdentity() == nil:
+		return nil, nil, warden.Errorf(warden.CodeDenied, op, "the task has no identity")
+	// Without HadIdentity, the removal of the node would start no rotation.
+	case !node.GetHadIdentity():
+		return nil, nil, warden.Errorf(warden.CodeDenied, op, "the task was placed before all managers were upgraded: replace it with `wardenctl service update --force`")
+	// The desired state counts too, because only the node reports that a task has ended.
+	case !Holds(task) || task.GetDesiredState() != api.TaskState_TASK_RUNNING || zone == nil || zone.GetName() != node.GetZone():
+		return nil, nil, warden.Errorf(warden.CodeConflict, op, "the task has ended or must stop")
+	}
+	if err := taskspec.CheckIdentityName(task.GetServiceName()); err != nil {
+		return nil, nil, warden.Wrap(op, err)
+	}
+	return task, zone, nil
+}
+
+// pathOf returns the path of a task's SPIFFE ID.
+func pathOf(task *api.Task, zone *api.Zone) string {
+	return "/zone/" + zone.GetName() + "/service/" + task.GetServiceName()
 }

@@ -207,6 +207,9 @@ func (r *restorer) takeOver(ctx context.Context) error {
 		r.Warnings = append(r.Warnings, "the workload CA is new. Before the resume, give the output of `wardenctl identity bundle` to every outside program that trusts the cluster's tasks. "+
 			"Each host with a certificate from `wardenctl identity issue` needs a new one")
 	}
+	if len(c.WorkloadCa.TokenKeys()) > 0 {
+		r.Warnings = append(r.Warnings, "the key for the tasks' tokens is new. Replace each copy of the keys with the files of `wardenctl identity publish`")
+	}
 	self, err := r.certifySelf(authority, c)
 	if err != nil {
 		return err

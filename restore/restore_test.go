@@ -156,7 +156,10 @@ func TestNothingOfTheBackupLetsAnybodyIn(t *testing.T) {
 	must(c.Propose(t.Context(), store.Command(&api.Actor{Kind: "operator", Name: "alice", Id: alice.Id},
 		&api.Operation{Of: &api.Operation_AcceptInvitation{AcceptInvitation: &api.AcceptInvitation{TokenId: invitation.Id, KeyHash: storetest.Hash()}}})))
 
-	edit(c, c.View().Cluster(), func(c *api.Cluster) { must(0, identity.Create(c, 1, time.Now())) })
+	edit(c, c.View().Cluster(), func(c *api.Cluster) {
+		must(0, identity.Create(c, 1, time.Now()))
+		must(0, identity.AddTokenKeys(c))
+	})
 
 	v, _ := prepare(t, input(c.backUp(), ""))
 	was, is, self, o := c.View().Cluster(), v.Cluster(), v.Node(c.NodeID), v.Operator(alice.Id)
@@ -172,6 +175,7 @@ func TestNothingOfTheBackupLetsAnybodyIn(t *testing.T) {
 		"the audit log has a new epoch":         is.AuditEpoch == 1,
 		"no second rotation of the keys is due": is.RotatedIndex >= v.ManagerEvicted() && identity.Due(is.WorkloadCa, v.Tombstones(), time.Now()) == nil,
 		"the only workload CA is new":           len(is.WorkloadCa.Bundle()) == 1 && !bytes.Equal(must(identity.Open(is)).Cert.Raw, was.WorkloadCa.Cert),
+		"the only key for tokens is new":        len(is.WorkloadCa.TokenKeys()) == 1 && !bytes.Equal(is.WorkloadCa.TokenKey, was.WorkloadCa.TokenKey),
 	})
 }
 

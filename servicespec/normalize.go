@@ -54,6 +54,7 @@ func Normalize(spec *api.ServiceSpec, applyVersion uint32) {
 	normalizeFiles(t.Configs, DefaultFileMode(api.Kind_KIND_CONFIG, t))
 	if id := t.Identity; id != nil {
 		id.Signal, id.DnsNames = taskspec.SignalName(id.Signal), taskspec.ChangeDNSNames(nil, nil, id.DnsNames)
+		id.Audiences = taskspec.ChangeAudiences(nil, nil, id.Audiences)
 	}
 	// A later version of a template may use any label.
 	if t.ServiceLabels = t.LabelsUsed(spec.Labels); t.HasTemplatedFiles() {

@@ -30,7 +30,7 @@ var flagsAsKeys = strings.NewReplacer(
 	"add --network NAME or --publish; or --network bridge, if the service needs only the outside world", "put the service into another network",
 	"--publish", "the ports", "--subnet", "the subnet", "--health-cmd", "healthcheck.test", "--dns", "the key dns", "--cap-drop", "cap_drop:",
 	"--endpoint-mode", "deploy.endpoint_mode:", "--confinement", "x-warden.confinement:", "--template-driver", "template_driver:",
-	"--identity-dns", "x-warden.identity_dns")
+	"--identity-dns", "x-warden.identity_dns", "--audience", "x-warden.identity_audiences")
 
 // advice returns a manager's hint in the words of a stack file. Quoted commands stay as they are.
 func advice(hint string) string {

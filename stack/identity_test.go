@@ -15,7 +15,8 @@ func TestIdentityKeys(t *testing.T) {
 	} {
 		same(t, "the problems", problemsOf(w.plan(file(keys), Options{})), "1 services.a.x-warden "+want)
 	}
-	if _, err := w.client.UpdateZone(t.Context(), &api.UpdateZoneRequest{Reference: "default", IdentityDnsAdd: []string{"*.example.org"}}); err != nil {
+	if _, err := w.client.UpdateZone(t.Context(), &api.UpdateZoneRequest{Reference: "default", IdentityDnsAdd: []string{"*.example.org"},
+		AudiencesAdd: []string{"vault"}}); err != nil {
 		t.Fatal(err)
 	}
 	w.deploy(file(""), Options{})
@@ -24,10 +25,12 @@ func TestIdentityKeys(t *testing.T) {
 		{"identity_files: {}, identity_dns: []", keeps},
 		{"identity: true", updates + "identity: is added"},
 		{"identity_dns: [A.Example.org.]", updates + "identity.dns_names: + a.example.org"},
+		{"identity_audiences: [vault]", updates + "identity.audiences: + vault"},
 		{"identity_files: {uid: 0, mode: 0440}", updates + "identity.uid: is added: 0; identity.mode: 0 -> 0440"},
 		{"identity: true", keeps},
 		{"", keeps}, // The docker command sends this spec.
 		{"identity_files: {signal: hup}", updates + `identity.uid: is removed; identity.mode: 0440 -> 0; identity.signal: "" -> SIGHUP`},
+		{"identity_audiences: []", updates + "identity.audiences: - vault"},
 		{"identity: false, identity_files: {uid: 1}", updates + "identity: is removed"},
 		{"identity_files: {gid: 7}", updates + "identity: is added: gid=7"},
 	} {

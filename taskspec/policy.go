@@ -34,6 +34,8 @@ type Policy struct {
 	// IdentityDNS lists the DNS names that services may add to their identities. "*.example.org"
 	// stands for all names below example.org. CheckIdentityPatterns validates the list.
 	IdentityDNS []string
+	// Audiences lists the audiences for which tasks may get tokens. See CheckZoneAudiences.
+	Audiences []string
 }
 
 // Confinement returns the weakest confinement that tasks may have.

@@ -51,10 +51,7 @@ func NewFolder(files []File) (Folder, error) {
 	d := Folder{mount}
 	syscall.ForkLock.RLock() // for the same reason as in write
 	defer syscall.ForkLock.RUnlock()
-	err = errors.Join(mkdir(d.fd(), sideA), mkdir(d.fd(), sideB), d.publish(sideA, files))
-	for _, f := range files {
-		err = errors.Join(err, unix.Symlinkat(path.Join(current, f.Name), d.fd(), f.Name))
-	}
+	err = errors.Join(mkdir(d.fd(), sideA), mkdir(d.fd(), sideB), d.publish(sideA, files), d.Link(files))
 	if err != nil {
 		mount.Close()
 		return Folder{}, fail(op, err)
@@ -119,7 +116,8 @@ func (d Folder) Read(name string) (File, error) {
 }
 
 // Update replaces all files with one rename. Their previous version stays until the next update. A
-// file that NewFolder did not get has no link. After an error, the current files are unchanged.
+// file that neither NewFolder nor Link has got has no link. After an error, the current files are
+// unchanged.
 func (d Folder) Update(files []File) error {
 	const op = "replacing the files of a tmpfs"
 	switch side, err := os.Readlink(d.path(current)); {
@@ -129,6 +127,17 @@ func (d Folder) Update(files []File) error {
 		return fail(op, d.publish(sideB, files))
 	}
 	return fail(op, d.publish(sideA, files))
+}
+
+// Link creates the links that the files lack. Such a link leads nowhere until an Update brings its
+// file.
+func (d Folder) Link(files []File) error {
+	for _, f := range files {
+		if err := unix.Symlinkat(path.Join(current, f.Name), d.fd(), f.Name); err != nil && !errors.Is(err, unix.EEXIST) {
+			return fail("linking "+f.Name, err)
+		}
+	}
+	return nil
 }
 
 // Remove deletes a file from the current version. The file must be one that has no link.

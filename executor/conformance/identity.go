@@ -82,6 +82,7 @@ func testIdentity(t *testing.T, s suite) {
 		spec := mounting(s.under(taskspec.InitNever, ""), taskspec.Mount{Type: taskspec.MountTmpfs, Target: "/run", ReadOnly: true}, volume("", "/data"))
 		s.checkIdentity(t, identify(t, spec), own)
 	})
+	t.Run("tokens", s.checkTokens)
 	if !s.OwnFiles {
 		return
 	}

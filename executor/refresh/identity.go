@@ -93,6 +93,7 @@ func withFiles(id executor.IdentityFiles, key tmpfsmount.File, write func([]tmpf
 		return tmpfsmount.File{Name: name, UID: key.UID, GID: key.GID, Mode: 0o444, Data: sensitive.New(slices.Clone(data))}
 	}
 	files := []tmpfsmount.File{key, public(svidFile, id.SVID), public(bundleFile, id.Bundle)}
+	files = append(files, tokenFiles(id, key)...)
 	if id.Derive == nil {
 		return write(files)
 	}
@@ -169,11 +170,17 @@ func update(folder tmpfsmount.Folder, files executor.IdentityFiles, signal strin
 	err = has.Key.Use(func(old []byte) error {
 		return files.Key.Use(func(b []byte) error { same = same && bytes.Equal(old, b); return nil })
 	})
-	if err != nil || same {
+	if err != nil || same && sameTokens(has, files) {
 		return string(earlier), err
 	}
-	owed = cmp.Or(signal, string(earlier))
+	if owed = string(earlier); !same {
+		owed = cmp.Or(signal, owed)
+	}
 	return owed, withFiles(files, key, func(all []tmpfsmount.File) error {
+		// A task that an older daemon has started lacks the links to some files.
+		if err := folder.Link(all); err != nil {
+			return err
+		}
 		return folder.Update(append(all, tmpfsmount.File{Name: owedFile, Mode: 0o444, Data: sensitive.New([]byte(owed))}))
 	})
 }
@@ -184,10 +191,12 @@ func readIdentity(folder tmpfsmount.Folder) (files executor.IdentityFiles, key t
 	svid, svidErr := readPublic(folder, svidFile)
 	bundle, bundleErr := readPublic(folder, bundleFile)
 	key, err = folder.Read(keyFile)
-	return executor.IdentityFiles{SVID: svid, Bundle: bundle, Key: key.Data}, key, cmp.Or(svidErr, bundleErr, err)
+	files = executor.IdentityFiles{SVID: svid, Bundle: bundle, Key: key.Data}
+	tokensErr := readTokens(folder, &files)
+	return files, key, cmp.Or(svidErr, bundleErr, err, tokensErr)
 }
 
-// readPublic returns the content of a file that is not secret.
+// readPublic returns the content of a file that need not be wiped.
 func readPublic(folder tmpfsmount.Folder, name string) (data []byte, err error) {
 	f, err := folder.Read(name)
 	if err == nil {

@@ -1,5 +1,5 @@
-// Package keeper holds the keys and SVIDs of a node's tasks in memory. It answers the manager's
-// call Identify, and tells the caller when a task needs new files. It does no I/O.
+// Package keeper holds the keys, SVIDs and tokens of a node's tasks in memory. It answers the
+// manager's call Identify, and tells the caller when a task needs new files. It does no I/O.
 //
 // Invariants:
 //   - Each SVID has a key of its own, which is made here. Only the public half goes to a manager.
@@ -24,9 +24,10 @@ const refusalPause = 5 * time.Second
 
 // Keeper holds the identities of one node. The zero value is ready. Safe for concurrent use.
 type Keeper struct {
-	mu     sync.Mutex // guards all fields, and those of each Task
-	tasks  map[string]*Task
-	bundle []byte // in PEM; nil until a manager has sent one; replaced, never modified
+	mu        sync.Mutex // guards all fields, and those of each Task
+	tasks     map[string]*Task
+	bundle    []byte // in PEM; nil until a manager has sent one; replaced, never modified
+	documents documents
 }
 
 // Identify takes the SVIDs and the bundle of a manager's request, and returns new keys for the
@@ -37,9 +38,13 @@ func (k *Keeper) Identify(req *api.IdentifyRequest, now time.Time) (*api.Identif
 	if err != nil {
 		return nil, warden.Wrap(op, err)
 	}
+	documents, err := documentsOf(req)
+	if err != nil {
+		return nil, warden.Wrap(op, err)
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if !bytes.Equal(bundle, k.bundle) {
+	if k.documents = documents; !bytes.Equal(bundle, k.bundle) {
 		k.bundle = bundle
 	}
 	for _, answer := range req.Svids {
@@ -47,8 +52,14 @@ func (k *Keeper) Identify(req *api.IdentifyRequest, now time.Time) (*api.Identif
 			t.install(answer, now)
 		}
 	}
+	for _, answer := range req.Tokens {
+		if t := k.tasks[answer.GetTaskId()]; t != nil {
+			t.tokens.install(answer, now)
+		}
+	}
 	reply := &api.IdentifyReply{Settled: true, ExpiresNs: k.expires()}
 	for _, t := range k.tasks {
+		t.reviewTokens(req, reply, now)
 		if err := t.review(req, reply, now); err != nil {
 			return nil, warden.Wrap(op, err)
 		}

@@ -2,7 +2,10 @@ package keeper
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/pem"
+	"maps"
+	"slices"
 	"time"
 
 	"warden"
@@ -26,17 +29,20 @@ type Task struct {
 	wanted  bool // the task is meant to run, so its SVID is renewed
 	svid    *svid
 	pending *pendingKey
+	tokens  tokens
 	given   files     // what the task has; zero before First or Resume
 	trouble error     // why the task does not get the SVID that is due
-	told    error     // the value of trouble when news was last signalled
+	told    error     // the result of problem when news was last signalled
 	failing time.Time // since when each delivery has failed, or zero
 	retry   time.Time // no key is sent before this time
 }
 
 // files is one version of a task's files.
 type files struct {
-	svid   *svid
-	bundle []byte
+	svid      *svid
+	bundle    []byte
+	tokens    *tokenSet
+	documents documents
 }
 
 // Add starts to keep the identity of a task. adopted says that the task runs already. The caller
@@ -60,7 +66,7 @@ func (t *Task) Drop() {
 	if t.dropPending(); t.svid != nil {
 		t.svid.key.Wipe()
 	}
-	t.svid = nil
+	t.svid, t.tokens.set, t.given.tokens = nil, nil, nil
 }
 
 // Want records whether the task is meant to run. Managers sign only for such a task.
@@ -81,8 +87,13 @@ func (t *Task) Resume(has executor.IdentityFiles) error {
 	if err != nil {
 		return err
 	}
+	tokens, err := newTokenSet(slices.Collect(maps.Keys(has.Tokens)), slices.Collect(maps.Values(has.Tokens)))
+	if err != nil {
+		return err
+	}
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
+	t.tokens.set = cmp.Or(t.tokens.set, tokens)
 	if t.given = (files{svid: newSVID(cert, sensitive.Bytes{})}); t.svid == nil {
 		t.svid = newSVID(cert, has.Key.Clone())
 	}
@@ -93,19 +104,24 @@ func (t *Task) Resume(has executor.IdentityFiles) error {
 // News signals that the result of State may have changed, or that Deliver has work.
 func (t *Task) News() <-chan struct{} { return t.news }
 
-// State reports whether an SVID has arrived for the task, and returns the error that holds up the
-// next SVID, if any. The error has CodeClock if the cause is a wrong clock.
+// State reports whether an SVID and all tokens have arrived for the task, and returns the error
+// that holds up the next ones, if any. The error has CodeClock if the cause is a wrong clock, and
+// CodeWrongZone if the zone does not allow an audience.
 func (t *Task) State() (ready bool, trouble error) {
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
-	return t.svid != nil, t.trouble
+	return t.svid != nil && t.tokens.set.covers(t.tokens.audiences), t.problem()
 }
+
+func (t *Task) problem() error { return cmp.Or(t.trouble, t.tokens.refusal, t.tokens.withheld) }
+
+func (t *Task) newest() files { return files{t.svid, t.k.bundle, t.tokens.set, t.k.documents} }
 
 // First returns the files with which a ready task starts. The caller wipes the key.
 func (t *Task) First() executor.IdentityFiles {
 	t.k.mu.Lock()
 	defer t.k.mu.Unlock()
-	t.given = files{t.svid, t.k.bundle}
+	t.given = t.newest()
 	return t.given.contents()
 }
 
@@ -117,7 +133,7 @@ func (t *Task) Deliver(give func(executor.IdentityFiles) error) error {
 		t.k.mu.Unlock()
 		return nil
 	}
-	next := files{t.svid, t.k.bundle}
+	next := t.newest()
 	contents := next.contents()
 	t.k.mu.Unlock()
 	defer contents.Key.Wipe()
@@ -133,9 +149,12 @@ func (t *Task) Deliver(give func(executor.IdentityFiles) error) error {
 }
 
 // deliverable reports whether newer files exist than those that the task has. A new bundle waits
-// for an SVID that is on its way, because the bundle may lack the CA of the present SVID.
+// for an SVID that is on its way, because the bundle may lack the CA of the present SVID. The same
+// holds for a new key set and the tokens.
 func (t *Task) deliverable() bool {
-	return t.svid != nil && t.k.bundle != nil && t.pending == nil && (t.given.svid != t.svid || !bytes.Equal(t.given.bundle, t.k.bundle))
+	has := t.given
+	return t.svid != nil && t.k.bundle != nil && t.pending == nil && !t.tokens.asked &&
+		(has.svid != t.svid || !bytes.Equal(has.bundle, t.k.bundle) || has.tokens != t.tokens.set || has.documents != t.k.documents)
 }
 
 // awaited reports whether the node must deliver files to the task before the node is settled. A
@@ -147,13 +166,14 @@ func (t *Task) awaited() bool {
 
 // wake signals news if there is any. The caller holds Keeper.mu.
 func (t *Task) wake() {
-	if !t.deliverable() && t.told == t.trouble {
+	if !t.deliverable() && t.told == t.problem() {
 		return
 	}
-	t.told = t.trouble
+	t.told = t.problem()
 	chans.Notify(t.news)
 }
 
 func (f files) contents() executor.IdentityFiles {
-	return executor.IdentityFiles{SVID: f.svid.cert, Bundle: f.bundle, Key: f.svid.key.Clone(), Derive: keystore.Derive}
+	return executor.IdentityFiles{SVID: f.svid.cert, Bundle: f.bundle, Key: f.svid.key.Clone(), Derive: keystore.Derive,
+		Tokens: f.tokens.all(), KeySet: []byte(f.documents.keySet), Discovery: []byte(f.documents.discovery)}
 }

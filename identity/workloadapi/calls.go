@@ -24,7 +24,7 @@ const (
 	securityHeader = "workload.spiffe.io"
 
 	headersMax = 8 << 10 // bytes of a call's headers
-	messageMax = 4 << 10 // bytes of a request; the requests that are read have no fields
+	messageMax = 8 << 10 // bytes of a request; the largest has a token and its audience
 )
 
 func newGRPCServer() *grpc.Server {
@@ -68,9 +68,9 @@ func handle(_ any, stream grpc.ServerStream) error {
 	case workload.SpiffeWorkloadAPI_FetchJWTBundles_FullMethodName:
 		return follow(e, stream, jwtBundleResponse)
 	case workload.SpiffeWorkloadAPI_FetchJWTSVID_FullMethodName:
-		return status.Error(codes.PermissionDenied, "Warden issues no JWT-SVIDs; use the task's X.509-SVID")
+		return answerOnce(e, stream, &workload.JWTSVIDRequest{}, fetchToken)
 	case workload.SpiffeWorkloadAPI_ValidateJWTSVID_FullMethodName:
-		return status.Error(codes.InvalidArgument, "Warden issues no JWT-SVIDs, so no token is valid")
+		return answerOnce(e, stream, &workload.ValidateJWTSVIDRequest{}, validateToken)
 	}
 	return status.Error(codes.Unimplemented, "Warden's Workload API does not have this call")
 }
@@ -83,7 +83,7 @@ type responder func(old, now *credentials, key []byte) proto.Message
 // follow answers with the task's credentials, and again whenever they change, until the call ends.
 // A slow client skips versions.
 func follow(e *endpoint, stream grpc.ServerStream, respond responder) error {
-	err := receiveRequest(stream)
+	err := receiveRequest(stream, &emptypb.Empty{})
 	for old := new(credentials); err == nil; {
 		now := e.current.Load()
 		// Use fails if the key is wiped. Then a newer version exists, or the call is about to end.
@@ -108,8 +108,8 @@ func follow(e *endpoint, stream grpc.ServerStream, respond responder) error {
 
 // receiveRequest reads the request of a call, up to the end of the client's side of the stream.
 // Otherwise gRPC would store whatever else the client sends.
-func receiveRequest(stream grpc.ServerStream) error {
-	if err := stream.RecvMsg(&emptypb.Empty{}); err != nil {
+func receiveRequest(stream grpc.ServerStream, request proto.Message) error {
+	if err := stream.RecvMsg(request); err != nil {
 		return err
 	}
 	if err := stream.RecvMsg(&emptypb.Empty{}); err != io.EOF {
@@ -132,11 +132,11 @@ func bundleResponse(old, now *credentials, _ []byte) proto.Message {
 	return &workload.X509BundlesResponse{Bundles: map[string][]byte{now.domain: now.bundle}}
 }
 
-// jwtBundleResponse returns a set without keys. After a refusal, a client that waits for both kinds
-// of bundle, such as the BundleSource of go-spiffe, would never start.
+// jwtBundleResponse answers even if the cluster has no key for tokens. After a refusal, a client
+// that waits for both kinds of bundle, such as the BundleSource of go-spiffe, would never start.
 func jwtBundleResponse(old, now *credentials, _ []byte) proto.Message {
-	if old.domain == now.domain {
+	if bytes.Equal(old.jwtBundle, now.jwtBundle) {
 		return nil
 	}
-	return &workload.JWTBundlesResponse{Bundles: map[string][]byte{now.domain: []byte(`{"keys":[]}`)}}
+	return &workload.JWTBundlesResponse{Bundles: map[string][]byte{now.domain: now.jwtBundle}}
 }

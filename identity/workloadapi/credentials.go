@@ -14,13 +14,17 @@ type credentials struct {
 	id, domain    string // the SPIFFE IDs of the task and of its trust domain
 	chain, bundle []byte // nil until the task has an SVID
 	key           sensitive.Bytes
-	replaced      chan struct{} // closed when a newer version exists
+	tokens        map[string]token // by audience
+	jwtBundle     []byte           // the keys that verify tokens, in JSON
+	replaced      chan struct{}    // closed when a newer version exists
 }
 
 // parseCredentials reads the result of encodeFiles.
 func parseCredentials(files []byte) (*credentials, error) {
 	svid, rest, _ := bytes.Cut(files, separator)
-	bundle, key, _ := bytes.Cut(rest, separator)
+	bundle, rest, _ := bytes.Cut(rest, separator)
+	keySet, rest, _ := bytes.Cut(rest, separator)
+	tokens, key, _ := bytes.Cut(rest, separator)
 	c := &credentials{chain: joinBlocks(svid), bundle: joinBlocks(bundle), replaced: make(chan struct{})}
 	chain, err := x509.ParseCertificates(c.chain)
 	if err != nil || len(chain) == 0 || len(chain[0].URIs) != 1 || chain[0].URIs[0].Scheme != "spiffe" {
@@ -28,6 +32,9 @@ func parseCredentials(files []byte) (*credentials, error) {
 	}
 	if len(c.bundle) == 0 {
 		return nil, errors.New("the bundle has no certificate")
+	}
+	if err := c.setTokens(keySet, string(tokens)); err != nil {
+		return nil, err
 	}
 	block, _ := pem.Decode(key)
 	if block == nil {

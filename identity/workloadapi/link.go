@@ -3,9 +3,11 @@ package workloadapi
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -15,11 +17,12 @@ import (
 )
 
 const (
-	requestMax = 128 << 10 // an SVID with the most and longest DNS names takes about 36 KB
+	requestMax = 128 << 10 // the most and longest DNS names take about 36 KB, and the tokens up to 48 KB
 	textMax    = 512       // bytes of a text from the child that reach the daemon's log
 )
 
-// separator stands between the fields of a request. Neither a task's ID nor PEM contains it.
+// separator stands between the fields of a request. No task's ID, PEM, JSON or token
+// contains it.
 var separator = []byte{0}
 
 // link is one end of the connection between the daemon and the child. The daemon sends a request as
@@ -34,11 +37,13 @@ type request struct {
 	listener *os.File // nil if the task keeps its socket
 }
 
-// encodeFiles joins the SVID, the bundle and the key. parseCredentials reads the result.
+// encodeFiles joins the SVID, the bundle, the key set, the tokens and the key. parseCredentials
+// reads the result.
 func encodeFiles(f executor.IdentityFiles) sensitive.Bytes {
 	key := reveal(f.Key)
 	defer clear(key)
-	return sensitive.New(slices.Concat(f.SVID, separator, f.Bundle, separator, key))
+	tokens := []byte(strings.Join(slices.Collect(maps.Values(f.Tokens)), " "))
+	return sensitive.New(bytes.Join([][]byte{f.SVID, f.Bundle, f.KeySet, tokens, key}, separator))
 }
 
 // reveal returns a copy that the caller must clear. It returns nil if b was wiped.

@@ -77,7 +77,7 @@ func TestRefusals(t *testing.T) {
 		{"FetchX509SVID", "TRUE", 0, codes.InvalidArgument},
 		{"FetchX509Bundles", "", 0, codes.InvalidArgument},
 		{"FetchJWTSVID", "", 0, codes.InvalidArgument},
-		{"FetchJWTSVID", "true", 0, codes.PermissionDenied},
+		{"FetchJWTSVID", "true", 0, codes.InvalidArgument},
 		{"ValidateJWTSVID", "true", 0, codes.InvalidArgument},
 		{"FetchWITSVID", "true", 0, codes.Unimplemented},
 		{"FetchX509SVID", "true", messageMax, codes.ResourceExhausted},

@@ -36,7 +36,8 @@ func Fields(c *api.Cluster) []Field {
 	keys := []Field{{&c.SealedRootKey, PurposeRoot}, {&c.SealedIssuingKey, PurposeIssuing}, {&c.SealedNextKey, PurposeNext},
 		{&c.SealedRootKms, PurposeKMS}, {&c.SealedAuditKey, PurposeAudit}, {&c.SealedApiCaKey, PurposeAPI}}
 	if w := c.WorkloadCa; w != nil {
-		keys = append(keys, Field{&w.SealedKey, identity.KeyPurpose}, Field{&w.SealedNextKey, identity.KeyPurpose})
+		keys = append(keys, Field{&w.SealedKey, identity.KeyPurpose}, Field{&w.SealedNextKey, identity.KeyPurpose},
+			Field{&w.SealedTokenKey, identity.TokenKeyPurpose}, Field{&w.SealedNextTokenKey, identity.TokenKeyPurpose})
 	}
 	return keys
 }

@@ -33,6 +33,7 @@ func serviceExtensionShape() *shape {
 		"identity":           aBool.merged(mergeAlways),
 		"identity_files":     identityFilesShape(),
 		"identity_dns":       setOfTexts(),
+		"identity_audiences": setOfTexts(),
 	})
 }
 

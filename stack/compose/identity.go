@@ -18,12 +18,14 @@ func identityFilesShape() *shape {
 	return object(keys{"uid": id, "gid": id, "mode": plain(modeForm), "signal": aText.merged(mergeAlways)})
 }
 
-// identity reads the keys identity, identity_files and identity_dns of a service's x-warden. The
-// last two imply the first unless they are empty. "identity: false" overrules them, so that a later
-// file can take the identity away with one key. The managers check the values.
+// identity reads the keys identity, identity_files, identity_dns and identity_audiences of a
+// service's x-warden. The others imply the first unless they are empty. "identity: false" overrules
+// them, so that a later file can take the identity away with one key. The managers check the
+// values.
 func (b *builder) identity(x *node) {
 	on, files, dns := x.get("identity"), x.get("identity_files"), x.get("identity_dns")
-	if cmp.Or(on, files, dns) == nil {
+	audiences := x.get("identity_audiences")
+	if cmp.Or(on, files, dns, audiences) == nil {
 		return
 	}
 	if on != nil && !on.bool() {
@@ -31,7 +33,7 @@ func (b *builder) identity(x *node) {
 		return
 	}
 	b.from(IdentityField, x)
-	asks := on != nil || !files.empty() || !dns.empty()
+	asks := on != nil || !files.empty() || !dns.empty() || !audiences.empty()
 	number := func(n *node) uint32 { return uint32(n.int()) }
 	settings := &api.TaskIdentity{Uid: optional(files.get("uid"), number), Gid: optional(files.get("gid"), number),
 		Mode: number(files.get("mode")), Signal: taskspec.SignalName(files.get("signal").str())}
@@ -44,10 +46,13 @@ func (b *builder) identity(x *node) {
 		id := had
 		if had == nil || files != nil {
 			id = api.Clone(settings)
-			id.DnsNames = had.GetDnsNames()
+			id.DnsNames, id.Audiences = had.GetDnsNames(), had.GetAudiences()
 		}
 		if dns != nil {
 			id.DnsNames = slices.Clone(names)
+		}
+		if audiences != nil {
+			id.Audiences = taskspec.ChangeAudiences(nil, nil, audiences.strings())
 		}
 		spec.Task.Identity = id
 	})

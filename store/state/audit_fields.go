@@ -222,6 +222,9 @@ func (x *tx) facts(r Record) facts {
 			f.flag("identity", id != nil)
 			f.add("identity_dns", id.GetDnsNames()...)
 		}
+		if x.version() >= warden.AudiencesVersion {
+			f.add("audiences", r.GetSpec().GetTask().GetIdentity().GetAudiences()...)
+		}
 		if x.version() >= warden.LostVolumesVersion {
 			f.number("lost_volumes", uint64(len(r.GetLostVolumes())))
 			f.flag("volumes_held", r.GetVolumesHeld())
@@ -327,6 +330,10 @@ func (f *facts) cluster(c *api.Cluster) {
 		f.seconds("identity_ttl_seconds", c.GetIdentityTtlNs())
 		f.workloadCA(c.GetWorkloadCa())
 	}
+	if c.GetApplyVersion() >= warden.AudiencesVersion {
+		f.add("identity_issuer", c.GetIdentityIssuer())
+		f.add("token_keys", texts(c.GetWorkloadCa().TokenKeys(), digestText)...)
+	}
 	if c.GetApplyVersion() >= warden.SilenceVersion {
 		f.seconds("heartbeat_seconds", c.GetHeartbeatNs())
 	}
@@ -383,6 +390,9 @@ func (f *facts) zone(z *api.Zone, version uint32) {
 	f.flag("read_api", p.At(version).GetReadApi())
 	if version >= warden.IdentityVersion {
 		f.add("identity_dns", p.GetIdentityDns()...)
+	}
+	if version >= warden.AudiencesVersion {
+		f.add("audiences", p.GetAudiences()...)
 	}
 	f.seconds("offline_limit_seconds", z.GetOfflineLimitNs())
 	f.flag("wait_for_lost_volumes", version >= warden.LostVolumesVersion && z.GetWaitForLostVolumes())

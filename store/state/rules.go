@@ -216,6 +216,9 @@ func ruleZone(x *tx, old, next *api.Zone) error {
 			return err
 		}
 	}
+	if err := next.CheckAudiences(); err != nil && x.version() >= warden.AudiencesVersion {
+		return err
+	}
 	if x.version() >= warden.OfflineVersion {
 		if err := api.CheckOfflineLimit(next.GetOfflineLimitNs()); err != nil {
 			return err

@@ -20,6 +20,8 @@ func ruleWorkloadCA(next *api.Cluster) error {
 		return invalid("the lifetime of SVIDs is out of range")
 	case len(next.GetTrustDomain()) > textMax:
 		return invalid("the trust domain is too long")
+	case next.GetApplyVersion() >= warden.AudiencesVersion && !next.HasValidTokenSettings(sealedKeyMax):
+		return invalid("the issuer of tokens is too long, or their keys do not match the workload CAs")
 	case w == nil:
 		return nil
 	case len(w.Cert) == 0 || len(w.SealedKey) == 0 || announced != (len(w.SealedNextKey) > 0):

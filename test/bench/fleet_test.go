@@ -433,6 +433,9 @@ func (e *noop) Start(_ context.Context, s executor.Spec) (executor.Task, error) 
 		sum := sumOf(f)
 		e.secrets[sum], t.had[sum] = true, true
 	}
+	if s.Identity != nil {
+		t.identity.Tokens = s.Identity.Files().Tokens
+	}
 	e.tasks[t.id], e.started[t.id] = t, time.Now().UnixNano()
 	if len(s.Secrets) > 0 || s.Image == watchedImage {
 		go e.nodes.tell()
@@ -454,6 +457,7 @@ type task struct {
 	had   map[string]bool // sums of all values
 
 	identity executor.IdentityFiles // what RenewIdentity brought last; guarded by node.mu
+	token    string                 // see Nodes.Renewed; guarded by node.mu
 }
 
 func sumOf(f executor.SecretFile) (text string) {

@@ -96,6 +96,8 @@ func TestTwoSignersAndCI(t *testing.T) {
 	alice.says(1, "no node has answered", "zone verify pci")
 	alice.says(1, "never overwrites", "zone guard other --key-out", z.key)
 	alice.says(2, "no read-only API", "zone guard other --docker-api read-only --key-out", change)
+	alice.says(1, "guarded zone cannot have audiences", "zone update --audience-add vault pci")
+	alice.says(1, "guarded zone cannot have audiences", "service create --audience vault --propose "+change+" "+signedWeb)
 	z.join(z.Host("w1"), z.m)
 
 	// Bob has his key in an agent, and a folder of his own.

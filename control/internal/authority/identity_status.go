@@ -3,6 +3,7 @@ package authority
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -28,7 +29,8 @@ func IdentityStatus(ctx context.Context, s *core.Call, _ *api.IdentityStatusRequ
 	if err := needs.Identities.Check("reading the workload CA", c.GetApplyVersion()); err != nil {
 		return nil, err
 	}
-	r := &api.IdentityStatusReply{TrustDomain: identity.TrustDomain(c), TtlNs: int64(identity.TTL(c, nil)), Ca: shownWorkloadCA(v)}
+	r := &api.IdentityStatusReply{TrustDomain: identity.TrustDomain(c), TtlNs: int64(identity.TTL(c, nil)), Ca: shownWorkloadCA(v),
+		Issuer: identity.Issuer(c)}
 	var ids []string
 	for id, tasks := range identity.Holders(v.Tasks()) {
 		r.Tasks += uint32(tasks)
@@ -57,7 +59,8 @@ func shownWorkloadCA(v *store.View) *api.WorkloadCA {
 	if w == nil || v.SeesAllZones() {
 		return w
 	}
-	shown := &api.WorkloadCA{Sequence: w.Sequence, Cert: w.Cert, NextCert: w.NextCert, OldCerts: w.OldCerts}
+	shown := &api.WorkloadCA{Sequence: w.Sequence, Cert: w.Cert, NextCert: w.NextCert, OldCerts: w.OldCerts,
+		TokenKey: w.TokenKey, NextTokenKey: w.NextTokenKey, OldTokenKeys: w.OldTokenKeys}
 	if r := w.Rotation; r != nil {
 		shown.Rotation = &api.IdentityRotation{StepNs: r.StepNs, OverlapNs: r.OverlapNs}
 	}
@@ -71,6 +74,7 @@ func ReportIdentities(r report.Status, v *store.View, now time.Time) {
 	if c.GetWorkloadCa() == nil {
 		return
 	}
+	r.Unwell = append(r.Unwell, withheldTokens(v)...)
 	holders := identity.Holders(v.Tasks())
 	var expired, overdue []string
 	for i, n := range v.Nodes() {
@@ -101,6 +105,22 @@ func ReportIdentities(r report.Status, v *store.View, now time.Time) {
 	if c.WorkloadCa.Rotation != nil {
 		r.Notes = append(r.Notes, "the workload CA is being replaced, and outsiders need the new bundle: see `wardenctl identity status`")
 	}
+}
+
+// withheldTokens returns a line about the running tasks whose zones have stopped allowing one of
+// their audiences, or nil.
+func withheldTokens(v *store.View) []string {
+	found := map[string]bool{}
+	for _, t := range v.Tasks() {
+		for _, audience := range t.GetSpec().GetIdentity().GetAudiences() {
+			runs := identity.Holds(t) && t.GetDesiredState() == api.TaskState_TASK_RUNNING
+			if runs && !slices.Contains(identity.Audiences(v.Zone(t.GetSpec().GetZone())), audience) {
+				found[t.GetServiceName()+" ("+audience+")"] = true
+			}
+		}
+	}
+	return report.Line("these services get no token for an audience, because their zone does not allow it: ", slices.Sorted(maps.Keys(found)),
+		"; run `wardenctl service update --audience-rm` or `wardenctl zone update --audience-add`")
 }
 
 // ReportOutsideHosts names the outside hosts that need a new certificate. The lines are only notes,

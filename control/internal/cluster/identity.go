@@ -11,13 +11,31 @@ import (
 	"warden/identity"
 )
 
-// setIdentities applies the request's trust domain and SVID lifetime to c. A CA belongs to one
-// trust domain, so a new domain discards the workload CA. The store refuses a new domain while
+// setIssuer applies the request's issuer of tokens to c.
+func setIssuer(op string, c *api.Cluster, r *api.UpdateClusterRequest) (changed bool, warnings []string, err error) {
+	issuer, old := r.GetIdentityIssuer(), identity.Issuer(c)
+	if r.IdentityIssuer == nil || issuer == c.IdentityIssuer {
+		return false, nil, nil
+	}
+	if err := needs.Audiences.Check(op, c.GetApplyVersion()); err != nil {
+		return false, nil, err
+	}
+	if err := identity.CheckIssuer(issuer); err != nil && issuer != "" {
+		return false, nil, warden.Wrap(op, err)
+	}
+	if c.IdentityIssuer = issuer; len(c.WorkloadCa.TokenKeys()) > 0 && identity.Issuer(c) != old {
+		warnings = []string{"all tasks get new tokens at once, which verifiers that expect the issuer " + old + " refuse"}
+	}
+	return true, warnings, nil
+}
+
+// setIdentities applies the request's issuer, trust domain and SVID lifetime to c. A CA belongs to
+// one trust domain, so a new domain discards the workload CA. The store refuses a new domain while
 // identities are in use.
 func setIdentities(op string, c *api.Cluster, r *api.UpdateClusterRequest) (changed bool, warnings []string, err error) {
 	ttl := time.Duration(r.IdentityTtlNs)
-	if ttl == 0 && r.TrustDomain == "" {
-		return false, nil, nil
+	if changed, warnings, err = setIssuer(op, c, r); err != nil || ttl == 0 && r.TrustDomain == "" {
+		return changed, warnings, err
 	}
 	if err := needs.Identities.Check(op, c.GetApplyVersion()); err != nil {
 		return false, nil, err
@@ -30,7 +48,7 @@ func setIdentities(op string, c *api.Cluster, r *api.UpdateClusterRequest) (chan
 		c.IdentityTtlNs, changed = r.IdentityTtlNs, true
 	}
 	if r.TrustDomain == "" || r.TrustDomain == identity.TrustDomain(c) {
-		return changed, nil, nil
+		return changed, warnings, nil
 	}
 	if err := identity.CheckTrustDomain(c, r.TrustDomain); err != nil {
 		return false, nil, warden.Wrap(op, err)
@@ -38,6 +56,9 @@ func setIdentities(op string, c *api.Cluster, r *api.UpdateClusterRequest) (chan
 	if c.WorkloadCa != nil {
 		warnings = []string{"the workload CA of " + identity.TrustDomain(c) +
 			" is discarded: `wardenctl identity rotate` creates a new one, and outsiders need its bundle"}
+		if len(c.WorkloadCa.TokenKeys()) > 0 {
+			warnings = append(warnings, "the key for tokens is discarded too: run `wardenctl identity publish` again")
+		}
 		var hosts []string
 		for _, e := range c.WorkloadCa.Externals {
 			hosts = append(hosts, e.Name)

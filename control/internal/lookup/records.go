@@ -41,7 +41,7 @@ func Redact(o *api.Object) *api.Object {
 		c.Keyset, c.SealedRootKey, c.SealedIssuingKey, c.SealedNextKey, c.SealedRootKms, c.SealedAuditKey = nil, nil, nil, nil, nil, nil
 		c.SealedApiCaKey = nil
 		if w := c.WorkloadCa; w != nil {
-			w.SealedKey, w.SealedNextKey = nil, nil
+			w.SealedKey, w.SealedNextKey, w.SealedTokenKey, w.SealedNextTokenKey = nil, nil, nil, nil
 		}
 	case *api.Object_Token:
 		o = proto.Clone(o).(*api.Object)

@@ -46,6 +46,7 @@ func hostCredentials(v *store.View, e *eviction, seen []*api.Exposure) []*api.Ho
 		c.addManagerKeys(v.Cluster(), e.index)
 	} else {
 		c.addTaskData(e)
+		c.addTokens(v.Cluster(), e)
 	}
 	c.add("files of the host", "unknown to the cluster, and still valid: "+hostFiles(e.knew))
 	return c
@@ -82,6 +83,24 @@ func (c *credentials) addTaskData(e *eviction) {
 	}
 }
 
+// addTokens adds a line if the host may have had tokens. The tasks of a removed node are soon
+// forgotten, so the line does not depend on them.
+func (c *credentials) addTokens(cluster *api.Cluster, e *eviction) {
+	if !e.tombstone.HadIdentity || len(cluster.GetWorkloadCa().TokenKeys()) == 0 {
+		return
+	}
+	var audiences []string
+	for _, t := range e.tasks {
+		audiences = append(audiences, t.GetSpec().GetIdentity().GetAudiences()...)
+	}
+	state := "valid for up to an hour, or until their verifiers have the keys that remain after the rotation of the workload CA. " +
+		"Revoke the sessions that a cloud or Vault has granted for them"
+	if slices.Sort(audiences); len(audiences) > 0 {
+		state += ". The node's last tasks had tokens for " + report.Some(slices.Compact(audiences))
+	}
+	c.add("tokens of tasks", state)
+}
+
 func (c *credentials) addManagerKeys(cluster *api.Cluster, removedAt uint64) {
 	replaced := "replaced"
 	if cluster.GetRotatedIndex() < removedAt {
@@ -107,6 +126,10 @@ func (c *credentials) addManagerKeys(cluster *api.Cluster, removedAt uint64) {
 	}
 	if cluster.GetWorkloadCa() != nil {
 		c.add("workload CA key", "valid for any identity until `wardenctl identity status` shows that the rotation has ended")
+	}
+	if len(cluster.GetWorkloadCa().TokenKeys()) > 0 {
+		c.add("key for the tokens of tasks", "valid for any token until the verifiers have the keys that remain after that rotation. "+
+			"Revoke the sessions that a cloud or Vault has granted until then")
 	}
 	if cluster.GetAutolock() {
 		c.add("unlock key", "if it was entered on that host, valid until you run `wardenctl swarm unlock-key --rotate`")

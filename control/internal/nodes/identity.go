@@ -38,6 +38,10 @@ func afterIdentities(ctx context.Context, s *core.Call, reply *api.RemoveNodeRep
 		"give the output of `wardenctl identity bundle` to every outside program that trusts the cluster's tasks, "+
 			"now and again when the rotation has ended. "+
 			"Each host with a certificate from `wardenctl identity issue` needs a new one")
+	if len(v.Cluster().GetWorkloadCa().TokenKeys()) > 0 {
+		reply.Todo = append(reply.Todo,
+			"replace each copy of the tokens' keys with the files of `wardenctl identity publish`, now and again when the rotation has ended")
+	}
 }
 
 // Slowed reports whether the removal has exceeded its maintainer's share of urgent rotations. The

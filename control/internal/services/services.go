@@ -447,5 +447,10 @@ func checkTaskIdentity(v *store.View, op string, spec *api.ServiceSpec) error {
 	if spec.Task.Identity != nil && v.ApplyVersion() < warden.IdentityVersion {
 		return needs.Upgrade(op, "older managers would run its tasks without an identity")
 	}
+	if v.Zone(spec.Task.Zone).GetGuard() != nil {
+		if err := taskspec.RefuseGuardedAudiences(spec.Task.Identity.GetAudiences()); err != nil {
+			return warden.Wrap(op, err)
+		}
+	}
 	return warden.Wrap(op, spec.Task.CheckIdentity(spec.Name))
 }

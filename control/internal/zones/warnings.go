@@ -2,6 +2,7 @@ package zones
 
 import (
 	"slices"
+	"strconv"
 
 	"warden"
 	"warden/api"
@@ -94,6 +95,26 @@ func identityDNSWarnings(v *store.View, now, next *api.Zone, removed []string) (
 	}
 	names := servicesWhere(v, func(sv *api.Service) bool { return slices.ContainsFunc(specsInUse(v, sv), loses) })
 	return append(warnings, report.Line("the certificates of these services lose a DNS name at their next renewal: ", names, "")...)
+}
+
+// audienceWarnings says what the removal of audiences from a zone does to running tasks, and which
+// removals have no effect.
+func audienceWarnings(v *store.View, now, next *api.Zone, removed []string) (warnings []string) {
+	if len(removed) == 0 {
+		return nil
+	}
+	was, is := now.GetTaskPolicy().GetAudiences(), next.GetTaskPolicy().GetAudiences()
+	for _, audience := range removed {
+		if !slices.Contains(was, audience) {
+			warnings = append(warnings, "the zone does not list the audience "+strconv.Quote(warden.Clip(audience)))
+		}
+	}
+	lost := func(audience string) bool { return slices.Contains(was, audience) && !slices.Contains(is, audience) }
+	loses := func(t *api.TaskSpec) bool {
+		return t.GetZone() == next.GetName() && slices.ContainsFunc(t.GetIdentity().GetAudiences(), lost)
+	}
+	names := servicesWhere(v, func(sv *api.Service) bool { return slices.ContainsFunc(specsInUse(v, sv), loses) })
+	return append(warnings, report.Line("the tasks of these services lose a token, whose copies stay valid until they expire: ", names, "")...)
 }
 
 // servicesWhere returns the sorted names of the services that meet the condition.

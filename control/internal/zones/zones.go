@@ -55,6 +55,7 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 			needs.Setuid.CheckIf(policy.GetSetuidAllowed(), op, version),
 			needs.ReadAPI.CheckIf(policy.GetReadApi(), op, version),
 			needs.IdentityDNS.CheckIf(len(policy.GetIdentityDns()) > 0, op, version),
+			needs.Audiences.CheckIf(len(policy.GetAudiences()) > 0, op, version),
 			needs.Containers.CheckIf(policy != nil, op, version),
 			needs.Networks.CheckIf(z.HostNetworkForbidden || len(z.HostPorts) > 0, op, version),
 		)
@@ -98,6 +99,8 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 			needs.ReadAPI.CheckIf(r.GetReadApi(), op, version),
 			needs.IdentityDNS.CheckIf(len(r.IdentityDnsAdd) > 0, op, version),
 			needs.LostVolumes.CheckIf(z.WaitForLostVolumes, op, version),
+			needs.Audiences.CheckIf(len(r.AudiencesAdd) > 0, op, version),
+			warden.Wrap(op, z.CheckAudiences()),
 			needs.Offline.CheckIf(now.OfflineLimitNs != z.OfflineLimitNs, op, version),
 			warden.Wrap(op, api.CheckOfflineLimit(z.OfflineLimitNs)),
 		); err != nil {
@@ -111,7 +114,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 			return c, err
 		}
 		c.Warnings = slices.Concat(shutOut(v, now, z), setuidWarnings(v, now, z), sockets,
-			identityDNSWarnings(v, now, z, r.IdentityDnsRemove))
+			identityDNSWarnings(v, now, z, r.IdentityDnsRemove), audienceWarnings(v, now, z, r.AudiencesRemove))
 		if z.OfflineLimitNs != now.OfflineLimitNs && z.OfflineLimitNs != 0 {
 			c.Warnings = append(c.Warnings,
 				report.Line("these nodes ignore the offline limit until they are upgraded: ", olderNodes(v, z, warden.OfflineVersion), "")...)

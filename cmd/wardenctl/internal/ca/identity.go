@@ -24,7 +24,7 @@ import (
 func IdentityCommand(c *cli.Run) *cobra.Command {
 	return opt.Group("identity", "Manage the CA that signs the identities of tasks",
 		"  wardenctl identity status\n  wardenctl identity bundle > bundle.pem",
-		identityStatusCommand(c), identityBundleCommand(c), identityRotateCommand(c), identityIssueCommand(c))
+		identityStatusCommand(c), identityBundleCommand(c), identityPublishCommand(c), identityRotateCommand(c), identityIssueCommand(c))
 }
 
 // identityStatus returns the state of the workload CA. Errors: CodeUnsupported until all managers
@@ -96,6 +96,9 @@ func writeIdentityStatus(out io.Writer, st *api.IdentityStatusReply, now time.Ti
 		} else if r.GetSlowed() {
 			line("Compromised", "yes, but the overlap stays until an admin runs `wardenctl identity rotate --compromised`")
 		}
+	}
+	if len(w.TokenKeys()) > 0 {
+		line("Token issuer", st.GetIssuer())
 	}
 	line("Tasks", fmt.Sprintf("%d with an identity", st.GetTasks()))
 	line("SVIDs", SVIDExpiryText(st.GetExpiresNs(), now))
@@ -186,5 +189,6 @@ func identityView(st *api.IdentityStatusReply, now time.Time) dockerview.Object 
 		{"TrustDomain", st.GetTrustDomain()}, {"TTL", st.GetTtlNs()}, {"Sequence", w.GetSequence()},
 		{"SigningCA", authority(w.GetCert())}, {"NextCA", authority(w.GetNextCert())}, {"OldCAs", old}, {"Rotation", rotation},
 		{"Tasks", st.GetTasks()}, {"Expires", dockerview.Stamp(st.GetExpiresNs())}, {"LateNodes", late}, {"OutsideHosts", hosts},
+		{"Issuer", st.GetIssuer()},
 	}
 }

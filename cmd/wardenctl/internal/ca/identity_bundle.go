@@ -3,9 +3,11 @@ package ca
 import (
 	"context"
 	"crypto/ecdsa"
+	"crypto/rsa"
 	"crypto/x509"
 	"encoding/base64"
 	"errors"
+	"math/big"
 	"strings"
 	"time"
 
@@ -17,6 +19,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
+	"warden/internal/jwtsvid"
 )
 
 // bundleRefresh is how often the reader of a SPIFFE bundle is told to fetch the bundle again.
@@ -33,7 +36,7 @@ holds no secret.
 A rotation adds the next CA to the bundle before that CA signs, by default 24 hours before. Programs outside the cluster should
 therefore fetch the bundle several times a day.
 
---format spiffe prints the JSON of the SPIFFE standard, which other trust domains import.`,
+--format spiffe prints the JSON of the SPIFFE standard, which other trust domains import. It also has the keys for tokens.`,
 		Example: "  wardenctl identity bundle > bundle.pem\n  wardenctl identity bundle --format spiffe",
 		Args:    opt.Takes(0, 0),
 		RunE: c.Reading(func(ctx context.Context, d *cli.Daemon, _ []string) error {
@@ -83,6 +86,16 @@ func SpiffeBundle(w *api.WorkloadCA) (dockerview.Object, error) {
 		keys = append(keys, dockerview.Object{
 			{"use", "x509-svid"}, {"kty", "EC"}, {"crv", key.Params().Name}, {"x", encode(point[1:middle])}, {"y", encode(point[middle:])},
 			{"x5c", []string{base64.StdEncoding.EncodeToString(der)}},
+		})
+	}
+	tokenKeys, err := jwtsvid.Keys(w.TokenKeys(), jwtsvid.UseSPIFFE)
+	if err != nil {
+		return nil, err
+	}
+	for _, k := range tokenKeys {
+		key, encode := k.Key.(*rsa.PublicKey), base64.RawURLEncoding.EncodeToString
+		keys = append(keys, dockerview.Object{
+			{"use", k.Use}, {"kty", "RSA"}, {"kid", k.KeyID}, {"n", encode(key.N.Bytes())}, {"e", encode(big.NewInt(int64(key.E)).Bytes())},
 		})
 	}
 	return dockerview.Object{{"keys", keys}, {"spiffe_sequence", w.GetSequence()}, {"spiffe_refresh_hint", int(bundleRefresh.Seconds())}}, nil

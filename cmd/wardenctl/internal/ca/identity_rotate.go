@@ -129,6 +129,9 @@ func followIdentityRotation(ctx context.Context, c *cli.Run, d *cli.Daemon, deta
 // noteOutsiders says what a rotation asks of the programs and hosts outside the cluster.
 func noteOutsiders(c *cli.Run, w *api.WorkloadCA, now time.Time) {
 	c.Note("programs outside the cluster need `wardenctl identity bundle` before step 2 to trust the new CA, and after step 3 to distrust the old CA")
+	if len(w.TokenKeys()) > 0 {
+		c.Note("the key for tokens changes too, so copies from `wardenctl identity publish` need an update at the same times")
+	}
 	var hosts []string
 	for e, state := range clusterhealth.Externals(w, now) {
 		if state == clusterhealth.ExternalOldCA || state == clusterhealth.ExternalUntrusted {

@@ -40,6 +40,7 @@ func updateCommand(c *cli.Run) *cobra.Command {
 		port   uint32
 		keep   time.Duration
 		domain string
+		issuer *string
 		ttl    time.Duration
 		beat   time.Duration
 	)
@@ -78,6 +79,9 @@ change only while no service or task has an identity, and the change discards th
 --identity-ttl sets the lifetime of the tasks' SVIDs, from 10m to 30d. An SVID is renewed after a third of its lifetime, so tasks
 can do without managers for the other two thirds.
 
+--identity-issuer sets the URL at which clouds find the keys for the tasks' tokens; see "wardenctl identity publish". Each token names
+this URL as its issuer. An empty URL restores the default, which is https:// and the trust domain.
+
 --dispatcher-heartbeat says how fast a silent node counts as down: after four periods, which is 12s in a new cluster. The period is
 from 1s to 1h.
 
@@ -101,6 +105,7 @@ Tasks that run stay where they are.`,
 			{keep != 0, warden.AuditVersion, "--audit-retention"},
 			{domain != "", warden.IdentityVersion, "--trust-domain"},
 			{ttl != 0, warden.IdentityVersion, "--identity-ttl"},
+			{issuer != nil, warden.AudiencesVersion, "--identity-issuer"},
 			// Every version has the default period, so that value needs no upgrade.
 			{beat != 0 && beat != warden.HeartbeatPeriod, warden.SilenceVersion, "--dispatcher-heartbeat"},
 		}); err != nil {
@@ -108,14 +113,14 @@ Tasks that run stay where they are.`,
 		}
 		request := &api.UpdateClusterRequest{LeafTtlNs: int64(expiry), AddressPoolsAdd: pools, PlacementStrategy: place,
 			DataPathPort: port, AuditRetentionNs: int64(keep), AutoUnlock: auto, SharesRequired: insist, TrustDomain: domain,
-			IdentityTtlNs: int64(ttl), HeartbeatNs: int64(beat)}
+			IdentityTtlNs: int64(ttl), HeartbeatNs: int64(beat), IdentityIssuer: issuer}
 		if cmd.Flags().Changed("autolock") {
 			return updateAutolock(ctx, c, d, request, lock, &split)
 		}
 		if proto.Size(request) == 0 {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"),
 				"give --cert-expiry, --autolock, --auto-unlock, --addr-pool-add, --audit-retention, --data-path-port, "+
-					"--dispatcher-heartbeat, --placement-strategy, --trust-domain, --identity-ttl or --unlock-shares")
+					"--dispatcher-heartbeat, --placement-strategy, --trust-domain, --identity-ttl, --identity-issuer or --unlock-shares")
 		}
 		if err := c.Outcome(d.Control.UpdateCluster(ctx, request)); err != nil {
 			return err
@@ -133,6 +138,8 @@ Tasks that run stay where they are.`,
 	cmd.Flags().StringVar(&domain, "trust-domain", "", "`DOMAIN` of the tasks' SPIFFE IDs, such as prod.example.org")
 	opt.Var(cmd.Flags(), &ttl, "identity-ttl", "duration", "lifetime of the tasks' SVIDs, such as 7d (a new cluster has 72h)",
 		opt.ParseDuration)
+	opt.Var(cmd.Flags(), &issuer, "identity-issuer", "url", "the issuer of the tasks' tokens, such as https://id.example.org",
+		func(s string) (*string, error) { return &s, nil })
 	split.Add(cmd.Flags())
 	dataPathFlag(cmd.Flags(), &port, "")
 	heartbeatFlag(cmd.Flags(), &beat, "a new cluster has 3s")

@@ -206,6 +206,9 @@ func stoppages(ctx context.Context, d *cli.Daemon) (lines []string, folders bool
 		lines = append(lines,
 			"outside programs that talk to tasks with identities, unless they get the new output of `wardenctl identity bundle`")
 	}
+	if len(cluster.GetWorkloadCa().TokenKeys()) > 0 {
+		lines = append(lines, "logins with the tokens of tasks, unless their verifiers get the new keys of `wardenctl identity publish`")
+	}
 	if len(cluster.GetAuditKeys()) > 0 {
 		lines = append(lines, "auditors' checks of new audit records, until they have the new key from `wardenctl audit key`")
 	}

@@ -18,13 +18,18 @@ const taskIdentityHelp = `
 
 With --identity, each task gets a certificate for its service's name and host name, such as shop_api and api.shop.svc.warden.internal.
 Warden renews the certificate while the task runs. The task finds svid.pem, key.pem, bundle.pem, combined.pem, keystore.p12, truststore.p12
-and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `. --identity-files and --identity-dns imply --identity.`
+and a socket of the SPIFFE Workload API in ` + warden.IdentityDir + `.
+
+With --audience, each task also gets a token (JWT-SVID) with which it logs in to a cloud or Vault. The token is in the file AUDIENCE.jwt
+of the same folder, where _ stands for each character other than a letter, a digit, "." and "-". Warden renews the token without a
+signal. --identity-files, --identity-dns and --audience imply --identity.`
 
 // identityChange holds the flags for the identity of a service's tasks.
 type identityChange struct {
-	on                bool
-	files             []string
-	dnsAdd, dnsRemove []string
+	on                          bool
+	files                       []string
+	dnsAdd, dnsRemove           []string
+	audienceAdd, audienceRemove []string
 }
 
 func (u *serviceChange) addIdentity(flags *pflag.FlagSet) {
@@ -33,17 +38,20 @@ func (u *serviceChange) addIdentity(flags *pflag.FlagSet) {
 	if !u.create {
 		off, reset = "; --identity=false takes it away", "; KEY=default resets an option"
 		flags.StringSliceVar(&i.dnsRemove, "identity-dns-rm", nil, "remove the DNS name `NAME` from the certificates (repeatable)")
+		flags.StringArrayVar(&i.audienceRemove, "audience-rm", nil, "stop giving the tasks a token for `AUDIENCE` (repeatable)")
 	}
 	flags.BoolVar(&i.on, "identity", false, "give each task a certificate in "+warden.IdentityDir+off)
 	flags.StringArrayVar(&i.files, "identity-files", nil,
 		"`OPTIONS` for the files' owner, the key's mode and the signal after a renewal: [uid=N][,gid=N][,mode=0400][,signal=HUP]"+reset)
 	flags.StringSliceVar(&i.dnsAdd, u.adds("identity-dns"), nil,
 		"add the DNS name `NAME` to the certificates, if the zone allows it (repeatable)")
+	flags.StringArrayVar(&i.audienceAdd, u.adds("audience"), nil,
+		"give each task a token for `AUDIENCE`, such as sts.amazonaws.com, if the zone allows it (repeatable)")
 }
 
 // identifies returns a flag that asks for an identity, or "".
 func (u *serviceChange) identifies() string {
-	if flag := u.firstGiven("identity-files", u.adds("identity-dns")); flag != "" {
+	if flag := u.firstGiven("identity-files", u.adds("identity-dns"), u.adds("audience")); flag != "" {
 		return flag
 	}
 	if u.identity.on {
@@ -125,6 +133,11 @@ func (u *serviceChange) identify(t *api.TaskSpec) (missing []string) {
 			missing = append(missing, "DNS name "+name)
 		}
 	}
+	for _, audience := range i.audienceRemove {
+		if !slices.Contains(t.GetIdentity().GetAudiences(), audience) {
+			missing = append(missing, "audience "+audience)
+		}
+	}
 	if u.identifies() != "" {
 		t.Identity = cmp.Or(t.Identity, &api.TaskIdentity{})
 	} else if u.given("identity") {
@@ -133,6 +146,7 @@ func (u *serviceChange) identify(t *api.TaskSpec) (missing []string) {
 	if id := t.Identity; id != nil {
 		_ = i.setFiles(id) // checked before
 		id.DnsNames = taskspec.ChangeDNSNames(id.DnsNames, i.dnsRemove, i.dnsAdd)
+		id.Audiences = taskspec.ChangeAudiences(id.Audiences, i.audienceRemove, i.audienceAdd)
 	}
 	return missing
 }

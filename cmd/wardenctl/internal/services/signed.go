@@ -11,6 +11,7 @@ import (
 	"warden/guard"
 	"warden/guard/deploy"
 	"warden/servicespec"
+	"warden/taskspec"
 )
 
 // completeOrder is like complete for a guarded zone, and takes nothing from a manager. base is the
@@ -20,6 +21,9 @@ func (u *serviceChange) completeOrder(c *cli.Run, ctx context.Context, d *cli.Da
 		return nil, err
 	}
 	if err := u.chooseInit(spec.Task, base.GetTask(), warden.GuardVersion); err != nil {
+		return nil, err
+	}
+	if err := taskspec.RefuseGuardedAudiences(spec.GetTask().GetIdentity().GetAudiences()); err != nil {
 		return nil, err
 	}
 	opt := servicespec.Options{ApplyVersion: warden.GuardVersion, Current: base}

@@ -55,6 +55,11 @@ func taskPolicyFlags(flags *pflag.FlagSet, confinement *api.Confinement, add, dr
 	flags.StringArrayVar(drop, "cap-drop", nil, "forbid tasks to have `CAPABILITY`, or ALL (repeatable)")
 }
 
+func audienceFlag(flags *pflag.FlagSet, audiences *[]string, name string) {
+	flags.StringArrayVar(audiences, name, nil,
+		"allow services to get tokens for `AUDIENCE`, such as sts.amazonaws.com (repeatable; a new zone allows none)")
+}
+
 func offlineFlag(flags *pflag.FlagSet, limit *time.Duration) {
 	opt.Var(flags, limit, "offline-limit", "duration",
 		"stop the tasks of a node that has heard no manager for this long, such as 12h; 0 for no limit", opt.ZeroOr(opt.ParseDuration))

@@ -62,6 +62,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 				{policy.ExecForbidden, warden.ExecVersion, "--exec"},
 				{policy.ReadApi, warden.ReadAPIVersion, "--docker-api"},
 				{len(policy.IdentityDns) > 0, warden.IdentityVersion, "--identity-dns"},
+				{len(policy.Audiences) > 0, warden.AudiencesVersion, "--audience"},
 				{request.TaskPolicy != nil, warden.ContainersVersion, "a zone's choice of what may run there"},
 				{policy.SetuidAllowed, warden.PrivilegesVersion, "--setuid"},
 				{offline != 0, warden.OfflineVersion, "--offline-limit"},
@@ -77,6 +78,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 		}),
 	}
 	newZoneFlags(cmd.Flags(), &forbid, &ports, &policy)
+	audienceFlag(cmd.Flags(), &policy.Audiences, "audience")
 	offlineFlag(cmd.Flags(), &offline)
 	lostVolumeFlag(cmd.Flags(), &wait, " (default empty)")
 	execFlag(cmd.Flags(), &noExec)
@@ -132,6 +134,7 @@ Running tasks continue when the zone forbids what they have, but their services 
 			{request.ReadApi != nil, warden.ReadAPIVersion, "--docker-api"},
 			{len(request.IdentityDnsAdd)+len(request.IdentityDnsRemove) > 0, warden.IdentityVersion,
 				"--identity-dns-add or --identity-dns-rm"},
+			{len(request.AudiencesAdd)+len(request.AudiencesRemove) > 0, warden.AudiencesVersion, "--audience-add or --audience-rm"},
 			{true, warden.NetworksVersion, "zone update"},
 		}); err != nil {
 			return err
@@ -166,6 +169,9 @@ Running tasks continue when the zone forbids what they have, but their services 
 		"allow services to add the DNS name `NAME` to their certificates; '*.example.org' allows all names below example.org (repeatable)")
 	cmd.Flags().StringSliceVar(&request.IdentityDnsRemove, "identity-dns-rm", nil,
 		"remove `NAME` from the DNS names that the zone allows (repeatable)")
+	audienceFlag(cmd.Flags(), &request.AudiencesAdd, "audience-add")
+	cmd.Flags().StringArrayVar(&request.AudiencesRemove, "audience-rm", nil,
+		"remove `AUDIENCE` from those that the zone allows; running tasks lose their tokens for it (repeatable)")
 	return cmd
 }
 
