@@ -115,6 +115,7 @@ func TestBadRules(t *testing.T) {
 		"an escape code in a name": func(r *api.CharterRules) { r.Owners.Keys[0].Name = "\x1b[2J" },
 		"a short zone key":         func(r *api.CharterRules) { r.Key.Verifying = r.Key.Verifying[1:] },
 		"no pool":                  func(r *api.CharterRules) { r.AddressPools = nil },
+		"an audience":              func(r *api.CharterRules) { r.TaskPolicy = &api.TaskPolicy{Audiences: []string{"vault"}} },
 		"an address as a pool":     func(r *api.CharterRules) { r.AddressPools = []string{"10.0.0.1/8"} },
 	} {
 		rules := api.Clone(z.Charter.Rules())

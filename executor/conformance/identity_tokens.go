@@ -33,7 +33,11 @@ func (s suite) checkTokens(t *testing.T) {
 	must(t, adopted.RenewIdentity(t.Context(), version(0, 1), "SIGUSR1"))
 	says(t, task, show+`stat -L -c %a:%s api___a.jwt withdrawn.jwt jwks.json; stat -L -c %u:%g key.pem *.jwt | uniq | wc -l`,
 		"t1-j1d1s0 440:2 440:0 444:2 1")
-	must(t, adopted.RenewIdentity(t.Context(), version(1, 2), "SIGHUP"))
+	// A task of an older daemon also gets files that it did not have at its start.
+	files = version(1, 2)
+	files.Tokens["late"] = "new"
+	must(t, adopted.RenewIdentity(t.Context(), files, "SIGHUP"))
+	says(t, task, "cat /run/identity/late.jwt", "new")
 	if got := line(); got != "t2-j2d2s1" {
 		t.Errorf("the program says %q, want no signal before its new SVID", got)
 	}

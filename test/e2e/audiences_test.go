@@ -173,9 +173,9 @@ func TestTokensOfTasks(t *testing.T) {
 	m.Ctl("swarm", "update", "--trust-domain", mtlsDomain.Name(), "--identity-issuer", h.issuer.URL)
 	m.Ctl("zone", "update", "--audience-add", cloudAudience, "--audience-add", vaultAudience, "default")
 	// The program ends if its token is missing at the start.
-	m.Ctl("service", "create", "--name", "app", "--audience", cloudAudience, "--audience", vaultAudience, "--constraint", "node.id=="+m.ID(),
+	m.Ctl("service", "create", "--name", "app", "--audience", cloudAudience, "--audience", vaultAudience, "--constraint", "node.hostname==m1",
 		"--restart-condition", "none", "host", "sh", "-c", "test -s /run/identity/sts.amazonaws.com.jwt && exec sleep "+mark)
-	m.Ctl("service", "create", "--name", "other", "--audience", cloudAudience, "--constraint", "node.id=="+w.ID(), "host", "sleep", "1000")
+	m.Ctl("service", "create", "--name", "other", "--audience", cloudAudience, "--constraint", "node.hostname==w1", "host", "sleep", "1000")
 	testcluster.AwaitRunning(t, m, "app", 1)
 	testcluster.AwaitRunning(t, m, "other", 1)
 	h.dir = fmt.Sprintf("/proc/%d/root%s", awaitPids(t, "sleep\x00"+mark, 1)[0], warden.IdentityDir)
@@ -229,7 +229,7 @@ func TestTokensOfTasks(t *testing.T) {
 	if out, _, _ := m.Try("status"); !strings.Contains(out, "app ("+vaultAudience+")") || h.token() != third {
 		t.Errorf("the other token has changed, or the status does not name the withdrawn audience:\n%s", out)
 	}
-	testcluster.AwaitOutput(t, m, `"audiences".{0,40}`+cloudAudience, "audit", "ls", "--format", "json")
+	testcluster.AwaitOutput(t, m, `create service.*identity=true audiences=`+cloudAudience, "audit", "ls", "--format", "json")
 
 	t.Log("Tokens with a short lifetime renew themselves.")
 	m.Ctl("swarm", "update", "--identity-ttl", "6s")
