@@ -31,8 +31,8 @@ func (s suite) checkTokens(t *testing.T) {
 		t.Errorf("ResumeIdentity() = %q and %q, want the first tokens and their keys", files.Tokens, files.KeySet)
 	}
 	must(t, adopted.RenewIdentity(t.Context(), version(0, 1), "SIGUSR1"))
-	says(t, task, show+`stat -L -c %a:%s api___a.jwt withdrawn.jwt jwks.json; stat -L -c %u:%g key.pem *.jwt | uniq | wc -l`,
-		"t1-j1d1s0 440:2 440:0 444:2 1")
+	says(t, task, show+`stat -L -c %a:%s api___a.jwt withdrawn.jwt jwks.json; stat -L -c %u:%g *.jwt | grep -cx $(stat -L -c %u:%g key.pem)`,
+		"t1-j1d1s0 440:2 440:0 444:2 2")
 	// A task of an older daemon also gets files that it did not have at its start.
 	files = version(1, 2)
 	files.Tokens["late"] = "new"
