@@ -49,11 +49,14 @@ func BenchmarkTokens(b *testing.B) {
 		r := withIdentity(service("tokens", tasks, "host"))
 		r.Spec.Task.Identity.Audiences = []string{audience}
 		start := time.Now()
-		c.awaitTasks(call[api.ChangeReply](c, api.Control_CreateService_FullMethodName, r).GetId(), tasks, running)
+		id := call[api.ChangeReply](c, api.Control_CreateService_FullMethodName, r).GetId()
+		c.awaitTasks(id, tasks, running)
 		figures["s/start"] = append(figures["s/start"], time.Since(start).Seconds())
 		if got := renewed(true); got != tasks {
 			b.Fatalf("%d tasks have started with a token, want %d", got, tasks)
 		}
+		// The end of the rollout is an entry of its own.
+		await(b, "the rollout has ended", func() bool { return !s.View().Service(id).GetUpdateStatus().GetState().Ongoing() })
 
 		start = time.Now()
 		changed := call[api.ChangeReply](c, api.Control_UpdateCluster_FullMethodName,
