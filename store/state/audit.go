@@ -8,6 +8,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/audit"
+	"warden/store/state/internal/describe"
 )
 
 // This file decides which commands get a record in the audit log, and audit_fields.go decides what
@@ -52,12 +53,12 @@ func (s *State) record(records []*api.AuditRecord) {
 	if cap(text) <= audit.LineMax {
 		s.lines = text
 	}
-	s.scratch.reset()
+	s.scratch.Reset()
 }
 
 // newRecord returns a record of the command without objects.
 func (x *tx) newRecord(a *api.Actor, action string) *api.AuditRecord {
-	r := x.s.scratch.records.one()
+	r := x.s.scratch.Record()
 	r.Index, r.TimeNs, r.Via, r.RequestId, r.Action = x.index, x.now, x.cmd.GetActor().GetVia(), x.cmd.GetRequestId(), action
 	r.ActorKind, r.ActorName, r.ActorId, r.KeyId, r.Address = a.GetKind(), a.GetName(), a.GetId(), a.GetKeyId(), a.GetAddress()
 	return r
@@ -99,7 +100,7 @@ func (x *tx) changeRecords() []*api.AuditRecord {
 		x.askedActions(asked)
 	}
 	if slices.ContainsFunc(x.cmd.GetOperations(), func(o *api.Operation) bool { return o.GetResetTime() != nil }) {
-		add("reset time", x.clusterObject("old_time", timeText(x.s.time)))
+		add("reset time", x.clusterObject("old_time", describe.TimeText(x.s.time)))
 	}
 	for _, k := range keys {
 		old, next := x.before(k), x.written[k]

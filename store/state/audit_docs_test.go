@@ -13,13 +13,14 @@ func TestManualNamesEveryField(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	source, err := os.ReadFile("audit_fields.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	fields := regexp.MustCompile(`\bf\.\w+\("(\w+)",`).FindAllSubmatch(source, -1)
-	if len(fields) == 0 {
-		t.Fatal("audit_fields.go adds no field")
+	var fields [][][]byte
+	for _, name := range []string{"audit_fields.go", "internal/describe/facts.go"} {
+		source, err := os.ReadFile(name)
+		added := regexp.MustCompile(`\bf\.\w+\("(\w+)",`).FindAllSubmatch(source, -1)
+		if len(added) == 0 {
+			t.Fatalf("%s adds no field: %v", name, err)
+		}
+		fields = append(fields, added...)
 	}
 	for _, field := range fields {
 		if !strings.Contains(string(page), "`"+string(field[1])+"`") {

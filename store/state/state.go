@@ -23,7 +23,7 @@ type State struct {
 	log     auditLog
 	audited [][]byte // see Audited
 	lines   []byte   // the memory of audited
-	scratch auditScratch
+	scratch describe.Scratch
 }
 
 // cursors are the values of the state that belong to no record. The first three say where the

@@ -1,11 +1,11 @@
-package state
+package describe
 
 import "warden/api"
 
-// auditScratch is the memory in which a command builds its audit records. The next command uses the
+// Scratch is the memory in which a command builds its audit records. The next command uses the
 // same memory, because the garbage of a record would otherwise cost more than its encoding and its
-// hash. Only the encoded lines may outlive State.record.
-type auditScratch struct {
+// hash. Only the encoded lines may outlive Reset.
+type Scratch struct {
 	records slab[api.AuditRecord]
 	objects slab[api.AuditObject]
 	fields  slab[api.AuditField]
@@ -13,7 +13,21 @@ type auditScratch struct {
 	texts   slab[string]
 }
 
-func (s *auditScratch) reset() {
+// Record returns an empty record.
+func (s *Scratch) Record() *api.AuditRecord { return s.records.one() }
+
+// Object returns an empty object that has room for a few zones.
+func (s *Scratch) Object() *api.AuditObject {
+	o := s.objects.one()
+	o.Zones = s.texts.take(4)[:0]
+	return o
+}
+
+// Facts returns an empty list of fields.
+func (s *Scratch) Facts() Facts { return Facts{s.lists.take(16)[:0], s} }
+
+// Reset takes back all that the other methods have returned.
+func (s *Scratch) Reset() {
 	s.records.reset()
 	s.objects.reset()
 	s.fields.reset()
