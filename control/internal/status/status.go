@@ -277,6 +277,10 @@ func reportNode(r report.Status, n *api.Node, state *api.NodeState, now time.Tim
 	}
 }
 
+// roundStart is how long the tasks of a round may take to start before they count as missing.
+// Otherwise the status would be unwell at the beginning of each round.
+const roundStart = time.Minute
+
 // reportTasks counts the running and the desired tasks, and reports why the others do not run.
 func reportTasks(r report.Status, v *store.View) {
 	for _, sv := range v.Services() {
@@ -297,6 +301,9 @@ func reportTasks(r report.Status, v *store.View) {
 			default:
 				reportProblem(r, t)
 			}
+		}
+		if r := sv.GetRounds(); r.GetOpen() != 0 && time.Since(time.Unix(0, r.BegunNs)) < roundStart {
+			wanted = min(wanted, running)
 		}
 		wanted = max(wanted, 0)
 		r.TasksWanted += uint32(wanted)
