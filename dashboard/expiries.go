@@ -44,6 +44,12 @@ func (s *scene) expiryRows() map[string]any {
 				Step: new(s.step("See how to renew its certificate", "identity issue --help"))})
 		}
 	}
+	for id, secret := range s.secrets {
+		if v := s.versions[id]; v.GetNotAfterNs() != 0 {
+			add(id, v.GetNotAfterNs(), clusterhealth.SecretWarning(v), expiryRow{Kind: "secret", Name: secret.GetName(), Secret: id,
+				Renews: s.makers[secret.GetName()].GetSpec().GetSchedule() != nil, Step: new(s.rotation(secret))})
+		}
+	}
 	names := map[string]string{}
 	for _, o := range s.operators {
 		names[o.GetId()] = o.GetName()

@@ -50,6 +50,8 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 		switch {
 		case s.subjectOf(line) != nil:
 			f.add(line, s.findingOf(line, orderCluster))
+		case strings.HasPrefix(line, aboutJob):
+			f.add(s.jobFinding(line, orderService, services))
 		case strings.HasPrefix(line, clusterhealth.AboutUpdates): // It may quote a task's output.
 		case strings.HasPrefix(line, clusterhealth.AboutManagers(s.status)) && silent == s.status.GetManagers()-s.status.GetManagersReachable():
 		case strings.HasPrefix(line, clusterhealth.AboutWorkers(s.status)) && s.findWorkers(f, nodes):
@@ -59,7 +61,11 @@ func (s *scene) findingRows(services map[string]serviceRow) map[string]any {
 		}
 	}
 	for _, line := range s.status.GetNotes() {
-		f.add(line, s.findingOf(line, orderNote))
+		if s.subjectOf(line) == nil && strings.HasPrefix(line, aboutJob) {
+			f.add(s.jobFinding(line, orderNote, services))
+		} else {
+			f.add(line, s.findingOf(line, orderNote))
+		}
 	}
 	return f
 }

@@ -33,6 +33,7 @@ type records struct {
 	tasks     map[string][]*api.Line        // by service ID, in the order of api.CompareTasks
 	oldSpecs  map[specKey]*api.TaskSpec     // see specOf
 	versions  map[string]*api.SecretVersion // the current version of each secret, by its ID
+	renewals  map[string]*api.Renewal       // by the ID of a secret or of a job with rounds
 	exposures map[string][]*api.Exposure    // by node ID
 	audit     []*api.SearchAuditReply
 
@@ -142,7 +143,8 @@ func (r *reader) readAudit(ctx context.Context, _ changes) error {
 	return nil
 }
 
-// refresh reads the changed records of a kind that has a streamed list, and replaces *table.
+// refresh reads the changed records of a kind that has a streamed list, and replaces *table and
+// the renewals of these records.
 func refresh[R interface{ GetId() string }](ctx context.Context, r *reader, c changes, kind api.Kind, of func(*api.Object) R, table *map[string]R) error {
 	if !c.touch(kind) {
 		return nil
@@ -160,11 +162,20 @@ func refresh[R interface{ GetId() string }](ctx context.Context, r *reader, c ch
 	if err != nil {
 		return err
 	}
+	renewals := map[string]*api.Renewal{}
+	maps.Copy(renewals, r.renewals)
+	for id := range *table {
+		if _, kept := next[id]; !kept {
+			delete(renewals, id)
+		}
+	}
 	for _, line := range lines {
 		record := of(line.GetObject())
-		next[record.GetId()] = record
+		if next[record.GetId()] = record; line.GetRenewal() != nil {
+			renewals[record.GetId()] = line.GetRenewal()
+		}
 	}
-	*table = next
+	*table, r.renewals = next, renewals
 	return nil
 }
 

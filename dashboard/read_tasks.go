@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"warden/api"
 )
@@ -38,16 +39,21 @@ func (r *reader) readServices(ctx context.Context, c changes) error {
 }
 
 // withQuietServices returns the changed services, and those that may have changed without an event.
-// The store reports neither all progress of an update nor the number of a global service's nodes.
+// The store reports neither all progress of an update, nor the number of a global service's nodes,
+// nor the rounds of a job.
 func (r *reader) withQuietServices(c changes) changes {
-	if c.all || r.status.GetAppliedIndex() == r.servicesIndex && c.count == 0 {
+	if c.all {
 		return c
 	}
+	isStill := r.status.GetAppliedIndex() == r.servicesIndex && c.count == 0
 	r.servicesIndex = r.status.GetAppliedIndex()
 	ids := map[string]bool{}
 	maps.Copy(ids, c.ids[api.Kind_KIND_SERVICE])
 	for id, s := range r.services {
-		if state := s.GetUpdateStatus().GetState(); state.Ongoing() || state.Paused() || s.GetSpec().GetMode().Global() || c.touchFilesOf(s) {
+		state, due := s.GetUpdateStatus().GetState(), r.renewals[id].GetDueNs()
+		// A round that is held up when its time comes changes no record.
+		if due != 0 && due <= time.Now().UnixNano() ||
+			!isStill && (state.Ongoing() || state.Paused() || s.GetSpec().GetMode().Global() || s.GetRounds() != nil || c.touchFilesOf(s)) {
 			ids[id] = true
 		}
 	}

@@ -19,6 +19,7 @@ type scene struct {
 	source, flags string // see Config
 	now           time.Time
 	states        map[string]*api.NodeState // by node ID
+	makers        map[string]*api.Service   // by the name of each secret and seed
 	locked        bool                      // the manager has since said that it is locked
 }
 
@@ -27,6 +28,7 @@ func newScene(r records, cfg Config, now time.Time) *scene {
 	for _, st := range r.status.GetNodes() {
 		s.states[st.GetNodeId()] = st
 	}
+	s.makers = makersOf(r.services)
 	return s
 }
 

@@ -51,6 +51,19 @@ func (s *scene) secretRows() map[string]any {
 			pinned[secretVersion{r.GetSecretId(), r.GetVersion()}] = true
 		}
 	}
+	// The spec of a maker has no references to the secrets that the maker's task gets.
+	for id, secret := range s.secrets {
+		job := s.makers[secret.GetName()]
+		if job == nil {
+			continue
+		}
+		services.add(id, job.GetId())
+		for _, l := range s.tasks[job.GetId()] {
+			if t := taskOf(l); t.Holds() && s.nodes[t.GetNodeId()] != nil {
+				nodes.add(id, t.GetNodeId())
+			}
+		}
+	}
 	for t := range s.allTasks() {
 		if !t.Holds() {
 			continue
@@ -86,11 +99,15 @@ func (s *scene) secretRows() map[string]any {
 	}
 	return rowsOf(s.secrets, func(secret *api.Secret) any {
 		id := secret.GetId()
-		return secretRow{
+		row := secretRow{
 			Name: nameOf(secret), Login: secret.GetLogin() != nil, Zones: secret.GetZones(), Version: secret.GetCurrentVersion(),
-			Changed:  millis(cmp.Or(s.versions[id].GetMeta().GetCreatedNs(), secret.GetMeta().GetUpdatedNs())),
 			Services: sorted(services[id]), Nodes: sorted(nodes[id]), PastNodes: len(past[id]), Step: new(s.rotation(secret)),
 		}
+		if row.Version != 0 {
+			row.Changed = millis(cmp.Or(s.versions[id].GetMeta().GetCreatedNs(), secret.GetMeta().GetUpdatedNs()))
+		}
+		s.addRenewal(&row, secret)
+		return row
 	})
 }
 
@@ -109,6 +126,9 @@ func (s *scene) rotation(secret *api.Secret) step {
 		st = s.step("Change the password at "+login.GetRegistry()+", then store the new one",
 			"registry login --username USER %s"+strings.Repeat(" --zone %s", len(secret.GetZones())),
 			append([]string{login.GetRegistry()}, secret.GetZones()...)...)
+	}
+	if job := s.makers[secret.GetName()]; job != nil {
+		st = s.step("Start a round of the job "+job.GetSpec().GetName(), "secret rotate --job %s", reference(secret.GetName(), secret.GetId()))
 	}
 	// A change needs the right in every zone of the secret, or in the cluster if it names none.
 	zones := secret.GetZones()

@@ -49,7 +49,7 @@ func (s *scene) serviceRow(sv *api.Service) serviceRow {
 	spec := sv.GetSpec()
 	row := serviceRow{
 		Name: spec.GetName(), Zone: spec.GetTask().GetZone(), Stack: spec.GetLabels()[dockerspec.StackLabel], Image: spec.GetTask().GetImage(),
-		Mode: strings.ReplaceAll(spec.GetMode().Word(), "-", " "), Wanted: sv.Wanted(),
+		Mode: strings.ReplaceAll(spec.GetMode().Word(), "-", " "), Wanted: sv.Wanted(), Rounds: s.roundsOf(sv),
 	}
 	if isContainer(sv) {
 		row.Mode = "container"

@@ -122,6 +122,7 @@ type serviceRow struct {
 	Ports   []portRow  `json:"ports,omitempty"`
 	Update  *updateRow `json:"update,omitempty"` // absent if all is settled
 	Waits   []waitRow  `json:"waits,omitempty"`
+	Rounds  *roundsRow `json:"rounds,omitempty"` // absent unless the job has a schedule or makes secrets
 
 	// Two services can call each other if their Networks have a key in common. Anybody who reaches
 	// a node can call the service's Ports, or any of its ports if Net is "host". Egress says
@@ -147,6 +148,18 @@ type updateRow struct {
 	Total   uint64 `json:"total,omitempty"`
 	Started int64  `json:"started,omitempty"`
 	Message string `json:"message,omitempty"`
+}
+
+// roundsRow says how the rounds of a job stand.
+type roundsRow struct {
+	Schedule  string   `json:"schedule,omitempty"` // such as "every 30 days"; empty if only requests start a round
+	Suspended bool     `json:"suspended,omitempty"`
+	Running   bool     `json:"running,omitempty"`
+	Due       int64    `json:"due,omitempty"`       // when the next round begins
+	Succeeded int64    `json:"succeeded,omitempty"` // when a round last succeeded
+	Failures  uint32   `json:"failures,omitempty"`  // since then
+	Why       string   `json:"why,omitempty"`       // why the last round has failed
+	HeldBy    []string `json:"heldBy,omitempty"`    // names of the services whose tasks delay the round
 }
 
 // waitRow counts the tasks of a service that do not run for the same reason.
@@ -183,7 +196,7 @@ type step struct {
 // expiryRow is a certificate, a key or a token that can still be used, or that should be usable.
 type expiryRow struct {
 	// Kind is "root CA", "issuing CA", "workload CA", "node", "outside host", "operator key",
-	// "join token" or "invitation".
+	// "join token", "invitation", or "secret" for the certificate in a secret.
 	Kind    string `json:"kind"`
 	Name    string `json:"name"`
 	Detail  string `json:"detail,omitempty"`
@@ -191,6 +204,7 @@ type expiryRow struct {
 	Warn    int64  `json:"warn,omitempty"`   // from when on the expiry needs attention; 0 for never
 	Renews  bool   `json:"renews,omitempty"` // It is replaced automatically.
 	Node    string `json:"node,omitempty"`
+	Secret  string `json:"secret,omitempty"`
 	Step    *step  `json:"step,omitempty"`
 }
 
@@ -198,14 +212,19 @@ type expiryRow struct {
 type secretRow struct {
 	Name     string   `json:"name"` // for a login, the registry
 	Login    bool     `json:"login,omitempty"`
-	Zones    []string `json:"zones,omitempty"` // empty for any zone
-	Version  uint64   `json:"version"`
+	Zones    []string `json:"zones,omitempty"`    // empty for any zone
+	Version  uint64   `json:"version"`            // 0 until a job has made the first value
 	Changed  int64    `json:"changed"`            // when the current version was made
 	Services []string `json:"services,omitempty"` // keys of tableServices
 	// keys of the nodes that have it, or are silent and may have it
 	Nodes     []string `json:"nodes,omitempty"`
 	PastNodes int      `json:"pastNodes,omitempty"` // the number of other nodes that once had it
 	Step      *step    `json:"step,omitempty"`
+
+	Job   string `json:"job,omitempty"`   // the key of the job that makes the secret
+	Seed  bool   `json:"seed,omitempty"`  // The secret is that job's seed.
+	Every string `json:"every,omitempty"` // the period with which the leader generates a value
+	Due   int64  `json:"due,omitempty"`   // when the leader does so next
 }
 
 type auditRow struct {

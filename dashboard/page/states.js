@@ -2,7 +2,7 @@
 // 'busy', 'idle', 'warn' or 'bad', and chooses both a colour and an icon.
 
 import { now } from './model.js';
-import { capital } from './words.js';
+import { capital, number } from './words.js';
 
 const state = (tone, text) => ({ tone, text });
 
@@ -40,7 +40,16 @@ export function taskState(task) {
   return state(task.node && task.state !== 'unknown' ? 'busy' : 'warn', capital(task.state));
 }
 
-export function serviceState({ update, waits, mode, wanted = 0, running = 0, done = 0 }) {
+export function roundsState({ failures, heldBy, running, suspended }) {
+  if (suspended) return state('idle', 'Suspended');
+  if (failures) return state('bad', failures > 1 ? `${number(failures)} rounds failed` : 'Round failed');
+  if (heldBy) return state('warn', 'Round held up');
+  return running ? state('busy', 'Round in progress') : state('good', 'Between rounds');
+}
+
+export function serviceState({ update, rounds, waits, mode, wanted = 0, running = 0, done = 0 }) {
+  // The tasks of an open round are judged like those of any other job.
+  if (rounds && (rounds.failures || !wanted)) return roundsState(rounds);
   const undone = update?.state === 'rollback completed';
   if (update && !undone) return state(update.paused ? 'warn' : 'busy', capital(update.state));
   if (done && done >= wanted) return state('good', 'Complete');

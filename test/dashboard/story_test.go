@@ -69,6 +69,7 @@ func TestDashboard(t *testing.T) {
 	t.Run("OtherPort", s.otherPort)
 	t.Run("ZonedViewer", s.zonedViewer)
 	t.Run("Live", s.live)
+	t.Run("Rounds", s.rounds)
 	t.Run("Outages", s.outages)
 }
 

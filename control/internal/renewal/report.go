@@ -8,6 +8,7 @@ import (
 
 	"warden"
 	"warden/api"
+	"warden/clusterhealth"
 	"warden/control/internal/core"
 	"warden/control/internal/report"
 	"warden/store"
@@ -15,14 +16,9 @@ import (
 
 // This file says how the renewals stand, for lists, the status and the metrics.
 
-const (
-	// lateAfter is how long a renewal may be due before the status reports it. A round usually waits
-	// a little for the update of the last one.
-	lateAfter = 5 * time.Minute
-	// expiryWarning is how long before its end the status reports a certificate in a secret, unless
-	// a quarter of the certificate's time in the cluster is shorter.
-	expiryWarning = 14 * 24 * time.Hour
-)
+// lateAfter is how long a renewal may be due before the status reports it. A round usually waits a
+// little for the update of the last one.
+const lateAfter = 5 * time.Minute
 
 // Describer tells the renewals of one view. It is not safe for concurrent use.
 type Describer struct {
@@ -92,7 +88,7 @@ func (d *Describer) Report(out report.Status) {
 			if end <= d.now {
 				verb = "expired"
 			}
-			if end-d.now <= max(0, min(int64(expiryWarning), (end-version.Meta.CreatedNs)/4)) {
+			if end-d.now <= int64(clusterhealth.SecretWarning(version)) {
 				expiring = append(expiring, fmt.Sprintf("secret %s: its certificate %s at %s", s.Name, verb, moment(end)))
 			}
 		}

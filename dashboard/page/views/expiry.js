@@ -3,12 +3,14 @@
 import { command, step } from '../commands.js';
 import { h } from '../dom.js';
 import { expiries, tables } from '../model.js';
-import { empty, limits, name, noMatch, nodeLink, note, prose, status, when } from '../parts.js';
+import { empty, limits, name, noMatch, nodeLink, note, prose, secretLink, status, when } from '../parts.js';
 import { expiryState } from '../states.js';
 import { table } from '../table.js';
 import { capital, date } from '../words.js';
 
-export const expiryKind = ({ kind }) => (kind === 'node' ? 'Node certificate' : capital(kind));
+const KINDS = new Map([['node', 'Node certificate'], ['secret', 'Certificate in a secret']]);
+
+export const expiryKind = ({ kind }) => KINDS.get(kind) ?? capital(kind);
 
 export function expiryView({ filter, matches }) {
   const rows = expiries().filter((row) => matches(row.name, expiryKind(row), row.detail, expiryState(row).text));
@@ -28,7 +30,8 @@ export function expiryView({ filter, matches }) {
 }
 
 function title(row) {
-  const node = tables.nodes.get(row.node);
+  const [node, secret] = [tables.nodes.get(row.node), tables.secrets.get(row.secret)];
+  if (secret) return secretLink(secret);
   return [node ? nodeLink(node) : name(row.name), row.detail && note(name(row.detail))];
 }
 

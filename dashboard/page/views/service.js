@@ -7,6 +7,7 @@ import { facts, gone, name, panel, secretLink, several, status, when } from '../
 import { serviceState } from '../states.js';
 import { capital } from '../words.js';
 import { inbound, outbound, peers } from './reach.js';
+import { roundsPanel } from './rounds.js';
 import { ports, progress, replicas, waits } from './services.js';
 import { tasksPanel } from './tasks.js';
 
@@ -24,6 +25,7 @@ export function serviceView({ id }) {
         findings.length > 0 && panel('Needs attention', h('div.findings', findings.map(finding))),
         update && panel('Update', h('div.padded', h('p', capital(update.state)), progress(service)),
           update.started && h('span.muted', 'Started ', when(update.started))),
+        service.rounds && roundsPanel(service),
         service.waits && panel('Why tasks wait', h('div.padded', waits(service, Infinity))),
         tasksPanel(tasksOf(id), { withNodes: true })),
       h('div.stack',

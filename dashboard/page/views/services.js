@@ -7,6 +7,7 @@ import { empty, limits, meter, muted, name, noMatch, note, serviceLink, several,
 import { serviceState } from '../states.js';
 import { table } from '../table.js';
 import { count, number } from '../words.js';
+import { roundsNotes } from './rounds.js';
 
 export function servicesView({ filter, matches }) {
   const rows = services().filter((service) => matches(
@@ -31,11 +32,13 @@ export function servicesView({ filter, matches }) {
   };
 }
 
-const state = (service) => [status(serviceState(service)), progress(service), waits(service, 2)];
+const state = (service) =>
+  [status(serviceState(service)), roundsNotes(service), progress(service), waits(service, 2)];
 
 const shortImage = (image) => image.replace(/(@sha256:[0-9a-f]{12})[0-9a-f]{52}$/, '$1…');
 
-export function replicas({ running = 0, done = 0, wanted = 0, mode }) {
+export function replicas({ running = 0, done = 0, wanted = 0, mode, rounds }) {
+  if (rounds && !wanted) return muted('None now');
   const have = mode.endsWith('job') ? done : running + done;
   return h('div.gauge',
     h('span', `${number(have)} of ${number(wanted)}`,

@@ -1,0 +1,99 @@
+package dashboard
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/policy"
+)
+
+// This file describes the jobs that have rounds, and the secrets that renew themselves.
+
+// makersOf returns the jobs that make secrets, by the name of each secret and seed.
+func makersOf(services map[string]*api.Service) map[string]*api.Service {
+	makers := map[string]*api.Service{}
+	for _, sv := range services {
+		for _, name := range sv.GetSpec().GetTask().GetMakes().Names() {
+			makers[name] = sv
+		}
+	}
+	return makers
+}
+
+// addRenewal adds what renews the secret. The page takes the state of a job's rounds from the job's
+// row, because a round can change while the secret does not.
+func (s *scene) addRenewal(row *secretRow, secret *api.Secret) {
+	if job := s.makers[secret.GetName()]; job != nil {
+		row.Job, row.Seed = job.GetId(), job.GetSpec().GetTask().GetMakes().GetSeed() == secret.GetName()
+	} else if every := secret.GetRotateEveryNs(); every != 0 {
+		row.Every, row.Due = warden.FormatSpan(time.Duration(every)), millis(s.renewals[secret.GetId()].GetDueNs())
+	}
+}
+
+// roundsOf returns nil for a service without rounds.
+func (s *scene) roundsOf(sv *api.Service) *roundsRow {
+	rounds, spec, renewal := sv.GetRounds(), sv.GetSpec(), s.renewals[sv.GetId()]
+	if rounds == nil {
+		return nil
+	}
+	row := &roundsRow{
+		Suspended: !spec.GetMode().Global() && spec.GetReplicas() == 0, Running: renewal.GetRunning(), Due: millis(renewal.GetDueNs()),
+		Succeeded: millis(rounds.GetSucceededNs()), Failures: rounds.GetFailures(), HeldBy: renewal.GetHeldBy(),
+	}
+	if at := spec.GetSchedule(); at.GetCron() != "" {
+		row.Schedule = at.GetCron() + " (" + cmp.Or(at.GetTimeZone(), "UTC") + ")"
+	} else if at != nil {
+		row.Schedule = "every " + warden.FormatSpan(time.Duration(at.GetEveryNs()))
+	}
+	if row.Failures > 0 {
+		row.Why = s.whyFailed(sv)
+	}
+	return row
+}
+
+// whyFailed returns the message of a job's last round. Two kinds of message have a task's error
+// after their first colon. That error is replaced; see reasonOf.
+func (s *scene) whyFailed(sv *api.Service) string {
+	message := sv.GetRounds().GetMessage()
+	head, _, _ := strings.Cut(message, ": ")
+	if !strings.HasSuffix(head, " failed") && !strings.HasSuffix(head, "(--makes-timeout)") {
+		return message
+	}
+	for _, l := range s.tasks[sv.GetId()] {
+		if t := taskOf(l); t.Failed() && head == "task "+t.Name()+" failed" {
+			return strings.TrimSuffix(head+": "+reasonOf(t), ": ")
+		}
+	}
+	return head
+}
+
+// aboutJob begins each line of the status about the rounds of a job. The job's name and a colon
+// follow.
+const aboutJob = "job "
+
+// jobFinding returns the key and the finding for such a line. A line about a failure may quote a
+// task's output, so the reason comes from the job's row.
+func (s *scene) jobFinding(line string, order int, services map[string]serviceRow) (string, findingRow) {
+	name, text, _ := strings.Cut(strings.TrimPrefix(line, aboutJob), ": ")
+	row := findingRow{Order: order, Text: line}
+	head, _, _ := strings.Cut(text, ": ")
+	hasFailed := strings.HasSuffix(head, " failed")
+	if hasFailed {
+		row.Text = aboutJob + name + ": " + head
+	}
+	for id, sv := range services {
+		if sv.Name != name || sv.Rounds == nil {
+			continue
+		}
+		if row.Service = id; !hasFailed {
+			break
+		}
+		row.Text = strings.TrimSuffix(row.Text+": "+sv.Rounds.Why, ": ")
+		row.Steps = []step{s.onService(id, policy.Read, "Read what the job has printed", "service logs --tail 50"),
+			s.onService(id, policy.Deploy, "When the cause is gone, start a round", "service update --force")}
+	}
+	return aboutJob + name, row
+}
