@@ -59,17 +59,22 @@ func TestUpgradeWithGuardedZone(t *testing.T) {
 		return
 	}
 	before := c.stored()
-	upgrade := func(h *testcluster.Host) {
+	check := func(h *testcluster.Host) {
 		t.Helper()
-		c.restart(h, "")
 		c.well(m[0], 5)
 		if now := c.stored(); now != before {
 			t.Fatalf("after the upgrade of %s, the cluster has\n%s\nbefore it had\n%s", h.Name, now, before)
 		}
 	}
+	upgrade := func(h *testcluster.Host) {
+		t.Helper()
+		c.restart(h, "")
+		check(h)
+	}
 	upgrade(m[0])
 	upgrade(m[1])
 	c.replicate()
+	c.refusesRounds()
 	upgrade(m[2])
 	testcluster.Await(t, time.Minute, func() error {
 		out, stderr, _ := m[0].Try("audit", "ls", "--format", "{{.Action}}")
@@ -80,7 +85,10 @@ func TestUpgradeWithGuardedZone(t *testing.T) {
 	})
 	c.rotate("under the new rules") // The old guarded node follows the old wardenctl.
 	c.certifyOnOldNode()
-	upgrade(c.w)
+	upgraded := c.mixRounds()
+	c.restart(c.w, "")
+	upgraded()
+	check(c.w)
 	upgrade(c.g)
 	c.rotate("on the new node")
 
