@@ -3,12 +3,12 @@
 // users would.
 //
 // The cluster is built with the last release (cluster_test.go), and its first episode is the
-// upgrade. An episode has up to three overlapping events (events_test.go, keys_test.go,
-// removal_test.go and restore_test.go). When the events are over, an operator does what `status`
-// and the manual say (operator_test.go). Once the cluster has settled, the verdicts
-// (verdicts_test.go) compare what users saw (watch_test.go) with what the events explain
-// (excuses_test.go). The story has no Docker Engine and no images, and its reboots lose no unsynced
-// writes.
+// upgrade. From then on, two secrets renew themselves every few seconds (rounds_test.go). An
+// episode has up to three overlapping events (events_test.go, keys_test.go, removal_test.go and
+// restore_test.go). When the events are over, an operator does what `status` and the manual say
+// (operator_test.go). Once the cluster has settled, the verdicts (verdicts_test.go) compare what
+// users saw (watch_test.go) with what the events explain (excuses_test.go). The story has no Docker
+// Engine and no images, and its reboots lose no unsynced writes.
 //
 // To cover a new feature, add a row to one of these tables: services, events, advice or verdicts.
 //

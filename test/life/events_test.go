@@ -60,8 +60,13 @@ var events = []event{
 	{"full disk", func(s *story, r *rand.Rand) func() { return s.fill(pick(r, s.all)) }},
 	{"full disk of the database", func(s *story, _ *rand.Rand) func() { return s.fill(s.seen.dbHost()) }},
 	{"wrong clock", wrongClock},
+	{"the managers' clocks jump", func(s *story, _ *rand.Rand) func() {
+		s.later = append(s.later, event{"jump ahead, and reset the time", resetTime})
+		return nil
+	}},
 
 	{"rotate secrets", rotateSecrets},
+	{"request rounds", requestRounds},
 	{"a hundred days", hundredDays},
 	{"rotate the unlock key", unlockKey.begin},
 	{"rotate the DEKs", dataKeys.begin},
@@ -225,10 +230,38 @@ func wrongClock(s *story, r *rand.Rand) (end func()) {
 	}
 }
 
+// resetTime lets the managers store changes while all their clocks are ahead. It then follows "Reset
+// the time" in docs/operate/failures.md.
+func resetTime(s *story, r *rand.Rand) (end func()) {
+	s.note("event: the clocks of all managers are an hour ahead")
+	skew := func(by time.Duration) {
+		for _, m := range s.managers {
+			m.isSkewed = by != 0
+			s.excuse()
+			m.Skew(by)
+		}
+	}
+	at := pick(r, s.managers)
+	atManager := func(args ...string) {
+		s.must("", within(time.Minute, func() error {
+			_, err := result(at.Try(args...))
+			return err
+		}))
+	}
+	s.excuses.hurried = true
+	skew(time.Hour)
+	atManager("secret", "rotate", "--generate", generated)
+	atManager("service", "update", "--detach", "--force", maker)
+	skew(0)
+	s.note("event: the clocks are right, and %s resets the time", at)
+	atManager("swarm", "reset-time")
+	return nil
+}
+
 func rotateSecrets(s *story, _ *rand.Rand) (end func()) {
 	s.note("event: all secrets are rotated")
 	s.excuses.updated[web], s.excuses.updated[pay] = true, true
-	s.do(s.rotate(shop, "daily"), s.rotate(shop, "session"), s.rotate(vault, "card"))
+	s.do(s.rotate(shop, "daily"), s.rotate(shop, "session"), s.rotate(vault, "card"), s.requestRound())
 	return nil
 }
 
@@ -262,9 +295,10 @@ var upgrade = event{"upgrade", func(s *story, r *rand.Rand) (end func()) {
 		replace(s.managers[i])
 		s.must("", within(settleTime, s.tend))
 	}
+	s.client.Programs = programs
+	s.createRounds() // The first round waits for an upgraded worker.
 	for _, i := range r.Perm(len(s.workers)) {
 		replace(s.workers[i])
 	}
-	s.client.Programs = programs
 	return nil
 }}

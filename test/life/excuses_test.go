@@ -36,6 +36,8 @@ type excuses struct {
 	managers bool // something happened to a manager, so commands may fail
 	visits   bool // the operator has work on workers, so commands may fail
 	rows     bool // a command said that the database loses its volume
+	restored bool // the cluster went back to a password that the server may have forgotten
+	hurried  bool // an eviction or a jump of the time lets rounds begin without the silent nodes
 }
 
 func newExcuses() excuses {

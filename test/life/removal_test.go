@@ -39,6 +39,9 @@ func (s *story) remove(r *rand.Rand, m *machine, how string) (end func()) {
 		s.seen.forbid(m, s.secretValue+1)
 		return nil
 	})
+	if how == stolen && m.zone != vault {
+		s.evictFromRounds()
+	}
 	switch {
 	case m.zone == shop:
 		s.do(s.rotate(shop, "daily"))

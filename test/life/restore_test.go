@@ -17,20 +17,29 @@ func loseAllManagers(s *story, _ *rand.Rand) (end func()) {
 
 func backUp(s *story, r *rand.Rand) (end func()) {
 	s.must("", os.RemoveAll(s.path("cluster.age")))
-	s.must(s.as(admin, "backup", "create", s.path("cluster.age")))
+	create := func() { s.must(s.as(admin, "backup", "create", s.path("cluster.age"))) }
+	if r.IntN(2) == 0 {
+		s.inMidRound(create)
+	} else {
+		create()
+	}
 	s.must(s.save("root.pem", "swarm", "ca"))
 	return rotateSecrets(s, r)
 }
 
-// restore destroys all managers with their disks, and follows docs/operate/backups.md and the steps
-// that `warden restore` prints. The tasks of db and probe must live through it.
+// restore destroys all managers with their disks in the middle of a round. It then follows
+// docs/operate/backups.md and the steps that `warden restore` prints. The tasks of db and probe must
+// live through it.
 func restore(s *story, r *rand.Rand) (end func()) {
-	s.must(s.save("audit.jsonl", "audit", "export"))
-	s.take(s.managers...)
-	for _, m := range s.managers {
-		m.PowerOff()
-		m.isRemoved = true
-	}
+	s.excuses.restored = true
+	s.inMidRound(func() {
+		s.must(s.save("audit.jsonl", "audit", "export"))
+		s.take(s.managers...)
+		for _, m := range s.managers {
+			m.PowerOff()
+			m.isRemoved = true
+		}
+	})
 	for _, m := range s.managers {
 		m.Boot()
 		files, _ := filepath.Glob(filepath.Join(m.State(), "*"))

@@ -43,6 +43,17 @@ var sabotages = []struct {
 		s.seen.change(func() { s.seen.floor["daily"]++ })
 		return soon(s.seen.relapsed)
 	}},
+	{"refuses password", func(s *story) error {
+		s.must(s.as(deployer, "service", "rm", maker))
+		s.outside.change(func() { s.outside.accepted, s.outside.isFrozen = nil, true })
+		return soon(func() error { return s.judgeLogins(s.seen.take()) })
+	}},
+	// The generated secret gets two more values, while the job is gone.
+	{"no new value of the secret " + made, func(s *story) error {
+		before := s.outside.progress()
+		s.must("", within(time.Minute, func() error { return s.renewedSince(progress{generated: before[generated]}) }))
+		return s.renewedSince(before)
+	}},
 	{"has ended", func(s *story) error {
 		s.signal(probe, "KILL")
 		return soon(func() error { return s.judgeHarm(facts{ended: locked(&s.seen, &s.seen.ended)}) })

@@ -47,7 +47,9 @@ type story struct {
 	firstSizes  map[*machine]map[string]int
 	eventCount  int
 
-	seen seen
+	seen      seen
+	outside   outside
+	hasRounds bool // probe follows the secrets that renew themselves
 
 	logMu    sync.Mutex // guards timeline
 	timeline []string
@@ -76,10 +78,12 @@ func newStory(t *testing.T) *story {
 	t.Cleanup(s.report)
 	s.excuses = newExcuses()
 	s.build()
+	s.serveOutside()
 	s.watch()
 	s.settle()
 	s.seen.take() // Services that were starting did not have to answer.
 	s.episode(0, upgrade)
+	s.episode(0, followRounds)
 	return s
 }
 
@@ -122,7 +126,8 @@ func (s *story) report() {
 }
 
 // episode begins the events one after the other, lets them last together for hold, and ends them in
-// a drawn order. It then waits until the cluster has settled, and asks for the verdicts.
+// a drawn order. It then waits until the cluster has settled and has renewed its secrets, and asks
+// for the verdicts.
 func (s *story) episode(hold time.Duration, overlapping ...event) {
 	s.t.Helper()
 	var names []string
@@ -155,7 +160,11 @@ func (s *story) episode(hold time.Duration, overlapping ...event) {
 		}
 		ends[n]()
 	}
+	before := s.outside.progress()
 	s.settle()
+	if err := within(settleTime, func() error { return s.renewedSince(before) }); err != nil {
+		s.t.Fatalf("verdict: %s\n%v", roundsGoOn, err)
+	}
 	s.judge()
 	s.t.Logf("%s: took %s", title, time.Since(began).Round(time.Second))
 	for _, m := range s.all {

@@ -20,11 +20,13 @@ const (
 	statusIsTrue      = "status is never well while a service is down, and it becomes well again"
 	removedGetNothing = "a removed host or operator gets nothing more"
 	secretsStayNew    = "no task gets an old value of a secret again"
+	loginsWork        = "the server accepts the password of every task, except after a restore"
+	roundsGoOn        = "secrets renew themselves again after every event"
 	nothingGrows      = "disk and memory do not grow with the number of events"
 )
 
 // verdicts are asked after each episode, when the cluster has settled. Each has a row in sabotages
-// that shows that it can fail.
+// that shows that it can fail. So has roundsGoOn, which episode checks.
 var verdicts = []struct {
 	name  string
 	judge func(*story, facts) error
@@ -35,6 +37,7 @@ var verdicts = []struct {
 	{statusIsTrue, func(s *story, _ facts) error { return s.seen.statusLied() }},
 	{removedGetNothing, (*story).judgeRemoved},
 	{secretsStayNew, func(s *story, _ facts) error { return s.seen.relapsed() }},
+	{loginsWork, (*story).judgeLogins},
 	{nothingGrows, (*story).judgeGrowth},
 }
 

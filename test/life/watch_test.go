@@ -38,10 +38,15 @@ func (t task) String() string {
 	return fmt.Sprintf("%s on %s (pid %s)", t.service.name, t.host, filepath.Base(t.proc))
 }
 
-// secret returns the value that the task reads, or -1.
-func (t task) secret(name string) int {
+// value returns the value of a secret that the task reads, or "".
+func (t task) value(name string) string {
 	b, _ := os.ReadFile(filepath.Join(t.proc, "root/run/secrets", name))
-	if n, err := strconv.Atoi(string(b)); err == nil {
+	return string(b)
+}
+
+// secret returns the number that the task reads in a secret, or -1.
+func (t task) secret(name string) int {
+	if n, err := strconv.Atoi(t.value(name)); err == nil {
 		return n
 	}
 	return -1
@@ -86,6 +91,8 @@ type facts struct {
 	isNew  map[task]bool
 	ended  []task
 	failed map[*route][]string
+	// refused has the first refusal of each task's password.
+	refused map[task]error
 }
 
 func (f facts) ranOn(v *service, m *machine) bool {
@@ -177,6 +184,12 @@ func (s *story) lookAtTasks() {
 		if !isOutside {
 			if count[t.service]++; t.service == db {
 				w.lastDB = t.host
+			}
+		}
+		if t.service == probe && !isOutside {
+			if err := s.outside.logIn(t); err != nil && w.refused[t] == nil {
+				s.note("login: %v", err)
+				w.refused[t] = err
 			}
 		}
 		for _, name := range t.service.secrets {
@@ -356,7 +369,7 @@ func (w *seen) take() facts {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f := w.facts
-	w.facts = facts{ran: map[task]bool{}, isNew: map[task]bool{}, failed: map[*route][]string{}}
+	w.facts = facts{ran: map[task]bool{}, isNew: map[task]bool{}, failed: map[*route][]string{}, refused: map[task]error{}}
 	for _, t := range w.tasks {
 		w.ran[t] = true
 	}
