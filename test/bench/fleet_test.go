@@ -440,6 +440,9 @@ func (e *noop) Start(_ context.Context, s executor.Spec) (executor.Task, error) 
 	if len(s.Secrets) > 0 || s.Image == watchedImage {
 		go e.nodes.tell()
 	}
+	if s.Makes {
+		return makerTask{t}, nil
+	}
 	return t, nil
 }
 
