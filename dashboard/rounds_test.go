@@ -71,7 +71,8 @@ func TestFailedRoundStandsOut(t *testing.T) {
 			t.Errorf("a secret without a value = %s, want its job, no age, and a step that starts a round", text(row))
 		}
 		if rounds := admin.service(id).Rounds; !admin.secret("seed").Seed || !rounds.Running || len(admin.problems()) > 0 {
-			t.Errorf("while the task starts, the rounds = %s with the problems %s, want an open round and no problem", text(rounds), text(admin.problems()))
+			t.Errorf("while the task starts, the rounds = %s with the problems %s, want an open round and no problem",
+				text(rounds), text(admin.problems()))
 		}
 		if admin.after(2 * time.Minute); len(admin.problems()) != 1 {
 			t.Errorf("when the task has not started for minutes, the problems = %s, want one", text(admin.problems()))
@@ -87,7 +88,8 @@ func TestFailedRoundStandsOut(t *testing.T) {
 			if rounds := page.service(id).Rounds; rounds.Failures != 1 || rounds.Why != want || rounds.Due == 0 {
 				t.Errorf("after a failure, the rounds = %s, want the next attempt and the reason %q", text(rounds), want)
 			}
-			if found := page.problems(); len(found) != 1 || found[0].Service != id || found[0].Text != "job changer: the last round has failed: "+want {
+			found := page.problems()
+			if len(found) != 1 || found[0].Service != id || found[0].Text != "job changer: the last round has failed: "+want {
 				t.Errorf("after a failure, the problems = %s, want one about the job with the reason %q", text(found), want)
 			}
 			if strings.Contains(page.wire, "CANARY") {
@@ -130,7 +132,8 @@ func TestSecretShowsItsPeriodAndItsCertificate(t *testing.T) {
 		ctx, admin, now := t.Context(), w.admin(), time.Now()
 		must(admin.CreateSecret(ctx, &api.CreateSecretRequest{Name: "key", Generate: &api.SecretRecipe{}, RotateEveryNs: int64(time.Hour)}))
 		cert := storetest.WithWorkloadCA(t, storetest.Cluster(warden.NewID())).GetWorkloadCa().GetCert()
-		id := must(admin.CreateSecret(ctx, &api.CreateSecretRequest{Name: "site", Data: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})})).Id
+		value := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
+		id := must(admin.CreateSecret(ctx, &api.CreateSecretRequest{Name: "site", Data: value})).Id
 		page := w.open(root)
 		if row := page.secret("key"); row.Every != "1h0m0s" || row.Due != now.Add(time.Hour).UnixMilli() {
 			t.Errorf("a generated secret = %s, want a new value in an hour", text(row))

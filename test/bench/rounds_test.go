@@ -72,10 +72,11 @@ func BenchmarkIdleRenewals(b *testing.B) {
 		}
 		b.ReportMetric(idle(), "%core-without")
 		for i := range each {
-			call[api.ChangeReply](c, api.Control_CreateSecret_FullMethodName,
-				&api.CreateSecretRequest{Name: fmt.Sprint("generated", i), Generate: &api.SecretRecipe{}, RotateEveryNs: int64(24*time.Hour) + int64(i)*int64(time.Minute)})
+			call[api.ChangeReply](c, api.Control_CreateSecret_FullMethodName, &api.CreateSecretRequest{
+				Name: fmt.Sprint("generated", i), Generate: &api.SecretRecipe{}, RotateEveryNs: int64(24*time.Hour + time.Duration(i)*time.Minute)})
 			job := service(fmt.Sprint("job", i), 1, "host")
-			job.Spec.Mode, job.Spec.Update, job.Spec.Task.Restart = api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, nil, api.RestartCondition_RESTART_NONE
+			job.Spec.Mode, job.Spec.Update = api.ServiceMode_SERVICE_MODE_REPLICATED_JOB, nil
+			job.Spec.Task.Restart = api.RestartCondition_RESTART_NONE
 			job.Spec.Task.Makes = &api.Making{Secrets: []string{fmt.Sprint("made", i)}}
 			job.Spec.Schedule = &api.Schedule{Cron: fmt.Sprintf("%d %d * * *", i%60, (time.Now().UTC().Hour()+12)%24)}
 			call[api.ChangeReply](c, api.Control_CreateService_FullMethodName, job)

@@ -20,7 +20,8 @@ func (c *secured) refusesRounds() {
 		} {
 			out, stderr, code := m.Try(strings.Fields(args)...)
 			if code == 0 || !strings.Contains(stderr, "[unsupported]") || !strings.Contains(stderr, "upgrade") {
-				c.t.Errorf("beside an old manager, %s at %s = exit %d, %s%s, want a refusal that asks for the upgrade", args, m.Name, code, out, stderr)
+				c.t.Errorf("beside an old manager, %s at %s = exit %d, %s%s, want a refusal that asks for the upgrade",
+					args, m.Name, code, out, stderr)
 			}
 		}
 		m.Tool = c.old

@@ -33,7 +33,8 @@ const jobOf = (secret) => tables.services.get(secret.job);
 // renewal says what gives a secret its next value. Only a round in trouble gets a status.
 export function renewal(secret) {
   const job = jobOf(secret);
-  if (!job?.rounds) return secret.every ? [`Generated every ${secret.every}`, note('Next value ', coming(secret.due))] : muted('By hand');
+  if (secret.every) return [`Generated every ${secret.every}`, note('Next value ', coming(secret.due))];
+  if (!job?.rounds) return muted('By hand');
   const state = roundsState(job.rounds);
   return [
     h('div', secret.seed ? 'Seed of ' : 'Made by ', serviceLink(job)),
