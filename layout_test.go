@@ -136,7 +136,7 @@ var may = map[string]string{
 	"control/internal/core": ". api audit guard internal/callrule internal/fairshare internal/pasted internal/sensitive " +
 		"internal/browse policy store" + belowControl("report needs lookup guarded"),
 	"control/internal/secrets":  handlers + " internal/sensitive secrets secrets/recipe",
-	"control/internal/renewal":  handlers + belowControl("secrets"),
+	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth",
 	"control/internal/networks": handlers + " internal/shellword",
 	"control/internal/volumes":  handlers + " internal/namelist internal/shellword",
 	"control/internal/tasks":    handlers,

@@ -54,8 +54,8 @@ func TokenStatus(t *api.Token, now time.Time) string {
 	return TokenValid
 }
 
-// SecretWarning returns how long before its end the certificate in a secret needs attention. That is
-// 14 days, unless a quarter of the certificate's time in the cluster is shorter.
+// SecretWarning returns how long before its end the certificate in a secret needs attention. That
+// is 14 days, unless a quarter of the certificate's time in the cluster is shorter.
 func SecretWarning(v *api.SecretVersion) time.Duration {
 	return max(0, min(14*24*time.Hour, time.Duration(v.GetNotAfterNs()-v.GetMeta().GetCreatedNs())/4))
 }

@@ -122,7 +122,8 @@ type serviceRow struct {
 	Ports   []portRow  `json:"ports,omitempty"`
 	Update  *updateRow `json:"update,omitempty"` // absent if all is settled
 	Waits   []waitRow  `json:"waits,omitempty"`
-	Rounds  *roundsRow `json:"rounds,omitempty"` // absent unless the job has a schedule or makes secrets
+	// absent unless the job has a schedule or makes secrets
+	Rounds *roundsRow `json:"rounds,omitempty"`
 
 	// Two services can call each other if their Networks have a key in common. Anybody who reaches
 	// a node can call the service's Ports, or any of its ports if Net is "host". Egress says
@@ -152,14 +153,16 @@ type updateRow struct {
 
 // roundsRow says how the rounds of a job stand.
 type roundsRow struct {
-	Schedule  string   `json:"schedule,omitempty"` // such as "every 30 days"; empty if only requests start a round
-	Suspended bool     `json:"suspended,omitempty"`
-	Running   bool     `json:"running,omitempty"`
-	Due       int64    `json:"due,omitempty"`       // when the next round begins
-	Succeeded int64    `json:"succeeded,omitempty"` // when a round last succeeded
-	Failures  uint32   `json:"failures,omitempty"`  // since then
-	Why       string   `json:"why,omitempty"`       // why the last round has failed
-	HeldBy    []string `json:"heldBy,omitempty"`    // names of the services whose tasks delay the round
+	// such as "every 30 days"; empty if only requests start a round
+	Schedule  string `json:"schedule,omitempty"`
+	Suspended bool   `json:"suspended,omitempty"`
+	Running   bool   `json:"running,omitempty"`
+	Due       int64  `json:"due,omitempty"`       // when the next round begins
+	Succeeded int64  `json:"succeeded,omitempty"` // when a round last succeeded
+	Failures  uint32 `json:"failures,omitempty"`  // since then
+	Why       string `json:"why,omitempty"`       // why the last round has failed
+	// names of the services whose tasks delay the round
+	HeldBy []string `json:"heldBy,omitempty"`
 }
 
 // waitRow counts the tasks of a service that do not run for the same reason.

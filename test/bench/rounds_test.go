@@ -15,10 +15,10 @@ import (
 	"warden/test/testcluster"
 )
 
-// BenchmarkRound times `wardenctl secret rotate --job` with the real daemons of three managers and a
-// worker. The command asks for a round, and ends once the managers have stored the value. The job is
-// a `host` task with a seed, and measures its own time. ms/round is the median of the command's time
-// less the job's time, so it includes the start of the task and of wardenctl.
+// BenchmarkRound times `wardenctl secret rotate --job` with the real daemons of three managers and
+// a worker. The command asks for a round, and ends once the managers have stored the value. The job
+// is a `host` task with a seed, and measures its own time. ms/round is the median of the command's
+// time less the job's time, so it includes the start of the task and of wardenctl.
 //
 // The goal is at most 1 s. A job that runs for a while is the harder case, because the leader then
 // looks less often whether the task is complete.
@@ -51,10 +51,10 @@ func BenchmarkRound(b *testing.B) {
 	}
 }
 
-// BenchmarkIdleRenewals measures the CPU of a sole manager with one worker, first without secrets and
-// then with 1,000 secrets of which none is due. Jobs with cron schedules make half of the secrets,
-// and the leader generates the others with a period. Each span is longer than the minute after
-// which the leader looks at its schedules again.
+// BenchmarkIdleRenewals measures the CPU of a sole manager with one worker, first without secrets
+// and then with 1,000 secrets of which none is due. Jobs with cron schedules make half of the
+// secrets, and the leader generates the others with a period. Each span is longer than the minute
+// after which the leader looks at its schedules again.
 //
 // The goal is a difference of less than 1 % of a core.
 func BenchmarkIdleRenewals(b *testing.B) {
@@ -90,8 +90,8 @@ func BenchmarkIdleRenewals(b *testing.B) {
 	}
 }
 
-// makerTask is the task of a maker on a simulated node. It completes at once, and its ID is the value
-// of each secret.
+// makerTask is the task of a maker on a simulated node. It completes at once, and its ID is the
+// value of each secret.
 type makerTask struct{ *task }
 
 func (makerTask) Wait(context.Context) (executor.Exit, error) { return executor.Exit{}, nil }

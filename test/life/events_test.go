@@ -230,8 +230,8 @@ func wrongClock(s *story, r *rand.Rand) (end func()) {
 	}
 }
 
-// resetTime lets the managers store changes while all their clocks are ahead. It then follows "Reset
-// the time" in docs/operate/failures.md.
+// resetTime lets the managers store changes while all their clocks are ahead. It then follows
+// "Reset the time" in docs/operate/failures.md.
 func resetTime(s *story, r *rand.Rand) (end func()) {
 	s.note("event: the clocks of all managers are an hour ahead")
 	skew := func(by time.Duration) {

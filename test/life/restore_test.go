@@ -28,8 +28,8 @@ func backUp(s *story, r *rand.Rand) (end func()) {
 }
 
 // restore destroys all managers with their disks in the middle of a round. It then follows
-// docs/operate/backups.md and the steps that `warden restore` prints. The tasks of db and probe must
-// live through it.
+// docs/operate/backups.md and the steps that `warden restore` prints. The tasks of db and probe
+// must live through it.
 func restore(s *story, r *rand.Rand) (end func()) {
 	s.excuses.restored = true
 	s.inMidRound(func() {

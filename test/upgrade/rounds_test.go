@@ -58,7 +58,8 @@ func (c *secured) mixRounds() (upgraded func()) {
 		testcluster.AwaitOutput(c.t, m, `(?m)^awaited 1$`, "secret", "ls", "--format", "{{.Name}} {{.Version}}")
 		m.Ctl("service", "rm", "waiter")
 		for _, name := range []string{"awaited", "count"} {
-			testcluster.AwaitSuccess(c.t, m, "secret", "rm", name) // once the tasks that had it have ended
+			// once the tasks that had it have ended
+			testcluster.AwaitSuccess(c.t, m, "secret", "rm", name)
 		}
 		m.Tool = c.old
 	}
