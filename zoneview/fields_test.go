@@ -64,7 +64,7 @@ func TestOnlyTheseTextsAreShown(t *testing.T) {
 		<Node.address> <Node.hostname> <Node.id> <Node.ip> <Node.labels> <Node.zone>
 		<NodeDescription.arch> <NodeDescription.arch_variant> <NodeDescription.engine_labels> <NodeDescription.generic_resources>
 		<NodeDescription.hostname> <NodeDescription.os> <NodeDescription.version> <NodeState.node_id> <NodeState.raft>
-		<Placement.spreads> <Resources.generic> <Service.id> <ServiceSpec.labels> <ServiceSpec.name>
+		<Placement.spreads> <Resources.generic> <Schedule.cron> <Schedule.time_zone> <Service.id> <ServiceSpec.labels> <ServiceSpec.name>
 		<Task.address> <Task.id> <Task.node_id> <Task.only_node> <Task.service_id> <Task.service_name>
 		<TaskSpec.constraints> <TaskSpec.image> <TaskSpec.labels> <TaskSpec.zone> <VirtualIP.address> <VirtualIP.network_id>`)
 	slices.Sort(got)
