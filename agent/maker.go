@@ -128,9 +128,19 @@ func (t *task) takeMade() error {
 	if !ok {
 		return warden.Errorf(warden.CodeUnsupported, "", "the node's executor gives tasks no %s", warden.NextDir)
 	}
-	values, err := maker.TakeNext(makes.GetSecrets())
+	var files []string
+	for _, name := range makes.GetSecrets() {
+		files = append(files, makes.File(name))
+	}
+	written, err := maker.TakeNext(files)
 	if err != nil {
 		return err
+	}
+	values := map[string]sensitive.Bytes{}
+	for i, name := range makes.GetSecrets() {
+		if value, ok := written[files[i]]; ok {
+			values[name] = value
+		}
 	}
 	t.a.mu.Lock()
 	defer t.a.mu.Unlock()

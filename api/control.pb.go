@@ -4423,6 +4423,9 @@ type CreateSecretRequest struct {
 	GuardedVersion uint64 `protobuf:"varint,7,opt,name=guarded_version,json=guardedVersion,proto3" json:"guarded_version,omitempty"`
 	// See Secret.rotate_every_ns. It requires generate, and apply version 13.
 	RotateEveryNs int64 `protobuf:"varint,8,opt,name=rotate_every_ns,json=rotateEveryNs,proto3" json:"rotate_every_ns,omitempty"`
+	// If true, the secret gets no value, because a job will make the first one. The request then has
+	// neither data nor generate. Requires apply version 13.
+	AwaitsJob     bool `protobuf:"varint,9,opt,name=awaits_job,json=awaitsJob,proto3" json:"awaits_job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4511,6 +4514,13 @@ func (x *CreateSecretRequest) GetRotateEveryNs() int64 {
 		return x.RotateEveryNs
 	}
 	return 0
+}
+
+func (x *CreateSecretRequest) GetAwaitsJob() bool {
+	if x != nil {
+		return x.AwaitsJob
+	}
+	return false
 }
 
 type LogInRequest struct {
@@ -7781,7 +7791,7 @@ const file_control_proto_rawDesc = "" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
 	"\x04hint\x18\x03 \x01(\tR\x04hint\x12\x14\n" +
 	"\x05field\x18\x04 \x01(\tR\x05field\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\rR\x05index\"\x81\x03\n" +
+	"\x05index\x18\x05 \x01(\rR\x05index\"\xa0\x03\n" +
 	"\x13CreateSecretRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12B\n" +
 	"\x06labels\x18\x02 \x03(\v2*.warden.v1.CreateSecretRequest.LabelsEntryR\x06labels\x12\x14\n" +
@@ -7790,7 +7800,9 @@ const file_control_proto_rawDesc = "" +
 	"\x0ftemplate_driver\x18\x05 \x01(\tR\x0etemplateDriver\x123\n" +
 	"\bgenerate\x18\x06 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\x12'\n" +
 	"\x0fguarded_version\x18\a \x01(\x04R\x0eguardedVersion\x12&\n" +
-	"\x0frotate_every_ns\x18\b \x01(\x03R\rrotateEveryNs\x1a9\n" +
+	"\x0frotate_every_ns\x18\b \x01(\x03R\rrotateEveryNs\x12\x1d\n" +
+	"\n" +
+	"awaits_job\x18\t \x01(\bR\tawaitsJob\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x01\n" +

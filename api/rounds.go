@@ -36,6 +36,9 @@ func (m *Making) Names() []string {
 	return append(slices.Clip(m.GetSecrets()), m.GetSeed())
 }
 
+// File returns the name under which the maker's task reads and writes the secret.
+func (m *Making) File(secret string) string { return cmp.Or(m.GetFiles()[secret], secret) }
+
 // Word returns the value of RoundVariable for the cause.
 func (c RoundCause) Word() string {
 	return strings.ToLower(strings.TrimPrefix(c.String(), "ROUND_CAUSE_"))
@@ -58,10 +61,10 @@ func (s *Service) RoundSpec(named func(string) *Secret) *TaskSpec {
 		mode = taskspec.OrdinarySecretFileMode
 	}
 	for _, name := range t.Makes.Names() {
-		secret := named(name)
-		given := slices.ContainsFunc(t.Secrets, func(r *SecretReference) bool { return r.SecretName == name && r.Target == name })
+		secret, file := named(name), t.Makes.File(name)
+		given := slices.ContainsFunc(t.Secrets, func(r *SecretReference) bool { return r.SecretName == name && r.Target == file })
 		if !given && secret.GetCurrentVersion() != 0 && secret.GetLogin() == nil {
-			t.Secrets = append(t.Secrets, &SecretReference{SecretId: secret.Id, SecretName: name, Target: name, Mode: mode})
+			t.Secrets = append(t.Secrets, &SecretReference{SecretId: secret.Id, SecretName: name, Target: file, Mode: mode})
 		}
 	}
 	return t

@@ -95,7 +95,12 @@ type Making struct {
 	Seed string `protobuf:"bytes,2,opt,name=seed,proto3" json:"seed,omitempty"`
 	// How long the task may take, or 0 for warden.MakingTimeout.
 	// Requires apply version 13.
-	TimeoutNs     int64 `protobuf:"varint,3,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
+	TimeoutNs int64 `protobuf:"varint,3,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
+	// The names of the files in /run/secrets and /run/next, by the name of the secret or seed. A
+	// secret without an entry gives its own name to its files. A stack uses the keys of its file, so
+	// that a script works under any name of the stack.
+	// Requires apply version 13.
+	Files         map[string]string `protobuf:"bytes,4,rep,name=files,proto3" json:"files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -149,6 +154,13 @@ func (x *Making) GetTimeoutNs() int64 {
 		return x.TimeoutNs
 	}
 	return 0
+}
+
+func (x *Making) GetFiles() map[string]string {
+	if x != nil {
+		return x.Files
+	}
+	return nil
 }
 
 // Schedule says when the rounds of a job begin. It has either every_ns or cron.
@@ -888,12 +900,17 @@ var File_rounds_proto protoreflect.FileDescriptor
 
 const file_rounds_proto_rawDesc = "" +
 	"\n" +
-	"\frounds.proto\x12\twarden.v1\"U\n" +
+	"\frounds.proto\x12\twarden.v1\"\xc3\x01\n" +
 	"\x06Making\x12\x18\n" +
 	"\asecrets\x18\x01 \x03(\tR\asecrets\x12\x12\n" +
 	"\x04seed\x18\x02 \x01(\tR\x04seed\x12\x1d\n" +
 	"\n" +
-	"timeout_ns\x18\x03 \x01(\x03R\ttimeoutNs\"V\n" +
+	"timeout_ns\x18\x03 \x01(\x03R\ttimeoutNs\x122\n" +
+	"\x05files\x18\x04 \x03(\v2\x1c.warden.v1.Making.FilesEntryR\x05files\x1a8\n" +
+	"\n" +
+	"FilesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"V\n" +
 	"\bSchedule\x12\x19\n" +
 	"\bevery_ns\x18\x01 \x01(\x03R\aeveryNs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
@@ -975,7 +992,7 @@ func file_rounds_proto_rawDescGZIP() []byte {
 }
 
 var file_rounds_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_rounds_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_rounds_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_rounds_proto_goTypes = []any{
 	(RoundCause)(0),        // 0: warden.v1.RoundCause
 	(*Making)(nil),         // 1: warden.v1.Making
@@ -989,17 +1006,19 @@ var file_rounds_proto_goTypes = []any{
 	(*CollectRequest)(nil), // 9: warden.v1.CollectRequest
 	(*CollectReply)(nil),   // 10: warden.v1.CollectReply
 	(*MadeValue)(nil),      // 11: warden.v1.MadeValue
+	nil,                    // 12: warden.v1.Making.FilesEntry
 }
 var file_rounds_proto_depIdxs = []int32{
-	0,  // 0: warden.v1.Rounds.cause:type_name -> warden.v1.RoundCause
-	0,  // 1: warden.v1.Rounds.open_cause:type_name -> warden.v1.RoundCause
-	0,  // 2: warden.v1.RequestRound.cause:type_name -> warden.v1.RoundCause
-	11, // 3: warden.v1.CollectReply.values:type_name -> warden.v1.MadeValue
-	4,  // [4:4] is the sub-list for method output_type
-	4,  // [4:4] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	12, // 0: warden.v1.Making.files:type_name -> warden.v1.Making.FilesEntry
+	0,  // 1: warden.v1.Rounds.cause:type_name -> warden.v1.RoundCause
+	0,  // 2: warden.v1.Rounds.open_cause:type_name -> warden.v1.RoundCause
+	0,  // 3: warden.v1.RequestRound.cause:type_name -> warden.v1.RoundCause
+	11, // 4: warden.v1.CollectReply.values:type_name -> warden.v1.MadeValue
+	5,  // [5:5] is the sub-list for method output_type
+	5,  // [5:5] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_rounds_proto_init() }
@@ -1013,7 +1032,7 @@ func file_rounds_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rounds_proto_rawDesc), len(file_rounds_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/taskspec"
 )
 
 // scheduleTextMax bounds the bytes of a cron expression and of the name of a time zone.
@@ -47,6 +48,17 @@ func (s *ServiceSpec) CheckRounds() error {
 		}
 		if slices.Contains(names[:i], name) {
 			return invalid("give the seed a name of its own", "the job names secret %s twice", name)
+		}
+		if err := taskspec.CheckTarget(m.File(name)); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(names[:i], func(other string) bool { return m.File(other) == m.File(name) }) {
+			return invalid("choose another name for secret "+name, "two secrets of the job have the file name %s", m.File(name))
+		}
+	}
+	for name := range m.Files {
+		if !slices.Contains(names, name) {
+			return invalid("", "the job has a file name for a secret that it does not make")
 		}
 	}
 	return nil

@@ -121,7 +121,11 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 		view = append(view, Member{"Identity", taskIdentity(t.GetIdentity())})
 	}
 	if m := t.GetMakes(); m != nil {
-		view = append(view, Member{"Makes", Object{{"Secrets", List(m.GetSecrets())}, {"Seed", m.GetSeed()}, {"Timeout", m.Timeout().String()}}})
+		makes := Object{{"Secrets", List(m.GetSecrets())}, {"Seed", m.GetSeed()}, {"Timeout", m.Timeout().String()}}
+		if len(m.GetFiles()) > 0 {
+			makes = append(makes, Member{"Files", m.GetFiles()})
+		}
+		view = append(view, Member{"Makes", makes})
 	}
 	if t.GetEdition() != 0 {
 		view = append(view, Member{"Edition", t.GetEdition()})

@@ -31,6 +31,7 @@ func Normalize(spec *api.ServiceSpec, applyVersion uint32) {
 	}
 	if m := t.Makes; m != nil {
 		m.Secrets = slices.Compact(slices.Sorted(slices.Values(m.Secrets)))
+		maps.DeleteFunc(m.Files, func(name, file string) bool { return name == file || !slices.Contains(m.Names(), name) })
 	}
 	if at := spec.Schedule; at != nil {
 		at.Cron, at.TimeZone = strings.ToLower(strings.Join(strings.Fields(at.Cron), " ")), strings.TrimSpace(at.TimeZone)

@@ -59,7 +59,7 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 			phases[1] = append(phases[1], job{&f.Change, func() error { return p.updateFile(ctx, f) }})
 		}
 	}
-	wave := 0
+	wave, awaited := 0, map[*serviceChange]bool{}
 	for _, s := range p.services {
 		version := s.stored.GetMeta().GetVersion()
 		update := func(spec *api.ServiceSpec) (*api.ChangeReply, error) {
@@ -75,11 +75,15 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 				return nil
 			}})
 		}
-		if s.Action == Keep {
+		if s.Action == Keep && !s.begins {
 			continue
 		}
 		if s.wave != wave {
-			wave, phases = s.wave, append(phases, nil)
+			wave, phases = s.wave, append(append(phases, p.waitsBefore(ctx, s.wave, awaited)...), nil)
+		}
+		if s.Action == Keep {
+			phases[len(phases)-1] = append(phases[len(phases)-1], job{do: func() error { return p.hasten(ctx, s) }})
+			continue
 		}
 		phases[len(phases)-1] = append(phases[len(phases)-1], job{&s.Change, func() (err error) {
 			switch {
@@ -89,6 +93,9 @@ func (p *Plan) Apply(ctx context.Context, done func(*Change)) []error {
 				err = s.made(update(s.spec))
 			}
 			s.Warnings = slices.DeleteFunc(s.Warnings, func(w string) bool { return slices.Contains(s.warned, w) })
+			if err == nil {
+				err = p.hasten(ctx, s)
+			}
 			return err
 		}})
 	}
@@ -116,7 +123,8 @@ func (p *Plan) updateFile(ctx context.Context, f *fileChange) (err error) {
 		_, err = ofKind(f.Kind, p.client.UpdateSecret, p.client.UpdateConfig)(ctx, f.update)
 	}
 	if err == nil && f.rotates && len(f.update.GetData()) == 0 {
-		_, err = ofKind(f.Kind, p.client.RotateSecret, p.client.RotateConfig)(ctx, &api.RotateSecretRequest{Reference: f.ID, Data: f.request.Data, GuardedVersion: f.request.GuardedVersion})
+		_, err = ofKind(f.Kind, p.client.RotateSecret, p.client.RotateConfig)(ctx, &api.RotateSecretRequest{Reference: f.ID, Data: f.request.Data,
+			Generate: f.request.Generate, GuardedVersion: f.request.GuardedVersion})
 	}
 	return err
 }

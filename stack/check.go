@@ -12,6 +12,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/dockerspec"
+	"warden/stack/compose"
 	"warden/taskspec"
 )
 
@@ -96,12 +97,16 @@ func (p *planner) sharedSteps() (steps []step) {
 			}})
 		}
 	}
+	steps = append(steps, p.standInSteps()...)
 	templates, values := checkTemplates, checkValues
 	for _, c := range p.files {
 		if c.Action != Create && !c.rotates {
 			continue
 		}
 		r, s := api.Shallow(c.request), &api.PlanStep{SizeBytes: 1}
+		if r.AwaitsJob { // See standInSteps.
+			r.AwaitsJob, r.Generate = false, &api.SecretRecipe{}
+		}
 		switch size := len(r.Data); {
 		case r.TemplateDriver != "" && size <= templates:
 			templates -= size
@@ -110,7 +115,7 @@ func (p *planner) sharedSteps() (steps []step) {
 		default:
 			r.Data = nil
 		}
-		rotation := &api.RotateSecretRequest{Reference: c.ID, Data: r.Data, GuardedVersion: r.GuardedVersion}
+		rotation := &api.RotateSecretRequest{Reference: c.ID, Data: r.Data, Generate: r.Generate, GuardedVersion: r.GuardedVersion}
 		switch secret := c.Kind == api.Kind_KIND_SECRET; {
 		case c.rotates && secret:
 			s.Of = &api.PlanStep_RotateSecret{RotateSecret: rotation}
@@ -140,6 +145,9 @@ func (p *planner) serviceSteps() (steps []step) {
 			continue
 		}
 		call := &api.PlanStep{Of: &api.PlanStep_CreateService{CreateService: &api.CreateServiceRequest{Spec: s.spec}}}
+		if s.spec.HasRounds() && p.now.version < warden.RoundsVersion { // This has been reported.
+			continue
+		}
 		if s.stored != nil {
 			if s.stored.Spec.Mode.Word() != s.spec.Mode.Word() { // This has been reported.
 				continue
@@ -157,6 +165,9 @@ func (p *planner) judgeService(s *serviceChange, v *api.StepVerdict) {
 		if uses != (key{}) && !p.usable[uses] && p.failed() {
 			continue
 		}
+		if f.Code != "" && s.lacksSecrets(p.usable) && field == compose.MakesField && p.failed() {
+			continue
+		}
 		if f.Code == "" {
 			s.warned = append(s.warned, f.Text)
 		} else if s.refusedBefore(field) && (field != "" || f.Code == string(warden.CodeInvalid) || f.Code == string(warden.CodeTooLarge)) {
@@ -167,7 +178,7 @@ func (p *planner) judgeService(s *serviceChange, v *api.StepVerdict) {
 	if s.stored == nil || v.Effect == api.StepEffect_STEP_EFFECT_REFUSED {
 		return
 	}
-	s.Action, s.writes, s.ReplacesTasks = Update, true, v.Effect == api.StepEffect_STEP_EFFECT_REPLACES_TASKS
+	s.Action, s.writes, s.ReplacesTasks = Update, true, v.Effect == api.StepEffect_STEP_EFFECT_REPLACES_TASKS && !s.spec.HasRounds()
 	if v.Effect == api.StepEffect_STEP_EFFECT_NONE {
 		s.Action, s.writes, s.Fields = Keep, false, nil
 	}

@@ -21,7 +21,8 @@ type Field struct {
 }
 
 // derived lists the fields that only repeat what other fields say, or that have no effect.
-var derived = map[protoreflect.Name]bool{"secret_id": true, "network_id": true, "templated": true, "service_labels": true, "platforms": true, "docker_fields": true}
+var derived = map[protoreflect.Name]bool{"secret_id": true, "network_id": true, "templated": true, "service_labels": true, "platforms": true, "docker_fields": true,
+	"files": true}
 
 // specFields returns the differences between two specs. It works on the descriptors, so that a new
 // field cannot be forgotten.
@@ -60,7 +61,7 @@ func messageFields(prefix string, old, next protoreflect.Message) (all []Field) 
 			all = append(all, mapFields(name, texts(a.Map()), texts(b.Map()), false)...)
 		case f.IsList():
 			all = append(all, listFields(name, entries(f, a.List()), entries(f, b.List()))...)
-		case name == "task", name == "container", name == "network":
+		case name == "task", name == "schedule", name == "container", name == "network":
 			all = append(all, messageFields("", a.Message(), b.Message())...)
 		case f.Message() != nil:
 			all = append(all, messageFields(name+".", a.Message(), b.Message())...)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -22,6 +23,8 @@ type fileChange struct {
 	origin     *compose.Origin
 	external   bool
 	namesZones bool
+	byJob      bool // A job of the stack makes the secret.
+	period     *time.Duration
 	found      dockerspec.Findings
 	request    *api.CreateSecretRequest
 	stored     *api.Secret // nil if the file is new
@@ -42,7 +45,11 @@ func declaredFiles(s *compose.Stack) (all []*fileChange) {
 	for _, v := range s.Secrets {
 		f := &fileChange{Change: Change{Kind: api.Kind_KIND_SECRET, Name: v.Spec.Name}, origin: &v.Origin, external: v.External, namesZones: v.Spec.Labels[dockerspec.ZonesLabel] != ""}
 		f.request, f.found = dockerspec.ParseSecret(&v.Spec, dockerspec.Options{})
-		f.request.Generate = v.Generate
+		f.request.Generate, f.byJob, f.period = v.Generate, v.Made, v.RotateEvery
+		f.request.AwaitsJob = v.Made && v.Generate == nil && v.Spec.Data == nil
+		if f.period != nil {
+			f.request.RotateEveryNs = int64(*f.period)
+		}
 		all = append(all, f)
 	}
 	for _, v := range s.Configs {
@@ -71,8 +78,16 @@ func (p *planner) planFiles(ctx context.Context, declared []*fileChange, compare
 			p.report(f.origin, "Generate", warden.CodeUnsupported, "older managers cannot generate secrets", "upgrade all managers first: `wardenctl status` names the others")
 			continue
 		}
+		if p.now.version < warden.RoundsVersion {
+			if f.request.RotateEveryNs != 0 {
+				p.refuseRounds(f.origin, compose.RotateEveryField, "rotate secrets", "rotate_every")
+			}
+			if f.period = nil; f.request.RotateEveryNs != 0 || f.byJob { // The job has a problem, too.
+				continue
+			}
+		}
 		// In an update, empty data means "keep the value", which is right for a generated secret.
-		if len(f.request.Data) == 0 && f.request.Generate == nil {
+		if len(f.request.Data) == 0 && f.request.Generate == nil && !f.request.AwaitsJob {
 			p.report(f.origin, "Data", warden.CodeInvalid, "the value is empty", "give the "+f.Noun()+" a value, or leave it out")
 			continue
 		}
@@ -137,6 +152,12 @@ func (p *planner) checkFileZones(ctx context.Context) error {
 func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 	update, found := dockerspec.UpdateFile(f.stored, f.request, f.namesZones)
 	p.found(f.origin, found)
+	if f.byJob && f.stored.CurrentVersion != 0 { // The files give only the first value.
+		update.Data = nil
+	}
+	if f.period != nil {
+		update.RotateEveryNs = &f.request.RotateEveryNs
+	}
 	dry := api.Shallow(update)
 	dry.DryRun = true
 	reply, err := ofKind(f.Kind, p.client.UpdateSecret, p.client.UpdateConfig)(ctx, dry)
@@ -146,6 +167,10 @@ func (p *planner) compareFile(ctx context.Context, f *fileChange) error {
 		if reply.LabelsChanged {
 			f.Fields = mapFields("labels", f.stored.Labels, update.Labels, false)
 		}
+		if reply.PeriodChanged {
+			f.Fields = append(f.Fields, Field{"rotate_every", periodText(f.stored.RotateEveryNs) + " -> " + periodText(f.request.RotateEveryNs)})
+		}
+		f.rotates = f.rotates || f.stored.CurrentVersion == 0 && f.request.Generate != nil
 		others := slices.DeleteFunc(slices.Concat(reply.Rotation.GetServices(), reply.Rotation.GetRefreshed()), func(name string) bool {
 			return p.now.records[key{api.Kind_KIND_SERVICE, name}].stack() == p.stack.Name
 		})
@@ -190,6 +215,7 @@ func (p *planner) compareRecipe(f *fileChange) {
 	asked, has := f.request.Generate, f.stored.Recipe
 	rotate := "`wardenctl secret rotate " + f.Name + " --generate`, with --length and --alphabet as in the file, makes a new value"
 	switch {
+	case f.byJob, f.stored.CurrentVersion == 0:
 	case asked == nil && has != nil && f.rotates:
 		p.report(f.origin, "Data", "", "this value replaces the generated value of secret "+f.Name, "to keep a generated value, write `x-warden: {generate: true}` instead")
 	case asked == nil:
@@ -234,13 +260,13 @@ func (p *planner) followFiles() {
 				r.Version, causes[f.ID] = f.stored.CurrentVersion, true
 			}
 		}
-		if len(causes) > 1 {
+		if len(causes) > 1 && !s.spec.HasRounds() {
 			s.hold, s.writes = hold, true
 		}
 		seen := map[string]bool{}
 		for _, r := range s.spec.Task.Files() {
 			if f := rotated[r.SecretId]; f != nil && r.Version == 0 && !seen[f.ID] {
-				seen[f.ID], s.Action, s.ReplacesTasks = true, Update, s.ReplacesTasks || !r.InPlace()
+				seen[f.ID], s.Action, s.ReplacesTasks = true, Update, s.ReplacesTasks || !r.InPlace() && !s.spec.HasRounds()
 				s.Fields = append(s.Fields, Field{f.Noun() + " " + f.Name, fmt.Sprintf("gets version %d", f.nextVersion())})
 			}
 		}

@@ -30,7 +30,10 @@ var flagsAsKeys = strings.NewReplacer(
 	"add --network NAME or --publish; or --network bridge, if the service needs only the outside world", "put the service into another network",
 	"--publish", "the ports", "--subnet", "the subnet", "--health-cmd", "healthcheck.test", "--dns", "the key dns", "--cap-drop", "cap_drop:",
 	"--endpoint-mode", "deploy.endpoint_mode:", "--confinement", "x-warden.confinement:", "--template-driver", "template_driver:",
-	"--identity-dns", "x-warden.identity_dns", "--audience", "x-warden.identity_audiences")
+	"--identity-dns", "x-warden.identity_dns", "--audience", "x-warden.identity_audiences",
+	"--makes-timeout", "makes_timeout", "--makes", "makes", "--every", "every",
+	"--schedule", "schedule", "--time-zone", "time_zone", "--rotate-every", "rotate_every",
+	"name a secret that does not exist yet, and Warden creates it", "declare another secret for the job, without further keys")
 
 // advice returns a manager's hint in the words of a stack file. Quoted commands stay as they are.
 func advice(hint string) string {
@@ -48,6 +51,7 @@ const containerFields = "TaskTemplate.ContainerSpec."
 var dockerFields = map[string]string{
 	"update": "UpdateConfig", "rollback": "RollbackConfig", "task.network": "TaskTemplate.Networks",
 	"task.image": imageField, "task.identity": compose.IdentityField,
+	"task.makes": compose.MakesField, "schedule": compose.ScheduleField,
 }
 
 // dockerField returns the field of the declared spec that a finding is about, and the object that

@@ -32,6 +32,12 @@ type Options struct {
 	// Guarded is set for a stack in a guarded zone, and replaces Zone, OwnZone and Nodes. NewPlan
 	// adds the stack's changes to this entry, which the caller signs before Plan.Apply.
 	Guarded *deploy.Edit
+	// AwaitServices and AwaitRound let Plan.Apply wait. The first is called before a job that makes
+	// secrets gets its first round, with the services that the job may need. The second is called
+	// with such a job before a service gets a secret that has no value yet, and returns once the job
+	// owes no round. An error ends Apply. If a function is nil, Apply does not wait.
+	AwaitServices func(ctx context.Context, job *Change, services []*Change) error
+	AwaitRound    func(ctx context.Context, job *Change) error
 }
 
 // Plan holds the changes that make a stack match its files.
@@ -42,6 +48,7 @@ type Plan struct {
 	Index uint64
 
 	client   api.ControlClient
+	opt      Options
 	removals []*Change
 	networks []*networkChange
 	files    []*fileChange
@@ -67,7 +74,6 @@ func (p *Plan) Changes() []*Change {
 type planner struct {
 	*Plan
 	stack   *compose.Stack
-	opt     Options
 	now     *cluster
 	ownZone func() (string, error)
 	// me and operators are nil until byAnother and byTeam need them.
@@ -96,7 +102,7 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 		}
 		opt.Zone, opt.Nodes = opt.Guarded.Charter().Zone(), nil
 	}
-	p := &planner{Plan: &Plan{client: c, Problems: Problems(ofFiles)}, stack: s, opt: opt, users: map[key][]string{}, usable: map[key]bool{}}
+	p := &planner{Plan: &Plan{client: c, opt: opt, Problems: Problems(ofFiles)}, stack: s, users: map[key][]string{}, usable: map[key]bool{}}
 	p.ownZone = sync.OnceValues(func() (string, error) {
 		if opt.Zone != "" || opt.OwnZone == nil {
 			return opt.Zone, nil
@@ -145,6 +151,7 @@ func NewPlan(ctx context.Context, c api.ControlClient, s *compose.Stack, ofFiles
 		}
 	}
 	p.Index = p.now.index
+	p.planRounds()
 	orderServices(p.services)
 	if err := p.check(ctx); err != nil {
 		return nil, err

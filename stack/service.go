@@ -27,6 +27,7 @@ type serviceChange struct {
 	wave   int              // see orderServices
 	found  dockerspec.Findings
 	warned []string // the managers' warnings that the plan has reported
+	makerChange
 }
 
 // parseServices translates the services, and notes which objects they use.
@@ -62,6 +63,11 @@ func (p *planner) parseServices(files []*fileChange) {
 		}
 		v.Extend(spec)
 		p.warnOfPins(v, spec)
+		p.checkRounds(v, spec)
+		for _, name := range t.Makes.Names() {
+			k := key{api.Kind_KIND_SECRET, name}
+			p.users[k] = withZone(p.users[k], t.Zone)
+		}
 		for k := range references(t) {
 			p.users[k] = withZone(p.users[k], t.Zone)
 		}
@@ -205,12 +211,13 @@ func (p *planner) compareService(s *serviceChange) {
 		versions[r.SecretId] = p.now.records[k].file().GetCurrentVersion()
 	}
 	current := func(id string) uint64 { return versions[id] }
-	s.ReplacesTasks = api.Changed(api.Resolve(s.spec.Task, current), api.Resolve(now.Task, current))
+	s.ReplacesTasks = !s.spec.HasRounds() && api.Changed(api.Resolve(s.spec.Task, current), api.Resolve(now.Task, current))
 }
 
 // orderServices sorts the services into waves, which are applied one after the other. A service
-// that takes a port over from another comes in a later wave than that one. Services that
-// wait for each other share the last wave, and the managers refuse one of them.
+// comes in a later wave than a service whose port it takes over, and than a job whose first values
+// it needs. A job that begins to make secrets follows all services that do not wait for such a job.
+// Services that wait for each other share the last wave, and the managers refuse one of them.
 func orderServices(all []*serviceChange) {
 	frees := map[string][]*serviceChange{}
 	wants := map[*serviceChange][]string{}
@@ -225,15 +232,20 @@ func orderServices(all []*serviceChange) {
 	waiting := slices.Clone(all)
 	for wave := 1; len(waiting) > 0; wave++ {
 		n := len(waiting)
-		waiting = slices.DeleteFunc(waiting, func(s *serviceChange) bool {
-			for _, c := range wants[s] {
-				if slices.ContainsFunc(frees[c], func(o *serviceChange) bool { return o.wave == 0 || o.wave == wave }) {
+		later := func(o *serviceChange) bool { return o.wave == 0 || o.wave == wave }
+		for _, begins := range []bool{false, true} {
+			waiting = slices.DeleteFunc(waiting, func(s *serviceChange) bool {
+				if s.begins != begins || slices.ContainsFunc(s.awaits, later) ||
+					slices.ContainsFunc(wants[s], func(c string) bool { return slices.ContainsFunc(frees[c], later) }) {
 					return false
 				}
+				s.wave = wave
+				return true
+			})
+			if len(waiting) < n {
+				break
 			}
-			s.wave = wave
-			return true
-		})
+		}
 		if len(waiting) == n {
 			for _, s := range waiting {
 				s.wave = wave

@@ -1086,6 +1086,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.Making.timeout_ns":
 		return Rule{words: Private | Signed, Since: 13}
+	case "warden.v1.Making.files":
+		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.Schedule.every_ns":
 		return Rule{words: Public | Ignored, Since: 13}
 	case "warden.v1.Schedule.cron":

@@ -269,6 +269,11 @@ func (c *checker) checkScalar(s *shape, n *node) bool {
 			return wrong("a duration", "write a number with the unit ms, s, m or h, such as 30s or 1m30s")
 		}
 		n.kind = textNode
+	case periodForm:
+		if _, ok := parsePeriod(n.text); !ok {
+			return wrong("a duration", "write a number with the unit s, m, h or d, such as 90m or 30d")
+		}
+		n.kind = textNode
 	case bytesForm:
 		if n.text == "-1" { // Compose files write this for no limit.
 			n.text = "0"

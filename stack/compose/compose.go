@@ -23,6 +23,7 @@ package compose
 import (
 	"io"
 	"strings"
+	"time"
 
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
@@ -140,6 +141,11 @@ type Secret struct {
 	Spec     swarm.SecretSpec
 	// Generate is set if the leader makes the value. Spec then has no data.
 	Generate *api.SecretRecipe
+	// RotateEvery is nil if the files do not say how often the leader generates a new value.
+	RotateEvery *time.Duration
+	// Made is true if a service makes the secret or has it as its seed. The data or the recipe then
+	// gives only the first value, and both may be absent.
+	Made bool
 }
 
 // Config is a config of a stack. Of an external config, only the name is set.

@@ -16,6 +16,9 @@ func (b *builder) mode() swarm.ServiceMode {
 	if strings.HasPrefix(mode, "global") && count != nil {
 		b.fail(count, "a global service has one task on each node, and no number of replicas", "remove this key or deploy.mode")
 	}
+	if mode == "" && hasRounds(b.node) {
+		mode = "replicated-job"
+	}
 	switch mode {
 	case "global":
 		return swarm.ServiceMode{Global: &swarm.GlobalService{}}

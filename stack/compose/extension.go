@@ -34,6 +34,12 @@ func serviceExtensionShape() *shape {
 		"identity_files":     identityFilesShape(),
 		"identity_dns":       setOfTexts(),
 		"identity_audiences": setOfTexts(),
+		"makes":              setOfTexts(),
+		"seed":               aText.merged(mergeAlways),
+		"makes_timeout":      periodShape(),
+		"every":              periodShape(),
+		"schedule":           aText.merged(mergeAlways),
+		"time_zone":          aText.merged(mergeAlways),
 	})
 }
 
@@ -150,6 +156,7 @@ func (b *builder) extensionKeys() {
 	}
 	b.portZones(x.get("port_zones"))
 	b.identity(x)
+	b.rounds(x)
 }
 
 func (b *builder) extendPlacement(set func(*api.Placement)) {

@@ -12,6 +12,7 @@ func secretExtensionShape() *shape {
 	settings := object(keys{"enabled": aBool, "length": between(1, recipe.LengthMax), "alphabet": aText})
 	s := zonesShape()
 	s.keys["generate"] = settings.spelled(longKey("enabled")).merged(mergeAlways)
+	s.keys["rotate_every"] = periodShape()
 	return s
 }
 

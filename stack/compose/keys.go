@@ -17,6 +17,7 @@ const (
 	ratioForm
 	cpusForm
 	durationForm
+	periodForm // a duration that is not negative, or whole days
 	bytesForm
 	modeForm
 	pathForm // of a file that Load reads
@@ -136,7 +137,7 @@ var fileShape = sync.OnceValue(func() *shape {
 			"template_driver": aText, "x-warden": zonesShape(),
 		})),
 		"models":   ignored("Warden runs no models", "run the model's server as a service").compose(),
-		"jobs":     refused("Warden has no scheduled or manual jobs", "declare a service with deploy.mode: replicated-job").compose(),
+		"jobs":     refused("a job is a service in Warden", "declare a service with deploy.mode: replicated-job, or with x-warden.schedule").compose(),
 		"x-warden": object(keys{"zone": aText}),
 	})
 })

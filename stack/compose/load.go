@@ -188,6 +188,10 @@ func (l *loader) selectProfiles(tree *node) *node {
 				needed[id] = needed[id] || on
 			}
 		}
+		for _, ref := range madeBy(service) {
+			id := [2]string{"secrets", ref.text}
+			needed[id] = needed[id] || on
+		}
 		if services.keys[key] = service.clone(); !on {
 			delete(services.keys, key)
 			l.inactive = append(l.inactive, key)

@@ -22,10 +22,12 @@ type converter struct {
 	// users has the zones of the services that use an object, by section and key. A service without
 	// a zone from x-warden counts as "".
 	users map[[2]string]map[string]bool
+	// made has the item of makes, or the key seed, that names a secret, by the secret's key.
+	made map[string]*node
 }
 
 func (l *loader) convert(name string, tree *node) *Stack {
-	c := &converter{loader: l, stack: name, tree: tree, users: map[[2]string]map[string]bool{}}
+	c := &converter{loader: l, stack: name, tree: tree, users: map[[2]string]map[string]bool{}, made: map[string]*node{}}
 	stack := &Stack{Name: name, tree: tree}
 	for _, key := range l.inactive {
 		stack.Inactive = append(stack.Inactive, name+"_"+key)
@@ -197,7 +199,8 @@ func (c *converter) secret(key string, n *node) *Secret {
 	if s.Spec.Annotations, s.Spec.Templating, s.External = c.fileObject("secrets", s.Origin, n); s.External {
 		return s
 	}
-	if s.Generate = c.recipe(s.Origin, n); s.Generate != nil {
+	s.Generate = c.recipe(s.Origin, n)
+	if c.renewal(s, n); s.Generate != nil {
 		s.Spec.Templating = nil // A template driver was reported already.
 		return s
 	}
@@ -211,7 +214,9 @@ func (c *converter) secret(key string, n *node) *Secret {
 	if options := n.get("driver_opts"); !options.empty() {
 		c.warn(options, "has no effect without a driver", removeHint)
 	}
-	s.Spec.Data = c.data(s.Origin, n, warden.SecretBytesMax, "file", "environment")
+	if !s.Made || n.get("file") != nil || n.get("environment") != nil {
+		s.Spec.Data = c.data(s.Origin, n, warden.SecretBytesMax, "file", "environment")
+	}
 	return s
 }
 

@@ -57,7 +57,7 @@ func finish(c *core.Call, v *store.View, s *api.Service, t *api.Task, values []*
 	}
 	for _, name := range m.Secrets {
 		if !written[name] && v.SecretByName(name).GetCurrentVersion() == 0 {
-			return refuse("the job wrote no first value to %s/%s", warden.NextDir, name)
+			return refuse("the job wrote no first value to %s/%s", warden.NextDir, m.File(name))
 		}
 	}
 	if len(ops) == 1 {

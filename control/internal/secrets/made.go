@@ -61,6 +61,17 @@ func PlanMade(s *core.Call, c *core.Change, v *store.View, op string, t *api.Tas
 	return nil
 }
 
+// checkFirstValue is like checkSource, but also accepts a new secret that awaits its job.
+func checkFirstValue(op string, kind api.Kind, r *api.CreateSecretRequest) error {
+	switch {
+	case !r.AwaitsJob:
+		return checkSource(op, kind, r.Data, r.Generate)
+	case kind != api.Kind_KIND_SECRET || len(r.Data) > 0 || r.Generate != nil || r.TemplateDriver != "" || r.GuardedVersion != 0:
+		return warden.Errorf(warden.CodeInvalid, op, "only a plain secret without a value or a recipe can await a job")
+	}
+	return nil
+}
+
 // mayMake refuses to hand a secret to the job with the ID. now is the secret's record or nil, and
 // next is the record as the job would leave it.
 func mayMake(v *store.View, jobID string, now, next *api.Secret, zone string, isSeed bool) error {

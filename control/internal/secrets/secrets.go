@@ -38,7 +38,7 @@ func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest)
 		return nil, err
 	}
 	op := "creating " + noun + " " + r.Name
-	if err := checkSource(op, kind, r.Data, r.Generate); err != nil {
+	if err := checkFirstValue(op, kind, r); err != nil {
 		return nil, err
 	}
 	if len(r.Zones) > warden.ZonesMax {
@@ -86,6 +86,10 @@ func CreateSecret(ctx context.Context, s *core.Call, r *api.CreateSecretRequest)
 		}
 		if err := setPeriod(v, op, record, r.RotateEveryNs, r.Generate != nil); err != nil {
 			return c, err
+		}
+		if r.AwaitsJob {
+			record.CurrentVersion = 0
+			return c, needs.Rounds.Check(op, v.ApplyVersion())
 		}
 		value, err := newValue(v, op, record, r.Data, r.Generate)
 		if err != nil {

@@ -106,6 +106,12 @@ func partsOf(spec *api.ServiceSpec) (parts []part) {
 	if spec.Task.Identity != nil {
 		parts = append(parts, part{field: "task.identity"})
 	}
+	if spec.Schedule != nil {
+		parts = append(parts, part{field: "schedule"})
+	}
+	if spec.Task.Makes != nil {
+		parts = append(parts, part{field: "task.makes"})
+	}
 	if spec.Task.GetNetwork().GetMode() == api.NetworkMode_NETWORK_MODE_HOST {
 		parts = append(parts, part{field: "task.network"})
 	}

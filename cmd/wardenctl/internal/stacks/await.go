@@ -29,26 +29,9 @@ func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string,
 	ctx = w.Ctx
 	op, goesOn := "waiting for stack "+name,
 		"the stack was deployed, and Warden keeps trying to start its tasks: see `wardenctl stack ps "+name+"`"
-	shown := ui.Display{Out: w.Screen}
-	var over error // why the wait ended early
-	for started := time.Now(); over == nil; {
-		began := time.Now()
-		services, tasks, err := stackState(ctx, d, name, watch.Open())
-		if err != nil && ctx.Err() == nil && !api.Transient(err) {
-			return err
-		}
-		if err == nil {
-			watch.Look(services, tasks, time.Now())
-			shown.Show(stackProgress(watch, shown.Rows()))
-			if len(watch.Open()) == 0 || w.Attended && watch.Stuck(time.Now()) {
-				break
-			}
-		}
-		gained := watch.LastProgress()
-		if gained.IsZero() {
-			gained = started
-		}
-		over = w.Pause(max(await.PollPeriod, 4*time.Since(began)), gained, op, "", goesOn)
+	over, err := follow(w, d, name, watch, w.Attended, op, goesOn)
+	if err != nil {
+		return err
 	}
 	if _, interrupted := errors.AsType[cli.OngoingError](over); interrupted {
 		return over
@@ -72,6 +55,32 @@ func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string,
 	sum := warden.Errorf(warden.CodeOf(failed[0]), op, "%d of %s did not come up", len(failed),
 		namelist.Plural(len(watch.Services), "service", "services"))
 	return ui.Join(append(failed, warden.Hint(sum, "the stack remains in the cluster: see `wardenctl stack ps "+name+"`"))...)
+}
+
+// follow shows the progress of the services until all have a verdict, or with impatient, until the
+// others are stuck. over says why the wait has ended early. op and goesOn are those of Wait.Pause.
+func follow(w *await.Wait, d *cli.Daemon, name string, watch *stack.Watch, impatient bool, op, goesOn string) (over, err error) {
+	shown := ui.Display{Out: w.Screen}
+	for started := time.Now(); over == nil; {
+		began := time.Now()
+		services, tasks, err := stackState(w.Ctx, d, name, watch.Open())
+		if err != nil && w.Ctx.Err() == nil && !api.Transient(err) {
+			return nil, err
+		}
+		if err == nil {
+			watch.Look(services, tasks, time.Now())
+			shown.Show(stackProgress(watch, shown.Rows()))
+			if len(watch.Open()) == 0 || impatient && watch.Stuck(time.Now()) {
+				break
+			}
+		}
+		gained := watch.LastProgress()
+		if gained.IsZero() {
+			gained = started
+		}
+		over = w.Pause(max(await.PollPeriod, 4*time.Since(began)), gained, op, "", goesOn)
+	}
+	return over, nil
 }
 
 // stackState returns the services of a stack, and the tasks of those with the IDs.
@@ -105,6 +114,9 @@ func whyNotUp(ctx context.Context, d *cli.Daemon, s *stack.Watched) (why, hint s
 		return "the update is paused: " + message, hint
 	case verdict == convergence.RolledBack:
 		return "the update failed and was rolled back: " + message, "the service runs the version that worked before: see " + logs + " and " + ps
+	case verdict == convergence.Ended && s.Service.GetRounds() != nil:
+		return "its last round has failed: " + s.Service.GetRounds().GetMessage(),
+			"see " + logs + "; `wardenctl service update --force " + s.Name + "` starts another round"
 	case verdict == convergence.Ended:
 		return s.Progress.String(), "its tasks have ended and are not restarted: see " + logs
 	case verdict == convergence.NotListening:
@@ -131,6 +143,8 @@ func stackProgress(w *stack.Watch, rows int) []string {
 		state := "starting"
 		trouble := slices.IndexFunc(s.Slots, func(slot convergence.Slot) bool { return !slot.Up && slot.Reason != "" })
 		switch {
+		case s.Service.GetRounds() != nil && s.Verdict == convergence.Converged:
+			state = "no round is owed"
 		case s.Settled:
 			state = string(s.Verdict)
 		case trouble >= 0:

@@ -54,7 +54,10 @@ is in no other zone, and one signature covers all its changes.
 
 At a terminal the command waits for all services and shows their progress. The exit code is 0 only if all of them came up. Ctrl-C
 then stops only the waiting. In a script the command returns at once. With --detach=false it waits there, too, and gives up after
-a minute without progress. --timeout limits the whole command.`,
+a minute without progress. --timeout limits the whole command.
+
+A new job that makes secrets is created once the services in its networks are up. A service that needs a first value from that job
+is created after the job's first round. The command waits for both, even with --detach.`,
 		Example: `  wardenctl stack deploy -c stack.yml shop
   wardenctl stack deploy -c stack.yml -c production.yml --env-file production.env --prune --detach=false shop
   wardenctl stack deploy -c stack.yml --zone pci --dry-run shop`,
@@ -116,6 +119,7 @@ func (u *stackDeploy) plan(ctx context.Context, d *cli.Daemon, s *compose.Stack,
 	d.Run = warden.NewID()
 	opt := u.opt
 	opt.Nodes, opt.OwnZone = d, func(ctx context.Context) (string, error) { return d.OwnZone(ctx, policy.Deploy) }
+	u.awaitMakers(d, s.Name, &opt)
 	var err error
 	if u.edit, err = editStack(ctx, u.c, d, s, opt.Zone); err != nil {
 		return nil, err
@@ -165,8 +169,11 @@ func (u *stackDeploy) deploy(ctx context.Context, d *cli.Daemon, s *compose.Stac
 		}
 		return nil
 	}
-	made := 0
-	if failed := plan.Apply(ctx, func(ch *stack.Change) { made++; printChange(c, ch) }); len(failed) > 0 {
+	made, applying := 0, ctx
+	if plan.Waits() {
+		applying = await.ForRounds(ctx, c, u.cmd, d).Ctx
+	}
+	if failed := plan.Apply(applying, func(ch *stack.Change) { made++; printChange(c, ch) }); len(failed) > 0 {
 		return stopped(d, u.cmd, failed, op, fmt.Sprintf("%d of %d changes were made", made, len(changes)))
 	}
 	return awaitStack(ctx, &u.wait, d, s.Name, stack.NewWatch(plan.Changes(), plan.Index))
@@ -212,7 +219,9 @@ func stopped(d *cli.Daemon, cmd *cobra.Command, failed []error, op, progress str
 	var all []error
 	seen := map[string]bool{}
 	for _, err := range failed {
-		if err = d.Explain(cmd.Context(), err); !seen[err.Error()] {
+		if round, ok := errors.AsType[roundError](err); ok {
+			all = append(all, round.error)
+		} else if err = d.Explain(cmd.Context(), err); !seen[err.Error()] {
 			if api.Transient(err) {
 				// This drops the hint; the last error has one.
 				err = warden.Errorf(warden.CodeOf(err), "", "%s", err.Error())
