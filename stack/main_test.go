@@ -45,9 +45,11 @@ type world struct {
 	before func(method string, request any) error
 }
 
-func newWorld(t *testing.T) *world {
+func newWorld(t *testing.T) *world { return newWorldAt(t, warden.ApplyVersion) }
+
+func newWorldAt(t *testing.T, applyVersion uint32) *world {
 	w, self, cluster := &world{t: t, dir: t.TempDir()}, warden.NewID(), storetest.Cluster(warden.NewID())
-	cluster.ApplyVersion = warden.ApplyVersion
+	cluster.ApplyVersion = applyVersion
 	keyset, err := secrets.NewKeyset()
 	if err == nil {
 		cluster.Keyset, err = keyset.Bytes()

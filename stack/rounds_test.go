@@ -7,8 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"warden"
 	"warden/api"
+	"warden/guard"
+	"warden/guard/deploy"
 	"warden/store"
+	"warden/test/guardtest"
 )
 
 const withMaker = `
@@ -179,4 +183,38 @@ func TestAMistakeInRoundsIsOneErrorWithItsKey(t *testing.T) {
 secrets: {a: , b: }`, Options{})), `
 2 services.a.secrets[0] [invalid] secret app_b has no value yet, and its job app_b waits for this one
 3 services.b.secrets[0] [invalid] secret app_a has no value yet, and its job app_a waits for this one`)
+}
+
+// signedZone is a guarded zone without values.
+type signedZone struct{ charter *guard.Charter }
+
+func (z signedZone) Charter() *guard.Charter        { return z.charter }
+func (signedZone) Value(guard.Hash) ([]byte, error) { return nil, errors.New("the zone has no values") }
+
+func TestAnOlderClusterAndAGuardedZoneRefuseRounds(t *testing.T) {
+	const file = `services:
+  app: {image: registry.test/app, secrets: [made, key]}
+  maker: {image: registry.test/job, x-warden: {makes: [made]}}
+  nightly: {image: registry.test/job, x-warden: {schedule: '@daily'}}
+secrets:
+  made:
+  key: {x-warden: {generate: true, rotate_every: 30d}}`
+	same(t, "the problems in an older cluster", problemsOf(newWorldAt(t, warden.RoundsVersion-1).plan(file, Options{})), `
+3 services.maker.x-warden.makes [unsupported] older managers cannot let jobs make secrets
+4 services.nightly.x-warden.schedule [unsupported] older managers cannot start jobs on a schedule
+7 secrets.key.x-warden.rotate_every [unsupported] older managers cannot rotate secrets`)
+	edit := deploy.New(signedZone{guardtest.New(t, "pci").Charter}, "")
+	same(t, "the problems in a guarded zone", problemsOf(newWorld(t).plan(file, Options{Guarded: edit})), `
+3 services.maker.x-warden.makes [wrong-zone] zone pci is guarded, so managers cannot let jobs make secrets there
+4 services.nightly.x-warden.schedule [wrong-zone] zone pci is guarded, so managers cannot start jobs on a schedule there
+7 secrets.key.x-warden.rotate_every [wrong-zone] zone pci is guarded, so managers cannot rotate secrets there`)
+}
+
+func TestOnlyAPlainSecretAwaitsAJob(t *testing.T) {
+	w := newWorld(t)
+	_, withValue := w.client.CreateSecret(t.Context(), &api.CreateSecretRequest{Name: "a", AwaitsJob: true, Data: []byte("a")})
+	_, config := w.client.CreateConfig(t.Context(), &api.CreateSecretRequest{Name: "a", AwaitsJob: true})
+	if codeOf(withValue) != warden.CodeInvalid || codeOf(config) != warden.CodeInvalid {
+		t.Errorf("CreateSecret() with a value = %v, and CreateConfig() = %v, want both invalid", withValue, config)
+	}
 }
