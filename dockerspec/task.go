@@ -39,6 +39,10 @@ func FormatTaskState(line *api.Line, service *api.Service) swarm.Task {
 			version = service.GetSpecVersion()
 		}
 		shown.JobIteration = new(jobIteration(version))
+		// A maker's round goes on after its task, so the docker command must wait for roundStatus.
+		if service.GetSpec().GetTask().GetMakes() != nil {
+			shown.JobIteration = nil
+		}
 	}
 	return shown
 }

@@ -26,6 +26,9 @@ func FormatService(line *api.Line, defaults bool) swarm.Service {
 	}
 	if s.GetSpec().GetMode().Job() {
 		shown.JobStatus = &swarm.JobStatus{JobIteration: jobIteration(s.GetSpecVersion()), LastExecution: timeOf(cmp.Or(s.GetUpdateStatus().GetStartedNs(), s.GetMeta().GetCreatedNs()))}
+		if r := s.GetRounds(); r != nil {
+			shown.JobStatus.LastExecution, shown.UpdateStatus = timeOf(cmp.Or(r.GetBegunNs(), s.GetMeta().GetCreatedNs())), roundStatus(s)
+		}
 	} else {
 		shown.UpdateStatus = updateStatus(s, line.GetRollout())
 	}
@@ -84,6 +87,24 @@ func updateStatus(s *api.Service, rollout *api.Rollout) *swarm.UpdateStatus {
 		}
 	default:
 		shown.State, shown.Message = swarm.UpdateStateUpdating, "update in progress"
+	}
+	return shown
+}
+
+// roundStatus shows the rounds of a job as the status of an update, or returns nil while a round is
+// owed. After each change, the docker command waits for complete tasks or for the end of an update.
+// Without this status, it would wait until the schedule has begun a round and that round succeeds.
+func roundStatus(s *api.Service) *swarm.UpdateStatus {
+	r, changed := s.GetRounds(), s.GetMeta().GetUpdatedNs()
+	shown := &swarm.UpdateStatus{StartedAt: new(timeOf(changed))}
+	switch suspended := !s.GetSpec().GetMode().Global() && s.GetSpec().GetReplicas() == 0; {
+	case r.Failing() && r.GetEndedNs() > changed:
+		shown.State, shown.Message = swarm.UpdateStatePaused, "the round has failed: "+PlainText(r.GetMessage())
+	case r.Settled(), r.Failing(), suspended:
+		shown.State, shown.Message = swarm.UpdateStateCompleted, "update completed"
+		shown.CompletedAt = new(timeOf(max(changed, r.GetEndedNs())))
+	default:
+		return nil
 	}
 	return shown
 }
