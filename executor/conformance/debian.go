@@ -79,6 +79,7 @@ var recipes = map[string]struct {
 	image    Image
 }{
 	"debian": {basics, Image{Workdir: "/tmp"}},
+	"acme":   {[]string{"lego", "nginx-light", "curl"}, Image{}},
 	"tools":  {[]string{"iputils-ping", "busybox", "sudo"}, Image{}},
 	"tls":    {[]string{"postgresql", "nginx-light", "curl"}, Image{}},
 	"nginx": {[]string{"nginx-light"}, Image{Entrypoint: []string{"/usr/local/bin/entrypoint"}, Command: []string{"nginx", "-g", "daemon off;"}, StopSignal: "SIGQUIT",

@@ -31,7 +31,7 @@ func TestIdentitiesPage(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)
 	testcluster.TakeSlot(t)
-	archive := exampleArchive(t)
+	archive := exampleArchive(t, "tls")
 	t.Run("commands without an engine", func(t *testing.T) {
 		runIdentitiesExample(t, bed.New(t).Hosts([]string{"m1"})[0], "docker-archive:"+archive, "with commands")
 	})
@@ -99,8 +99,9 @@ func identitiesBlock(t *testing.T, words string) string {
 	return string(block[1])
 }
 
-// exampleArchive writes exampleImage as `docker save` does, and returns the path of the file.
-func exampleArchive(t *testing.T) string {
+// exampleArchive writes an image of package conformance as `docker save` does, under the name
+// exampleImage. It returns the path of the file.
+func exampleArchive(t *testing.T, recipe string) string {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -108,15 +109,16 @@ func exampleArchive(t *testing.T) string {
 			t.Fatalf("making the image: %v", err)
 		}
 	}
-	debian, err := conformance.NewImages(t).Get("tls")
+	debian, err := conformance.NewImages(t).Get(recipe)
 	if err != nil {
 		t.Skip(err)
 	}
 	postgres, err := filepath.Glob("/usr/lib/postgresql/*/bin")
 	must(err)
 	image, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{Type: "layers"},
-		// Debian's /usr/bin/psql needs the modules of Perl, which the archive leaves out.
-		Config: v1.Config{Env: []string{"PATH=" + strings.Join(postgres, ":") + ":/usr/sbin:/usr/bin"}}})
+		Config: v1.Config{Entrypoint: debian.Entrypoint, Cmd: debian.Command, StopSignal: debian.StopSignal,
+			// Debian's /usr/bin/psql needs the modules of Perl, which the archive leaves out.
+			Env: append(debian.Env, "PATH="+strings.Join(postgres, ":")+":/usr/local/bin:/usr/sbin:/usr/bin")}})
 	must(err)
 	dir := t.TempDir()
 	for _, folder := range debian.Layers {
