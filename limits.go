@@ -206,9 +206,10 @@ const (
 
 // Limits of the jobs that make secrets.
 const (
-	NextDir          = "/run/next"      // where a maker's task writes the next values
-	MadeSecretsMax   = 32               // secrets that one job makes
-	MadeBytesMax     = 768 << 10        // bytes of the values of one round; they must fit into a command
+	NextDir        = "/run/next" // where a maker's task writes the next values
+	MadeSecretsMax = 32          // secrets that one job makes
+	// bytes of the values of one round; they must fit into a command
+	MadeBytesMax     = 768 << 10
 	MakingTimeout    = 10 * time.Minute // how long a maker's task may take by default
 	MakingTimeoutMax = 24 * time.Hour
 	RenewalPeriodMax = 10 * 366 * 24 * time.Hour // RenewalPeriodMin depends on the build

@@ -168,8 +168,8 @@ const (
 	// removed before the zone got the chain's first key, and which entries came before the resume
 	// of a restored cluster.
 	CharterPastVersion = 13
-	// RoundsVersion adds jobs that have a schedule or make secrets, generated secrets that rotate by
-	// themselves, and the expiry of a certificate in a secret.
+	// RoundsVersion adds jobs that have a schedule or make secrets, generated secrets that rotate
+	// by themselves, and the expiry of a certificate in a secret.
 	RoundsVersion = 13
 	// SecretEnvVersion lets a task get a secret as an environment variable, and lets a zone forbid
 	// that.

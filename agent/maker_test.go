@@ -124,7 +124,8 @@ func TestMadeValuesAreCollectedAndWiped(t *testing.T) {
 				time.Sleep(50 * time.Second)
 				task := m.end(0, files("ba", []byte("canary")))
 				m.awaitState(m.id, api.TaskState_TASK_COMPLETE)
-				for range 2 { // The second call comes after the task's deadline, and after a redial.
+				// The second call comes after the task's deadline, and after a redial.
+				for range 2 {
 					reply, err := m.agent.Collect(m.id)
 					if v := reply.GetValues(); err != nil || len(v) != 2 || v[0].Name != "a" || string(v[1].Data) != "canary" {
 						t.Fatalf("Collect() = %v, %v, want a and b", reply, err)

@@ -68,10 +68,8 @@ func ServiceSpec(spec *api.ServiceSpec) Object {
 		{"RollbackConfig", updatePolicy(spec.GetRollback())},
 		{"EndpointSpec", endpointSpec(spec)},
 	}
-	if at := spec.GetSchedule(); at.GetEveryNs() != 0 {
-		view = append(view, Member{"Schedule", Object{{"Every", length(at.GetEveryNs())}}})
-	} else if at != nil {
-		view = append(view, Member{"Schedule", Object{{"Cron", at.GetCron()}, {"TimeZone", cmp.Or(at.GetTimeZone(), "UTC")}}})
+	if at := spec.GetSchedule(); at != nil {
+		view = append(view, Member{"Schedule", Object{{"Every", length(at.GetEveryNs())}, {"Cron", at.GetCron()}, {"TimeZone", at.GetTimeZone()}}})
 	}
 	if run := spec.GetRun(); run != nil {
 		view = append(view, Member{"Run", Object{{"Stopped", run.GetStopped()}, {"AutoRemove", run.GetAutoRemove()}, {"AwaitClient", run.GetAwaitClient()}}})

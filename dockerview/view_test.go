@@ -46,7 +46,7 @@ func TestInspectShowsNothingSecret(t *testing.T) {
 		// the versions that tasks had are shown in their place
 		delete(marks, "previous.spec.task.secrets.version")
 		// no task has it as a file
-		for _, field := range []string{"target", "uid", "gid", "mode", "signal"} {
+		for _, field := range []string{"target", "uid", "gid", "mode", "signal", "env"} {
 			delete(marks, "login."+field)
 		}
 		// its prefix alone is of use to anybody
@@ -131,7 +131,8 @@ func fill(m protoreflect.Message, path string, marks map[string]string) {
 		case f.Kind() == protoreflect.BytesKind:
 			m.Set(f, protoreflect.ValueOf([]byte("CANARY"+at)))
 		case strings.HasSuffix(at, "_ns") && strings.Contains(at, "grace"), strings.HasSuffix(at, "_ns") && strings.Contains(at, "delay"),
-			strings.HasSuffix(at, "_ns") && strings.Contains(at, "health."), strings.HasSuffix(at, "monitor_ns"), strings.HasSuffix(at, "window_ns"), strings.HasSuffix(at, "limit_ns"):
+			strings.HasSuffix(at, "_ns") && strings.Contains(at, "health."), strings.HasSuffix(at, "monitor_ns"), strings.HasSuffix(at, "window_ns"), strings.HasSuffix(at, "limit_ns"),
+			strings.HasSuffix(at, "every_ns"), strings.HasSuffix(at, "timeout_ns"):
 			m.Set(f, protoreflect.ValueOf(int64(n)*int64(time.Second)))
 			marks[at] = time.Duration(int64(n) * int64(time.Second)).String()
 		case strings.HasSuffix(at, "_ns"):

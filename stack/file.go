@@ -82,7 +82,8 @@ func (p *planner) planFiles(ctx context.Context, declared []*fileChange, compare
 			if f.request.RotateEveryNs != 0 {
 				p.refuseRounds(f.origin, compose.RotateEveryField, "rotate secrets", "rotate_every")
 			}
-			if f.period = nil; f.request.RotateEveryNs != 0 || f.byJob { // The job has a problem, too.
+			// The job has a problem, too.
+			if f.period = nil; f.request.RotateEveryNs != 0 || f.byJob {
 				continue
 			}
 		}

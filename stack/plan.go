@@ -34,8 +34,8 @@ type Options struct {
 	Guarded *deploy.Edit
 	// AwaitServices and AwaitRound let Plan.Apply wait. The first is called before a job that makes
 	// secrets gets its first round, with the services that the job may need. The second is called
-	// with such a job before a service gets a secret that has no value yet, and returns once the job
-	// owes no round. An error ends Apply. If a function is nil, Apply does not wait.
+	// with such a job before a service gets a secret that has no value yet, and returns once the
+	// job owes no round. An error ends Apply. If a function is nil, Apply does not wait.
 	AwaitServices func(ctx context.Context, job *Change, services []*Change) error
 	AwaitRound    func(ctx context.Context, job *Change) error
 }

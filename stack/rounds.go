@@ -130,8 +130,8 @@ func (p *Plan) Waits() bool {
 	return slices.ContainsFunc(p.services, func(s *serviceChange) bool { return s.begins })
 }
 
-// waitsBefore returns a phase for each wait that precedes a wave. awaited holds the makers for which
-// an earlier phase waits.
+// waitsBefore returns a phase for each wait that precedes a wave. awaited holds the makers for
+// which an earlier phase waits.
 func (p *Plan) waitsBefore(ctx context.Context, wave int, awaited map[*serviceChange]bool) (phases [][]job) {
 	for _, s := range p.services {
 		if s.wave != wave {
@@ -185,7 +185,8 @@ func (p *Plan) hasten(ctx context.Context, s *serviceChange) error {
 	}
 	reply, err := p.client.List(ctx, &api.ListRequest{Kind: api.Kind_KIND_SERVICE, References: []string{s.ID}})
 	for _, o := range reply.GetObjects() {
-		// A round that was open before the deploy may fail for a reason that the deploy has removed.
+		// A round that was open before the deploy may fail for a reason that the deploy has
+		// removed.
 		if r := o.GetService().GetRounds(); r.Failing() || r.GetOpen() != 0 && r.GetOpen() == s.stored.Rounds.Open && !r.GetPrompt() {
 			_, err = p.client.RotateSecret(ctx, &api.RotateSecretRequest{Reference: s.spec.Task.Makes.Secrets[0], Job: &api.RoundOptions{}})
 		}

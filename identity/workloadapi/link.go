@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	requestMax = 128 << 10 // the most and longest DNS names take about 36 KB, and the tokens up to 48 KB
-	textMax    = 512       // bytes of a text from the child that reach the daemon's log
+	// the most and longest DNS names take about 36 KB, and the tokens up to 48 KB
+	requestMax = 128 << 10
+	textMax    = 512 // bytes of a text from the child that reach the daemon's log
 )
 
 // separator stands between the fields of a request. No task's ID, PEM, JSON or token

@@ -56,7 +56,8 @@ func failure(st *api.TaskStatus) string {
 }
 
 // veiledService hides the message of an update or round, which quotes the error of a task. Of a
-// previous spec in a hidden zone it keeps only the zone, which decides who may roll the service back.
+// previous spec in a hidden zone it keeps only the zone, which decides who may roll the service
+// back.
 func (s *sight) veiledService(r *api.Service) *api.Service {
 	zone := r.GetSpec().GetTask().GetZone()
 	was := zone

@@ -157,8 +157,8 @@ func takeValues(x *tx, s *api.Service, t *api.Task) error {
 	return nil
 }
 
-// made checks a maker like a rotation of each of its secrets. checkMade refuses the secrets of other
-// zones.
+// made checks a maker like a rotation of each of its secrets. checkMade refuses the secrets of
+// other zones.
 func (g *guard) made(t *api.TaskSpec) error {
 	for _, name := range t.GetMakes().Names() {
 		// A maker may follow its own secrets, so each secret is checked only once.

@@ -251,7 +251,8 @@ func (s *outsideStory) serveValue(t *testing.T) (set func(status int, body strin
 			(*answer.Load())(w)
 		})}
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = server.ServeTLS(l, filepath.Join(s.dir, "cert.pem"), filepath.Join(s.dir, "key.pem")) }) // ends with Close
+	// ends with Close
+	serving.Go(func() { _ = server.ServeTLS(l, filepath.Join(s.dir, "cert.pem"), filepath.Join(s.dir, "key.pem")) })
 	t.Cleanup(func() { server.Close(); serving.Wait() })
 	return func(status int, body string) {
 		answer.Store(new(func(w http.ResponseWriter) {

@@ -33,7 +33,8 @@ func Describe(ctx context.Context, s *core.Call, v *store.View) *Describer {
 	known := map[string]bool{}
 	return &Describer{v: v, now: max(time.Now().UnixNano(), v.Time()), jobs: map[string]*api.Renewal{}, ready: func(id string) bool {
 		if _, asked := known[id]; !asked {
-			states, _ := s.StatesOf(ctx, []string{id}) // Without a leader, this manager's view counts.
+			// Without a leader, this manager's view counts.
+			states, _ := s.StatesOf(ctx, []string{id})
 			known[id] = states[0].GetLiveness() == api.Liveness_LIVENESS_READY
 		}
 		return known[id]

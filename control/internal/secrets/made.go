@@ -56,7 +56,8 @@ func PlanMade(s *core.Call, c *core.Change, v *store.View, op string, t *api.Tas
 			ops = append(ops, store.Put(version, 0))
 		}
 	}
-	// The secrets come first. If the name of one is taken in a hidden zone, the refusal says only that.
+	// The secrets come first. If the name of one is taken in a hidden zone, the refusal says only
+	// that.
 	c.Ops = append(ops, c.Ops...)
 	return nil
 }

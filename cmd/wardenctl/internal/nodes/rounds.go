@@ -55,7 +55,8 @@ func withoutMade(seen []*clusterhealth.SeenSecret, makers []*api.Service) (rest 
 	for _, s := range seen {
 		name := s.Secret.GetName()
 		switch job := owner[name]; {
-		// With a seed, the other side also accepts the previous value, and may already know the next.
+		// With a seed, the other side also accepts the previous value, and may already know the
+		// next.
 		case job != nil && (s.Current() || s.Earlier || job.Spec.Task.Makes.Seed != ""):
 			i := slices.IndexFunc(jobs, func(j stolenFrom) bool { return j.job == job })
 			if i < 0 {
@@ -102,7 +103,8 @@ func requestRounds(c *cli.Run, cmd *cobra.Command, jobs []stolenFrom) (wait func
 				failed = append(failed, leftToDo(err, "until job "+j.job.Spec.Name+" has finished, the values that the node had still work"))
 			}
 			for _, name := range kept {
-				// A job with a seed has replaced its password. What it keeps is a name or an address.
+				// A job with a seed has replaced its password. What it keeps is a name or an
+				// address.
 				if j.job.Spec.Task.Makes.Seed == "" && slices.Contains(j.secrets, name) {
 					failed = append(failed, warden.Hint(warden.Errorf(warden.CodeDenied, "", "secret %s still has the value that the node had", name),
 						"change the value at its source, then run `wardenctl secret rotate --job "+name+"`"))

@@ -91,7 +91,8 @@ func (f *Facts) AddOldValues(old Facts) {
 	}
 }
 
-// Cluster adds the fields of the cluster. held says whether it waits for the resume after a restore.
+// Cluster adds the fields of the cluster. held says whether it waits for the resume after a
+// restore.
 func (f *Facts) Cluster(c *api.Cluster, held bool) {
 	f.Number("apply_version", uint64(c.GetApplyVersion()))
 	f.digest("root", c.GetRootCert())

@@ -1,6 +1,6 @@
 // Package describe computes the texts of audit records that need no state: the fields of an
-// object, the names of what a change has touched, and the removal of pasted keys. It is pure. The apply calls it, so its
-// results for a released apply version must never change.
+// object, the names of what a change has touched, and the removal of pasted keys. It is pure. The
+// apply calls it, so its results for a released apply version must never change.
 package describe
 
 import (
