@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # The main job in about a minute: three managers and three workers as real processes on loopback,
 # autolock, tokens, a secret on tmpfs in zone pci, an operator who is refused in another zone, a new
-# value of the secret, a task's certificate, a new unlock key, restart and unlock, eviction with
-# what the node had seen, a new host in its place, the verified audit log, and a manager's
-# attack on a guarded zone. Each step prints the
-# command that a user would type, and its output. On a terminal the cluster stays up until Ctrl-C;
-# otherwise the demo ends by itself. Its last line says that it worked.
+# value of the secret, a password that a job changes under load, a task's certificate, a new unlock
+# key, restart and unlock, eviction with what the node had seen, a new host in its place, the
+# verified audit log, and a manager's attack on a guarded zone. Each step prints the command that a
+# user would type, and its output. On a terminal the cluster stays up until Ctrl-C; otherwise the
+# demo ends by itself. Its last line says that it worked.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 BIN=$PWD/bin
@@ -71,6 +71,8 @@ rolled() {
   [ "$(ctl "$1" service ps "$2" --filter desired-state=shutdown -q | wc -l)" -ge 1 ] && running "$1" "$2" 1 || return 1
   ! command -v redis-cli >/dev/null || [ "$(REDISCLI_AUTH=$PASSWORD redis-cli -p "$PORT" ping 2>&1)" = PONG ]
 }
+# used N: the client has logged in with N passwords.
+used() { [ "$(ctl alice service logs --raw app | sort -u | grep -c ^PONG)" = "$1" ]; }
 says() { local h=$1 want=$2 out; shift 2; out=$(ctl "$h" "$@" 2>&1 || :); [[ $out == *"$want"* ]]; }
 
 clean() {
@@ -156,6 +158,29 @@ on m1 service ps redis
 if command -v redis-cli >/dev/null; then
   echo "\$ REDISCLI_AUTH=… redis-cli -p $PORT ping        # with the old password"; REDISCLI_AUTH=$OLD redis-cli -p "$PORT" ping 2>&1
   echo "\$ REDISCLI_AUTH=… redis-cli -p $PORT ping        # with the new one"; REDISCLI_AUTH=$PASSWORD redis-cli -p "$PORT" ping
+fi
+
+if command -v redis-cli >/dev/null; then
+  say "A job makes the clients' password. It tells Redis to accept the present password and the next one"
+  on alice service create --detach=false --name renew --zone pci --secret redis-password --makes app-password --seed next-password --every 30d host sh -ec "
+    cd /run/secrets; export REDISCLI_AUTH=\$(cat redis-password)
+    echo ACL SETUSER app on +ping resetpass \$(grep -hs . app-password next-password | sed \"s/^/>/\") | redis-cli -p $PORT | grep -qx OK
+    cp next-password /run/next/app-password"
+  on alice service create --detach --name app --zone pci --secret source=app-password,on-change=none host sh -c "
+    while sleep 0.02; do
+      export REDISCLI_AUTH=\$(cat /run/secrets/app-password)
+      echo \$(redis-cli -p $PORT --user app ping 2>&1) with password \$(echo \$REDISCLI_AUTH | sha256sum | head -c 8)
+    done"
+
+  say "The password changes three times while the client logs in again and again. No login fails"
+  until_ok used 1
+  for n in 2 3 4; do on alice secret rotate --job app-password; until_ok used $n; done
+  echo "alice\$ wardenctl service logs --raw app | uniq -c"
+  LOGINS=$(ctl alice service logs --raw app); uniq -c <<<"$LOGINS"
+  if grep -qv '^PONG with' <<<"$LOGINS"; then echo "demo: a login has failed" >&2; exit 1; fi
+  on alice secret ls
+  on alice service rm app renew
+  on alice secret rm app-password next-password
 fi
 
 say "One flag gives each task a certificate. This task checks its own certificate with OpenSSL"
