@@ -1,0 +1,35 @@
+# This script gives the seed to the user that the clients do not use, and then makes that user the
+# present one. Warden begins a round only when no task has the login before the present one. It
+# repeats a failed round with the same seed, so every step here can run twice.
+set -euo pipefail
+export PGHOST=db PGUSER=postgres PGCONNECT_TIMEOUT=10 PGPASSWORD=$(</run/secrets/admin)
+password=$(</run/secrets/seed)
+
+# The first round has no present value.
+user=app_a
+if grep -qs '^postgresql://app_a:' /run/secrets/url; then user=app_b; fi
+
+# A client that read its file just before the last change gets a moment to finish its login.
+sleep 1
+until pg_isready --quiet; do sleep 1; done
+
+{
+  # Both users act as the role app, which therefore owns all tables.
+  cat <<SQL
+SELECT 'CREATE ROLE app' WHERE to_regrole('app') IS NULL \gexec
+SELECT 'CREATE DATABASE app OWNER app' WHERE NOT EXISTS (SELECT FROM pg_database WHERE datname = 'app') \gexec
+SELECT 'CREATE ROLE $user IN ROLE app' WHERE to_regrole('$user') IS NULL \gexec
+ALTER ROLE $user SET role = app;
+SQL
+  # A session outlives its password, and could set another one. An eviction has two rounds, so it
+  # ends the sessions of both users.
+  if [ "$WARDEN_ROUND" = eviction ]; then
+    echo "ALTER ROLE $user NOLOGIN;"
+    echo "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = '$user';"
+  fi
+  # \password reads the next two lines, and sends only a hash, so no log can have the password.
+  printf '%s\n' "\\password $user" "$password" "$password" "ALTER ROLE $user LOGIN;"
+} | psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 >/dev/null
+
+printf %s "postgresql://$user:$password@db/app" >/run/next/url
+echo "user $user has the new password"

@@ -1,0 +1,61 @@
+# PostgreSQL with a password that renews itself, without a failed login. Copy this folder, and run:
+#
+#   wardenctl stack deploy -c stack.yml shop
+#   wardenctl service logs --follow shop_app
+#   wardenctl secret rotate --job shop_url      # changes the password at once
+#
+# A user of PostgreSQL has only one password, so two users take turns. The secret "url" has the
+# user's name and the password together, so a client never sees a pair that does not match.
+services:
+  db:
+    image: ${POSTGRES_IMAGE:-postgres:15}
+    environment:
+      POSTGRES_PASSWORD_FILE: /run/secrets/admin
+    secrets: [admin]
+    volumes: [data:/var/lib/postgresql/data]
+    networks: [back]
+
+  # Each node that runs this job learns the admin's password. Add a constraint that keeps the job
+  # on the database's node, or on other nodes that you trust as much.
+  rotate:
+    image: ${POSTGRES_IMAGE:-postgres:15}
+    entrypoint: [bash, /rotate.sh]
+    configs: [rotate.sh]
+    secrets: [admin]
+    networks: [back]
+    deploy:
+      mode: replicated-job
+      restart_policy: {delay: 2s} # The delay doubles with each failed round.
+    x-warden:
+      makes: [url]
+      seed: seed
+      every: ${ROTATE_EVERY:-30d}
+
+  # Put your program here. Warden replaces its tasks after each round. If the program reads the
+  # file for each new connection, write {source: url, x-warden: {on_change: none}} to keep them.
+  app:
+    image: ${POSTGRES_IMAGE:-postgres:15}
+    entrypoint: [bash, /client.sh]
+    environment:
+      PAUSE: ${LOGIN_PAUSE:-5}
+    configs: [client.sh]
+    secrets: [url]
+    networks: [back]
+
+networks:
+  back:
+
+volumes:
+  data:
+
+configs:
+  rotate.sh: {file: ./rotate.sh}
+  client.sh: {file: ./client.sh}
+
+secrets:
+  # `stack rm` destroys this value, but keeps the volume. For data that must outlive the stack,
+  # create the secret with `wardenctl secret create --generate`, and declare it external.
+  admin:
+    x-warden: {generate: true}
+  url: # postgresql://USER:PASSWORD@db/app
+  seed: # the next password
