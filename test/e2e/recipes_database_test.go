@@ -75,7 +75,8 @@ type rotatingDatabase struct {
 	home, jobs, spare *bed.Host
 	jobPID            string // on the host jobs
 	snapshots         []passwordSnapshot
-	logged            map[string]bool // the lines of the clients and of the job, with their tasks and times
+	// the lines of the clients and of the job, with their tasks and times
+	logged map[string]bool
 }
 
 // passwordSnapshot has the hashes that the database stored at one moment, and the versions of the

@@ -18,8 +18,8 @@ type sqlRecipe struct {
 	folder, program, image, imageVariable string
 	made                                  string // the secret that the job makes
 
-	// admin is a command in the database's task that takes a statement as its last argument. login is
-	// a script in a client's task that runs the statement $1 with the password $2.
+	// admin is a command in the database's task that takes a statement as its last argument. login
+	// is a script in a client's task that runs the statement $1 with the password $2.
 	admin, login string
 
 	// The admin runs these statements. logAll turns on the log of all statements. readLog returns
@@ -28,8 +28,8 @@ type sqlRecipe struct {
 	// lock blocks the job, but no login, for as long as its session lasts. blocked returns a row
 	// while the job waits for that lock.
 	lock, blocked string
-	// sleep keeps a session busy. sleepers returns the IDs of such sessions, including that of lock.
-	// kill is a format that ends a session.
+	// sleep keeps a session busy. sleepers returns the IDs of such sessions, including that of
+	// lock. kill is a format that ends a session.
 	sleep, sleepers, kill string
 	// verifiers returns the stored hashes of all passwords of the clients.
 	verifiers string
