@@ -82,7 +82,8 @@ func (t *task) awaitIdentity(ctx context.Context) bool {
 		case warden.CodeOf(trouble) == warden.CodeClock && time.Since(began) >= clockPatience:
 			t.set(api.TaskState_TASK_FAILED, "could not be started", "the task cannot get a certificate: "+trouble.Error())
 			return false
-		// The request that lacks the audience may be older than the task, so this case waits too.
+		// The manager's list of allowed audiences may be older than the task, so the task fails
+		// only after clockPatience here too.
 		case warden.CodeOf(trouble) == warden.CodeWrongZone && time.Since(began) >= clockPatience:
 			t.set(api.TaskState_TASK_FAILED, "could not be started", reportable(trouble.Error()))
 			return false

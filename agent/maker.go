@@ -16,8 +16,8 @@ import (
 )
 
 // A maker is a job whose task writes the next values of secrets to warden.NextDir. The node reads
-// them before it reports the task as complete, and keeps them in memory until a manager has stored
-// them and tells the task to stop.
+// the values before it reports the task as complete. It keeps them in memory until a manager has
+// stored them and tells the task to stop.
 
 // nextLost is the error of a maker's task that an earlier daemon has started.
 const nextLost = "the node's daemon has restarted, so the values in " + warden.NextDir + " are lost"
@@ -118,7 +118,8 @@ func (t *task) limitMaker(ctx context.Context) (end func()) {
 // another task.
 func (t *task) takeMade() error {
 	t.a.mu.Lock()
-	// An adopted task has no folder. Either it has a failure, or its end was reported before.
+	// An adopted task has no folder. Either the node has already given that task up, or an earlier
+	// daemon has reported the task's end.
 	makes, skip := t.record.GetSpec().GetMakes(), t.making.deadline.IsZero() || t.making.failure != ""
 	t.a.mu.Unlock()
 	if skip {

@@ -122,7 +122,7 @@ func TestAnOperatorsValueWinsOverAnOpenRound(t *testing.T) {
 	_, err := w.store.Propose(t.Context(), storetest.Command(late))
 	wantError(t, "the end of the dropped round", err, warden.CodeConflict)
 	w.wantValue("2 typed")
-	// A stack's first value does not come back with the next deployment.
+	// The next deployment of a stack does not restore the secret's first value.
 	w.must("dana", "UpdateSecret", &api.UpdateSecretRequest{Reference: "pw", Data: []byte("first")})
 	w.wantValue("2 typed")
 }

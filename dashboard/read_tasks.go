@@ -51,7 +51,7 @@ func (r *reader) withQuietServices(c changes) changes {
 	maps.Copy(ids, c.ids[api.Kind_KIND_SERVICE])
 	for id, s := range r.services {
 		state, due := s.GetUpdateStatus().GetState(), r.renewals[id].GetDueNs()
-		// A round that is held up when its time comes changes no record.
+		// No record changes when a round becomes due and other tasks delay it.
 		if due != 0 && due <= time.Now().UnixNano() ||
 			!isStill && (state.Ongoing() || state.Paused() || s.GetSpec().GetMode().Global() || s.GetRounds() != nil || c.touchFilesOf(s)) {
 			ids[id] = true

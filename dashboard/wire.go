@@ -151,7 +151,7 @@ type updateRow struct {
 	Message string `json:"message,omitempty"`
 }
 
-// roundsRow says how the rounds of a job stand.
+// roundsRow describes the state of a job's rounds.
 type roundsRow struct {
 	// such as "every 30 days"; empty if only requests start a round
 	Schedule  string `json:"schedule,omitempty"`
@@ -227,7 +227,7 @@ type secretRow struct {
 	Job   string `json:"job,omitempty"`   // the key of the job that makes the secret
 	Seed  bool   `json:"seed,omitempty"`  // The secret is that job's seed.
 	Every string `json:"every,omitempty"` // the period with which the leader generates a value
-	Due   int64  `json:"due,omitempty"`   // when the leader does so next
+	Due   int64  `json:"due,omitempty"`   // when the leader generates the next value
 }
 
 type auditRow struct {

@@ -10,7 +10,7 @@ import (
 )
 
 // admitTokens returns the first tasks whose tokens fit into one batch and into the node's
-// allowance. The node names the other tasks again.
+// allowance. The node asks again for the tokens of the other tasks.
 func (i *identifier) admitTokens(tasks []string) []string {
 	v, now, room := i.s.d.cfg.Store.View(), time.Now(), warden.IdentityBatchMax
 	for n, id := range tasks {

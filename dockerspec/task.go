@@ -39,7 +39,8 @@ func FormatTaskState(line *api.Line, service *api.Service) swarm.Task {
 			version = service.GetSpecVersion()
 		}
 		shown.JobIteration = new(jobIteration(version))
-		// A maker's round goes on after its task, so the docker command must wait for roundStatus.
+		// A maker's round goes on after its task has ended, so the docker command must wait for
+		// roundStatus.
 		if service.GetSpec().GetTask().GetMakes() != nil {
 			shown.JobIteration = nil
 		}

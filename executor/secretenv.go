@@ -6,8 +6,8 @@ import (
 	"warden"
 )
 
-// EnvValue returns the value that the variable name gets from a secret, which is data without one
-// final newline. No error contains a part of data. Errors: CodeInvalid.
+// EnvValue returns the value of the variable name for a secret with this data. The value is data
+// without one final newline. No error contains a part of data. Errors: CodeInvalid.
 func EnvValue(name string, data []byte) ([]byte, error) {
 	const hint = "give the secret another value, or leave out env= and let the program read the file"
 	value := bytes.TrimSuffix(data, []byte("\n"))

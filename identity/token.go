@@ -49,8 +49,9 @@ func Audiences(zone *api.Zone) []string {
 	return zone.GetTaskPolicy().GetAudiences()
 }
 
-// AddTokenKeys gives each CA that signs or will sign a key for tokens. From then on, each new CA
-// gets such a key. c must have a workload CA without these keys. Cost: about 0.1 s for each key.
+// AddTokenKeys adds a key for tokens to the signing CA and to the next CA, if there is one. From
+// then on, each new CA gets such a key. c must have a workload CA without these keys. Cost: about
+// 0.1 s for each key.
 func AddTokenKeys(c *api.Cluster) (err error) {
 	w := c.WorkloadCa
 	w.Sequence++

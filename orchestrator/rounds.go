@@ -14,8 +14,8 @@ import (
 // the tasks have ended. The exception is a maker's success, which needs the values from the node.
 // Package control/internal/renewal ends such a round, and begins all rounds.
 
-// roundMargin is added to a maker's timeout on the leader, so that the node's own report, which
-// says more, arrives first.
+// roundMargin is added to a maker's timeout on the leader, so that the node's more detailed report
+// of the timeout arrives first.
 const roundMargin = 30 * time.Second
 
 // job reconciles a service that has rounds.
@@ -50,8 +50,8 @@ func (r *reconciler) idle(s *api.Service, tasks []*api.Task) {
 	}
 }
 
-// givesUp returns why a maker's open round cannot succeed any more, or "". A maker's task gets no
-// stand-in, because the next round must know that the task may still run.
+// givesUp returns why a maker's open round cannot succeed any more, or "". A maker's task is not
+// replaced within its round, because the next round must know that the task may still run.
 func (r *reconciler) givesUp(s *api.Service, tasks []*api.Task) string {
 	m := s.GetSpec().GetTask().GetMakes()
 	if m == nil {

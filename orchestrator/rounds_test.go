@@ -29,8 +29,8 @@ func (b *bed) begin(id string) []*api.Task {
 	return b.wanted(id)
 }
 
-// wantRound settles, and wants the round to be "open", to have "succeeded", or to have failed with
-// a message that has the text.
+// wantRound lets the orchestrator settle, and wants the round to be "open", to have "succeeded", or
+// to have failed with a message that has the text.
 func (b *bed) wantRound(id, want string) {
 	b.t.Helper()
 	b.settle()

@@ -82,7 +82,7 @@ func (p *planner) planFiles(ctx context.Context, declared []*fileChange, compare
 			if f.request.RotateEveryNs != 0 {
 				p.refuseRounds(f.origin, compose.RotateEveryField, "rotate secrets", "rotate_every")
 			}
-			// The job has a problem, too.
+			// A secret that a job makes needs no report here, because checkRounds reports the job.
 			if f.period = nil; f.request.RotateEveryNs != 0 || f.byJob {
 				continue
 			}

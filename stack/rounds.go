@@ -25,7 +25,7 @@ type makerChange struct {
 	awaits []*serviceChange // the makers whose first values this service needs
 }
 
-// checkRounds refuses a job with rounds where managers start none.
+// checkRounds refuses a job with rounds in a guarded zone or in an older cluster.
 func (p *planner) checkRounds(v *compose.Service, spec *api.ServiceSpec) {
 	switch {
 	case !spec.HasRounds() || p.now.version >= warden.RoundsVersion:
@@ -46,7 +46,8 @@ func (p *planner) refuseRounds(at *compose.Origin, field, action, key string) {
 		"leave out "+key+"; let a signer's CI system run `wardenctl secret rotate` or `wardenctl service update --force` on a schedule")
 }
 
-// planRounds finds the makers that begin, and the services that wait for them.
+// planRounds finds the makers whose first round the deploy starts, and the services that wait for
+// them.
 func (p *planner) planRounds() {
 	empty := map[string]bool{}
 	for k, r := range p.now.records {
@@ -110,14 +111,16 @@ func (s *serviceChange) lacksSecrets(usable map[key]bool) bool {
 	return slices.ContainsFunc(s.spec.Task.Makes.Names(), func(name string) bool { return !usable[key{api.Kind_KIND_SECRET, name}] })
 }
 
-// standInSteps returns steps of the check that generate a value for each existing secret that waits
-// for its maker. The managers thus judge the services as they will after the first rounds.
+// standInSteps returns steps for the managers' check of the plan. Each step generates a stand-in
+// value for an existing secret that waits for its maker. The managers thus judge the services as
+// they will after the first rounds.
 func (p *planner) standInSteps() (steps []step) {
 	for _, s := range p.services {
 		for _, name := range s.lacks {
 			if id := p.now.records[key{api.Kind_KIND_SECRET, name}].id; id != "" {
 				r := &api.RotateSecretRequest{Reference: id, Generate: &api.SecretRecipe{}}
-				// A refusal shows again in the steps of the services.
+				// The verdict is ignored, because the steps of the services report the same
+				// refusal.
 				steps = append(steps, step{&api.PlanStep{Of: &api.PlanStep_RotateSecret{RotateSecret: r}}, func(*api.StepVerdict) {}})
 			}
 		}

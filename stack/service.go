@@ -215,9 +215,10 @@ func (p *planner) compareService(s *serviceChange) {
 }
 
 // orderServices sorts the services into waves, which are applied one after the other. A service
-// comes in a later wave than a service whose port it takes over, and than a job whose first values
-// it needs. A job that begins to make secrets follows all services that do not wait for such a job.
-// Services that wait for each other share the last wave, and the managers refuse one of them.
+// comes in a later wave than a service whose port it takes over. It also comes later than a job
+// whose first values it needs. A job that begins to make secrets follows all services that do not
+// wait for such a job. Services that wait for each other share the last wave, and the managers
+// refuse one of them.
 func orderServices(all []*serviceChange) {
 	frees := map[string][]*serviceChange{}
 	wants := map[*serviceChange][]string{}

@@ -30,7 +30,7 @@ func CheckSecretEnv(s Spec) error {
 		switch {
 		case f.Env == "":
 		case !secretEnvName.MatchString(f.Env):
-			// The text is left out, because it may be NAME=VALUE.
+			// The error does not quote the name, because it may be NAME=VALUE.
 			return warden.Hint(invalid("env= of secret %q is not the name of an environment variable", secret),
 				"use up to 255 letters, digits and the characters _ . : -")
 		case f.OnChange != "" && f.OnChange != OnChangeRestart:

@@ -116,7 +116,7 @@ func (d Folder) Read(name string) (File, error) {
 }
 
 // Update replaces all files with one rename. Their previous version stays until the next update. A
-// file that neither NewFolder nor Link has got has no link. After an error, the current files are
+// file has a link only if it was passed to NewFolder or Link. After an error, the current files are
 // unchanged.
 func (d Folder) Update(files []File) error {
 	const op = "replacing the files of a tmpfs"

@@ -5,7 +5,8 @@ server=${ACME_SERVER#https://}
 keys=$LEGO_PATH/accounts/$(echo "${server%%/*}" | tr : _)/$EMAIL/keys
 mkdir -p "$keys" $LEGO_PATH/certificates
 
-# A request, an eviction and a restore always get a new certificate.
+# Only a scheduled round may keep the present certificate. A round after a request, an eviction or a
+# restore always gets a new one.
 if [ "$WARDEN_ROUND" = schedule ] && [ -f /run/secrets/tls ]; then
     cp /run/secrets/tls $LEGO_PATH/certificates/present.crt
     present=$(lego list)

@@ -1,6 +1,6 @@
 # This script lets the user app log in with the present password or with the seed, and then makes
-# the seed the present password. Warden begins a round only when no task has the password before the
-# present one. It repeats a failed round with the same seed, so every step here can run twice.
+# the seed the present password. Warden begins a round only when no task still has the previous
+# password. Warden repeats a failed round with the same seed, so every step here can run twice.
 set -euo pipefail
 export MYSQL_PWD=$(</run/secrets/admin)
 next=$(</run/secrets/seed)
@@ -17,7 +17,7 @@ until mariadb-admin --host db --user root --connect-timeout 10 --silent ping >/d
 hashed() { echo "PASSWORD(FROM_BASE64('$(printf %s "$1" | base64 --wrap 0)'))"; }
 
 {
-  # Only the second statement has the passwords, and the first keeps it out of the logs.
+  # Only the second statement has the passwords, and the first statement keeps them out of the logs.
   echo "SET sql_log_off = 1, slow_query_log = 0;"
   echo "SET @present = $(hashed "$present"), @next = $(hashed "$next");"
   cat <<'SQL'
@@ -29,8 +29,8 @@ SET @change = CONCAT('ALTER USER app IDENTIFIED VIA mysql_native_password USING 
 EXECUTE IMMEDIATE @change;
 SQL
   # A session outlives its password, and the server does not say which password a session used. An
-  # eviction therefore ends all sessions that began before the change. Short ones may finish first.
-  # A session may have set another password meanwhile, so the change is repeated.
+  # eviction therefore ends all sessions that began before the change. Short sessions get 3 s to
+  # finish. A session may have set another password meanwhile, so the script repeats the change.
   if [ "$WARDEN_ROUND" = eviction ]; then
     cat <<'SQL'
 SET @last = (SELECT MAX(id) FROM information_schema.processlist);

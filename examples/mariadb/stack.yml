@@ -4,7 +4,8 @@
 #   wardenctl service logs --follow shop_app
 #   wardenctl secret rotate --job shop_password # changes the password at once
 #
-# A user of MariaDB can have two passwords, so the user app has the newest one and the one before.
+# A user of MariaDB can have two passwords, so the user app has the newest password and the previous
+# one.
 services:
   db:
     image: ${MARIADB_IMAGE:-mariadb:10.11}
@@ -30,8 +31,9 @@ services:
       seed: seed
       every: ${ROTATE_EVERY:-30d}
 
-  # Put your program here. Warden replaces its tasks after each round. If the program reads the
-  # file for each new connection, {source: password, x-warden: {on_change: none}} keeps them.
+  # Put your program here. Warden replaces its tasks after each round. If the program reads the file
+  # for each new connection, write {source: password, x-warden: {on_change: none}} to keep the
+  # tasks.
   app:
     image: ${MARIADB_IMAGE:-mariadb:10.11}
     entrypoint: [bash, /client.sh]

@@ -9,7 +9,7 @@ cd /run/identity/current
 status=$(curl --silent --show-error --proto =https --max-time 30 --cert svid.pem --key key.pem \
     --output /run/next/value --write-out '%{http_code}' "$STORE_URL")
 
-# curl's --fail would take the page of a redirect for the value.
+# curl's --fail accepts a redirect, whose page would then become the value.
 if [ "$status" != 200 ]; then
     echo "the store has answered with the status $status" >&2
     exit 1

@@ -1,6 +1,7 @@
-# This script gives the seed to the user that the clients do not use, and then makes that user the
-# present one. Warden begins a round only when no task has the login before the present one. It
-# repeats a failed round with the same seed, so every step here can run twice.
+# The users app_a and app_b take turns. This script sets the seed as the password of the idle user,
+# and then writes that user's login for the clients. Warden begins a round only when no task still
+# has the previous login. Warden repeats a failed round with the same seed, so every step here can
+# run twice.
 set -euo pipefail
 export PGHOST=db PGUSER=postgres PGCONNECT_TIMEOUT=10 PGPASSWORD=$(</run/secrets/admin)
 password=$(</run/secrets/seed)
@@ -21,8 +22,8 @@ SELECT 'CREATE DATABASE app OWNER app' WHERE NOT EXISTS (SELECT FROM pg_database
 SELECT 'CREATE ROLE $user IN ROLE app' WHERE to_regrole('$user') IS NULL \gexec
 ALTER ROLE $user SET role = app;
 SQL
-  # A session outlives its password, and could set another one. An eviction has two rounds, so it
-  # ends the sessions of both users.
+  # A session outlives its password, and could set another password. An eviction has two rounds, and
+  # each round ends the sessions of one user.
   if [ "$WARDEN_ROUND" = eviction ]; then
     echo "ALTER ROLE $user NOLOGIN;"
     echo "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = '$user';"

@@ -31,8 +31,8 @@ services:
       seed: seed
       every: ${ROTATE_EVERY:-30d}
 
-  # Put your program here. Warden replaces its tasks after each round. If the program reads the
-  # file for each new connection, write {source: url, x-warden: {on_change: none}} to keep them.
+  # Put your program here. Warden replaces its tasks after each round. If the program reads the file
+  # for each new connection, write {source: url, x-warden: {on_change: none}} to keep the tasks.
   app:
     image: ${POSTGRES_IMAGE:-postgres:15}
     entrypoint: [bash, /client.sh]

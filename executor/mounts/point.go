@@ -97,7 +97,8 @@ func (t *Targets) collides(f File, real string) string {
 			return "the mount at " + warden.Clip(t.taken[at])
 		}
 	}
-	// A config of an older service may cover another file, but none of the identity or a maker.
+	// A config of an older service may cover another file, but no file in the folder of the
+	// identity or in warden.NextDir.
 	inFolder := slices.ContainsFunc(t.Files, func(dir string) bool { return dir != warden.SecretsDir && taskspec.Within(real, dir) })
 	if !f.IsSecret && f.Edition < warden.EditionsVersion && !inFolder {
 		return ""

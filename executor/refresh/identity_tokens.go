@@ -43,7 +43,8 @@ func tokenFiles(id executor.IdentityFiles, key tmpfsmount.File) (files []tmpfsmo
 	return files
 }
 
-// readTokens fills in the fields of id from which tokenFiles has made the folder's current files.
+// readTokens is the inverse of tokenFiles. It fills in the fields of id from the folder's current
+// files.
 func readTokens(folder tmpfsmount.Folder, id *executor.IdentityFiles) (first error) {
 	read := func(name string) []byte {
 		data, err := readPublic(folder, name)

@@ -149,8 +149,8 @@ func (t *Task) Deliver(give func(executor.IdentityFiles) error) error {
 }
 
 // deliverable reports whether newer files exist than those that the task has. A new bundle waits
-// for an SVID that is on its way, because the bundle may lack the CA of the present SVID. The same
-// holds for a new key set and the tokens.
+// for an SVID that is on its way, because the bundle may lack the CA of the present SVID. In the
+// same way, a new key set waits for tokens that are on their way.
 func (t *Task) deliverable() bool {
 	has := t.given
 	return t.svid != nil && t.k.bundle != nil && t.pending == nil && !t.tokens.asked &&

@@ -83,7 +83,8 @@ func (s *tokenSet) without(audience string) *tokenSet {
 	return &next
 }
 
-// due is like svid.due. allowed are the task's audiences that its zone allows, at least one.
+// due is like svid.due. allowed lists the task's audiences that its zone allows, and must not be
+// empty.
 func (s *tokenSet) due(req *api.IdentifyRequest, allowed []string, ttl time.Duration) time.Time {
 	now := time.Unix(0, req.TimeNs)
 	if !s.covers(allowed) || s.keyID != req.TokenKeyId || s.claims.Issuer != req.Issuer || s.claims.Lifetime() != ttl {
@@ -99,10 +100,10 @@ func (s *tokenSet) due(req *api.IdentifyRequest, allowed []string, ttl time.Dura
 type tokens struct {
 	audiences []string
 	set       *tokenSet // nil until the first tokens arrive
-	asked     bool      // the last reply has named the task
+	asked     bool      // the last reply has asked for the task's tokens
 	refusal   error     // why the task does not get the tokens that are due
 	withheld  error     // names the audiences that the zone does not allow
-	retry     time.Time // the task is not named before this time
+	retry     time.Time // no reply asks for the task's tokens before this time
 }
 
 // WantTokens records the audiences of the task. They never change while the task runs.
@@ -150,7 +151,7 @@ func (k *tokens) restrict(zone []string) (allowed []string) {
 		k.withheld = nil
 		return allowed
 	}
-	// An unchanged error is no news.
+	// Keep the old error if the text is the same, so that Task.News does not signal again.
 	err := warden.Errorf(warden.CodeWrongZone, "", "the task gets no token for %s, which its zone does not allow", strings.Join(others, ", "))
 	if k.withheld == nil || k.withheld.Error() != err.Error() {
 		k.withheld = err

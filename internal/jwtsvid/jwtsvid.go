@@ -24,7 +24,7 @@ import (
 const (
 	// KeyBits is the size of the RSA keys.
 	KeyBits = 2048
-	// BytesMax is above the size of a token with the longest names.
+	// BytesMax limits the size of a token. A token with the longest names is smaller.
 	BytesMax = 6 << 10
 )
 

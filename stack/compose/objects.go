@@ -22,7 +22,7 @@ type converter struct {
 	// users has the zones of the services that use an object, by section and key. A service without
 	// a zone from x-warden counts as "".
 	users map[[2]string]map[string]bool
-	// made has the item of makes, or the key seed, that names a secret, by the secret's key.
+	// made maps the key of a secret to the node that names the secret in "makes" or in "seed".
 	made map[string]*node
 }
 

@@ -157,11 +157,11 @@ func takeValues(x *tx, s *api.Service, t *api.Task) error {
 	return nil
 }
 
-// made checks a maker like a rotation of each of its secrets. checkMade refuses the secrets of
+// made checks that the caller may rotate each secret of a maker. checkMade refuses the secrets of
 // other zones.
 func (g *guard) made(t *api.TaskSpec) error {
 	for _, name := range t.GetMakes().Names() {
-		// A maker may follow its own secrets, so each secret is checked only once.
+		// A maker may also use its own secrets. Checking each secret only once ends the recursion.
 		secret := first[*api.Secret](g.txn, api.Kind_KIND_SECRET, byName, name)
 		if !slices.Contains(secret.GetZones(), t.GetZone()) || slices.Contains(g.checking, name) {
 			continue

@@ -17,7 +17,7 @@ import (
 	"warden/test/testcluster"
 )
 
-// rotations is how often the password changes at least, after its first value.
+// rotations is the minimum number of changes of the password after its first value.
 const rotations = 20
 
 // jobLabel marks the nodes that may run the job.
@@ -98,7 +98,8 @@ func deployDatabase(t *testing.T, recipe sqlRecipe) *rotatingDatabase {
 		t.Fatal(err)
 	}
 
-	// The file has no constraints, so the other workers pause until its services have some.
+	// The stack file has no constraints, so the other workers are paused until the test has added
+	// constraints to the services.
 	d.m.Ctl("node", "update", "--availability", "pause", d.jobs.Name)
 	d.m.Ctl("node", "update", "--availability", "pause", d.spare.Name)
 	shell(t, d.m, folder, recipe.imageVariable+"="+image+" LOGIN_PAUSE=0.1 wardenctl stack deploy --detach --timeout 3m -c stack.yml shop")

@@ -22,7 +22,7 @@ import (
 	"warden/test/testcluster"
 )
 
-// TestRecipesWithOutsideServers runs two folders of examples as they stand.
+// TestRecipesWithOutsideServers deploys two recipes of examples/ unchanged.
 func TestRecipesWithOutsideServers(t *testing.T) {
 	t.Parallel()
 	testcluster.Root(t)

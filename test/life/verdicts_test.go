@@ -26,7 +26,7 @@ const (
 )
 
 // verdicts are asked after each episode, when the cluster has settled. Each has a row in sabotages
-// that shows that it can fail. So has roundsGoOn, which episode checks.
+// that shows that it can fail. The verdict roundsGoOn, which episode checks, has one too.
 var verdicts = []struct {
 	name  string
 	judge func(*story, facts) error

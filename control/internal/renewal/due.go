@@ -1,14 +1,17 @@
 // Package renewal runs the rounds of jobs, and rotates the generated secrets that have a period.
 //
-// A round has four steps. The leader begins it, with a new seed if the job has one. The
-// orchestrator runs the job, and ends the round unless a maker has succeeded. The leader then
-// collects the values from the node, and commits them with the end of the round.
+// A round is one run of a job that has a schedule or makes secrets. A job that makes secrets is a
+// maker. Its seed is a generated secret, which the job can use as the next password. The leader
+// begins a round, with a new seed if the job has one. The orchestrator runs the job, and ends the
+// round unless a maker has succeeded. The leader then collects the values from the node, and
+// commits them with the end of the round.
 //
 // Service.rounds is the only state, and every due time follows from the times in the records, so a
 // new leader goes on where the old one stopped. The decisions in this file are pure. Invariants:
 //   - A seed is in the log before any task gets it, and a failed round is repeated with its seed.
 //   - A round with a seed begins only when no task uses an older value of the job's secrets. The
-//     other side therefore needs to accept only two values at a time.
+//     outside system therefore needs to accept only two values at a time. The exceptions are a
+//     round after a restore, and tasks on silent nodes (see holders).
 //   - A failed round changes no secret that the job makes.
 package renewal
 
@@ -29,8 +32,8 @@ const (
 	retryMax = time.Hour
 )
 
-// jobDue returns when the job's next round is due, or 0 if none is planned. All times of a schedule
-// that were missed give one round. While a round is open, the result concerns the round after it.
+// jobDue returns when the job's next round is due, or 0 if none is planned. One round makes up for
+// all missed times of a schedule. While a round is open, the result concerns the round after it.
 func jobDue(s *api.Service) (int64, error) {
 	r, at := s.GetRounds(), s.GetSpec().GetSchedule()
 	switch {
@@ -64,7 +67,8 @@ func suspended(s *api.Service) bool {
 	return !s.GetSpec().GetMode().Global() && s.GetSpec().GetReplicas() == 0
 }
 
-// secretDue returns when the leader generates the secret's next value, or 0 if it does not.
+// secretDue returns when the leader generates the secret's next value, or 0 if the secret has no
+// period.
 func secretDue(v *store.View, s *api.Secret) int64 {
 	if s.GetRotateEveryNs() == 0 {
 		return 0
@@ -76,8 +80,9 @@ func secretDue(v *store.View, s *api.Secret) int64 {
 // reports whether a node has a session.
 //
 // Every job waits for the tasks of its last round. A job with a seed also waits for the tasks that
-// have an older value of its secrets, and, before a new seed, for a task of its own that was lost.
-// A task on a silent node counts only for the job's timeout, and not at all after an eviction.
+// have an older value of its secrets. Before it gets a new seed, such a job also waits for its own
+// lost tasks. A task on a silent node counts only for the job's timeout, and not at all after an
+// eviction.
 func holders(v *store.View, s *api.Service, now int64, ready func(nodeID string) bool) []string {
 	m, r, names := s.Spec.Task.Makes, s.GetRounds(), map[string]bool{}
 	runsSilently := func(t *api.Task, since int64) bool {

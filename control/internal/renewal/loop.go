@@ -21,7 +21,7 @@ const (
 	heldPollMax = 10 * time.Second
 	// sleepMax bounds the time until the loop notices a jump of the clock.
 	sleepMax = time.Minute
-	// retryPause follows a step that has failed.
+	// retryPause is the wait before a failed step is repeated.
 	retryPause = 2 * time.Second
 	// proposeFor bounds the wait for one command.
 	proposeFor = 10 * time.Second
@@ -179,7 +179,7 @@ func poll(since, now int64, most time.Duration) int64 {
 }
 
 // watchRound starts to collect the values once a maker's task is complete. The orchestrator ends
-// every other round. watchRound returns when to look again.
+// the rounds that have no values to collect. watchRound returns when to look again.
 func (l *loop) watchRound(ctx context.Context, v *store.View, key store.Key, now int64) int64 {
 	s := v.Service(key.ID)
 	if s.Spec.Task.Makes == nil {

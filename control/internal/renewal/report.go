@@ -14,13 +14,14 @@ import (
 	"warden/store"
 )
 
-// This file says how the renewals stand, for lists, the status and the metrics.
+// This file describes the state of renewals for lists, the status and the metrics.
 
 // lateAfter is how long a renewal may be due before the status reports it. A round usually waits a
-// little for the update of the last one.
+// little, until the services have rolled out the values of the previous round.
 const lateAfter = 5 * time.Minute
 
-// Describer tells the renewals of one view. It is not safe for concurrent use.
+// Describer reports the state of the renewals in one view of the store. It is not safe for
+// concurrent use.
 type Describer struct {
 	v     *store.View
 	now   int64
@@ -47,7 +48,7 @@ func (d *Describer) Job(s *api.Service) *api.Renewal {
 		return d.jobs[s.GetId()]
 	}
 	r := &api.Renewal{Running: s.Rounds.Open != 0, Failures: s.Rounds.Failures}
-	r.DueNs, _ = jobDue(s) // Report names a schedule that does not parse.
+	r.DueNs, _ = jobDue(s) // Report shows the error of a schedule that does not parse.
 	if !r.Running && r.DueNs != 0 && r.DueNs <= d.now {
 		held := holders(d.v, s, d.now, d.ready)
 		r.HeldBy = held[:min(len(held), api.SecretNamesMax)]

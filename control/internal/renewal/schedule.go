@@ -12,10 +12,12 @@ import (
 	"warden/api"
 )
 
-// As in the cron of Unix, a line with both a day of the month and a day of the week means either.
+// As in Unix cron, a schedule that has both a day of the month and a day of the week runs on each
+// day that matches one of the two.
 var parser = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom)
 
-// CheckSchedule refuses a schedule that cannot be parsed, or that never comes. Errors: CodeInvalid.
+// CheckSchedule refuses a schedule that cannot be parsed, or that names no existing day. Errors:
+// CodeInvalid.
 func CheckSchedule(s *api.Schedule, now time.Time) error {
 	if s.GetCron() == "" {
 		return api.CheckPeriod(s.GetEveryNs())
@@ -24,8 +26,8 @@ func CheckSchedule(s *api.Schedule, now time.Time) error {
 	return err
 }
 
-// nextRun returns the first time of a cron schedule that follows after. A schedule for all hours
-// follows the real time when the clocks change.
+// nextRun returns the earliest time of a cron schedule that is later than after. A schedule that
+// covers every hour of the day follows real time when the clocks change.
 func nextRun(s *api.Schedule, after time.Time) (time.Time, error) {
 	const syntax = `write minute, hour, day, month and weekday, such as "30 4 * * mon-fri", or a word such as @daily`
 	refuse := func(hint, format string, args ...any) (time.Time, error) {

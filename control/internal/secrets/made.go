@@ -18,8 +18,8 @@ import (
 	"warden/store"
 )
 
-// This file has what the calls about secrets do for the secrets that renew themselves. Package
-// renewal decides when they do.
+// This file has the checks and operations for the secrets that renew themselves. Package renewal
+// decides when a secret is renewed.
 
 // PlanMade adds to c the operations that give a maker its secrets. A missing secret is created
 // without a value. A secret without zones is limited to the maker's zone.
@@ -56,8 +56,8 @@ func PlanMade(s *core.Call, c *core.Change, v *store.View, op string, t *api.Tas
 			ops = append(ops, store.Put(version, 0))
 		}
 	}
-	// The secrets come first. If the name of one is taken in a hidden zone, the refusal says only
-	// that.
+	// The operations on the secrets come first. If a secret in a hidden zone has one of the names,
+	// the refusal then says only that the name is taken.
 	c.Ops = append(ops, c.Ops...)
 	return nil
 }

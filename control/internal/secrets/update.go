@@ -19,7 +19,7 @@ func UpdateConfig(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 
 // UpdateSecret sets the labels of a secret or config, and rotates it if the value differs from the
 // current version. It can also set the period of a generated secret. All changes are one command.
-// A value for a secret that belongs to a job counts only as the first value.
+// If the secret belongs to a job, the request's value is stored only while the secret has none.
 func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest) (*api.UpdateSecretReply, error) {
 	kind := s.Kind()
 	noun := store.Noun(kind)

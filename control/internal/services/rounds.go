@@ -30,7 +30,8 @@ func checkRounds(v *store.View, op string, spec *api.ServiceSpec) error {
 	if err := renewal.CheckSchedule(spec.Schedule, time.Now()); err != nil {
 		return warden.Wrap(op, err)
 	}
-	// A task gets more than the spec says, once all secrets of the job have a value.
+	// A maker's task also gets the job's own secrets, which the spec does not list. Check the task
+	// as it will be once all these secrets have a value.
 	task := (&api.Service{Spec: spec}).RoundSpec(func(name string) *api.Secret {
 		return &api.Secret{Id: name, CurrentVersion: 1, Login: v.SecretByName(name).GetLogin()}
 	}).Values(v.ApplyVersion())

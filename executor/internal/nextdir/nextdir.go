@@ -1,8 +1,9 @@
 // Package nextdir holds the folder in which a maker's task leaves the next values of secrets. Both
-// executors implement executor.Maker with it. Attaching the folder is left to them.
+// executors implement executor.Maker with it. Each executor attaches the folder itself.
 //
-// The folder is a tmpfs without a path on the host, so it ends with the daemon and the task. An
-// empty file in the task's directory tells the next daemon that the task had a folder.
+// The folder is a tmpfs without a path on the host, so it disappears once both the daemon and the
+// task have ended. An empty file in the task's directory tells the next daemon that the task had a
+// folder.
 package nextdir
 
 import (
@@ -74,7 +75,7 @@ func (h *Holder) TakeNext(names []string) (map[string]sensitive.Bytes, error) {
 	defer h.drop()
 	values, err := h.box.Read(names)
 	if err == nil {
-		_ = os.Remove(h.mark) // With the mark, the next daemon would only report a failure.
+		_ = os.Remove(h.mark) // If the mark stays, the next daemon merely reports a failure.
 	}
 	return values, warden.Wrap(op, err)
 }

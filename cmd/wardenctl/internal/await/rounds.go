@@ -14,7 +14,7 @@ import (
 	"warden/convergence"
 )
 
-// roundPollMin is the first pause between two looks at a round. Most rounds are short.
+// roundPollMin is the first pause between two polls of a round. Most rounds are short.
 const roundPollMin = 50 * time.Millisecond
 
 // ForRounds begins the wait of a command that has no --detach. Unless --timeout is given, the wait

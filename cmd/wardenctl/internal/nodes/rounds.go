@@ -17,7 +17,7 @@ import (
 
 // This file handles the secrets of an evicted node that belong to a job, or that such a job uses.
 
-// allMakers returns the jobs that make secrets, as their list shows them.
+// allMakers returns the jobs that make secrets, as the list of services returns them.
 func allMakers(c *cli.Run, cmd *cobra.Command) (makers []*api.Service, err error) {
 	err = c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 		for line, err := range d.EachLine(ctx, &api.BrowseRequest{Kind: api.Kind_KIND_SERVICE}) {
@@ -39,9 +39,9 @@ type stolenFrom struct {
 	secrets []string
 }
 
-// withoutMade sorts out the secrets that concern makers. It returns the other secrets, the jobs
-// that must run, and an error for each secret with which a job logs in. A random value there would
-// lock the job out. Pure.
+// withoutMade separates the secrets that a maker makes or uses from the others. It returns the
+// other secrets, the jobs that must run, and an error for each secret with which a job logs in. A
+// random value for such a secret would lock the job out. Pure.
 func withoutMade(seen []*clusterhealth.SeenSecret, makers []*api.Service) (rest []*clusterhealth.SeenSecret, jobs []stolenFrom, left ui.Several) {
 	owner, user := map[string]*api.Service{}, map[string]*api.Service{}
 	for _, job := range makers {
@@ -55,8 +55,8 @@ func withoutMade(seen []*clusterhealth.SeenSecret, makers []*api.Service) (rest 
 	for _, s := range seen {
 		name := s.Secret.GetName()
 		switch job := owner[name]; {
-		// With a seed, the other side also accepts the previous value, and may already know the
-		// next.
+		// If the job has a seed, the outside system also accepts the previous value, and may
+		// already know the next value.
 		case job != nil && (s.Current() || s.Earlier || job.Spec.Task.Makes.Seed != ""):
 			i := slices.IndexFunc(jobs, func(j stolenFrom) bool { return j.job == job })
 			if i < 0 {
@@ -103,8 +103,8 @@ func requestRounds(c *cli.Run, cmd *cobra.Command, jobs []stolenFrom) (wait func
 				failed = append(failed, leftToDo(err, "until job "+j.job.Spec.Name+" has finished, the values that the node had still work"))
 			}
 			for _, name := range kept {
-				// A job with a seed has replaced its password. What it keeps is a name or an
-				// address.
+				// A job with a seed has replaced its password. A secret that such a job leaves
+				// unchanged holds a name or an address.
 				if j.job.Spec.Task.Makes.Seed == "" && slices.Contains(j.secrets, name) {
 					failed = append(failed, warden.Hint(warden.Errorf(warden.CodeDenied, "", "secret %s still has the value that the node had", name),
 						"change the value at its source, then run `wardenctl secret rotate --job "+name+"`"))

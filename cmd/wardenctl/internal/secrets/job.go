@@ -39,7 +39,8 @@ func RequestRound(ctx context.Context, d *cli.Daemon, secret string, options *ap
 }
 
 // Await waits for the rounds that the job owes, and prints the result for each secret that the job
-// makes, after indent. It returns the names of the secrets that have kept their value.
+// makes. Each line begins with indent. Await returns the names of the secrets that have kept their
+// value.
 func (r *Round) Await(ctx context.Context, c *cli.Run, cmd *cobra.Command, d *cli.Daemon, indent string) (kept []string, err error) {
 	name := r.job.GetSpec().GetName()
 	if r.job.GetSpec().GetReplicas() == 0 {

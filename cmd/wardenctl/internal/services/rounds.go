@@ -54,8 +54,8 @@ func (u *serviceChange) checkRounds() error {
 	return nil
 }
 
-// repeat applies the flags to spec, and returns the secrets to remove that the job does not make.
-// Pure.
+// repeat applies the flags for rounds to spec. It returns an entry for each secret that --makes-rm
+// names but the job does not make. Pure.
 func (u *serviceChange) repeat(spec *api.ServiceSpec) (missing []string) {
 	r := &u.rounds
 	m, at := cmp.Or(spec.Task.Makes, &api.Making{}), cmp.Or(spec.Schedule, &api.Schedule{})

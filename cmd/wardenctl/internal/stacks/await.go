@@ -57,8 +57,9 @@ func awaitStack(ctx context.Context, a *await.Flags, d *cli.Daemon, name string,
 	return ui.Join(append(failed, warden.Hint(sum, "the stack remains in the cluster: see `wardenctl stack ps "+name+"`"))...)
 }
 
-// follow shows the progress of the services until all have a verdict, or with impatient, until the
-// others are stuck. over says why the wait has ended early. op and goesOn are those of Wait.Pause.
+// follow shows the progress of the services until all have a verdict. If impatient is set, follow
+// also returns once the services without a verdict are stuck. over says why the wait has ended
+// early. op and goesOn are those of Wait.Pause.
 func follow(w *await.Wait, d *cli.Daemon, name string, watch *stack.Watch, impatient bool, op, goesOn string) (over, err error) {
 	shown := ui.Display{Out: w.Screen}
 	for started := time.Now(); over == nil; {

@@ -10,11 +10,11 @@ import (
 	"warden/stack"
 )
 
-// roundError says why a job has not made its first values. Unlike the error of a call, it has the
-// right hint already.
+// roundError says why a job has not made its first values. Unlike the error of an API call, a
+// roundError already has the right hint.
 type roundError struct{ error }
 
-// awaitMakers lets a deploy wait around the first rounds of the jobs that make secrets.
+// awaitMakers lets a deploy wait before and after the first rounds of the jobs that make secrets.
 func (u *stackDeploy) awaitMakers(d *cli.Daemon, name string, opt *stack.Options) {
 	begin := func(ctx context.Context, format string, args ...any) *await.Wait {
 		w := await.ForRounds(ctx, u.c, u.cmd, d)
