@@ -196,7 +196,7 @@ const (
 	IdentityTokenTTL = time.Hour // lifetime of a JWT-SVID, unless X.509-SVIDs have a shorter one
 	AudiencesMax     = 8         // audiences of one service
 	ZoneAudiencesMax = 64        // audiences that one zone allows
-	AudienceBytes    = 250       // leaves room for the ending of the token's file name
+	AudienceBytes    = 250       // an audience and ".jwt" must fit into a file name
 	IssuerBytes      = 300       // the URL of the tokens' issuer
 
 	ExternalTTL    = 30 * 24 * time.Hour // default lifetime of a certificate for an outside host

@@ -85,7 +85,7 @@ func checkSteady(template taskspec.Template, from taskspec.Sources, s *api.TaskS
 		delete(from.Secrets, ref.GetTarget())
 		delete(from.Configs, ref.GetTarget())
 		if _, err := template.Size(from); err != nil {
-			return invalid("it has env= and inserts %q, which therefore needs on-change=restart", ref.GetSecretName())
+			return invalid("the template has env=, so the file %q that it inserts needs on-change=restart", ref.GetSecretName())
 		}
 	}
 	return nil

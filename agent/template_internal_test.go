@@ -87,7 +87,7 @@ func TestNodeRejectsItsOwnHostname(t *testing.T) {
 }
 
 func TestATemplateForAVariableInsertsNothingThatChangesInPlace(t *testing.T) {
-	for template, want := range map[string]string{`db://{{secret "pw"}}`: "", `{{config "plain"}}`: `inserts "plain"`} {
+	for template, want := range map[string]string{`db://{{secret "pw"}}`: "", `{{config "plain"}}`: `"plain" that it inserts`} {
 		task, record := templated(template)
 		s, url := record.Spec, record.Spec.Configs[0]
 		url.Env, s.Configs[1].OnChange = "URL", api.OnChange_ON_CHANGE_NONE

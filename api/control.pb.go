@@ -4613,11 +4613,15 @@ type RotateSecretRequest struct {
 	Generate *SecretRecipe `protobuf:"bytes,3,opt,name=generate,proto3" json:"generate,omitempty"`
 	// See CreateSecretRequest.guarded_version.
 	GuardedVersion uint64 `protobuf:"varint,4,opt,name=guarded_version,json=guardedVersion,proto3" json:"guarded_version,omitempty"`
-	// See CreateSecretRequest.rotate_every_ns. If absent, a generated value keeps the secret's period.
+	// See CreateSecretRequest.rotate_every_ns. If absent, a generated value keeps the secret's
+	// period.
 	RotateEveryNs *int64 `protobuf:"varint,5,opt,name=rotate_every_ns,json=rotateEveryNs,proto3,oneof" json:"rotate_every_ns,omitempty"`
 	// If set, the request has neither data nor generate. The call returns once the job owes a round,
 	// and the reply has no version. Requires apply version 13.
-	Job           *RoundOptions `protobuf:"bytes,6,opt,name=job,proto3" json:"job,omitempty"`
+	Job *RoundOptions `protobuf:"bytes,6,opt,name=job,proto3" json:"job,omitempty"`
+	// The client knows that jobs can make secrets. Only such a client may replace a secret that a
+	// maker has or uses, because a random value there would lock a job or its clients out.
+	KnowsMakers   bool `protobuf:"varint,7,opt,name=knows_makers,json=knowsMakers,proto3" json:"knows_makers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4692,6 +4696,13 @@ func (x *RotateSecretRequest) GetJob() *RoundOptions {
 		return x.Job
 	}
 	return nil
+}
+
+func (x *RotateSecretRequest) GetKnowsMakers() bool {
+	if x != nil {
+		return x.KnowsMakers
+	}
+	return false
 }
 
 type RotateSecretReply struct {
@@ -7811,14 +7822,15 @@ const file_control_proto_rawDesc = "" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
 	"\x05zones\x18\x03 \x03(\tR\x05zones\x12\x1b\n" +
 	"\tall_zones\x18\x05 \x01(\bR\ballZones\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\"\x91\x02\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"\xb4\x02\n" +
 	"\x13RotateSecretRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x123\n" +
 	"\bgenerate\x18\x03 \x01(\v2\x17.warden.v1.SecretRecipeR\bgenerate\x12'\n" +
 	"\x0fguarded_version\x18\x04 \x01(\x04R\x0eguardedVersion\x12+\n" +
 	"\x0frotate_every_ns\x18\x05 \x01(\x03H\x00R\rrotateEveryNs\x88\x01\x01\x12)\n" +
-	"\x03job\x18\x06 \x01(\v2\x17.warden.v1.RoundOptionsR\x03jobB\x12\n" +
+	"\x03job\x18\x06 \x01(\v2\x17.warden.v1.RoundOptionsR\x03job\x12!\n" +
+	"\fknows_makers\x18\a \x01(\bR\vknowsMakersB\x12\n" +
 	"\x10_rotate_every_ns\"\xe8\x01\n" +
 	"\x11RotateSecretReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +

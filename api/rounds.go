@@ -12,8 +12,8 @@ import (
 	"warden/taskspec"
 )
 
-// This file has the steps of a job's rounds. Each step returns a new message. The apply calls them,
-// so their results for a released apply version must never change.
+// This file has the steps of a job's rounds. No step changes the message that it is called on. The
+// apply calls the steps, so their results for a released apply version must never change.
 
 // RoundVariable is the environment variable that tells a task the cause of its round.
 const RoundVariable = "WARDEN_ROUND"
@@ -75,7 +75,8 @@ func (s *Service) InRound(t *Task) bool {
 	return s.GetRounds().GetOpen() != 0 && t.GetServiceId() == s.GetId() && t.GetSpec().GetForce() == s.GetRounds().GetOpen()
 }
 
-// Settled reports whether the job owes no round.
+// Settled reports whether the job owes no round. A job owes a round that was requested, or that a
+// maker must repeat, until such a round has ended.
 func (r *Rounds) Settled() bool { return r.GetOwed() == 0 }
 
 // Failing reports whether the last round has failed, and no other is open or about to begin.
@@ -102,39 +103,46 @@ func (r *Rounds) Respecified(old, spec *ServiceSpec, now int64) *Rounds {
 	case old != nil && has.GetForce() > had.GetForce():
 		return r.Requested(RoundCause_ROUND_CAUSE_REQUEST, false, has.GetMakes(), now)
 	case !proto.Equal(had, has):
-		return r.Mended()
+		return r.Mended(now)
 	}
 	return r
 }
 
 // Mended returns the rounds after a change that may have removed the cause of a failure. A round
 // that waits for its delay then begins at once.
-func (r *Rounds) Mended() *Rounds {
+func (r *Rounds) Mended(now int64) *Rounds {
 	if !r.Failing() || r.Settled() {
 		return r
 	}
 	r = r.next()
-	r.Prompt = true
+	r.Prompt, r.AskedNs = true, now
 	return r
 }
 
 // Requested applies a RequestRound. m is nil for a job that makes no secrets.
 func (r *Rounds) Requested(cause RoundCause, newSeed bool, m *Making, now int64) *Rounds {
 	owed := uint32(1)
-	if cause == RoundCause_ROUND_CAUSE_EVICTION && m.GetSeed() != "" {
+	// The present value stays valid for one more round. After a restore it may be a value that was
+	// stolen and replaced since the backup.
+	distrusted := cause >= RoundCause_ROUND_CAUSE_RESTORE
+	if distrusted && m.GetSeed() != "" {
 		owed = 2
 	}
-	if newSeed || cause >= RoundCause_ROUND_CAUSE_EVICTION {
-		r = r.Dropped("the round was given up for another one", now)
+	if newSeed || distrusted {
+		r = r.Dropped("a newly requested round replaced this round", now)
 	} else {
 		r = r.next()
 	}
-	r.Owed, r.Cause, r.Prompt = max(r.Owed, owed), max(r.Cause, cause), true
+	r.Owed, r.Cause, r.Prompt, r.AskedNs = max(r.Owed, owed), max(r.Cause, cause), true, now
+	r.Restored = r.Restored || cause == RoundCause_ROUND_CAUSE_RESTORE
+	if cause == RoundCause_ROUND_CAUSE_EVICTION {
+		r.EvictedNs = now
+	}
 	return r
 }
 
-// Dropped returns the rounds with the open round given up, if there is one, and without a seed to
-// keep. The round counts neither as a success nor as a failure.
+// Dropped gives up the open round, if there is one, and lets the next round have a new seed. A
+// dropped round counts neither as a success nor as a failure.
 func (r *Rounds) Dropped(why string, now int64) *Rounds {
 	r = r.next()
 	if r.Open != 0 && r.Failures == 0 {
@@ -154,15 +162,15 @@ func (r *Rounds) Begun(id uint64, now int64) *Rounds {
 	return r
 }
 
-// Ended applies an EndRound. A maker owes a failed round again, while any other job waits for its
-// schedule.
+// Ended applies an EndRound. A maker must repeat a failed round. Any other job waits for its
+// schedule after a failure.
 func (r *Rounds) Ended(e *EndRound, maker bool, now int64) *Rounds {
 	r = r.next()
 	r.Open, r.OpenCause, r.EndedNs, r.Message = 0, 0, now, e.GetMessage()
 	if e.GetFailed() {
 		r.Failures++
 	} else {
-		r.Failures, r.SucceededNs, r.KeepsSeed = 0, now, false
+		r.Failures, r.SucceededNs, r.KeepsSeed, r.Restored = 0, now, false, false
 	}
 	switch {
 	case e.GetFailed() && maker:

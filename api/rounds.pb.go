@@ -32,11 +32,10 @@ const (
 	RoundCause_ROUND_CAUSE_SCHEDULE RoundCause = 0
 	// An operator has asked for the round.
 	RoundCause_ROUND_CAUSE_REQUEST RoundCause = 1
+	// The cluster was restored from a backup, so its values may be outdated.
+	RoundCause_ROUND_CAUSE_RESTORE RoundCause = 2
 	// A compromised node had a value. Tasks on silent nodes do not delay the round.
-	RoundCause_ROUND_CAUSE_EVICTION RoundCause = 2
-	// The cluster was restored from a backup, so its values may be outdated. No task delays the
-	// round.
-	RoundCause_ROUND_CAUSE_RESTORE RoundCause = 3
+	RoundCause_ROUND_CAUSE_EVICTION RoundCause = 3
 )
 
 // Enum value maps for RoundCause.
@@ -44,14 +43,14 @@ var (
 	RoundCause_name = map[int32]string{
 		0: "ROUND_CAUSE_SCHEDULE",
 		1: "ROUND_CAUSE_REQUEST",
-		2: "ROUND_CAUSE_EVICTION",
-		3: "ROUND_CAUSE_RESTORE",
+		2: "ROUND_CAUSE_RESTORE",
+		3: "ROUND_CAUSE_EVICTION",
 	}
 	RoundCause_value = map[string]int32{
 		"ROUND_CAUSE_SCHEDULE": 0,
 		"ROUND_CAUSE_REQUEST":  1,
-		"ROUND_CAUSE_EVICTION": 2,
-		"ROUND_CAUSE_RESTORE":  3,
+		"ROUND_CAUSE_RESTORE":  2,
+		"ROUND_CAUSE_EVICTION": 3,
 	}
 )
 
@@ -258,7 +257,13 @@ type Rounds struct {
 	// The cause of the open round.
 	OpenCause RoundCause `protobuf:"varint,13,opt,name=open_cause,json=openCause,proto3,enum=warden.v1.RoundCause" json:"open_cause,omitempty"`
 	// True if the next round keeps the seed, because no round has succeeded with it yet.
-	KeepsSeed     bool `protobuf:"varint,12,opt,name=keeps_seed,json=keepsSeed,proto3" json:"keeps_seed,omitempty"`
+	KeepsSeed bool `protobuf:"varint,12,opt,name=keeps_seed,json=keepsSeed,proto3" json:"keeps_seed,omitempty"`
+	// When a round was last requested, and when a round was last requested for an eviction.
+	AskedNs   int64 `protobuf:"varint,14,opt,name=asked_ns,json=askedNs,proto3" json:"asked_ns,omitempty"`
+	EvictedNs int64 `protobuf:"varint,15,opt,name=evicted_ns,json=evictedNs,proto3" json:"evicted_ns,omitempty"`
+	// True if no round has succeeded since a restore. No task with an older value delays a round
+	// then, because such a task may be unable to log in until the round has succeeded.
+	Restored      bool `protobuf:"varint,16,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -380,6 +385,27 @@ func (x *Rounds) GetOpenCause() RoundCause {
 func (x *Rounds) GetKeepsSeed() bool {
 	if x != nil {
 		return x.KeepsSeed
+	}
+	return false
+}
+
+func (x *Rounds) GetAskedNs() int64 {
+	if x != nil {
+		return x.AskedNs
+	}
+	return 0
+}
+
+func (x *Rounds) GetEvictedNs() int64 {
+	if x != nil {
+		return x.EvictedNs
+	}
+	return 0
+}
+
+func (x *Rounds) GetRestored() bool {
+	if x != nil {
+		return x.Restored
 	}
 	return false
 }
@@ -592,8 +618,8 @@ func (x *EndRound) GetTaskId() string {
 // RoundOptions asks the job that makes a secret for a round.
 type RoundOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If true, the cause is an eviction. A job with a seed then owes two rounds, because the other
-	// side accepts the previous value until the second round.
+	// If true, the cause is an eviction. A job with a seed then owes two rounds, because the outside
+	// system accepts the previous value until the second round.
 	Eviction bool `protobuf:"varint,1,opt,name=eviction,proto3" json:"eviction,omitempty"`
 	// See RequestRound.new_seed.
 	NewSeed       bool `protobuf:"varint,2,opt,name=new_seed,json=newSeed,proto3" json:"new_seed,omitempty"`
@@ -914,7 +940,7 @@ const file_rounds_proto_rawDesc = "" +
 	"\bSchedule\x12\x19\n" +
 	"\bevery_ns\x18\x01 \x01(\x03R\aeveryNs\x12\x12\n" +
 	"\x04cron\x18\x02 \x01(\tR\x04cron\x12\x1b\n" +
-	"\ttime_zone\x18\x03 \x01(\tR\btimeZone\"\x94\x03\n" +
+	"\ttime_zone\x18\x03 \x01(\tR\btimeZone\"\xea\x03\n" +
 	"\x06Rounds\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\x04R\x04open\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x12!\n" +
@@ -931,7 +957,11 @@ const file_rounds_proto_rawDesc = "" +
 	"\n" +
 	"open_cause\x18\r \x01(\x0e2\x15.warden.v1.RoundCauseR\topenCause\x12\x1d\n" +
 	"\n" +
-	"keeps_seed\x18\f \x01(\bR\tkeepsSeed\"u\n" +
+	"keeps_seed\x18\f \x01(\bR\tkeepsSeed\x12\x19\n" +
+	"\basked_ns\x18\x0e \x01(\x03R\aaskedNs\x12\x1d\n" +
+	"\n" +
+	"evicted_ns\x18\x0f \x01(\x03R\tevictedNs\x12\x1a\n" +
+	"\brestored\x18\x10 \x01(\bR\brestored\"u\n" +
 	"\fRequestRound\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12+\n" +
@@ -974,9 +1004,9 @@ const file_rounds_proto_rawDesc = "" +
 	"\n" +
 	"RoundCause\x12\x18\n" +
 	"\x14ROUND_CAUSE_SCHEDULE\x10\x00\x12\x17\n" +
-	"\x13ROUND_CAUSE_REQUEST\x10\x01\x12\x18\n" +
-	"\x14ROUND_CAUSE_EVICTION\x10\x02\x12\x17\n" +
-	"\x13ROUND_CAUSE_RESTORE\x10\x03B\fZ\n" +
+	"\x13ROUND_CAUSE_REQUEST\x10\x01\x12\x17\n" +
+	"\x13ROUND_CAUSE_RESTORE\x10\x02\x12\x18\n" +
+	"\x14ROUND_CAUSE_EVICTION\x10\x03B\fZ\n" +
 	"warden/apib\x06proto3"
 
 var (

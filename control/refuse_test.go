@@ -369,8 +369,9 @@ func TestOnlyDecidedCalls(t *testing.T) {
 			exported = append(exported, m.Name)
 		}
 	}
-	if !slices.Equal(exported, []string{"As", "Note", "NoteRefusal", "Run", "SendNotes"}) {
-		t.Errorf("a Server has the methods %v, want As and Run, which decide on each call, and those that only write audit notes", exported)
+	if !slices.Equal(exported, []string{"As", "Note", "NoteRefusal", "Renew", "Run", "SendNotes"}) {
+		t.Errorf("a Server has the methods %v, want As and Run, which decide on each call, those that only write audit notes, "+
+			"and Renew, which takes no request", exported)
 	}
 	var makers []string
 	for _, name := range sources(t) {

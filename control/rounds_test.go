@@ -118,7 +118,7 @@ func TestAnOperatorsValueWinsOverAnOpenRound(t *testing.T) {
 	w.resign()
 	storetest.Propose(t, w.store, storetest.Report(task, api.TaskState_TASK_COMPLETE))
 	late := &api.Operation{Of: &api.Operation_EndRound{EndRound: &api.EndRound{ServiceId: task.ServiceId, Id: w.rounds().Open, TaskId: task.Id}}}
-	w.must("dana", "RotateSecret", &api.RotateSecretRequest{Reference: "pw", Data: []byte("typed")})
+	w.must("dana", "RotateSecret", &api.RotateSecretRequest{Reference: "pw", Data: []byte("typed"), KnowsMakers: true})
 	_, err := w.store.Propose(t.Context(), storetest.Command(late))
 	wantError(t, "the end of the dropped round", err, warden.CodeConflict)
 	w.wantValue("2 typed")
@@ -209,6 +209,92 @@ func TestAStolenSeedIsNotUsedAgain(t *testing.T) {
 	w.wantNext("seed@2")
 }
 
+// wantEviction wants two rounds of an eviction, and no further one.
+func (w *renewing) wantEviction() {
+	w.t.Helper()
+	for _, value := range []string{"safe", "safer"} {
+		t := w.placed("job")
+		if !slices.Contains(t.Spec.Env, "WARDEN_ROUND=eviction") {
+			w.t.Fatalf("the task's environment is %q, want a round of an eviction", t.Spec.Env)
+		}
+		w.end(t, api.TaskState_TASK_COMPLETE, "pw="+value)
+	}
+	status := do[*api.StatusReply](w.t, w.Server, "Status", &api.StatusRequest{})
+	if r := w.rounds(); !r.Settled() || r.Open != 0 || strings.Contains(fmt.Sprint(status.Notes), "one of its values") {
+		w.t.Errorf("the rounds are %v and the notes %q, want no further round and no theft", r, status.Notes)
+	}
+}
+
+func TestAnEvictionWithoutRotateChangesTheNextRound(t *testing.T) {
+	w := newRenewing(t)
+	w.create(makerSpec(func(s *api.ServiceSpec) { s.Task.Constraints = []string{"node.hostname==a"} }))
+	w.succeed("one")
+	reply := w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: w.follow().NodeId, Force: true, Compromised: true}).(*api.RemoveNodeReply)
+	if !strings.Contains(reply.SecretsTodo, "--job --compromised") || !slices.Contains(reply.Todo, reply.SecretsTodo) {
+		t.Errorf("the steps are %q, want one for the secrets of jobs", reply.Todo)
+	}
+	w.wantStatus("job job: a compromised node had one of its values")
+	w.request(&api.RoundOptions{})
+	w.wantEviction()
+}
+
+func TestAnEvictionDuringARoundDiscardsItsResult(t *testing.T) {
+	w := newRenewing(t)
+	w.create(makerSpec(func(s *api.ServiceSpec) { s.Task.Constraints = []string{"node.hostname==a"} }))
+	w.succeed("one")
+	app := w.follow()
+	w.request(&api.RoundOptions{})
+	task := w.placed("job")
+	w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: app.NodeId, Force: true, Compromised: true})
+	w.end(task, api.TaskState_TASK_COMPLETE, "pw=two")
+	w.wantValue("1 one")
+	w.wantEviction()
+}
+
+func TestOnlyTheFirstRoundAfterARestoreSkipsTheWait(t *testing.T) {
+	w := newRenewing(t)
+	w.create(makerSpec(func(s *api.ServiceSpec) { s.Task.Constraints = []string{"node.hostname==a"} }))
+	w.succeed("one")
+	w.follow()
+	w.request(&api.RoundOptions{})
+	w.succeed("two") // The client never confirms this value.
+	request := &api.RequestRound{ServiceId: w.store.View().ServiceByName("job").Id, Cause: api.RoundCause_ROUND_CAUSE_RESTORE}
+	storetest.Propose(t, w.store, &api.Operation{Of: &api.Operation_RequestRound{RequestRound: request}})
+	w.request(&api.RoundOptions{Eviction: true})
+	task := w.placed("job")
+	if !slices.Contains(task.Spec.Env, "WARDEN_ROUND=eviction") {
+		t.Errorf("the task's environment is %q, want the eviction as the cause", task.Spec.Env)
+	}
+	w.end(task, api.TaskState_TASK_COMPLETE, "pw=three")
+	w.wantStatus("its round waits for tasks of app")
+}
+
+func TestARollbackDoesNotMixTheValuesOfTwoRounds(t *testing.T) {
+	w := newRenewing(t)
+	w.create(makerSpec(func(s *api.ServiceSpec) { s.Task.Makes = &api.Making{Secrets: []string{"cert", "pw"}} }))
+	w.end(w.placed("job"), api.TaskState_TASK_COMPLETE, "cert=one", "pw=one")
+	w.create(&api.ServiceSpec{Name: "app", Replicas: 1, Update: &api.UpdatePolicy{MonitorNs: 1}, Task: &api.TaskSpec{Image: "host",
+		Command: []string{"true"}, Zone: "pci", Secrets: []*api.SecretReference{{SecretName: "cert"}, {SecretName: "pw"}}}})
+	storetest.Propose(t, w.store, storetest.Report(w.placed("app"), api.TaskState_TASK_RUNNING))
+	w.request(&api.RoundOptions{})
+	w.end(w.placed("job"), api.TaskState_TASK_COMPLETE, "cert=two", "pw=two")
+	if got := w.store.View().ServiceByName("app").GetPrevious().GetSecretVersions(); !slices.Equal(got, []uint64{1, 1}) {
+		t.Errorf("a rollback returns to the versions %v, want both values of the first round", got)
+	}
+}
+
+// An older `node rm --compromised --rotate` sends random values.
+func TestAnOlderClientCannotReplaceAMakersSecrets(t *testing.T) {
+	w := newRenewing(t)
+	w.must("dana", "CreateSecret", &api.CreateSecretRequest{Name: "admin", Data: []byte("x")})
+	w.create(makerSpec(func(s *api.ServiceSpec) { s.Task.Secrets = []*api.SecretReference{{SecretName: "admin"}} }))
+	w.succeed("one")
+	for _, name := range []string{"pw", "seed", "admin"} {
+		_, err := call(t.Context(), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: name, Data: []byte("random")})
+		wantError(t, "rotating "+name, err, warden.CodeUnsupported, "job job makes or uses")
+	}
+}
+
 func TestAJobMakesARegistryLogin(t *testing.T) {
 	w := newRenewing(t)
 	w.must("dana", "LogIn", &api.LogInRequest{Registry: "registry.example", User: "old", Data: []byte("x"), Zones: []string{"pci"}})
@@ -263,7 +349,7 @@ func TestWhatCannotBeMade(t *testing.T) {
 		{"ada", makes("timed"), warden.CodeInvalid, "--rotate-every"},
 		{"ada", makes("../x"), warden.CodeInvalid, "name"},
 		{"ada", makes(many...), warden.CodeTooLarge, "33 secrets"},
-		{"ada", func(s *api.ServiceSpec) { makes("new")(s); s.Task.Makes.Seed = "typed" }, warden.CodeInvalid, "a seed would lose"},
+		{"ada", func(s *api.ServiceSpec) { makes("new")(s); s.Task.Makes.Seed = "typed" }, warden.CodeInvalid, "would overwrite with a seed"},
 		{"ada", func(s *api.ServiceSpec) { makes("new")(s); s.Task.Makes.Seed = "new" }, warden.CodeInvalid, "twice"},
 		{"ada", func(s *api.ServiceSpec) { makes("new")(s); s.Replicas = 2 }, warden.CodeInvalid, "a single task"},
 		{"ada", func(s *api.ServiceSpec) { makes("new")(s); s.Mode = 0 }, warden.CodeInvalid, "a single task"},
@@ -292,7 +378,7 @@ func TestWhatCannotBeMade(t *testing.T) {
 	w.succeed("one")
 	_, err = call(t.Context(), w.Server, "RemoveSecret", &api.ReferenceRequest{Reference: "seed"})
 	wantError(t, "removing the seed", err, warden.CodeInUse, "service job")
-	_, err = call(t.Context(), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "pw", Generate: &api.SecretRecipe{}})
+	_, err = call(t.Context(), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "pw", Generate: &api.SecretRecipe{}, KnowsMakers: true})
 	wantError(t, "generating a made secret", err, warden.CodeInvalid, "--job pw")
 	_, err = call(t.Context(), w.Server, "RotateSecret", &api.RotateSecretRequest{Reference: "typed", Job: &api.RoundOptions{}})
 	wantError(t, "a round without a job", err, warden.CodeInvalid, "no job makes")

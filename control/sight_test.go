@@ -22,6 +22,7 @@ import (
 
 // wholeViews lists the functions that may look past the caller's zones, and why that is safe.
 var wholeViews = map[string]string{
+	"wholeState":      "the leader renews secrets for no caller",
 	"Seen":            "narrows the view",
 	"Commit":          "narrows the view",
 	"permit":          "reads the caller's own record",

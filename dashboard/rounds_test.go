@@ -108,7 +108,7 @@ func TestHeldRoundNamesItsCause(t *testing.T) {
 		must(admin.CreateSecret(ctx, &api.CreateSecretRequest{Name: "login", Data: []byte("one")}))
 		spec := storetest.Service("web", "default", &api.SecretReference{SecretName: "login", Target: "login"}).Spec
 		w.run(must(admin.CreateService(ctx, &api.CreateServiceRequest{Spec: spec})).Id, 1, n)
-		must(admin.RotateSecret(ctx, &api.RotateSecretRequest{Reference: "login", Data: []byte("two")}))
+		must(admin.RotateSecret(ctx, &api.RotateSecretRequest{Reference: "login", Data: []byte("two"), KnowsMakers: true}))
 		id := w.maker()
 		task := w.beginRound(id, n)
 		w.propose(storetest.Report(task, api.TaskState_TASK_COMPLETE))

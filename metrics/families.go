@@ -158,7 +158,7 @@ var families = []family{
 	{name: "warden_cluster_nodes_short_of_disk", help: "Nodes that report a disk that is short of space or inodes.",
 		read: cluster((*api.ClusterFacts).GetNodesShortOfDisk)},
 	{name: "warden_cluster_rounds_failing", help: "Jobs whose last round has failed.", read: cluster((*api.ClusterFacts).GetRoundsFailing)},
-	{name: "warden_cluster_secret_renewed_timestamp_seconds", help: "The oldest last renewal among the secrets that renew themselves.",
+	{name: "warden_cluster_secret_renewed_timestamp_seconds", help: "When the oldest current value of a secret that renews itself was stored.",
 		read: at(func(f *api.Facts) int64 { return f.GetCluster().GetRenewedNs() })},
 	{name: "warden_cluster_secret_due_timestamp_seconds", help: "When the next renewal of a secret is due; in the past while one is late.",
 		read: at(func(f *api.Facts) int64 { return f.GetCluster().GetRenewalDueNs() })},

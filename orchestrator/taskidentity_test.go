@@ -23,7 +23,7 @@ func TestIdentityWaitsForAFitNode(t *testing.T) {
 	}
 	waits("an identity: its warden is older")
 	b.changeNode(n.Id, func(n *api.Node) { n.Description.ApplyVersion = warden.IdentityVersion })
-	waits("an identity: its kernel")
+	waits("an identity or /run/next: its kernel")
 	b.changeNode(n.Id, func(n *api.Node) { n.Description.SecretMounts = "detached" })
 	b.settle()
 	b.want(web, "1:assigned@a")

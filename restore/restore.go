@@ -148,8 +148,8 @@ func (r *restorer) lockOperatorsOut() error {
 	return r.applyAll(ops)
 }
 
-// requestRounds makes each maker run after the resume, because the other side may have got newer
-// values since the backup.
+// requestRounds makes each maker run after the resume, because the outside system may have got
+// newer values since the backup.
 func (r *restorer) requestRounds() error {
 	var ops []*api.Operation
 	for _, s := range r.seed.View().ServicesWithRounds() {

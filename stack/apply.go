@@ -124,7 +124,7 @@ func (p *Plan) updateFile(ctx context.Context, f *fileChange) (err error) {
 	}
 	if err == nil && f.rotates && len(f.update.GetData()) == 0 {
 		_, err = ofKind(f.Kind, p.client.RotateSecret, p.client.RotateConfig)(ctx, &api.RotateSecretRequest{Reference: f.ID, Data: f.request.Data,
-			Generate: f.request.Generate, GuardedVersion: f.request.GuardedVersion})
+			Generate: f.request.Generate, GuardedVersion: f.request.GuardedVersion, KnowsMakers: true})
 	}
 	return err
 }

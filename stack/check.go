@@ -115,7 +115,7 @@ func (p *planner) sharedSteps() (steps []step) {
 		default:
 			r.Data = nil
 		}
-		rotation := &api.RotateSecretRequest{Reference: c.ID, Data: r.Data, Generate: r.Generate, GuardedVersion: r.GuardedVersion}
+		rotation := &api.RotateSecretRequest{Reference: c.ID, Data: r.Data, Generate: r.Generate, GuardedVersion: r.GuardedVersion, KnowsMakers: true}
 		switch secret := c.Kind == api.Kind_KIND_SECRET; {
 		case c.rotates && secret:
 			s.Of = &api.PlanStep_RotateSecret{RotateSecret: rotation}

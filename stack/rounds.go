@@ -118,7 +118,7 @@ func (p *planner) standInSteps() (steps []step) {
 	for _, s := range p.services {
 		for _, name := range s.lacks {
 			if id := p.now.records[key{api.Kind_KIND_SECRET, name}].id; id != "" {
-				r := &api.RotateSecretRequest{Reference: id, Generate: &api.SecretRecipe{}}
+				r := &api.RotateSecretRequest{Reference: id, Generate: &api.SecretRecipe{}, KnowsMakers: true}
 				// The verdict is ignored, because the steps of the services report the same
 				// refusal.
 				steps = append(steps, step{&api.PlanStep{Of: &api.PlanStep_RotateSecret{RotateSecret: r}}, func(*api.StepVerdict) {}})

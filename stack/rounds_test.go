@@ -45,7 +45,7 @@ func (w *world) failRound(job string) {
 
 func (w *world) rotate(secret, value string) {
 	w.t.Helper()
-	if _, err := w.client.RotateSecret(w.t.Context(), &api.RotateSecretRequest{Reference: "app_" + secret, Data: []byte(value)}); err != nil {
+	if _, err := w.client.RotateSecret(w.t.Context(), &api.RotateSecretRequest{Reference: "app_" + secret, Data: []byte(value), KnowsMakers: true}); err != nil {
 		w.t.Fatal(err)
 	}
 }

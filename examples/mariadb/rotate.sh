@@ -31,6 +31,8 @@ SQL
   # A session outlives its password, and the server does not say which password a session used. An
   # eviction therefore ends all sessions that began before the change. Short sessions get 3 s to
   # finish. A session may have set another password meanwhile, so the script repeats the change.
+  # A thief who keeps changing the password can outlast this. Lock the account by hand if the
+  # server's log shows such changes.
   if [ "$WARDEN_ROUND" = eviction ]; then
     cat <<'SQL'
 SET @last = (SELECT MAX(id) FROM information_schema.processlist);

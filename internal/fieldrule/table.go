@@ -1120,6 +1120,12 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Uninspected}
 	case "warden.v1.Rounds.keeps_seed":
 		return Rule{words: Private | Uninspected}
+	case "warden.v1.Rounds.asked_ns":
+		return Rule{words: Private | Uninspected}
+	case "warden.v1.Rounds.evicted_ns":
+		return Rule{words: Private | Uninspected}
+	case "warden.v1.Rounds.restored":
+		return Rule{words: Private | Uninspected}
 	case "warden.v1.CollectRequest.task_id":
 		return Rule{words: Obeyed}
 	}

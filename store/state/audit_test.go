@@ -209,7 +209,7 @@ var publicFields = strings.Fields(`AddressBlock.id AuditKey.verifier BackupRecip
 	TaskIdentity.dns_names TaskPolicy.identity_dns
 	TaskPolicy.capability_drop TaskPolicy.images TaskSpec.image TaskSpec.zone Token.cidr Token.hostname Token.id Token.operator_id Token.zone
 	Tombstone.hostname Tombstone.id Tombstone.zone Volume.id Volume.name Volume.node_id Volume.service_name Volume.zone Zone.id Zone.name ZoneGuard.pin
-	TaskIdentity.audiences TaskPolicy.audiences Cluster.identity_issuer
+	TaskIdentity.audiences TaskPolicy.audiences Cluster.identity_issuer Schedule.cron Schedule.time_zone Making.secrets Making.seed
 	Cluster.trust_domain IdentityRotation.reason`)
 
 // plantCanaries sets every text and byte string in m to the name of its field in angle brackets,

@@ -85,7 +85,7 @@ func ruleRenewal(x *tx, old, next *api.Secret) error {
 		return nil
 	}
 	if old.GetCurrentVersion() != next.GetCurrentVersion() && x.cmd.GetActor().GetKind() != "system" {
-		setRounds(x, maker, maker.GetRounds().Dropped("an operator rotated secret "+next.GetName()+" during the round", x.now).Mended())
+		setRounds(x, maker, maker.GetRounds().Dropped("an operator rotated secret "+next.GetName()+" during the round", x.now).Mended(x.now))
 	}
 	x.after = append(x.after, func(x *tx) error { return checkMade(x, x.service(maker.GetId())) })
 	return nil

@@ -43,9 +43,14 @@ func updateFollowers(x *tx, secretID string) {
 	}
 	for _, s := range followers(x, secretID) {
 		if s.GetRounds() != nil && x.cmd.GetActor().GetKind() != "system" {
-			setRounds(x, s, s.GetRounds().Mended())
+			setRounds(x, s, s.GetRounds().Mended(x.now))
 		}
 		if x.isContainer(s) || s.GetRounds() != nil || !slices.ContainsFunc(s.GetSpec().GetTask().Files(), replaces) {
+			continue
+		}
+		// A round can store several secrets at once. The service is updated once for all of them,
+		// so that a rollback does not mix new and old values.
+		if x.version() >= warden.RoundsVersion && s.GetUpdateStatus().GetIndex() == x.index {
 			continue
 		}
 		next := api.Shallow(s)

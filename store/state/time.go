@@ -156,7 +156,7 @@ func pastTimes(r Record) []*int64 {
 			times = append(times, &update.StartedNs, &update.EndedNs)
 		}
 		if rounds := r.GetRounds(); rounds != nil {
-			times = append(times, &rounds.ScheduledNs, &rounds.BegunNs, &rounds.EndedNs, &rounds.SucceededNs)
+			times = append(times, &rounds.ScheduledNs, &rounds.BegunNs, &rounds.EndedNs, &rounds.SucceededNs, &rounds.AskedNs, &rounds.EvictedNs)
 		}
 	case *api.Task:
 		times = append(times, &r.RunningNs, &r.AttemptsSinceNs, &r.MovingSinceNs, &r.AbsentSinceNs)

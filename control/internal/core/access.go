@@ -117,7 +117,10 @@ func Denied(err error) error {
 // AsDenial marks err as a denial, whatever its code.
 func AsDenial(err error) error { return denial{err} }
 
-// Guards returns the charters of the guarded zones, and their checks for this call.
+// Guards returns the charters of the guarded zones, and their checks.
+func (s *Server) Guards() guarded.Checker { return guarded.Checker{Charters: &s.charters} }
+
+// Guards is like Server.Guards, but its checks know whether the call is a trial.
 func (s *Call) Guards() guarded.Checker {
 	return guarded.Checker{Charters: &s.charters, Trial: s.Trial != nil}
 }

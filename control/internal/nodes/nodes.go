@@ -21,6 +21,7 @@ import (
 	"warden/control/internal/lookup"
 	"warden/control/internal/networks"
 	"warden/control/internal/report"
+	"warden/control/internal/secrets"
 	"warden/control/internal/volumes"
 	"warden/internal/namelist"
 	"warden/policy"
@@ -274,6 +275,10 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 	default:
 		reply.Warnings = slices.Concat(tokensLeft(s.Seen(), e.node), e.kept)
 		return reply, nil
+	}
+	if i := slices.Index(reply.Todo, reply.SecretsTodo); i >= 0 && slices.ContainsFunc(s.Seen().ServicesWithRounds(), secrets.Robbed(s.Seen())) {
+		reply.SecretsTodo += ". For a secret that a job makes, add `--job --compromised`"
+		reply.Todo[i] = reply.SecretsTodo
 	}
 	if r.Compromised {
 		reportDoubts(reply, s.Seen(), e, r.Reference)

@@ -10,8 +10,9 @@
 // new leader goes on where the old one stopped. The decisions in this file are pure. Invariants:
 //   - A seed is in the log before any task gets it, and a failed round is repeated with its seed.
 //   - A round with a seed begins only when no task uses an older value of the job's secrets. The
-//     outside system therefore needs to accept only two values at a time. The exceptions are a
-//     round after a restore, and tasks on silent nodes (see holders).
+//     outside system therefore needs to accept only two values at a time. The exceptions are the
+//     first round after a restore, and tasks on silent nodes (see holders).
+//   - Once a compromised node had a job's value, the job's next rounds are those of an eviction.
 //   - A failed round changes no secret that the job makes.
 package renewal
 
@@ -35,8 +36,7 @@ const (
 // jobDue returns when the job's next round is due, or 0 if none is planned. One round makes up for
 // all missed times of a schedule. While a round is open, the result concerns the round after it.
 func jobDue(s *api.Service) (int64, error) {
-	r, at := s.GetRounds(), s.GetSpec().GetSchedule()
-	switch {
+	switch r := s.GetRounds(); {
 	case suspended(s):
 		return 0, nil
 	case !r.Settled() && r.Failing():
@@ -47,7 +47,16 @@ func jobDue(s *api.Service) (int64, error) {
 		}
 		return r.EndedNs + int64(min(max(delay, time.Second), most)), nil
 	case !r.Settled():
-		return max(r.EndedNs, s.GetMeta().GetUpdatedNs()), nil
+		return max(r.EndedNs, r.AskedNs), nil
+	}
+	return scheduleDue(s)
+}
+
+// scheduleDue returns the first time of the job's schedule since its last round began, or 0 if the
+// job has no schedule.
+func scheduleDue(s *api.Service) (int64, error) {
+	r, at := s.GetRounds(), s.GetSpec().GetSchedule()
+	switch {
 	case at.GetEveryNs() != 0 && r.GetBegunNs() == 0:
 		return r.GetScheduledNs(), nil
 	case at.GetEveryNs() != 0:
@@ -87,7 +96,7 @@ func holders(v *store.View, s *api.Service, now int64, ready func(nodeID string)
 	m, r, names := s.Spec.Task.Makes, s.GetRounds(), map[string]bool{}
 	runsSilently := func(t *api.Task, since int64) bool {
 		orphan := t.GetStatus().GetState() == api.TaskState_TASK_ORPHANED
-		return (orphan || t.Absent()) && r.GetCause() < api.RoundCause_ROUND_CAUSE_EVICTION &&
+		return (orphan || t.Absent()) && r.GetCause() != api.RoundCause_ROUND_CAUSE_EVICTION && !r.GetRestored() &&
 			now < max(since, t.Meta.UpdatedNs)+int64(m.Timeout()) && v.Node(t.NodeId) != nil && !(orphan && ready(t.NodeId))
 	}
 	for _, t := range v.TasksByService(s.Id) {
@@ -95,7 +104,7 @@ func holders(v *store.View, s *api.Service, now int64, ready func(nodeID string)
 			names[s.Spec.Name] = true
 		}
 	}
-	if m.GetSeed() == "" || r.GetCause() == api.RoundCause_ROUND_CAUSE_RESTORE {
+	if m.GetSeed() == "" || r.GetRestored() {
 		return slices.Collect(maps.Keys(names))
 	}
 	for _, name := range m.Secrets {

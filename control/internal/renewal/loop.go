@@ -32,7 +32,7 @@ type Collect func(ctx context.Context, nodeID string, r *api.CollectRequest) (*a
 
 // loop is the state of Run. Only Run's goroutine changes the maps.
 type loop struct {
-	call    *core.Call
+	server  *core.Server
 	collect Collect
 	wakes   map[store.Key]int64 // when to look at a job or secret again
 	waits   map[store.Key]int64 // since when a round that is due has been delayed
@@ -44,7 +44,7 @@ type loop struct {
 // Run begins and finishes rounds, and rotates secrets, until ctx ends or the store closes. Only the
 // leader of a cluster that is not held calls it. While nothing is due, it wakes once a minute.
 func Run(ctx context.Context, server *core.Server, collect Collect) {
-	l := &loop{call: &core.Call{Server: server, Actor: store.System("renewal", server.NodeID)}, collect: collect,
+	l := &loop{server: server, collect: collect,
 		wakes: map[store.Key]int64{}, waits: map[store.Key]int64{}, busy: map[store.Key]bool{}, done: make(chan store.Key)}
 	ctx, cancel := context.WithCancel(ctx)
 	defer l.workers.Wait()
@@ -77,7 +77,7 @@ func Run(ctx context.Context, server *core.Server, collect Collect) {
 
 // note marks the changed records that may need a step.
 func (l *loop) note(c store.Changes) {
-	v := l.call.Seen()
+	v := l.wholeState()
 	if c.Resync {
 		for _, s := range v.ServicesWithRounds() {
 			c.Keys = append(c.Keys, store.Key{Kind: api.Kind_KIND_SERVICE, ID: s.Id})
@@ -93,8 +93,11 @@ func (l *loop) note(c store.Changes) {
 	}
 }
 
+// wholeState returns the records of all zones, because the loop acts for no caller.
+func (l *loop) wholeState() *store.View { return l.server.Store.View() }
+
 // now returns the time that a command would get.
-func (l *loop) now() int64 { return max(time.Now().UnixNano(), l.call.Seen().Time()) }
+func (l *loop) now() int64 { return max(time.Now().UnixNano(), l.wholeState().Time()) }
 
 // pass takes the steps that are due, and returns the time until the next one.
 func (l *loop) pass(ctx context.Context) time.Duration {
@@ -122,14 +125,14 @@ func (l *loop) pass(ctx context.Context) time.Duration {
 
 func (l *loop) warn(ctx context.Context, key store.Key, err error) {
 	if ctx.Err() == nil && warden.CodeOf(err) != warden.CodeConflict {
-		l.call.Logger.Warn("failed to take a step of a renewal", "kind", store.Noun(key.Kind), "id", key.ID, "error", err)
+		l.server.Logger.Warn("failed to take a step of a renewal", "kind", store.Noun(key.Kind), "id", key.ID, "error", err)
 	}
 }
 
 // step does what is due for one job or secret. It returns when to look again, or 0 if only a change
 // of the record can make a step due.
 func (l *loop) step(ctx context.Context, key store.Key) (next int64, err error) {
-	v, now := l.call.Seen(), l.now()
+	v, now := l.wholeState(), l.now()
 	s, due := v.Service(key.ID), secretDue(v, v.Secret(key.ID))
 	waited := l.waits[key]
 	delete(l.waits, key)
@@ -146,11 +149,15 @@ func (l *loop) step(ctx context.Context, key store.Key) (next int64, err error) 
 		return now + int64(pollMax), nil
 	}
 	if s == nil {
-		ops, err := secrets.Renew(l.call, v, v.Secret(key.ID), nil)
+		ops, err := secrets.Renew(l.server, v, v.Secret(key.ID), nil)
 		if err != nil {
 			return 0, err
 		}
 		return 0, l.propose(ctx, "rotate secret", ops)
+	}
+	// An ordinary round would hide the theft, but leave the stolen value valid.
+	if secrets.Robbed(v)(s) {
+		return 0, l.propose(ctx, "request round", []*api.Operation{evict(s)})
 	}
 	if len(holders(v, s, now, l.ready)) > 0 {
 		if l.waits[key] = waited; waited == 0 {
@@ -158,7 +165,7 @@ func (l *loop) step(ctx context.Context, key store.Key) (next int64, err error) 
 		}
 		return poll(l.waits[key], now, heldPollMax), nil
 	}
-	ops, err := begin(l.call, v, s)
+	ops, err := begin(l.server, v, s)
 	if err != nil {
 		return 0, err
 	}
@@ -170,7 +177,7 @@ func (l *loop) step(ctx context.Context, key store.Key) (next int64, err error) 
 }
 
 func (l *loop) ready(nodeID string) bool {
-	return l.call.Cluster.NodeStates([]string{nodeID})[0].GetLiveness() == api.Liveness_LIVENESS_READY
+	return l.server.Cluster.NodeStates([]string{nodeID})[0].GetLiveness() == api.Liveness_LIVENESS_READY
 }
 
 // poll returns when to look again at something that has been awaited since the given time.
@@ -206,16 +213,18 @@ func (l *loop) watchRound(ctx context.Context, v *store.View, key store.Key, now
 func (l *loop) commit(ctx context.Context, t *api.Task) error {
 	reply, err := l.collect(ctx, t.NodeId, &api.CollectRequest{TaskId: t.Id})
 	defer reply.Wipe()
-	v := l.call.Seen()
+	v := l.wholeState()
 	s := v.Service(t.ServiceId)
 	switch {
 	case !s.InRound(t) || s.Spec.Task.Makes == nil || secrets.EvictionPending(v):
 		return nil
+	case secrets.Robbed(v)(s):
+		return l.propose(ctx, "request round", []*api.Operation{evict(s)})
 	case warden.CodeOf(err) == warden.CodeNotFound:
 		err = warden.Errorf(warden.CodeNotFound, "", "the node has lost the values before the managers could collect them")
 	case err == nil:
 		var ops []*api.Operation
-		if ops, err = finish(l.call, v, s, t, reply.GetValues()); err == nil {
+		if ops, err = finish(l.server, v, s, t, reply.GetValues()); err == nil {
 			err = l.propose(ctx, "finish round", ops)
 		}
 	}
@@ -229,6 +238,6 @@ func (l *loop) commit(ctx context.Context, t *api.Task) error {
 func (l *loop) propose(ctx context.Context, action string, ops []*api.Operation) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeFor)
 	defer cancel()
-	_, err := l.call.Store.Propose(ctx, store.NamedCommand(action, l.call.Actor, ops...))
+	_, err := l.server.Store.Propose(ctx, store.NamedCommand(action, store.System("renewal", l.server.NodeID), ops...))
 	return err
 }

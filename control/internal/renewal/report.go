@@ -11,6 +11,7 @@ import (
 	"warden/clusterhealth"
 	"warden/control/internal/core"
 	"warden/control/internal/report"
+	"warden/control/internal/secrets"
 	"warden/store"
 )
 
@@ -72,7 +73,12 @@ func (d *Describer) Secret(s *api.Secret) *api.Renewal {
 // Report adds the failing and the late renewals, and the certificates that expire, to the status.
 func (d *Describer) Report(out report.Status) {
 	var unwell, notes, expiring []string
+	robbed := secrets.Robbed(d.v)
 	for _, s := range d.v.ServicesWithRounds() {
+		if robbed(s) {
+			notes = append(notes, fmt.Sprintf("job %s: a compromised node had one of its values, which may still work: "+
+				"run `wardenctl secret rotate --job --compromised %s`", s.Spec.Name, s.Spec.Task.Makes.Secrets[0]))
+		}
 		switch text, bad := d.trouble(s); {
 		case bad:
 			unwell = append(unwell, "job "+s.Spec.Name+": "+text)
@@ -107,7 +113,7 @@ func (d *Describer) Report(out report.Status) {
 // trouble returns what is wrong with a job's rounds, or "". bad is false for a mere note.
 func (d *Describer) trouble(s *api.Service) (text string, bad bool) {
 	rounds, r := s.Rounds, d.Job(s)
-	switch _, err := jobDue(s); {
+	switch scheduled, err := scheduleDue(s); {
 	case err != nil:
 		return err.Error(), true
 	case suspended(s):
@@ -120,12 +126,15 @@ func (d *Describer) trouble(s *api.Service) (text string, bad bool) {
 		if text += rounds.Message; !r.Running && r.DueNs > d.now {
 			text += "; the next one is due at " + moment(r.DueNs)
 		}
+		if len(r.HeldBy) > 0 {
+			return text + "; the next one " + api.HeldText(s.Spec.Name, r.HeldBy), true
+		}
 		return text + "; see `wardenctl service logs " + s.Spec.Name + "`", true
 	case len(r.HeldBy) > 0:
 		return "its round " + api.HeldText(s.Spec.Name, r.HeldBy), d.late(r.DueNs) || rounds.Cause == api.RoundCause_ROUND_CAUSE_EVICTION
-	case r.Running && rounds.Settled() && d.late(r.DueNs):
+	case r.Running && (d.late(scheduled) || rounds.Prompt && d.late(rounds.AskedNs)):
 		return "the round that began at " + moment(rounds.BegunNs) + " still runs, and delays the next one", true
-	case !r.Running && rounds.Settled() && d.late(r.DueNs):
+	case !r.Running && d.late(r.DueNs):
 		return "its round was due at " + moment(r.DueNs) + ", and has not begun; the leader's log says why", true
 	}
 	return "", false

@@ -16,9 +16,8 @@ import (
 // This file plans the commands that begin and finish a round.
 
 // begin returns the operations that open a round, and generate its seed if it needs a new one.
-func begin(c *core.Call, v *store.View, s *api.Service) (ops []*api.Operation, err error) {
-	// A failed round may have left its seed on a node that was then evicted.
-	if seed := v.SecretByName(s.Spec.Task.Makes.GetSeed()); seed != nil && (!s.Rounds.KeepsSeed || secrets.Stolen(v, seed)) {
+func begin(c *core.Server, v *store.View, s *api.Service) (ops []*api.Operation, err error) {
+	if seed := v.SecretByName(s.Spec.Task.Makes.GetSeed()); seed != nil && !s.Rounds.KeepsSeed {
 		if ops, err = secrets.Renew(c, v, seed, nil); err != nil {
 			return nil, err
 		}
@@ -32,7 +31,7 @@ func begin(c *core.Call, v *store.View, s *api.Service) (ops []*api.Operation, e
 
 // finish returns the operations that store the values of a maker's task, and end the round. The
 // values come from a node, which may be hostile. An error says why the round has failed.
-func finish(c *core.Call, v *store.View, s *api.Service, t *api.Task, values []*api.MadeValue) ([]*api.Operation, error) {
+func finish(c *core.Server, v *store.View, s *api.Service, t *api.Task, values []*api.MadeValue) ([]*api.Operation, error) {
 	refuse := func(format string, args ...any) ([]*api.Operation, error) {
 		return nil, warden.Errorf(warden.CodeInvalid, "", format, args...)
 	}
@@ -67,6 +66,11 @@ func finish(c *core.Call, v *store.View, s *api.Service, t *api.Task, values []*
 		}
 	}
 	return ops, nil
+}
+
+// evict returns the operation that gives up the open round, and requests the rounds of an eviction.
+func evict(s *api.Service) *api.Operation {
+	return &api.Operation{Of: &api.Operation_RequestRound{RequestRound: &api.RequestRound{ServiceId: s.Id, Cause: api.RoundCause_ROUND_CAUSE_EVICTION}}}
 }
 
 // fail returns the operation that ends the open round as failed.

@@ -86,7 +86,7 @@ func mayMake(v *store.View, jobID string, now, next *api.Secret, zone string, is
 		return warden.Hint(warden.Errorf(warden.CodeInUse, "", "secret %s already belongs to job %s", now.Name, maker.Spec.Name),
 			"a secret has only one job: change that job, or choose another secret")
 	case isSeed && now.CurrentVersion != 0 && now.Recipe == nil:
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "secret %s has a supplied value, which a seed would lose", now.Name),
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, "", "secret %s has a supplied value, which the first round would overwrite with a seed", now.Name),
 			"name a secret that does not exist yet, and Warden creates it")
 	case len(now.Zones) > 0:
 		return nil
@@ -149,10 +149,27 @@ func makerOf(v *store.View, s *api.Secret) *api.Service {
 // mayGenerate refuses to replace a value that a job has made with a random one.
 func mayGenerate(v *store.View, op string, s *api.Secret) error {
 	if maker := makerOf(v, s); s.CurrentVersion != 0 && slices.Contains(maker.GetSpec().GetTask().GetMakes().GetSecrets(), s.Name) {
-		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "job %s makes this secret, and the other side would not know a random value",
+		return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "job %s makes this secret, and the system that checks it would not accept a random value",
 			maker.Spec.Name), "run `wardenctl secret rotate --job "+s.Name+"`")
 	}
 	return nil
+}
+
+// mayReplace refuses a new value from a client that knows no makers, if a maker has or uses the
+// secret. After an eviction, such a client would store random values that lock the job or its
+// clients out.
+func mayReplace(v *store.View, op string, s *api.Secret) error {
+	maker := makerOf(v, s)
+	for sv := range v.ServicesBySecret(s.Id) {
+		if maker == nil && !s.Config && sv.Spec.Task.Makes != nil {
+			maker = sv
+		}
+	}
+	if maker == nil {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "job %s makes or uses this secret, and this client is too old to know such jobs",
+		maker.Spec.Name), "use the wardenctl of the managers' version")
 }
 
 // setPeriod sets how often the leader rotates the secret. generated says whether the leader makes
@@ -175,7 +192,7 @@ func setPeriod(v *store.View, op string, next *api.Secret, everyNs int64, genera
 
 // Renew returns the operations that give a secret its next version. The value is data, or a
 // generated one if data is nil. It returns no operations if data is the current value.
-func Renew(s *core.Call, v *store.View, of *api.Secret, data []byte) ([]*api.Operation, error) {
+func Renew(s *core.Server, v *store.View, of *api.Secret, data []byte) ([]*api.Operation, error) {
 	op, next := "storing secret "+of.Name, api.Clone(of)
 	next.CurrentVersion++
 	var asked *api.SecretRecipe
@@ -195,13 +212,8 @@ func Renew(s *core.Call, v *store.View, of *api.Secret, data []byte) ([]*api.Ope
 		return nil, warden.Wrap(op, err)
 	}
 	var c core.Change
-	err := addVersion(s, &c, v, op, next, data, asked)
+	err := addVersion(s.Guards(), &c, v, op, next, data, asked)
 	return c.Ops, err
-}
-
-// Stolen reports whether a compromised node had the current version of the secret.
-func Stolen(v *store.View, s *api.Secret) bool {
-	return theftsOf(v).thief(s, s.GetCurrentVersion()) != nil
 }
 
 // notAfter returns when the first certificate in a PEM text expires, or 0 if there is none. By

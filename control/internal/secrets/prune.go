@@ -6,7 +6,7 @@ import (
 
 	"warden"
 	"warden/api"
-	"warden/control/internal/core"
+	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
 	"warden/store"
 )
@@ -14,7 +14,7 @@ import (
 // versionToPrune returns the version that must go before a secret or config gets another one, or
 // nil if there is room. It chooses the oldest version that no task, service, rollback or charter
 // needs. Errors: CodeTooLarge if there is no such version.
-func versionToPrune(s *core.Call, v *store.View, op string, of *api.Secret) (*api.SecretVersion, error) {
+func versionToPrune(guards guarded.Checker, v *store.View, op string, of *api.Secret) (*api.SecretVersion, error) {
 	v = v.Whole() // A service that the caller cannot see keeps its version too.
 	count, noun := len(v.SecretVersions(of.Id)), lookup.NounOf(of)
 	if count < warden.SecretVersionsMax {
@@ -26,7 +26,7 @@ func versionToPrune(s *core.Call, v *store.View, op string, of *api.Secret) (*ap
 				"`wardenctl %[1]s rm %[2]s@N` removes one", noun, of.Name))
 	}
 	for _, version := range UnusedVersions(v, of, RollbackVersions(v)) {
-		switch err := s.Guards().CheckGuardedRemoval(v, store.Wrap(version)); warden.CodeOf(err) {
+		switch err := guards.CheckGuardedRemoval(v, store.Wrap(version)); warden.CodeOf(err) {
 		case "":
 			return version, nil
 		case warden.CodeDenied: // The charter lists the version.

@@ -14,6 +14,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/control/internal/core"
+	"warden/control/internal/guarded"
 	"warden/control/internal/lookup"
 	"warden/control/internal/needs"
 	"warden/control/internal/report"
@@ -178,7 +179,9 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 		if err := s.GuardValue(v, next, r.GuardedVersion, r.Data, "rotate"); err != nil {
 			return c, warden.Wrap(op, err)
 		}
-		if r.Generate != nil {
+		if !r.KnowsMakers {
+			err = mayReplace(v, op, now)
+		} else if r.Generate != nil {
 			err = mayGenerate(v, op, now)
 		}
 		if err == nil && r.RotateEveryNs != nil {
@@ -188,7 +191,7 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 			return c, err
 		}
 		unscheduled = r.Generate == nil && now.RotateEveryNs != 0
-		if err := addVersion(s, &c, v, op, next, r.Data, r.Generate); err != nil {
+		if err := addVersion(s.Guards(), &c, v, op, next, r.Data, r.Generate); err != nil {
 			if len(v.SecretVersions(id)) >= warden.SecretVersionsMax {
 				full = id
 			}
@@ -220,14 +223,14 @@ func RotateSecret(ctx context.Context, s *core.Call, r *api.RotateSecretRequest)
 // addVersion checks data as the value of next's current version, which does not exist yet. It gives
 // c the operations that store next and the version, and that make room for the version. If asked is
 // set, it generates the value instead. It sets or clears next.Recipe.
-func addVersion(s *core.Call, c *core.Change, v *store.View, op string, next *api.Secret, data []byte, asked *api.SecretRecipe) error {
+func addVersion(guards guarded.Checker, c *core.Change, v *store.View, op string, next *api.Secret, data []byte, asked *api.SecretRecipe) error {
 	data, err := newValue(v, op, next, data, asked)
 	if err != nil {
 		return err
 	}
 	defer clear(data)
 	now := v.File(next.Id)
-	if c.Pruned, err = versionToPrune(s, v, op, now); err != nil {
+	if c.Pruned, err = versionToPrune(guards, v, op, now); err != nil {
 		return err
 	}
 	if err := mayRotate(v, op, now, uint64(len(data))); err != nil {

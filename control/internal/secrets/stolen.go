@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"warden/api"
 	"warden/control/internal/report"
@@ -16,8 +17,9 @@ import (
 // thefts tells which secret versions the compromised nodes had.
 type thefts struct {
 	v       *store.View
-	manager *api.Tombstone            // the last compromised manager, or nil
-	exposed map[string]*api.Tombstone // by the ID of a version
+	manager *api.Tombstone // the last compromised manager, or nil
+	// the last compromised node that had a version, by the version's ID
+	exposed map[string]*api.Tombstone
 }
 
 // theftsOf costs one pass over the tombstones, and over the exposures of the compromised ones.
@@ -32,7 +34,8 @@ func theftsOf(v *store.View) thefts {
 		}
 		for _, e := range v.ExposuresByNode(t.Id) {
 			// After a restore, a later value can get the number of a lost version.
-			if version := v.SecretVersion(e.SecretId, e.Version); version != nil && StoredBefore(version, t) {
+			if version := v.SecretVersion(e.SecretId, e.Version); version != nil && StoredBefore(version, t) &&
+				t.RemovedNs > all.exposed[version.Id].GetRemovedNs() {
 				all.exposed[version.Id] = t
 			}
 		}
@@ -47,17 +50,32 @@ func StoredBefore(version *api.SecretVersion, t *api.Tombstone) bool {
 
 func (t thefts) none() bool { return t.manager == nil && len(t.exposed) == 0 }
 
-// thief returns a compromised node that had the version of the secret, or nil. s may be nil.
+// thief returns the last compromised node that had the version of the secret, or nil. s may be nil.
 func (t thefts) thief(s *api.Secret, number uint64) *api.Tombstone {
-	switch version := t.v.SecretVersion(s.GetId(), number); {
-	case version == nil:
+	version := t.v.SecretVersion(s.GetId(), number)
+	if version == nil {
 		return nil
-	case t.exposed[version.Id] != nil:
-		return t.exposed[version.Id]
-	case t.manager != nil && !s.Guarded && StoredBefore(version, t.manager):
+	}
+	last := t.exposed[version.Id]
+	if t.manager.GetRemovedNs() > last.GetRemovedNs() && !s.Guarded && StoredBefore(version, t.manager) {
 		return t.manager
 	}
-	return nil
+	return last
+}
+
+// Robbed returns a function that reports whether a maker needs the rounds of an eviction. It does
+// if a compromised node had a value that may still work, and nobody has requested such rounds since
+// the node's removal. For a job with a seed, the previous values work too.
+func Robbed(v *store.View) func(job *api.Service) bool {
+	t := sync.OnceValue(func() thefts { return theftsOf(v) })
+	return func(job *api.Service) bool {
+		m := job.Spec.Task.Makes
+		return slices.ContainsFunc(m.Names(), func(name string) bool {
+			s := v.SecretByName(name)
+			stolen := func(number uint64) bool { return t().thief(s, number).GetRemovedNs() > job.Rounds.GetEvictedNs() }
+			return stolen(s.GetCurrentVersion()) || m.Seed != "" && stolen(s.GetCurrentVersion()-1)
+		})
+	}
 }
 
 // pinned returns a line for each stolen version that the service pins although the secret has a

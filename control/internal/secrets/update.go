@@ -61,7 +61,7 @@ func UpdateSecret(ctx context.Context, s *core.Call, r *api.UpdateSecretRequest)
 			return c, warden.Wrap(op, err)
 		} else if differs && (makerOf(v, now) == nil || now.CurrentVersion == 0) {
 			next.CurrentVersion++
-			if err := addVersion(s, &c, v, op, next, r.Data, nil); err != nil {
+			if err := addVersion(s.Guards(), &c, v, op, next, r.Data, nil); err != nil {
 				return c, err
 			}
 			pruned, version, c.Action = c.Pruned, next.CurrentVersion, "rotate "+noun

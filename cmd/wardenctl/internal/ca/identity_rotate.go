@@ -130,7 +130,7 @@ func followIdentityRotation(ctx context.Context, c *cli.Run, d *cli.Daemon, deta
 func noteOutsiders(c *cli.Run, w *api.WorkloadCA, now time.Time) {
 	c.Note("programs outside the cluster need `wardenctl identity bundle` before step 2 to trust the new CA, and after step 3 to distrust the old CA")
 	if len(w.TokenKeys()) > 0 {
-		c.Note("the key for tokens changes too, so copies from `wardenctl identity publish` need an update at the same times")
+		c.Note("the key for tokens changes too: whenever you update copies of the bundle, also run `wardenctl identity publish` again")
 	}
 	var hosts []string
 	for e, state := range clusterhealth.Externals(w, now) {

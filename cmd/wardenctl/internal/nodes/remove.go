@@ -52,7 +52,7 @@ without showing it. If the answer is empty, the command creates a random value. 
 values without asking. A random value has 32 bytes, written as base64url text, and is not shown. Services that follow these
 secrets replace their tasks.
 
-For a secret that a job makes, --rotate starts a round and waits for it. A job with a seed runs twice, because the other side accepts
+For a secret that a job makes, --rotate starts a round and waits for it. A job with a seed runs twice, because the outside system accepts
 the previous value for one more round. A secret that such a job uses, such as an admin's password, is only named, because a random
 value would lock the job out.`,
 		Example: `  wardenctl node rm worker-3

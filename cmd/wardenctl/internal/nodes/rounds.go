@@ -66,8 +66,8 @@ func withoutMade(seen []*clusterhealth.SeenSecret, makers []*api.Service) (rest 
 		case job == nil && user[name] != nil && s.Current():
 			left = append(left, warden.Hint(warden.Errorf(warden.CodeDenied, "",
 				"the node had secret %s, which job %s uses to make other secrets, and that value still works", name, user[name].Spec.Name),
-				fmt.Sprintf("change the value on the other side, then run `wardenctl secret rotate %s FILE`, "+
-					"and then `wardenctl secret rotate --job %s`", name, user[name].Spec.Task.Makes.Secrets[0])))
+				fmt.Sprintf("change the value in the outside system, then run `wardenctl secret rotate %s FILE`, "+
+					"and then `wardenctl secret rotate --job --compromised %s`", name, user[name].Spec.Task.Makes.Secrets[0])))
 		default:
 			rest = append(rest, s)
 		}

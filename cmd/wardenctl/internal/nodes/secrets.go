@@ -110,7 +110,7 @@ func rotateSeen(c *cli.Run, cmd *cobra.Command, evicted []*api.RemoveNodeReply, 
 			continue
 		}
 		if err == nil {
-			err = rotateOne(c, cmd, &api.RotateSecretRequest{Reference: name, Data: value})
+			err = rotateOne(c, cmd, &api.RotateSecretRequest{Reference: name, Data: value, KnowsMakers: true})
 			clear(value)
 		}
 		if err != nil {
@@ -156,7 +156,7 @@ func regenerate(c *cli.Run, cmd *cobra.Command, seen []*clusterhealth.SeenSecret
 			continue
 		}
 		name := s.Secret.GetName()
-		if err := rotateOne(c, cmd, &api.RotateSecretRequest{Reference: name, Generate: &api.SecretRecipe{}}); err != nil {
+		if err := rotateOne(c, cmd, &api.RotateSecretRequest{Reference: name, Generate: &api.SecretRecipe{}, KnowsMakers: true}); err != nil {
 			failed = append(failed, leftToDo(err,
 				fmt.Sprintf("secret %s still has the value that the node had: run `wardenctl secret rotate %s --generate`", name, name)))
 			continue

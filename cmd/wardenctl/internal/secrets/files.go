@@ -112,7 +112,7 @@ func rotates(c *cli.Run, k FileKind, cmd *cobra.Command) *cobra.Command {
 			if err := source.known(ctx, d, "rotate"); err != nil {
 				return err
 			}
-			request := &api.RotateSecretRequest{Reference: args[0], Data: data, Generate: asked}
+			request := &api.RotateSecretRequest{Reference: args[0], Data: data, Generate: asked, KnowsMakers: true}
 			if cmd.Flags().Changed("rotate-every") {
 				request.RotateEveryNs = new(int64(source.every))
 			}
