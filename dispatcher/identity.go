@@ -49,7 +49,7 @@ func newSVIDs() *svids {
 // open returns the CA that signs according to c.
 func (s *svids) open(c *api.Cluster) (*identity.Signer, error) {
 	w := c.GetWorkloadCa()
-	if last := s.signer.Load(); last != nil && bytes.Equal(last.Cert.Raw, w.GetCert()) && bytes.Equal(last.TokenKey, w.GetTokenKey()) {
+	if last := s.signer.Load(); last != nil && bytes.Equal(last.Cert.Raw, w.GetCert()) && last.TokenKey == string(w.GetTokenKey()) {
 		return last, nil
 	}
 	signer, err := identity.Open(c)

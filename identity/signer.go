@@ -27,7 +27,7 @@ type Signer struct {
 	Cert *x509.Certificate
 	key  crypto.Signer
 
-	TokenKey []byte          // a copy of WorkloadCA.TokenKey
+	TokenKey string          // the bytes of WorkloadCA.TokenKey
 	tokens   *jwtsvid.Signer // nil if TokenKey is empty
 }
 
@@ -38,7 +38,7 @@ func Open(c *api.Cluster) (*Signer, error) {
 	if err != nil || len(w.TokenKey) == 0 {
 		return s, err
 	}
-	s.TokenKey = w.TokenKey
+	s.TokenKey = string(w.TokenKey)
 	if s.tokens, err = openTokenKey(c); err != nil {
 		return nil, err
 	}
