@@ -4620,7 +4620,7 @@ type RotateSecretRequest struct {
 	// and the reply has no version. Requires apply version 13.
 	Job *RoundOptions `protobuf:"bytes,6,opt,name=job,proto3" json:"job,omitempty"`
 	// The client knows that jobs can make secrets. Only such a client may replace a secret that a
-	// maker has or uses, because a random value there would lock a job or its clients out.
+	// maker writes or reads, because a random value there would lock a job or its clients out.
 	KnowsMakers   bool `protobuf:"varint,7,opt,name=knows_makers,json=knowsMakers,proto3" json:"knows_makers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -75,8 +75,8 @@ func (s *Service) InRound(t *Task) bool {
 	return s.GetRounds().GetOpen() != 0 && t.GetServiceId() == s.GetId() && t.GetSpec().GetForce() == s.GetRounds().GetOpen()
 }
 
-// Settled reports whether the job owes no round. A job owes a round that was requested, or that a
-// maker must repeat, until such a round has ended.
+// Settled reports whether the job owes no round. A job owes a round after a request, and a maker
+// also owes one after a failure.
 func (r *Rounds) Settled() bool { return r.GetOwed() == 0 }
 
 // Failing reports whether the last round has failed, and no other is open or about to begin.
@@ -99,7 +99,8 @@ func (r *Rounds) Respecified(old, spec *ServiceSpec, now int64) *Rounds {
 	}
 	switch further := func(name string) bool { return !slices.Contains(had.GetMakes().Names(), name) }; {
 	case slices.ContainsFunc(has.GetMakes().Names(), further):
-		return r.Requested(RoundCause_ROUND_CAUSE_SCHEDULE, true, has.GetMakes(), now)
+		r = r.Requested(RoundCause_ROUND_CAUSE_SCHEDULE, true, has.GetMakes(), now)
+		r.EvictedNs = 0 // The rounds of earlier evictions did not replace the further secrets.
 	case old != nil && has.GetForce() > had.GetForce():
 		return r.Requested(RoundCause_ROUND_CAUSE_REQUEST, false, has.GetMakes(), now)
 	case !proto.Equal(had, has):
@@ -122,8 +123,9 @@ func (r *Rounds) Mended(now int64) *Rounds {
 // Requested applies a RequestRound. m is nil for a job that makes no secrets.
 func (r *Rounds) Requested(cause RoundCause, newSeed bool, m *Making, now int64) *Rounds {
 	owed := uint32(1)
-	// The present value stays valid for one more round. After a restore it may be a value that was
-	// stolen and replaced since the backup.
+	// The outside system accepts a replaced value for one more round, so a job with a seed runs
+	// twice after an eviction. The same holds after a restore, because the backup may contain a
+	// value that was stolen later.
 	distrusted := cause >= RoundCause_ROUND_CAUSE_RESTORE
 	if distrusted && m.GetSeed() != "" {
 		owed = 2

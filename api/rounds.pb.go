@@ -261,8 +261,8 @@ type Rounds struct {
 	// When a round was last requested, and when a round was last requested for an eviction.
 	AskedNs   int64 `protobuf:"varint,14,opt,name=asked_ns,json=askedNs,proto3" json:"asked_ns,omitempty"`
 	EvictedNs int64 `protobuf:"varint,15,opt,name=evicted_ns,json=evictedNs,proto3" json:"evicted_ns,omitempty"`
-	// True if no round has succeeded since a restore. No task with an older value delays a round
-	// then, because such a task may be unable to log in until the round has succeeded.
+	// True if no round has succeeded since a restore. While it is true, rounds do not wait for tasks
+	// that have an older value, because such tasks may be unable to log in until a round succeeds.
 	Restored      bool `protobuf:"varint,16,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -220,7 +220,7 @@ func (w *renewing) wantEviction() {
 		w.end(t, api.TaskState_TASK_COMPLETE, "pw="+value)
 	}
 	status := do[*api.StatusReply](w.t, w.Server, "Status", &api.StatusRequest{})
-	if r := w.rounds(); !r.Settled() || r.Open != 0 || strings.Contains(fmt.Sprint(status.Notes), "one of its values") {
+	if r := w.rounds(); !r.Settled() || r.Open != 0 || strings.Contains(fmt.Sprint(status.Notes), "a secret of this job") {
 		w.t.Errorf("the rounds are %v and the notes %q, want no further round and no theft", r, status.Notes)
 	}
 }
@@ -233,8 +233,28 @@ func TestAnEvictionWithoutRotateChangesTheNextRound(t *testing.T) {
 	if !strings.Contains(reply.SecretsTodo, "--job --compromised") || !slices.Contains(reply.Todo, reply.SecretsTodo) {
 		t.Errorf("the steps are %q, want one for the secrets of jobs", reply.Todo)
 	}
-	w.wantStatus("job job: a compromised node had one of its values")
+	w.wantStatus("job job: a compromised node had a secret of this job")
+	w.wantStatus("add `--job --compromised`")
 	w.request(&api.RoundOptions{})
+	w.wantEviction()
+}
+
+func TestAJobThatTakesOverAStolenSecretRunsTwice(t *testing.T) {
+	w := newRenewing(t)
+	w.must("dana", "CreateSecret", &api.CreateSecretRequest{Name: "pw", Data: []byte("stolen")})
+	w.create(makerSpec(func(s *api.ServiceSpec) {
+		s.Task.Makes.Secrets, s.Task.Constraints = []string{"other"}, []string{"node.hostname==a"}
+	}))
+	w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: w.follow().NodeId, Force: true, Compromised: true})
+	w.must("dana", "RotateSecret", &api.RotateSecretRequest{Reference: "other", Job: &api.RoundOptions{Eviction: true}})
+	for _, value := range []string{"other=one", "other=two"} {
+		w.end(w.placed("job"), api.TaskState_TASK_COMPLETE, value)
+	}
+	_, err := call(t.Context(), w.Server, "RemoveSecret", &api.ReferenceRequest{Reference: "other@1"})
+	wantError(t, "removing the previous version", err, warden.CodeInUse, "until the next round of job job")
+	s := api.Clone(w.store.View().ServiceByName("job"))
+	s.Spec.Task.Makes.Secrets = []string{"other", "pw"}
+	w.must("dana", "UpdateService", &api.UpdateServiceRequest{Reference: "job", Version: s.Meta.Version, Spec: s.Spec})
 	w.wantEviction()
 }
 

@@ -276,8 +276,8 @@ func RemoveNode(ctx context.Context, s *core.Call, r *api.RemoveNodeRequest) (*a
 		reply.Warnings = slices.Concat(tokensLeft(s.Seen(), e.node), e.kept)
 		return reply, nil
 	}
-	if i := slices.Index(reply.Todo, reply.SecretsTodo); i >= 0 && slices.ContainsFunc(s.Seen().ServicesWithRounds(), secrets.Robbed(s.Seen())) {
-		reply.SecretsTodo += ". For a secret that a job makes, add `--job --compromised`"
+	if i := slices.Index(reply.Todo, reply.SecretsTodo); i >= 0 && slices.ContainsFunc(s.Seen().ServicesWithRounds(), secrets.NeedsEviction(s.Seen())) {
+		reply.SecretsTodo += secrets.MadeAdvice
 		reply.Todo[i] = reply.SecretsTodo
 	}
 	if r.Compromised {

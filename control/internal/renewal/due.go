@@ -12,7 +12,8 @@
 //   - A round with a seed begins only when no task uses an older value of the job's secrets. The
 //     outside system therefore needs to accept only two values at a time. The exceptions are the
 //     first round after a restore, and tasks on silent nodes (see holders).
-//   - Once a compromised node had a job's value, the job's next rounds are those of an eviction.
+//   - If a compromised node had one of a job's values, the job's next rounds have the cause
+//     eviction.
 //   - A failed round changes no secret that the job makes.
 package renewal
 

@@ -155,8 +155,9 @@ func (l *loop) step(ctx context.Context, key store.Key) (next int64, err error) 
 		}
 		return 0, l.propose(ctx, "rotate secret", ops)
 	}
-	// An ordinary round would hide the theft, but leave the stolen value valid.
-	if secrets.Robbed(v)(s) {
+	// After an ordinary round, a stolen value would no longer be current, but the outside system
+	// would still accept it.
+	if secrets.NeedsEviction(v)(s) {
 		return 0, l.propose(ctx, "request round", []*api.Operation{evict(s)})
 	}
 	if len(holders(v, s, now, l.ready)) > 0 {
@@ -218,7 +219,7 @@ func (l *loop) commit(ctx context.Context, t *api.Task) error {
 	switch {
 	case !s.InRound(t) || s.Spec.Task.Makes == nil || secrets.EvictionPending(v):
 		return nil
-	case secrets.Robbed(v)(s):
+	case secrets.NeedsEviction(v)(s):
 		return l.propose(ctx, "request round", []*api.Operation{evict(s)})
 	case warden.CodeOf(err) == warden.CodeNotFound:
 		err = warden.Errorf(warden.CodeNotFound, "", "the node has lost the values before the managers could collect them")

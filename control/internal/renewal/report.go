@@ -73,10 +73,10 @@ func (d *Describer) Secret(s *api.Secret) *api.Renewal {
 // Report adds the failing and the late renewals, and the certificates that expire, to the status.
 func (d *Describer) Report(out report.Status) {
 	var unwell, notes, expiring []string
-	robbed := secrets.Robbed(d.v)
+	needsEviction := secrets.NeedsEviction(d.v)
 	for _, s := range d.v.ServicesWithRounds() {
-		if robbed(s) {
-			notes = append(notes, fmt.Sprintf("job %s: a compromised node had one of its values, which may still work: "+
+		if needsEviction(s) {
+			notes = append(notes, fmt.Sprintf("job %s: a compromised node had a secret of this job, and that value may still work: "+
 				"run `wardenctl secret rotate --job --compromised %s`", s.Spec.Name, s.Spec.Task.Makes.Secrets[0]))
 		}
 		switch text, bad := d.trouble(s); {

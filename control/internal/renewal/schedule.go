@@ -38,7 +38,7 @@ func nextRun(s *api.Schedule, after time.Time) (time.Time, error) {
 		return refuse("write a name of the tz database with its capitals, such as Europe/Berlin", "there is no time zone %q", warden.Clip(s.TimeZone))
 	}
 	if strings.Contains(s.Cron, "=") {
-		return refuse("give the time zone with --time-zone", `the schedule %q contains "=", but a setting such as TZ= is not supported`, warden.Clip(s.Cron))
+		return refuse("give the time zone with --time-zone", `the schedule %q contains "="; settings such as TZ= are not supported`, warden.Clip(s.Cron))
 	}
 	parsed, err := parser.Parse(s.Cron)
 	if err != nil {

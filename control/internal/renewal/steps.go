@@ -17,7 +17,9 @@ import (
 
 // begin returns the operations that open a round, and generate its seed if it needs a new one.
 func begin(c *core.Server, v *store.View, s *api.Service) (ops []*api.Operation, err error) {
-	if seed := v.SecretByName(s.Spec.Task.Makes.GetSeed()); seed != nil && !s.Rounds.KeepsSeed {
+	// NeedsEviction misses a node that was removed at the very time of the last request. The time
+	// of commands stands still under a new leader whose clock is behind.
+	if seed := v.SecretByName(s.Spec.Task.Makes.GetSeed()); seed != nil && (!s.Rounds.KeepsSeed || secrets.Stolen(v, seed)) {
 		if ops, err = secrets.Renew(c, v, seed, nil); err != nil {
 			return nil, err
 		}

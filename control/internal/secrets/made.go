@@ -155,7 +155,7 @@ func mayGenerate(v *store.View, op string, s *api.Secret) error {
 	return nil
 }
 
-// mayReplace refuses a new value from a client that knows no makers, if a maker has or uses the
+// mayReplace refuses a new value from a client that predates makers, if a maker writes or reads the
 // secret. After an eviction, such a client would store random values that lock the job or its
 // clients out.
 func mayReplace(v *store.View, op string, s *api.Secret) error {
@@ -168,8 +168,8 @@ func mayReplace(v *store.View, op string, s *api.Secret) error {
 	if maker == nil {
 		return nil
 	}
-	return warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "job %s makes or uses this secret, and this client is too old to know such jobs",
-		maker.Spec.Name), "use the wardenctl of the managers' version")
+	return warden.Hint(warden.Errorf(warden.CodeUnsupported, op, "job %s makes or uses this secret, and this client is too old to rotate it safely",
+		maker.Spec.Name), "upgrade wardenctl to the version that the managers run")
 }
 
 // setPeriod sets how often the leader rotates the secret. generated says whether the leader makes

@@ -404,6 +404,11 @@ func mayRemove(v *store.View, op string, secret *api.Secret, version uint64) err
 			fmt.Sprintf("rotate the %[1]s first: `wardenctl %[1]s rotate %[2]s FILE`; or remove the whole %[1]s: `wardenctl %[1]s rm %[2]s`",
 				noun, secret.Name))
 	}
+	// Without this version, a later eviction would not notice that the node had it.
+	if maker := makerOf(v, secret); version == secret.CurrentVersion-1 && maker.GetSpec().GetTask().GetMakes().GetSeed() != "" {
+		return warden.Hint(warden.Errorf(warden.CodeInUse, op, "the outside system accepts this value until the next round of job %s", maker.Spec.Name),
+			"run `wardenctl secret rotate --job "+secret.Name+"` first")
+	}
 	for _, u := range SecretUses(v, []*api.Secret{secret}) {
 		if u.Version != version || len(u.Services) == 0 && u.Tasks == 0 {
 			continue

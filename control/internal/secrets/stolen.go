@@ -63,10 +63,16 @@ func (t thefts) thief(s *api.Secret, number uint64) *api.Tombstone {
 	return last
 }
 
-// Robbed returns a function that reports whether a maker needs the rounds of an eviction. It does
-// if a compromised node had a value that may still work, and nobody has requested such rounds since
-// the node's removal. For a job with a seed, the previous values work too.
-func Robbed(v *store.View) func(job *api.Service) bool {
+// Stolen reports whether a compromised node had the current version of the secret.
+func Stolen(v *store.View, s *api.Secret) bool {
+	return theftsOf(v).thief(s, s.GetCurrentVersion()) != nil
+}
+
+// NeedsEviction returns a function that reports whether a maker needs the rounds of an eviction. A
+// maker needs them if a compromised node had one of the maker's current values, and nobody has
+// requested such rounds since that node's removal. For a job with a seed, the previous version of
+// each secret counts too.
+func NeedsEviction(v *store.View) func(job *api.Service) bool {
 	t := sync.OnceValue(func() thefts { return theftsOf(v) })
 	return func(job *api.Service) bool {
 		m := job.Spec.Task.Makes
@@ -92,6 +98,9 @@ func (t thefts) pinned(sv *api.Service) (lines []string) {
 	}
 	return lines
 }
+
+// MadeAdvice completes the advice to rotate stolen secrets, if a job makes some of them.
+const MadeAdvice = ". For a secret that a job makes, add `--job --compromised`"
 
 // ReportStolen reports the stolen versions that are in use. Only a pin makes the cluster unwell,
 // because it has undone a rotation or escaped one.
@@ -128,7 +137,11 @@ func ReportStolen(r report.Status, v *store.View) {
 			r.Notes = append(r.Notes, fmt.Sprintf(format, report.Some(slices.Sorted(maps.Keys(names)))))
 		}
 	}
-	note(current, "services use secrets whose current value a compromised node had: %s. Replace each value with `wardenctl secret rotate`")
+	how := "Replace each value with `wardenctl secret rotate`"
+	if slices.ContainsFunc(slices.Collect(maps.Keys(current)), func(name string) bool { return v.Maker(name) != nil }) {
+		how += MadeAdvice
+	}
+	note(current, "services use secrets whose current value a compromised node had: %s. "+how)
 	note(logins, "a compromised node had the password for these registries: %s. Change each there, and run `wardenctl registry login`")
 	note(behind, "tasks of these services still have an old value of a secret that a compromised node had: %s. "+
 		"`wardenctl service ps` shows whether they are being replaced")

@@ -114,7 +114,7 @@ func audienceWarnings(v *store.View, now, next *api.Zone, removed []string) (war
 		return t.GetZone() == next.GetName() && slices.ContainsFunc(t.GetIdentity().GetAudiences(), lost)
 	}
 	names := servicesWhere(v, func(sv *api.Service) bool { return slices.ContainsFunc(specsInUse(v, sv), loses) })
-	return append(warnings, report.Line("these services use an audience that the zone no longer allows. Their issued tokens stay valid until they expire: ", names, "")...)
+	return append(warnings, report.Line("issued tokens stay valid until they expire. These services use an audience that the zone no longer allows: ", names, "")...)
 }
 
 // servicesWhere returns the sorted names of the services that meet the condition.
