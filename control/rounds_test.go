@@ -245,12 +245,13 @@ func TestAJobThatTakesOverAStolenSecretRunsTwice(t *testing.T) {
 	w.create(makerSpec(func(s *api.ServiceSpec) {
 		s.Task.Makes.Secrets, s.Task.Constraints = []string{"other"}, []string{"node.hostname==a"}
 	}))
+	w.end(w.placed("job"), api.TaskState_TASK_COMPLETE, "other=first")
 	w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: w.follow().NodeId, Force: true, Compromised: true})
 	w.must("dana", "RotateSecret", &api.RotateSecretRequest{Reference: "other", Job: &api.RoundOptions{Eviction: true}})
 	for _, value := range []string{"other=one", "other=two"} {
 		w.end(w.placed("job"), api.TaskState_TASK_COMPLETE, value)
 	}
-	_, err := call(t.Context(), w.Server, "RemoveSecret", &api.ReferenceRequest{Reference: "other@1"})
+	_, err := call(t.Context(), w.Server, "RemoveSecret", &api.ReferenceRequest{Reference: "other@2"})
 	wantError(t, "removing the previous version", err, warden.CodeInUse, "until the next round of job job")
 	s := api.Clone(w.store.View().ServiceByName("job"))
 	s.Spec.Task.Makes.Secrets = []string{"other", "pw"}
