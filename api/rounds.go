@@ -23,6 +23,9 @@ func (s *ServiceSpec) HasRounds() bool {
 	return s.GetSchedule() != nil || s.GetTask().GetMakes() != nil
 }
 
+// Suspended reports whether a job was scaled to 0. Such a job begins no round.
+func (s *ServiceSpec) Suspended() bool { return !s.GetMode().Global() && s.GetReplicas() == 0 }
+
 // Timeout returns how long a maker's task may take.
 func (m *Making) Timeout() time.Duration {
 	return cmp.Or(time.Duration(m.GetTimeoutNs()), warden.MakingTimeout)

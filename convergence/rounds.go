@@ -7,7 +7,7 @@ import "warden/api"
 // to 0 has converged, because it begins no round.
 func Rounds(s *api.Service) Verdict {
 	switch r := s.GetRounds(); {
-	case !s.GetSpec().GetMode().Global() && s.GetSpec().GetReplicas() == 0:
+	case s.GetSpec().Suspended():
 		return Converged
 	case r.Failing() && (!r.Settled() || r.GetEndedNs() > s.GetMeta().GetUpdatedNs()):
 		return Ended

@@ -23,8 +23,8 @@ func makersOf(services map[string]*api.Service) map[string]*api.Service {
 	return makers
 }
 
-// addRenewal adds what renews the secret. The page takes the state of a job's rounds from the job's
-// row, because a round can change while the secret does not.
+// addRenewal adds the secret's job or period to the row. The page takes the state of a job's rounds
+// from the job's row, because a round can change while the secret does not.
 func (s *scene) addRenewal(row *secretRow, secret *api.Secret) {
 	if job := s.makers[secret.GetName()]; job != nil {
 		row.Job, row.Seed = job.GetId(), job.GetSpec().GetTask().GetMakes().GetSeed() == secret.GetName()
@@ -40,7 +40,7 @@ func (s *scene) roundsOf(sv *api.Service) *roundsRow {
 		return nil
 	}
 	row := &roundsRow{
-		Suspended: !spec.GetMode().Global() && spec.GetReplicas() == 0, Running: renewal.GetRunning(), Due: millis(renewal.GetDueNs()),
+		Suspended: spec.Suspended(), Running: renewal.GetRunning(), Due: millis(renewal.GetDueNs()),
 		Succeeded: millis(rounds.GetSucceededNs()), Failures: rounds.GetFailures(), HeldBy: renewal.GetHeldBy(),
 	}
 	if at := spec.GetSchedule(); at.GetCron() != "" {

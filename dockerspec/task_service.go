@@ -97,10 +97,10 @@ func updateStatus(s *api.Service, rollout *api.Rollout) *swarm.UpdateStatus {
 func roundStatus(s *api.Service) *swarm.UpdateStatus {
 	r, changed := s.GetRounds(), s.GetMeta().GetUpdatedNs()
 	shown := &swarm.UpdateStatus{StartedAt: new(timeOf(changed))}
-	switch suspended := !s.GetSpec().GetMode().Global() && s.GetSpec().GetReplicas() == 0; {
+	switch {
 	case r.Failing() && r.GetEndedNs() > changed:
 		shown.State, shown.Message = swarm.UpdateStatePaused, "the round has failed: "+PlainText(r.GetMessage())
-	case r.Settled(), r.Failing(), suspended:
+	case r.Settled(), r.Failing(), s.GetSpec().Suspended():
 		shown.State, shown.Message = swarm.UpdateStateCompleted, "update completed"
 		shown.CompletedAt = new(timeOf(max(changed, r.GetEndedNs())))
 	default:

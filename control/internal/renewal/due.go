@@ -38,7 +38,7 @@ const (
 // all missed times of a schedule. While a round is open, the result concerns the round after it.
 func jobDue(s *api.Service) (int64, error) {
 	switch r := s.GetRounds(); {
-	case suspended(s):
+	case s.GetSpec().Suspended():
 		return 0, nil
 	case !r.Settled() && r.Failing():
 		delay := cmp.Or(time.Duration(s.Spec.Task.RestartDelayNs), retryMin)
@@ -70,11 +70,6 @@ func scheduleDue(s *api.Service) (int64, error) {
 		return 0, err
 	}
 	return next.UnixNano(), nil
-}
-
-// suspended reports whether the job was scaled to 0.
-func suspended(s *api.Service) bool {
-	return !s.GetSpec().GetMode().Global() && s.GetSpec().GetReplicas() == 0
 }
 
 // secretDue returns when the leader generates the secret's next value, or 0 if the secret has no

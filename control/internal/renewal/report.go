@@ -116,7 +116,7 @@ func (d *Describer) trouble(s *api.Service) (text string, bad bool) {
 	switch scheduled, err := scheduleDue(s); {
 	case err != nil:
 		return err.Error(), true
-	case suspended(s):
+	case s.Spec.Suspended():
 		return "it is scaled to 0, so no round begins", !rounds.Settled()
 	case rounds.Failures > 0:
 		text = "the last round has failed: "

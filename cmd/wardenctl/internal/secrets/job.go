@@ -43,7 +43,7 @@ func RequestRound(ctx context.Context, d *cli.Daemon, secret string, options *ap
 // value.
 func (r *Round) Await(ctx context.Context, c *cli.Run, cmd *cobra.Command, d *cli.Daemon, indent string) (kept []string, err error) {
 	name := r.job.GetSpec().GetName()
-	if r.job.GetSpec().GetReplicas() == 0 {
+	if r.job.GetSpec().Suspended() {
 		return nil, warden.Hint(warden.Errorf(warden.CodeUnavailable, "", "job %s is scaled to 0, so the round does not begin", name),
 			fmt.Sprintf("run `wardenctl service scale %s=1`", name))
 	}
