@@ -13,6 +13,7 @@ import (
 	"math/big"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -200,3 +201,13 @@ func FormatSkew(d time.Duration) string {
 // Nanos is like t.UnixNano, but saturates for times after the year 2262 instead of overflowing. Use
 // it for times from outside: a certificate without an expiry has the year 9999.
 func Nanos(t time.Time) int64 { return int64(t.Sub(time.Unix(0, 0))) }
+
+// ParsePeriod parses a Go duration that is not negative, or a number of whole days such as "90d".
+func ParsePeriod(s string) (d time.Duration, ok bool) {
+	if days, ok := strings.CutSuffix(s, "d"); ok {
+		n, err := strconv.ParseUint(days, 10, 16)
+		return time.Duration(n) * 24 * time.Hour, err == nil
+	}
+	d, err := time.ParseDuration(s)
+	return d, err == nil && d >= 0
+}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/docker/go-units"
+
+	"warden"
 )
 
 // child returns the shape of a key of a mapping, or nil if the key is unknown.
@@ -270,7 +272,7 @@ func (c *checker) checkScalar(s *shape, n *node) bool {
 		}
 		n.kind = textNode
 	case periodForm:
-		if _, ok := parsePeriod(n.text); !ok {
+		if _, ok := warden.ParsePeriod(n.text); !ok {
 			return wrong("a duration", "write a number with the unit s, m, h or d, such as 90m or 30d")
 		}
 		n.kind = textNode

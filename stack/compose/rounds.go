@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"warden"
 	"warden/api"
 )
 
@@ -24,17 +23,8 @@ const (
 
 func periodShape() *shape { return plain(periodForm).merged(mergeAlways) }
 
-func parsePeriod(s string) (time.Duration, bool) {
-	if days, ok := strings.CutSuffix(s, "d"); ok {
-		n, err := strconv.ParseUint(days, 10, 16)
-		return time.Duration(n) * 24 * time.Hour, err == nil
-	}
-	d, err := time.ParseDuration(s)
-	return d, err == nil && d >= 0
-}
-
 func (n *node) period() time.Duration {
-	d, _ := parsePeriod(n.str())
+	d, _ := warden.ParsePeriod(n.str())
 	return d
 }
 

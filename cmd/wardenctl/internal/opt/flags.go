@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"warden"
 	"warden/api"
 )
 
@@ -47,14 +48,8 @@ func (p *Parsed[T]) Set(text string) error {
 
 // ParseDuration parses a positive Go duration, or a number of whole days such as "90d".
 func ParseDuration(s string) (time.Duration, error) {
-	if days, ok := strings.CutSuffix(s, "d"); ok {
-		n, err := strconv.ParseUint(days, 10, 16)
-		if err == nil && n > 0 {
-			return time.Duration(n) * 24 * time.Hour, nil
-		}
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d <= 0 {
+	d, ok := warden.ParsePeriod(s)
+	if !ok || d == 0 {
 		return 0, errors.New(`want a duration such as "90m", "12h" or "90d"`)
 	}
 	return d, nil
