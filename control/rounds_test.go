@@ -209,6 +209,24 @@ func TestAStolenSeedIsNotUsedAgain(t *testing.T) {
 	w.wantNext("seed@2")
 }
 
+// The test builds the state that results if a node is removed at the very time of a request: the
+// job seems to have had its rounds for that removal, but keeps a seed that the node had.
+func TestARepeatedRoundDropsAStolenSeed(t *testing.T) {
+	w := newRenewing(t)
+	w.create(makerSpec())
+	task := w.wantNext("seed@1")
+	w.end(task, api.TaskState_TASK_FAILED)
+	w.resign()
+	w.must("ada", "RemoveNode", &api.RemoveNodeRequest{Reference: task.NodeId, Force: true, Compromised: true})
+	w.request(&api.RoundOptions{Eviction: true})
+	storetest.Propose(t, w.store,
+		&api.Operation{Of: &api.Operation_BeginRound{BeginRound: &api.BeginRound{ServiceId: task.ServiceId, Serial: w.rounds().Serial, Id: 7}}},
+		&api.Operation{Of: &api.Operation_EndRound{EndRound: &api.EndRound{ServiceId: task.ServiceId, Id: 7, Failed: true}}})
+	w.request(&api.RoundOptions{})
+	w.lead()
+	w.wantNext("seed@2")
+}
+
 // wantEviction wants two rounds of an eviction, and no further one.
 func (w *renewing) wantEviction() {
 	w.t.Helper()
