@@ -98,9 +98,8 @@ func checkDropped(name string, st unix.Stat_t, names []string, total int64) erro
 	return nil
 }
 
-// readDropped reads a regular file of that size. The task may have passed the folder to a process
-// that is still alive, so the call follows no link and does not block, even if that process has
-// replaced the file.
+// readDropped reads a regular file of that size. A process that has outlived the task may still
+// replace the file with a link or a pipe. The call therefore follows no link, and never blocks.
 func readDropped(dir int, name string, size int64) (sensitive.Bytes, error) {
 	fd, err := unix.Openat2(dir, name, &unix.OpenHow{Flags: unix.O_RDONLY | unix.O_NONBLOCK | unix.O_CLOEXEC,
 		Resolve: unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_XDEV})

@@ -19,9 +19,9 @@ func identityFilesShape() *shape {
 }
 
 // identity reads the keys identity, identity_files, identity_dns and identity_audiences of a
-// service's x-warden. The others imply the first unless they are empty. "identity: false" overrules
-// them, so that a later file can take the identity away with one key. The managers check the
-// values.
+// service's x-warden. Any of the last three keys gives the service an identity, unless that key is
+// empty. "identity: false" overrules these keys, so that a later file can take the identity away
+// with one key. The managers check the values.
 func (b *builder) identity(x *node) {
 	on, files, dns := x.get("identity"), x.get("identity_files"), x.get("identity_dns")
 	audiences := x.get("identity_audiences")

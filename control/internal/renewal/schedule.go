@@ -26,8 +26,8 @@ func CheckSchedule(s *api.Schedule, now time.Time) error {
 	return err
 }
 
-// nextRun returns the earliest time of a cron schedule that is later than after. A schedule that
-// covers every hour of the day follows real time when the clocks change.
+// nextRun returns the earliest time of a cron schedule that is later than after. If the clocks go
+// back, a schedule that covers all 24 hours also runs in the repeated hour.
 func nextRun(s *api.Schedule, after time.Time) (time.Time, error) {
 	const syntax = `write minute, hour, day, month and weekday, such as "30 4 * * mon-fri", or a word such as @daily`
 	refuse := func(hint, format string, args ...any) (time.Time, error) {
