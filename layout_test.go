@@ -117,9 +117,11 @@ var may = map[string]string{
 	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/host internal/sensitive internal/thread",
 	"executor/process": ". executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
+		"executor/internal/meter " +
 		"internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",
 	"executor/docker": ". executor executor/internal/etcfile executor/internal/gate executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns " +
+		"executor/internal/meter internal/cgroups " +
 		"internal/sensitive internal/thread internal/cpulevel image internal/backoff internal/host internal/unixsocket",
 	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel internal/unixsocket",
 	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
@@ -128,7 +130,7 @@ var may = map[string]string{
 	"orchestrator":         ". internal/fieldrule api store scheduler taskspec internal/tally",
 
 	"control": ". api store" +
-		belowControl("core renewal secrets networks volumes tasks audits nodes services access reads zones cluster authority status"),
+		belowControl("core renewal secrets networks volumes tasks usage audits nodes services access reads zones cluster authority status"),
 	"control/internal/report":  ". api internal/namelist",
 	"control/internal/needs":   ".",
 	"control/internal/lookup":  ". api secrets store taskspec" + belowControl("needs"),
@@ -140,6 +142,7 @@ var may = map[string]string{
 	"control/internal/networks": handlers + " internal/shellword",
 	"control/internal/volumes":  handlers + " internal/namelist internal/shellword",
 	"control/internal/tasks":    handlers,
+	"control/internal/usage":    handlers,
 	"control/internal/audits":   handlers + " audit store/auditlog",
 	"control/internal/nodes":    handlers + " internal/namelist clusterhealth identity tokens" + belowControl("secrets networks volumes"),
 	"control/internal/services": handlers + " internal/callrule internal/fieldrule internal/servicehost scheduler servicespec" +
@@ -200,6 +203,7 @@ var may = map[string]string{
 	"executor/internal/runner":  ". executor executor/confine executor/health internal/drain internal/unixsocket",
 	"executor/process/helper":   "executor/process executor/internal/gate",
 	"executor/internal/nextdir": ". executor tmpfsmount internal/sensitive",
+	"executor/internal/meter":   "executor internal/cgroups",
 	"executor/internal/etcfile": "executor taskspec",
 	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner internal/hosttasks",
 }

@@ -94,7 +94,8 @@ type Agent struct {
 	starts  chan struct{}  // semaphore with capacity startsMax
 	lives   sync.WaitGroup // counts the goroutines of tasks
 	parted  chan struct{}  // closed when the leader knows that this node has left
-	secrets heldSecrets    // the secrets and configs of this node's tasks
+	usage   sampler
+	secrets heldSecrets // the secrets and configs of this node's tasks
 
 	identities keeper.Keeper // its lock is taken after mu
 

@@ -7438,7 +7438,7 @@ var File_control_proto protoreflect.FileDescriptor
 const file_control_proto_rawDesc = "" +
 	"\n" +
 	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
-	"exec.proto\x1a\vguard.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
+	"exec.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"node.proto\"\xc7\x01\n" +
 	"\vListRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x1e\n" +
@@ -8116,7 +8116,7 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xe3C\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xcbD\n" +
 	"\aControl\x12^\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\"(\xc2\xf3\x18$\b\x01\x10\x03\x1a\x18list or inspect anything\"\x04list\x12f\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply\"(\xc2\xf3\x18$\b\x01\x10\x03\x1a\x18list or inspect anything\"\x04list0\x01\x12\x81\x01\n" +
@@ -8173,7 +8173,9 @@ const file_control_proto_rawDesc = "" +
 	"\fRemoveVolume\x12\x1e.warden.v1.RemoveVolumeRequest\x1a\x16.warden.v1.ChangeReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0eremove volumes\"\rremove volume(\t\x12m\n" +
 	"\x06Status\x12\x18.warden.v1.StatusRequest\x1a\x16.warden.v1.StatusReply\"1\xc2\xf3\x18-\b\x01\x10\x03\x1a\x18see the cluster's status\"\vread status8\x01\x12\x8c\x01\n" +
 	"\x0eRevocationList\x12 .warden.v1.RevocationListRequest\x1a\x1d.warden.v1.RevocationListPart\"7\xc2\xf3\x183\b\x01\x10\x02\x1a\x17get the revocation list\"\x14read revocation list0\x01\x12^\n" +
-	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk\" \xc2\xf3\x18\x1c\b\x02\x10\x03\x1a\tread logs\"\tread logs(\x040\x01\x12d\n" +
+	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk\" \xc2\xf3\x18\x1c\b\x02\x10\x03\x1a\tread logs\"\tread logs(\x040\x01\x12f\n" +
+	"\x05Usage\x12\x17.warden.v1.UsageRequest\x1a\x14.warden.v1.NodeUsage\",\xc2\xf3\x18(\b\x01\x10\x03\x1a\x12see what tasks use\"\n" +
+	"read usage(\x040\r0\x01\x12d\n" +
 	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput\"+\xc2\xf3\x18'\b\x03\x10\x03\x1a\x15run commands in tasks\"\x04exec(\x050\x06@\x01(\x010\x01\x12`\n" +
 	"\x06Attach\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput\"%\xc2\xf3\x18!\b\x02\x10\x03\x1a\x0fattach to tasks\"\x06attach(\x050\t(\x010\x01\x12r\n" +
 	"\n" +
@@ -8339,43 +8341,45 @@ var file_control_proto_goTypes = []any{
 	(*RoundOptions)(nil),              // 110: warden.v1.RoundOptions
 	(*ResumeRequest)(nil),             // 111: warden.v1.ResumeRequest
 	(*ApproveKeyRequest)(nil),         // 112: warden.v1.ApproveKeyRequest
-	(*ExecInput)(nil),                 // 113: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 114: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 115: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 116: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 117: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 118: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 119: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 120: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 121: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 122: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 123: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 124: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 125: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 126: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 127: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 128: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 129: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 130: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 131: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 132: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 133: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 134: warden.v1.LogChunk
-	(*ExecOutput)(nil),                // 135: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 136: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 137: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 138: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 139: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 140: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 141: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 142: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 143: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 144: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 145: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 146: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 147: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 148: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 149: warden.v1.VerifyZoneReply
+	(*UsageRequest)(nil),              // 113: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 114: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 115: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 116: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 117: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 118: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 119: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 120: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 121: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 122: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 123: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 124: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 125: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 126: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 127: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 128: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 129: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 130: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 131: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 132: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 133: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 134: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 135: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 136: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 137: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 138: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 139: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 140: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 141: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 142: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 143: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 144: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 145: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 146: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 147: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 148: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 149: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 150: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 151: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	91,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -8516,106 +8520,108 @@ var file_control_proto_depIdxs = []int32{
 	64,  // 135: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
 	83,  // 136: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
 	79,  // 137: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	113, // 138: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	113, // 139: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	114, // 140: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 141: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	80,  // 142: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	115, // 143: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	116, // 144: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 145: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	117, // 146: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	118, // 147: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	119, // 148: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	120, // 149: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	121, // 150: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	122, // 151: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	123, // 152: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 153: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	124, // 154: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 155: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	125, // 156: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	126, // 157: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	127, // 158: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	128, // 159: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	129, // 160: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	130, // 161: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	131, // 162: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 163: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 164: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 165: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 166: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 167: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 168: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 169: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 170: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 171: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 172: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	132, // 173: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 174: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 175: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 176: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 177: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 178: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 179: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 180: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 181: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 182: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 183: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 184: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 185: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 186: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 187: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 188: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 189: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 190: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 191: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 192: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 193: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 194: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	133, // 195: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 196: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 197: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 198: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 199: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 200: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 201: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 202: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 203: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 204: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 205: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 206: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 207: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	66,  // 208: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	84,  // 209: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	134, // 210: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	135, // 211: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	135, // 212: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	136, // 213: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 214: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	81,  // 215: warden.v1.Control.Events:output_type -> warden.v1.Event
-	137, // 216: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 217: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 218: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	138, // 219: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	139, // 220: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 221: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	140, // 222: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	141, // 223: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	142, // 224: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	143, // 225: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 226: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 227: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 228: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	144, // 229: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	145, // 230: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 231: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	146, // 232: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	147, // 233: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	148, // 234: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	149, // 235: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	163, // [163:236] is the sub-list for method output_type
-	90,  // [90:163] is the sub-list for method input_type
+	113, // 138: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	114, // 139: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	114, // 140: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	115, // 141: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 142: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	80,  // 143: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	116, // 144: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	117, // 145: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 146: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	118, // 147: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	119, // 148: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	120, // 149: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	121, // 150: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	122, // 151: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	123, // 152: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	124, // 153: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 154: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	125, // 155: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 156: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	126, // 157: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	127, // 158: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	128, // 159: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	129, // 160: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	130, // 161: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	131, // 162: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	132, // 163: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 164: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 165: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 166: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 167: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 168: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 169: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 170: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 171: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 172: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 173: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	133, // 174: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 175: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 176: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 177: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 178: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 179: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 180: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 181: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 182: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 183: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 184: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 185: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 186: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 187: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 188: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 189: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 190: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 191: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 192: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 193: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 194: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 195: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	134, // 196: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 197: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 198: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 199: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 200: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 201: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 202: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 203: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 204: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 205: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 206: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 207: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 208: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	66,  // 209: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	84,  // 210: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	135, // 211: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	136, // 212: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	137, // 213: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	137, // 214: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	138, // 215: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 216: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	81,  // 217: warden.v1.Control.Events:output_type -> warden.v1.Event
+	139, // 218: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 219: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 220: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	140, // 221: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	141, // 222: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 223: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	142, // 224: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	143, // 225: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	144, // 226: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	145, // 227: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 228: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 229: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 230: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	146, // 231: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	147, // 232: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 233: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	148, // 234: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	149, // 235: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	150, // 236: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	151, // 237: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	164, // [164:238] is the sub-list for method output_type
+	90,  // [90:164] is the sub-list for method input_type
 	90,  // [90:90] is the sub-list for extension type_name
 	90,  // [90:90] is the sub-list for extension extendee
 	0,   // [0:90] is the sub-list for field type_name
@@ -8633,6 +8639,7 @@ func file_control_proto_init() {
 	file_backup_proto_init()
 	file_exec_proto_init()
 	file_guard_proto_init()
+	file_usage_proto_init()
 	file_identity_proto_init()
 	file_restore_proto_init()
 	file_operator_proto_init()

@@ -67,6 +67,7 @@ const (
 	Control_Status_FullMethodName                = "/warden.v1.Control/Status"
 	Control_RevocationList_FullMethodName        = "/warden.v1.Control/RevocationList"
 	Control_Logs_FullMethodName                  = "/warden.v1.Control/Logs"
+	Control_Usage_FullMethodName                 = "/warden.v1.Control/Usage"
 	Control_Exec_FullMethodName                  = "/warden.v1.Control/Exec"
 	Control_Attach_FullMethodName                = "/warden.v1.Control/Attach"
 	Control_SignalTask_FullMethodName            = "/warden.v1.Control/SignalTask"
@@ -216,6 +217,9 @@ type ControlClient interface {
 	RevocationList(ctx context.Context, in *RevocationListRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RevocationListPart], error)
 	// Logs streams the logs of tasks, on whichever nodes they run.
 	Logs(ctx context.Context, in *ControlLogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error)
+	// Usage streams what running tasks use, with one reply for each node, in no particular order. The
+	// manager that receives the call asks the nodes. A node that fails does not fail the call.
+	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[NodeUsage], error)
 	// Exec runs a command in a task, on whichever node the task runs. ExecInput describes the steps.
 	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error)
 	// Attach connects the caller to the input and output of a task's program. It follows the steps of
@@ -785,9 +789,28 @@ func (c *controlClient) Logs(ctx context.Context, in *ControlLogsRequest, opts .
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_LogsClient = grpc.ServerStreamingClient[LogChunk]
 
+func (c *controlClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[NodeUsage], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[3], Control_Usage_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[UsageRequest, NodeUsage]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_UsageClient = grpc.ServerStreamingClient[NodeUsage]
+
 func (c *controlClient) Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[3], Control_Exec_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[4], Control_Exec_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -800,7 +823,7 @@ type Control_ExecClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
 
 func (c *controlClient) Attach(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[4], Control_Attach_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_Attach_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -833,7 +856,7 @@ func (c *controlClient) RemoveTask(ctx context.Context, in *ReferenceRequest, op
 
 func (c *controlClient) Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_Events_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_Events_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -922,7 +945,7 @@ func (c *controlClient) ExportKey(ctx context.Context, in *ExportKeyRequest, opt
 
 func (c *controlClient) SearchAudit(ctx context.Context, in *SearchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SearchAuditReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_SearchAudit_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[7], Control_SearchAudit_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -941,7 +964,7 @@ type Control_SearchAuditClient = grpc.ServerStreamingClient[SearchAuditReply]
 
 func (c *controlClient) ExportAudit(ctx context.Context, in *ExportAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditLines], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[7], Control_ExportAudit_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[8], Control_ExportAudit_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1000,7 +1023,7 @@ func (c *controlClient) RemoveBackupRecipient(ctx context.Context, in *Reference
 
 func (c *controlClient) CreateBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BackupInput, BackupOutput], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[8], Control_CreateBackup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[9], Control_CreateBackup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1063,7 +1086,7 @@ func (c *controlClient) ReadCharter(ctx context.Context, in *ReadCharterRequest,
 
 func (c *controlClient) VerifyZone(ctx context.Context, in *VerifyZoneRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyZoneReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[9], Control_VerifyZone_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[10], Control_VerifyZone_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1202,6 +1225,9 @@ type ControlServer interface {
 	RevocationList(*RevocationListRequest, grpc.ServerStreamingServer[RevocationListPart]) error
 	// Logs streams the logs of tasks, on whichever nodes they run.
 	Logs(*ControlLogsRequest, grpc.ServerStreamingServer[LogChunk]) error
+	// Usage streams what running tasks use, with one reply for each node, in no particular order. The
+	// manager that receives the call asks the nodes. A node that fails does not fail the call.
+	Usage(*UsageRequest, grpc.ServerStreamingServer[NodeUsage]) error
 	// Exec runs a command in a task, on whichever node the task runs. ExecInput describes the steps.
 	Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error
 	// Attach connects the caller to the input and output of a task's program. It follows the steps of
@@ -1407,6 +1433,9 @@ func (UnimplementedControlServer) RevocationList(*RevocationListRequest, grpc.Se
 }
 func (UnimplementedControlServer) Logs(*ControlLogsRequest, grpc.ServerStreamingServer[LogChunk]) error {
 	return status.Error(codes.Unimplemented, "method Logs not implemented")
+}
+func (UnimplementedControlServer) Usage(*UsageRequest, grpc.ServerStreamingServer[NodeUsage]) error {
+	return status.Error(codes.Unimplemented, "method Usage not implemented")
 }
 func (UnimplementedControlServer) Exec(grpc.BidiStreamingServer[ExecInput, ExecOutput]) error {
 	return status.Error(codes.Unimplemented, "method Exec not implemented")
@@ -2347,6 +2376,17 @@ func _Control_Logs_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_LogsServer = grpc.ServerStreamingServer[LogChunk]
 
+func _Control_Usage_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(UsageRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControlServer).Usage(m, &grpc.GenericServerStream[UsageRequest, NodeUsage]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_UsageServer = grpc.ServerStreamingServer[NodeUsage]
+
 func _Control_Exec_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(ControlServer).Exec(&grpc.GenericServerStream[ExecInput, ExecOutput]{ServerStream: stream})
 }
@@ -3010,6 +3050,11 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Logs",
 			Handler:       _Control_Logs_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Usage",
+			Handler:       _Control_Usage_Handler,
 			ServerStreams: true,
 		},
 		{

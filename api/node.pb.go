@@ -2616,7 +2616,7 @@ const file_node_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"node.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"exec.proto\x1a\vguard.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\frounds.proto\"_\n" +
+	"exec.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\frounds.proto\"_\n" +
 	"\vManagerInfo\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1d\n" +
@@ -2822,7 +2822,7 @@ const file_node_proto_rawDesc = "" +
 	"\aLineEnd\x12\x14\n" +
 	"\x10LINE_END_UNKNOWN\x10\x00\x12\x14\n" +
 	"\x10LINE_END_NEWLINE\x10\x01\x12\x11\n" +
-	"\rLINE_END_NONE\x10\x022\xb7\t\n" +
+	"\rLINE_END_NONE\x10\x022\xf3\t\n" +
 	"\aSession\x12@\n" +
 	"\bDescribe\x12\x1a.warden.v1.DescribeRequest\x1a\x18.warden.v1.DescribeReply\x12@\n" +
 	"\x06Assign\x12\x18.warden.v1.AssignmentSet\x1a\x18.warden.v1.AssignmentAck(\x010\x01\x12;\n" +
@@ -2833,7 +2833,8 @@ const file_node_proto_rawDesc = "" +
 	"\bIdentify\x12\x1a.warden.v1.IdentifyRequest\x1a\x18.warden.v1.IdentifyReply\x12=\n" +
 	"\aCollect\x12\x19.warden.v1.CollectRequest\x1a\x17.warden.v1.CollectReply\x12L\n" +
 	"\fCheckNetwork\x12\x1e.warden.v1.CheckNetworkRequest\x1a\x1c.warden.v1.CheckNetworkReply\x12:\n" +
-	"\x06Images\x12\x18.warden.v1.ImagesRequest\x1a\x16.warden.v1.ImagesReply\x12C\n" +
+	"\x06Images\x12\x18.warden.v1.ImagesRequest\x1a\x16.warden.v1.ImagesReply\x12:\n" +
+	"\x05Usage\x12\x1b.warden.v1.NodeUsageRequest\x1a\x14.warden.v1.NodeUsage\x12C\n" +
 	"\tListTasks\x12\x1b.warden.v1.ListTasksRequest\x1a\x19.warden.v1.ListTasksReply\x125\n" +
 	"\x04Logs\x12\x16.warden.v1.LogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x127\n" +
 	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x12:\n" +
@@ -2912,18 +2913,20 @@ var file_node_proto_goTypes = []any{
 	(*PortConfig)(nil),          // 49: warden.v1.PortConfig
 	(*IdentifyRequest)(nil),     // 50: warden.v1.IdentifyRequest
 	(*CollectRequest)(nil),      // 51: warden.v1.CollectRequest
-	(*ListTasksRequest)(nil),    // 52: warden.v1.ListTasksRequest
-	(*ExecInput)(nil),           // 53: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 54: warden.v1.SignalRequest
-	(*CharterPart)(nil),         // 55: warden.v1.CharterPart
-	(*AttestRequest)(nil),       // 56: warden.v1.AttestRequest
-	(*IdentifyReply)(nil),       // 57: warden.v1.IdentifyReply
-	(*CollectReply)(nil),        // 58: warden.v1.CollectReply
-	(*ListTasksReply)(nil),      // 59: warden.v1.ListTasksReply
-	(*ExecOutput)(nil),          // 60: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 61: warden.v1.SignalReply
-	(*CharterProgress)(nil),     // 62: warden.v1.CharterProgress
-	(*SignedStatement)(nil),     // 63: warden.v1.SignedStatement
+	(*NodeUsageRequest)(nil),    // 52: warden.v1.NodeUsageRequest
+	(*ListTasksRequest)(nil),    // 53: warden.v1.ListTasksRequest
+	(*ExecInput)(nil),           // 54: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 55: warden.v1.SignalRequest
+	(*CharterPart)(nil),         // 56: warden.v1.CharterPart
+	(*AttestRequest)(nil),       // 57: warden.v1.AttestRequest
+	(*IdentifyReply)(nil),       // 58: warden.v1.IdentifyReply
+	(*CollectReply)(nil),        // 59: warden.v1.CollectReply
+	(*NodeUsage)(nil),           // 60: warden.v1.NodeUsage
+	(*ListTasksReply)(nil),      // 61: warden.v1.ListTasksReply
+	(*ExecOutput)(nil),          // 62: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 63: warden.v1.SignalReply
+	(*CharterProgress)(nil),     // 64: warden.v1.CharterProgress
+	(*SignedStatement)(nil),     // 65: warden.v1.SignedStatement
 }
 var file_node_proto_depIdxs = []int32{
 	1,  // 0: warden.v1.ManagerList.managers:type_name -> warden.v1.ManagerInfo
@@ -2965,36 +2968,38 @@ var file_node_proto_depIdxs = []int32{
 	51, // 36: warden.v1.Session.Collect:input_type -> warden.v1.CollectRequest
 	32, // 37: warden.v1.Session.CheckNetwork:input_type -> warden.v1.CheckNetworkRequest
 	35, // 38: warden.v1.Session.Images:input_type -> warden.v1.ImagesRequest
-	52, // 39: warden.v1.Session.ListTasks:input_type -> warden.v1.ListTasksRequest
-	19, // 40: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
-	53, // 41: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
-	54, // 42: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
-	21, // 43: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
-	11, // 44: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
-	23, // 45: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
-	55, // 46: warden.v1.Session.Charter:input_type -> warden.v1.CharterPart
-	56, // 47: warden.v1.Session.Attest:input_type -> warden.v1.AttestRequest
-	4,  // 48: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
-	7,  // 49: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
-	9,  // 50: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
-	14, // 51: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	18, // 52: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	31, // 53: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	57, // 54: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
-	58, // 55: warden.v1.Session.Collect:output_type -> warden.v1.CollectReply
-	33, // 56: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	36, // 57: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
-	59, // 58: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
-	20, // 59: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	60, // 60: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
-	61, // 61: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
-	22, // 62: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
-	12, // 63: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
-	24, // 64: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
-	62, // 65: warden.v1.Session.Charter:output_type -> warden.v1.CharterProgress
-	63, // 66: warden.v1.Session.Attest:output_type -> warden.v1.SignedStatement
-	48, // [48:67] is the sub-list for method output_type
-	29, // [29:48] is the sub-list for method input_type
+	52, // 39: warden.v1.Session.Usage:input_type -> warden.v1.NodeUsageRequest
+	53, // 40: warden.v1.Session.ListTasks:input_type -> warden.v1.ListTasksRequest
+	19, // 41: warden.v1.Session.Logs:input_type -> warden.v1.LogsRequest
+	54, // 42: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
+	55, // 43: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
+	21, // 44: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
+	11, // 45: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
+	23, // 46: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
+	56, // 47: warden.v1.Session.Charter:input_type -> warden.v1.CharterPart
+	57, // 48: warden.v1.Session.Attest:input_type -> warden.v1.AttestRequest
+	4,  // 49: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
+	7,  // 50: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
+	9,  // 51: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
+	14, // 52: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
+	18, // 53: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	31, // 54: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	58, // 55: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
+	59, // 56: warden.v1.Session.Collect:output_type -> warden.v1.CollectReply
+	33, // 57: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	36, // 58: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	60, // 59: warden.v1.Session.Usage:output_type -> warden.v1.NodeUsage
+	61, // 60: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
+	20, // 61: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	62, // 62: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
+	63, // 63: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
+	22, // 64: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	12, // 65: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
+	24, // 66: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	64, // 67: warden.v1.Session.Charter:output_type -> warden.v1.CharterProgress
+	65, // 68: warden.v1.Session.Attest:output_type -> warden.v1.SignedStatement
+	49, // [49:69] is the sub-list for method output_type
+	29, // [29:49] is the sub-list for method input_type
 	29, // [29:29] is the sub-list for extension type_name
 	29, // [29:29] is the sub-list for extension extendee
 	0,  // [0:29] is the sub-list for field type_name
@@ -3008,6 +3013,7 @@ func file_node_proto_init() {
 	file_objects_proto_init()
 	file_exec_proto_init()
 	file_guard_proto_init()
+	file_usage_proto_init()
 	file_identity_proto_init()
 	file_restore_proto_init()
 	file_rounds_proto_init()

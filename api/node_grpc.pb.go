@@ -29,6 +29,7 @@ const (
 	Session_Collect_FullMethodName      = "/warden.v1.Session/Collect"
 	Session_CheckNetwork_FullMethodName = "/warden.v1.Session/CheckNetwork"
 	Session_Images_FullMethodName       = "/warden.v1.Session/Images"
+	Session_Usage_FullMethodName        = "/warden.v1.Session/Usage"
 	Session_ListTasks_FullMethodName    = "/warden.v1.Session/ListTasks"
 	Session_Logs_FullMethodName         = "/warden.v1.Session/Logs"
 	Session_Exec_FullMethodName         = "/warden.v1.Session/Exec"
@@ -79,6 +80,8 @@ type SessionClient interface {
 	CheckNetwork(ctx context.Context, in *CheckNetworkRequest, opts ...grpc.CallOption) (*CheckNetworkReply, error)
 	// Images lists the images on the node, or removes the unneeded images.
 	Images(ctx context.Context, in *ImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
+	// Usage returns what the node's running tasks use. Nodes of older versions answer Unimplemented.
+	Usage(ctx context.Context, in *NodeUsageRequest, opts ...grpc.CallOption) (*NodeUsage, error)
 	// ListTasks returns the node's tasks that have not ended. Nodes of older versions answer
 	// Unimplemented.
 	ListTasks(ctx context.Context, in *ListTasksRequest, opts ...grpc.CallOption) (*ListTasksReply, error)
@@ -217,6 +220,16 @@ func (c *sessionClient) Images(ctx context.Context, in *ImagesRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ImagesReply)
 	err := c.cc.Invoke(ctx, Session_Images_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *sessionClient) Usage(ctx context.Context, in *NodeUsageRequest, opts ...grpc.CallOption) (*NodeUsage, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(NodeUsage)
+	err := c.cc.Invoke(ctx, Session_Usage_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -364,6 +377,8 @@ type SessionServer interface {
 	CheckNetwork(context.Context, *CheckNetworkRequest) (*CheckNetworkReply, error)
 	// Images lists the images on the node, or removes the unneeded images.
 	Images(context.Context, *ImagesRequest) (*ImagesReply, error)
+	// Usage returns what the node's running tasks use. Nodes of older versions answer Unimplemented.
+	Usage(context.Context, *NodeUsageRequest) (*NodeUsage, error)
 	// ListTasks returns the node's tasks that have not ended. Nodes of older versions answer
 	// Unimplemented.
 	ListTasks(context.Context, *ListTasksRequest) (*ListTasksReply, error)
@@ -428,6 +443,9 @@ func (UnimplementedSessionServer) CheckNetwork(context.Context, *CheckNetworkReq
 }
 func (UnimplementedSessionServer) Images(context.Context, *ImagesRequest) (*ImagesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Images not implemented")
+}
+func (UnimplementedSessionServer) Usage(context.Context, *NodeUsageRequest) (*NodeUsage, error) {
+	return nil, status.Error(codes.Unimplemented, "method Usage not implemented")
 }
 func (UnimplementedSessionServer) ListTasks(context.Context, *ListTasksRequest) (*ListTasksReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTasks not implemented")
@@ -624,6 +642,24 @@ func _Session_Images_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Session_Usage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(NodeUsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SessionServer).Usage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Session_Usage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SessionServer).Usage(ctx, req.(*NodeUsageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Session_ListTasks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListTasksRequest)
 	if err := dec(in); err != nil {
@@ -802,6 +838,10 @@ var Session_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Images",
 			Handler:    _Session_Images_Handler,
+		},
+		{
+			MethodName: "Usage",
+			Handler:    _Session_Usage_Handler,
 		},
 		{
 			MethodName: "ListTasks",

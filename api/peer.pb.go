@@ -1046,7 +1046,7 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"peer.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x0eidentity.proto\x1a\x12audit_export.proto\x1a\vaudit.proto\x1a\n" +
-	"exec.proto\x1a\vguard.proto\x1a\rcommand.proto\x1a\n" +
+	"exec.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\rcommand.proto\x1a\n" +
 	"node.proto\x1a\frounds.proto\"\x12\n" +
 	"\x10RecipientRequest\"7\n" +
 	"\x11FetchAuditRequest\x12\x12\n" +
@@ -1136,7 +1136,7 @@ const file_peer_proto_rawDesc = "" +
 	"\fcommit_index\x18\x01 \x01(\x04R\vcommitIndex\x12%\n" +
 	"\x0eclose_sessions\x18\x02 \x03(\tR\rcloseSessions\x12\x17\n" +
 	"\atime_ns\x18\x03 \x01(\x03R\x06timeNs\x12\x1b\n" +
-	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\x9f\a\n" +
+	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\xe1\a\n" +
 	"\x04Peer\x12=\n" +
 	"\aForward\x12\x19.warden.v1.ForwardRequest\x1a\x17.warden.v1.ForwardReply\x12:\n" +
 	"\x06Report\x12\x18.warden.v1.ReportRequest\x1a\x16.warden.v1.ReportReply\x126\n" +
@@ -1144,7 +1144,9 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"RelayCheck\x12\x1c.warden.v1.RelayCheckRequest\x1a\x1c.warden.v1.CheckNetworkReply\x12J\n" +
 	"\vRelayDelete\x12\x1d.warden.v1.RelayDeleteRequest\x1a\x1c.warden.v1.DeleteVolumeReply\x12D\n" +
-	"\vRelayImages\x12\x1d.warden.v1.RelayImagesRequest\x1a\x16.warden.v1.ImagesReply\x12H\n" +
+	"\vRelayImages\x12\x1d.warden.v1.RelayImagesRequest\x1a\x16.warden.v1.ImagesReply\x12@\n" +
+	"\n" +
+	"RelayUsage\x12\x1c.warden.v1.RelayUsageRequest\x1a\x14.warden.v1.NodeUsage\x12H\n" +
 	"\vRelayAttest\x12\x1d.warden.v1.RelayAttestRequest\x1a\x1a.warden.v1.SignedStatement\x12<\n" +
 	"\tRelayExec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x12?\n" +
 	"\vRelaySignal\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\x12B\n" +
@@ -1198,22 +1200,24 @@ var file_peer_proto_goTypes = []any{
 	(*TaskReport)(nil),          // 25: warden.v1.TaskReport
 	(*KeyProtection)(nil),       // 26: warden.v1.KeyProtection
 	(*LogsRequest)(nil),         // 27: warden.v1.LogsRequest
-	(*ExecInput)(nil),           // 28: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 29: warden.v1.SignalRequest
-	(*CollectRequest)(nil),      // 30: warden.v1.CollectRequest
-	(*Command)(nil),             // 31: warden.v1.Command
-	(*CheckAuditRequest)(nil),   // 32: warden.v1.CheckAuditRequest
-	(*LogChunk)(nil),            // 33: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 34: warden.v1.CheckNetworkReply
-	(*DeleteVolumeReply)(nil),   // 35: warden.v1.DeleteVolumeReply
-	(*ImagesReply)(nil),         // 36: warden.v1.ImagesReply
-	(*SignedStatement)(nil),     // 37: warden.v1.SignedStatement
-	(*ExecOutput)(nil),          // 38: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 39: warden.v1.SignalReply
-	(*CollectReply)(nil),        // 40: warden.v1.CollectReply
-	(*Result)(nil),              // 41: warden.v1.Result
-	(*LockState)(nil),           // 42: warden.v1.LockState
-	(*AuditCopy)(nil),           // 43: warden.v1.AuditCopy
+	(*RelayUsageRequest)(nil),   // 28: warden.v1.RelayUsageRequest
+	(*ExecInput)(nil),           // 29: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 30: warden.v1.SignalRequest
+	(*CollectRequest)(nil),      // 31: warden.v1.CollectRequest
+	(*Command)(nil),             // 32: warden.v1.Command
+	(*CheckAuditRequest)(nil),   // 33: warden.v1.CheckAuditRequest
+	(*LogChunk)(nil),            // 34: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 35: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 36: warden.v1.DeleteVolumeReply
+	(*ImagesReply)(nil),         // 37: warden.v1.ImagesReply
+	(*NodeUsage)(nil),           // 38: warden.v1.NodeUsage
+	(*SignedStatement)(nil),     // 39: warden.v1.SignedStatement
+	(*ExecOutput)(nil),          // 40: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 41: warden.v1.SignalReply
+	(*CollectReply)(nil),        // 42: warden.v1.CollectReply
+	(*Result)(nil),              // 43: warden.v1.Result
+	(*LockState)(nil),           // 44: warden.v1.LockState
+	(*AuditCopy)(nil),           // 45: warden.v1.AuditCopy
 }
 var file_peer_proto_depIdxs = []int32{
 	18, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
@@ -1238,30 +1242,32 @@ var file_peer_proto_depIdxs = []int32{
 	4,  // 19: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
 	5,  // 20: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
 	6,  // 21: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
-	7,  // 22: warden.v1.Peer.RelayAttest:input_type -> warden.v1.RelayAttestRequest
-	28, // 23: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
-	29, // 24: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
-	30, // 25: warden.v1.Peer.RelayCollect:input_type -> warden.v1.CollectRequest
-	31, // 26: warden.v1.Peer.Propose:input_type -> warden.v1.Command
-	0,  // 27: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	32, // 28: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
-	1,  // 29: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
-	9,  // 30: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	14, // 31: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	33, // 32: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	34, // 33: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	35, // 34: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
-	36, // 35: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
-	37, // 36: warden.v1.Peer.RelayAttest:output_type -> warden.v1.SignedStatement
-	38, // 37: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
-	39, // 38: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
-	40, // 39: warden.v1.Peer.RelayCollect:output_type -> warden.v1.CollectReply
-	41, // 40: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	42, // 41: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	43, // 42: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
-	2,  // 43: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
-	30, // [30:44] is the sub-list for method output_type
-	16, // [16:30] is the sub-list for method input_type
+	28, // 22: warden.v1.Peer.RelayUsage:input_type -> warden.v1.RelayUsageRequest
+	7,  // 23: warden.v1.Peer.RelayAttest:input_type -> warden.v1.RelayAttestRequest
+	29, // 24: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
+	30, // 25: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
+	31, // 26: warden.v1.Peer.RelayCollect:input_type -> warden.v1.CollectRequest
+	32, // 27: warden.v1.Peer.Propose:input_type -> warden.v1.Command
+	0,  // 28: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
+	33, // 29: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
+	1,  // 30: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
+	9,  // 31: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	14, // 32: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	34, // 33: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	35, // 34: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	36, // 35: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	37, // 36: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	38, // 37: warden.v1.Peer.RelayUsage:output_type -> warden.v1.NodeUsage
+	39, // 38: warden.v1.Peer.RelayAttest:output_type -> warden.v1.SignedStatement
+	40, // 39: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
+	41, // 40: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
+	42, // 41: warden.v1.Peer.RelayCollect:output_type -> warden.v1.CollectReply
+	43, // 42: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	44, // 43: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	45, // 44: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
+	2,  // 45: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
+	31, // [31:46] is the sub-list for method output_type
+	16, // [16:31] is the sub-list for method input_type
 	16, // [16:16] is the sub-list for extension type_name
 	16, // [16:16] is the sub-list for extension extendee
 	0,  // [0:16] is the sub-list for field type_name
@@ -1278,6 +1284,7 @@ func file_peer_proto_init() {
 	file_audit_proto_init()
 	file_exec_proto_init()
 	file_guard_proto_init()
+	file_usage_proto_init()
 	file_command_proto_init()
 	file_node_proto_init()
 	file_rounds_proto_init()

@@ -25,6 +25,7 @@ const (
 	Peer_RelayCheck_FullMethodName     = "/warden.v1.Peer/RelayCheck"
 	Peer_RelayDelete_FullMethodName    = "/warden.v1.Peer/RelayDelete"
 	Peer_RelayImages_FullMethodName    = "/warden.v1.Peer/RelayImages"
+	Peer_RelayUsage_FullMethodName     = "/warden.v1.Peer/RelayUsage"
 	Peer_RelayAttest_FullMethodName    = "/warden.v1.Peer/RelayAttest"
 	Peer_RelayExec_FullMethodName      = "/warden.v1.Peer/RelayExec"
 	Peer_RelaySignal_FullMethodName    = "/warden.v1.Peer/RelaySignal"
@@ -59,6 +60,9 @@ type PeerClient interface {
 	// RelayImages makes a node list or prune its images. The node must have its session with the
 	// called manager.
 	RelayImages(ctx context.Context, in *RelayImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
+	// RelayUsage returns what the tasks of a node use. The node must have its session with the called
+	// manager.
+	RelayUsage(ctx context.Context, in *RelayUsageRequest, opts ...grpc.CallOption) (*NodeUsage, error)
 	// RelayAttest returns the statement of a guarded node. The node must have its session with the
 	// called manager.
 	RelayAttest(ctx context.Context, in *RelayAttestRequest, opts ...grpc.CallOption) (*SignedStatement, error)
@@ -156,6 +160,16 @@ func (c *peerClient) RelayImages(ctx context.Context, in *RelayImagesRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ImagesReply)
 	err := c.cc.Invoke(ctx, Peer_RelayImages_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) RelayUsage(ctx context.Context, in *RelayUsageRequest, opts ...grpc.CallOption) (*NodeUsage, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(NodeUsage)
+	err := c.cc.Invoke(ctx, Peer_RelayUsage_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -278,6 +292,9 @@ type PeerServer interface {
 	// RelayImages makes a node list or prune its images. The node must have its session with the
 	// called manager.
 	RelayImages(context.Context, *RelayImagesRequest) (*ImagesReply, error)
+	// RelayUsage returns what the tasks of a node use. The node must have its session with the called
+	// manager.
+	RelayUsage(context.Context, *RelayUsageRequest) (*NodeUsage, error)
 	// RelayAttest returns the statement of a guarded node. The node must have its session with the
 	// called manager.
 	RelayAttest(context.Context, *RelayAttestRequest) (*SignedStatement, error)
@@ -329,6 +346,9 @@ func (UnimplementedPeerServer) RelayDelete(context.Context, *RelayDeleteRequest)
 }
 func (UnimplementedPeerServer) RelayImages(context.Context, *RelayImagesRequest) (*ImagesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RelayImages not implemented")
+}
+func (UnimplementedPeerServer) RelayUsage(context.Context, *RelayUsageRequest) (*NodeUsage, error) {
+	return nil, status.Error(codes.Unimplemented, "method RelayUsage not implemented")
 }
 func (UnimplementedPeerServer) RelayAttest(context.Context, *RelayAttestRequest) (*SignedStatement, error) {
 	return nil, status.Error(codes.Unimplemented, "method RelayAttest not implemented")
@@ -472,6 +492,24 @@ func _Peer_RelayImages_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PeerServer).RelayImages(ctx, req.(*RelayImagesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_RelayUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RelayUsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).RelayUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_RelayUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).RelayUsage(ctx, req.(*RelayUsageRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -628,6 +666,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RelayImages",
 			Handler:    _Peer_RelayImages_Handler,
+		},
+		{
+			MethodName: "RelayUsage",
+			Handler:    _Peer_RelayUsage_Handler,
 		},
 		{
 			MethodName: "RelayAttest",

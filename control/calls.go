@@ -18,6 +18,7 @@ import (
 	"warden/control/internal/services"
 	"warden/control/internal/status"
 	"warden/control/internal/tasks"
+	"warden/control/internal/usage"
 	"warden/control/internal/volumes"
 	"warden/control/internal/zones"
 )
@@ -212,6 +213,10 @@ func (c caller) RevocationList(r *api.RevocationListRequest, to api.Control_Revo
 
 func (c caller) Logs(r *api.ControlLogsRequest, to api.Control_LogsServer) error {
 	return core.Stream(c.Caller, api.Control_Logs_FullMethodName, r, to, tasks.Logs)
+}
+
+func (c caller) Usage(r *api.UsageRequest, to api.Control_UsageServer) error {
+	return core.Stream(c.Caller, api.Control_Usage_FullMethodName, r, to, usage.Usage)
 }
 
 func (c caller) Exec(from api.Control_ExecServer) error {

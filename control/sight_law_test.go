@@ -325,7 +325,7 @@ func (s sightScenario) play(t *testing.T, cluster int) (answers []sightAnswer) {
 			ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(api.RequestIDKey, fmt.Sprint("request-", i)))
 			replies, err := w.ask(ctx, w.alice, step.method, step.request)
 			lines := masked(replies)
-			if step.method == "Logs" { // All lines have the same time.
+			if step.method == "Logs" || step.method == "Usage" { // These replies have no order.
 				slices.Sort(lines)
 			}
 			if err != nil {

@@ -60,6 +60,7 @@ var wholeViews = map[string]string{
 	"SendNote":        "reads the apply version",
 	"HandedOut":       "decides on a record for the audit log, and changes no answer",
 	"UnansweredPorts": "says that a visible service's port answers nowhere, and names no node",
+	"take":            "checks a node's answer for all callers, and names no task",
 	"shownEvent":      "says that a record which the caller saw has left",
 }
 

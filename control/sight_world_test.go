@@ -249,6 +249,9 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 		Facts:    func() *api.Facts { return &api.Facts{Cluster: control.ClusterFacts(w.store.View(), time.Now())} },
 		OpenExec: func(context.Context, string, *api.ExecStart) (*api.ExecCall, error) { return nil, errExecReached },
 		Signal:   func(context.Context, string, *api.SignalRequest) error { return nil },
+		NodeUsage: func(_ context.Context, nodeID string) (*api.NodeUsage, error) {
+			return honestUsage(w.store.View(), nodeID, 1), nil
+		},
 	})
 	return tenancy{w, &api.Actor{Kind: policy.KindOperator, Name: "alice", Id: alice.Id, KeyId: alice.Keys[0].Id, KeyHash: alice.Keys[0].Hash, Via: self}}
 }

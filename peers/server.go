@@ -29,6 +29,7 @@ type ServerConfig struct {
 	Check   func(ctx context.Context, nodeID string, req *api.CheckNetworkRequest) (*api.CheckNetworkReply, error)
 	Attest  func(ctx context.Context, nodeID string, req *api.AttestRequest) (*api.SignedStatement, error)
 	Images  func(ctx context.Context, nodeID string, req *api.ImagesRequest) (*api.ImagesReply, error)
+	Usage   func(ctx context.Context, nodeID string) (*api.NodeUsage, error)
 	// Delete deletes a volume on a node that has its session with this manager.
 	Delete func(ctx context.Context, nodeID, name string) error
 	// Exec offers a command to a node that has its session with this manager.

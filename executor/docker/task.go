@@ -22,6 +22,7 @@ import (
 	"warden/executor"
 	"warden/executor/health"
 	"warden/executor/internal/gate"
+	"warden/executor/internal/meter"
 	"warden/executor/internal/nextdir"
 	"warden/executor/internal/runner"
 	"warden/executor/refresh"
@@ -90,6 +91,7 @@ type task struct {
 	removed bool
 
 	shedding shedding
+	meter    meter.Meter
 }
 
 // ID returns the task's ID.

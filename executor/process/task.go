@@ -15,6 +15,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/health"
+	"warden/executor/internal/meter"
 	"warden/executor/internal/nextdir"
 	"warden/executor/refresh"
 	"warden/internal/chans"
@@ -36,6 +37,7 @@ type task struct {
 	idBase  uint32
 	netns   bool // whether the task has its own network namespace
 	cgroup  cgroup
+	meter   meter.Meter
 	grace   time.Duration // for executor.OwnGrace; 0 means the default
 	exposed []string      // the ports that the image declares
 	pid     int           // the supervisor's PID

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,6 +22,9 @@ import (
 // Controllers lists the controllers that limit tasks, in the order in which they are enabled.
 var Controllers = []string{"memory", "cpu", "pids"}
 
+// Accounting is the v1 controller that counts processor time. It limits nothing.
+const Accounting = "cpuacct"
+
 const cpuPeriod = 100_000 // microseconds
 
 // RemoveTime is how long to wait for the processes of a cgroup to exit. A killed process can be
@@ -33,7 +37,7 @@ type Limits struct{ NanoCPUs, MemoryBytes, Pids int64 }
 // Hierarchies returns, for each controller, the directory under which to create cgroups. With
 // cgroup v1 each controller has its own mount; with v2 they share one directory. A controller
 // without a writable hierarchy is omitted, and err explains why an available v2 controller could
-// not be enabled.
+// not be enabled. Accounting is listed only if it has a hierarchy of its own.
 //
 // The v1 directories are at the top of their hierarchies, like Docker's. The v2 directory is the
 // daemon's own cgroup or, if scoped is true, the slice in which systemd creates scopes for tasks.
@@ -43,7 +47,7 @@ func Hierarchies() (found map[string]string, scoped bool, err error) {
 	if err != nil {
 		return found, false, err
 	}
-	unified := ""
+	unified, accounting := "", ""
 	for line := range strings.Lines(string(mounts)) {
 		f := strings.Fields(line)
 		if len(f) < 4 || unix.Access(f[1], unix.W_OK) != nil {
@@ -54,11 +58,17 @@ func Hierarchies() (found map[string]string, scoped bool, err error) {
 			for option := range strings.SplitSeq(f[3], ",") {
 				if slices.Contains(Controllers, option) {
 					found[option] = f[1]
+				} else if option == Accounting {
+					accounting = f[1]
 				}
 			}
 		case "cgroup2":
 			unified = f[1]
 		}
+	}
+	// A task must enter each v1 hierarchy only once.
+	if accounting != "" && len(found) > 0 && !slices.Contains(slices.Collect(maps.Values(found)), accounting) {
+		found[Accounting] = accounting
 	}
 	enabled := available(unified)
 	if len(enabled) == 0 {

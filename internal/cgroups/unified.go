@@ -63,6 +63,7 @@ func IsDir(path string) bool {
 // that, the kernel would make dir a threaded domain. Such a domain cannot delegate the memory
 // controller, and its new children cannot hold processes (cgroups(7), "thread mode").
 func handDown(dir, leaf string) (enabled []string, err error) {
+	defer countDisks(dir)
 	available := available(dir)
 	if enabled = handedDown(dir); len(enabled) == len(available) {
 		return enabled, nil
@@ -87,6 +88,14 @@ func handDown(dir, leaf string) (enabled []string, err error) {
 		return enabled, nil
 	}
 	return enabled, fmt.Errorf("the cgroup %s delegates only %v of its controllers %v: %w", dir, enabled, available, err)
+}
+
+// countDisks enables the controller io for the children of dir, if that is possible. It limits
+// nothing, so tasks can do without it.
+func countDisks(dir string) {
+	if slices.Contains(words(dir, "cgroup.controllers"), "io") && !slices.Contains(words(dir, "cgroup.subtree_control"), "io") {
+		_ = Set(filepath.Join(dir, "cgroup.subtree_control"), "+io")
+	}
 }
 
 // available returns those Controllers that the v2 cgroup dir offers.

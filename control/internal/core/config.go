@@ -95,6 +95,8 @@ type Config struct {
 	Signal func(ctx context.Context, nodeID string, req *api.SignalRequest) error
 	// Attest asks a guarded node for its statement. If the field is nil, VerifyZone is refused.
 	Attest func(ctx context.Context, nodeID string, req *api.AttestRequest) (*api.SignedStatement, error)
+	// NodeUsage asks a node what its tasks use. If the field is nil, Usage is refused.
+	NodeUsage func(ctx context.Context, nodeID string) (*api.NodeUsage, error)
 	// DockerPort returns where this manager serves Docker's API over TLS, or "". anchor is the
 	// user's own CA that has signed the port's certificate, in DER, or nil. The field may be nil.
 	DockerPort func() (address string, anchor []byte)

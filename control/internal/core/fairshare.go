@@ -22,7 +22,9 @@ type Shares struct {
 	// AuditChecks and Pushes are queues in front of work that a manager does for one call at a
 	// time.
 	AuditChecks, Pushes fairshare.Share
-	AuditBytes          fairshare.Pace // bytes of the audit log that are parsed for a caller
+	AuditBytes          fairshare.Pace  // bytes of the audit log that are parsed for a caller
+	UsageCalls          fairshare.Share // calls of Usage
+	UsageTasks          fairshare.Pace  // tasks whose usage a caller gets
 }
 
 func newShares() *Shares {
@@ -36,6 +38,8 @@ func newShares() *Shares {
 		AuditChecks:   fairshare.Share{Each: 1},
 		Pushes:        fairshare.Share{Each: 1},
 		AuditBytes:    fairshare.Pace{Burst: 64 << 20, PerSecond: 8 << 20},
+		UsageCalls:    fairshare.Share{Each: 256},
+		UsageTasks:    fairshare.Pace{Burst: 250_000, PerSecond: 50_000},
 	}
 }
 

@@ -122,6 +122,10 @@ func ReferencesOf(kind api.Kind, req any) (all []Reference) {
 	case *api.ControlLogsRequest:
 		add(api.Kind_KIND_SERVICE, r.References...)
 		add(api.Kind_KIND_TASK, r.References...)
+	case *api.UsageRequest:
+		add(api.Kind_KIND_SERVICE, r.References...)
+		add(api.Kind_KIND_TASK, r.References...)
+		add(api.Kind_KIND_NODE, r.Nodes...)
 	case *api.DiagnoseNetworkRequest:
 		add(api.Kind_KIND_SERVICE, r.Services...)
 	case *api.CreateVolumeRequest:

@@ -1,0 +1,49 @@
+package api
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// UsagePeriod is how long a manager shares a node's sample among its callers. A client that waits
+// this long after an answer gets a new sample.
+const UsagePeriod = 2 * time.Second
+
+// Task returns the figures of a task, or nil. The tasks must be sorted, as a manager sends them.
+func (n *NodeUsage) Task(id string) *TaskUsage {
+	i, found := slices.BinarySearchFunc(n.GetTasks(), id, func(t *TaskUsage, id string) int { return strings.Compare(t.GetTaskId(), id) })
+	if !found {
+		return nil
+	}
+	return n.Tasks[i]
+}
+
+// UsageRates holds how fast the counters of a task grow. A rate is nil unless both samples have the
+// counter.
+type UsageRates struct {
+	Cores                                 *float64 // 1 is all the time of one processor
+	DiskRead, DiskWritten, Received, Sent *float64 // in bytes a second
+}
+
+// Rates returns the rates of a task between an earlier sample of the same node, which may be nil,
+// and n. A counter that has fallen has the rate 0.
+func (n *NodeUsage) Rates(earlier *NodeUsage, taskID string) UsageRates {
+	from, to := earlier.Task(taskID), n.Task(taskID)
+	if from == nil || to == nil || n.ReadNs <= earlier.ReadNs {
+		return UsageRates{}
+	}
+	rate := func(from, to *uint64, per time.Duration) *float64 {
+		if from == nil || to == nil {
+			return nil
+		}
+		return new(float64(*to-min(*from, *to)) * float64(per) / float64(n.ReadNs-earlier.ReadNs))
+	}
+	return UsageRates{
+		Cores:       rate(from.CpuNanos, to.CpuNanos, time.Nanosecond),
+		DiskRead:    rate(from.DiskReadBytes, to.DiskReadBytes, time.Second),
+		DiskWritten: rate(from.DiskWrittenBytes, to.DiskWrittenBytes, time.Second),
+		Received:    rate(from.ReceivedBytes, to.ReceivedBytes, time.Second),
+		Sent:        rate(from.SentBytes, to.SentBytes, time.Second),
+	}
+}
