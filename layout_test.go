@@ -39,6 +39,7 @@ var may = map[string]string{
 	"internal/releases":  "",
 	"internal/browse":    ". api",
 	"internal/namelist":  "",
+	"internal/logplace":  "api",
 	"internal/thread":    "",
 	"internal/netdump":   "",
 	"internal/drain":     "",
@@ -141,7 +142,7 @@ var may = map[string]string{
 	"control/internal/renewal":  handlers + belowControl("secrets") + " clusterhealth",
 	"control/internal/networks": handlers + " internal/shellword",
 	"control/internal/volumes":  handlers + " internal/namelist internal/shellword",
-	"control/internal/tasks":    handlers,
+	"control/internal/tasks":    handlers + " internal/logplace",
 	"control/internal/usage":    handlers,
 	"control/internal/audits":   handlers + " audit store/auditlog",
 	"control/internal/nodes":    handlers + " internal/namelist clusterhealth identity tokens" + belowControl("secrets networks volumes"),
@@ -196,7 +197,7 @@ var may = map[string]string{
 	"cmd/warden/internal/devnet": "internal/netns internal/thread",
 	"cmd/wardenctl": ". api audit policy remote guard/signer guard tokens taskspec autolock ca ca/pemfile clusterhealth " +
 		"convergence dashboard discovery dockerapi dockerspec dockerview stack stack/compose scheduler servicespec" +
-		" internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
+		" internal/logplace internal/fieldrule internal/courier internal/durable internal/manpage internal/prompt internal/sensitive " +
 		"internal/unixsocket internal/keyio internal/pasted shares backup/backupkey secrets/recipe guard/deploy " +
 		"internal/charterwarn internal/namelist internal/releases internal/shellword internal/browse internal/backupcmd internal/jwtsvid",
 

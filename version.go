@@ -141,6 +141,8 @@ const (
 	// RestoredExposuresVersion lets a restore add the exposures that followed the backup, and note
 	// in a tombstone that the node became a manager after the backup.
 	RestoredExposuresVersion = 13
+	// LogsUntilVersion lets a reader of logs name the end of a period.
+	LogsUntilVersion = 13
 	// DisksVersion lets a node report that its disk is short of space.
 	DisksVersion = 13
 	// LostVolumesVersion records that a task has lost its volume, and lets nodes name the volumes

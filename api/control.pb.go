@@ -7018,7 +7018,13 @@ type ControlLogsRequest struct {
 	// The number of lines to return from the end of each task's log, or -1 for all lines.
 	Tail int64 `protobuf:"varint,3,opt,name=tail,proto3" json:"tail,omitempty"`
 	// Lines from before this time are omitted.
-	SinceNs       int64 `protobuf:"varint,4,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
+	SinceNs int64 `protobuf:"varint,4,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
+	// If not 0, later lines are omitted, the tail counts back from this time, and following ends at
+	// this time. Managers before apply version 13 ignore this field.
+	UntilNs int64 `protobuf:"varint,60,opt,name=until_ns,json=untilNs,proto3" json:"until_ns,omitempty"`
+	// Set if the call continues one that broke off. tail is then -1, so that a manager that does not
+	// know this field sends too many lines and not too few.
+	Resume        *LogsResume `protobuf:"bytes,61,opt,name=resume,proto3" json:"resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7081,6 +7087,85 @@ func (x *ControlLogsRequest) GetSinceNs() int64 {
 	return 0
 }
 
+func (x *ControlLogsRequest) GetUntilNs() int64 {
+	if x != nil {
+		return x.UntilNs
+	}
+	return 0
+}
+
+func (x *ControlLogsRequest) GetResume() *LogsResume {
+	if x != nil {
+		return x.Resume
+	}
+	return nil
+}
+
+// LogsResume says where a followed log broke off. The manager repeats some lines, and the client
+// leaves them out.
+type LogsResume struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long ago the first call began. It is a duration, because the client's clock may be wrong.
+	AgeNs int64 `protobuf:"varint,1,opt,name=age_ns,json=ageNs,proto3" json:"age_ns,omitempty"`
+	// The tail of the first call. It counts back from the start of that call.
+	Tail int64 `protobuf:"varint,2,opt,name=tail,proto3" json:"tail,omitempty"`
+	// For tasks of which the client has lines, by ID: the time from which it needs the log again.
+	SinceNs       map[string]int64 `protobuf:"bytes,3,rep,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogsResume) Reset() {
+	*x = LogsResume{}
+	mi := &file_control_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogsResume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogsResume) ProtoMessage() {}
+
+func (x *LogsResume) ProtoReflect() protoreflect.Message {
+	mi := &file_control_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogsResume.ProtoReflect.Descriptor instead.
+func (*LogsResume) Descriptor() ([]byte, []int) {
+	return file_control_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *LogsResume) GetAgeNs() int64 {
+	if x != nil {
+		return x.AgeNs
+	}
+	return 0
+}
+
+func (x *LogsResume) GetTail() int64 {
+	if x != nil {
+		return x.Tail
+	}
+	return 0
+}
+
+func (x *LogsResume) GetSinceNs() map[string]int64 {
+	if x != nil {
+		return x.SinceNs
+	}
+	return nil
+}
+
 type EventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If empty, events of all kinds are sent.
@@ -7106,7 +7191,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_control_proto_msgTypes[76]
+	mi := &file_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7118,7 +7203,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[76]
+	mi := &file_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7131,7 +7216,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{76}
+	return file_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *EventsRequest) GetKinds() []Kind {
@@ -7196,7 +7281,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_control_proto_msgTypes[77]
+	mi := &file_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7208,7 +7293,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[77]
+	mi := &file_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7221,7 +7306,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{77}
+	return file_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Event) GetTimeNs() int64 {
@@ -7293,7 +7378,7 @@ type EventChange struct {
 
 func (x *EventChange) Reset() {
 	*x = EventChange{}
-	mi := &file_control_proto_msgTypes[78]
+	mi := &file_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7305,7 +7390,7 @@ func (x *EventChange) String() string {
 func (*EventChange) ProtoMessage() {}
 
 func (x *EventChange) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[78]
+	mi := &file_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7318,7 +7403,7 @@ func (x *EventChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventChange.ProtoReflect.Descriptor instead.
 func (*EventChange) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{78}
+	return file_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *EventChange) GetName() string {
@@ -7353,7 +7438,7 @@ type RevocationListRequest struct {
 
 func (x *RevocationListRequest) Reset() {
 	*x = RevocationListRequest{}
-	mi := &file_control_proto_msgTypes[79]
+	mi := &file_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7365,7 +7450,7 @@ func (x *RevocationListRequest) String() string {
 func (*RevocationListRequest) ProtoMessage() {}
 
 func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[79]
+	mi := &file_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7378,7 +7463,7 @@ func (x *RevocationListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListRequest.ProtoReflect.Descriptor instead.
 func (*RevocationListRequest) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{79}
+	return file_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RevocationListRequest) GetRoot() bool {
@@ -7398,7 +7483,7 @@ type RevocationListPart struct {
 
 func (x *RevocationListPart) Reset() {
 	*x = RevocationListPart{}
-	mi := &file_control_proto_msgTypes[80]
+	mi := &file_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7410,7 +7495,7 @@ func (x *RevocationListPart) String() string {
 func (*RevocationListPart) ProtoMessage() {}
 
 func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
-	mi := &file_control_proto_msgTypes[80]
+	mi := &file_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7423,7 +7508,7 @@ func (x *RevocationListPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationListPart.ProtoReflect.Descriptor instead.
 func (*RevocationListPart) Descriptor() ([]byte, []int) {
-	return file_control_proto_rawDescGZIP(), []int{80}
+	return file_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RevocationListPart) GetData() []byte {
@@ -8063,14 +8148,24 @@ const file_control_proto_rawDesc = "" +
 	"\n" +
 	"lock_state\x18\x02 \x01(\tR\tlockState\x12\"\n" +
 	"\runlock_key_id\x18\x03 \x01(\tR\vunlockKeyId\x12%\n" +
-	"\x0edek_generation\x18\x04 \x01(\x04R\rdekGeneration\"{\n" +
+	"\x0edek_generation\x18\x04 \x01(\x04R\rdekGeneration\"\xc5\x01\n" +
 	"\x12ControlLogsRequest\x12\x1e\n" +
 	"\n" +
 	"references\x18\x01 \x03(\tR\n" +
 	"references\x12\x16\n" +
 	"\x06follow\x18\x02 \x01(\bR\x06follow\x12\x12\n" +
 	"\x04tail\x18\x03 \x01(\x03R\x04tail\x12\x19\n" +
-	"\bsince_ns\x18\x04 \x01(\x03R\asinceNs\"\xc2\x01\n" +
+	"\bsince_ns\x18\x04 \x01(\x03R\asinceNs\x12\x19\n" +
+	"\buntil_ns\x18< \x01(\x03R\auntilNs\x12-\n" +
+	"\x06resume\x18= \x01(\v2\x15.warden.v1.LogsResumeR\x06resume\"\xb2\x01\n" +
+	"\n" +
+	"LogsResume\x12\x15\n" +
+	"\x06age_ns\x18\x01 \x01(\x03R\x05ageNs\x12\x12\n" +
+	"\x04tail\x18\x02 \x01(\x03R\x04tail\x12=\n" +
+	"\bsince_ns\x18\x03 \x03(\v2\".warden.v1.LogsResume.SinceNsEntryR\asinceNs\x1a:\n" +
+	"\fSinceNsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xc2\x01\n" +
 	"\rEventsRequest\x12%\n" +
 	"\x05kinds\x18\x01 \x03(\x0e2\x0f.warden.v1.KindR\x05kinds\x12\x1f\n" +
 	"\vsince_index\x18\x02 \x01(\x04R\n" +
@@ -8226,7 +8321,7 @@ func file_control_proto_rawDescGZIP() []byte {
 }
 
 var file_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
+var file_control_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_control_proto_goTypes = []any{
 	(Liveness)(0),                     // 0: warden.v1.Liveness
 	(Absence)(0),                      // 1: warden.v1.Absence
@@ -8308,127 +8403,129 @@ var file_control_proto_goTypes = []any{
 	(*LeaderFacts)(nil),               // 77: warden.v1.LeaderFacts
 	(*ManagerLock)(nil),               // 78: warden.v1.ManagerLock
 	(*ControlLogsRequest)(nil),        // 79: warden.v1.ControlLogsRequest
-	(*EventsRequest)(nil),             // 80: warden.v1.EventsRequest
-	(*Event)(nil),                     // 81: warden.v1.Event
-	(*EventChange)(nil),               // 82: warden.v1.EventChange
-	(*RevocationListRequest)(nil),     // 83: warden.v1.RevocationListRequest
-	(*RevocationListPart)(nil),        // 84: warden.v1.RevocationListPart
-	nil,                               // 85: warden.v1.UpdateNodeRequest.LabelsAddEntry
-	nil,                               // 86: warden.v1.CreateNetworkRequest.LabelsEntry
-	nil,                               // 87: warden.v1.CreateNetworkRequest.OptionsEntry
-	nil,                               // 88: warden.v1.CreateSecretRequest.LabelsEntry
-	nil,                               // 89: warden.v1.UpdateSecretRequest.LabelsEntry
-	nil,                               // 90: warden.v1.CreateVolumeRequest.LabelsEntry
-	(Kind)(0),                         // 91: warden.v1.Kind
-	(*Object)(nil),                    // 92: warden.v1.Object
-	(*Renewal)(nil),                   // 93: warden.v1.Renewal
-	(*KeyProtection)(nil),             // 94: warden.v1.KeyProtection
-	(*IdentityState)(nil),             // 95: warden.v1.IdentityState
-	(*KeyShares)(nil),                 // 96: warden.v1.KeyShares
-	(PlacementStrategy)(0),            // 97: warden.v1.PlacementStrategy
-	(RootPlace)(0),                    // 98: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 99: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 100: warden.v1.RootChain
-	(Role)(0),                         // 101: warden.v1.Role
-	(Availability)(0),                 // 102: warden.v1.Availability
-	(*Exposure)(nil),                  // 103: warden.v1.Exposure
-	(*HostPort)(nil),                  // 104: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 105: warden.v1.TaskPolicy
-	(Confinement)(0),                  // 106: warden.v1.Confinement
-	(*NetworkFinding)(nil),            // 107: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 108: warden.v1.ServiceSpec
-	(*SecretRecipe)(nil),              // 109: warden.v1.SecretRecipe
-	(*RoundOptions)(nil),              // 110: warden.v1.RoundOptions
-	(*ResumeRequest)(nil),             // 111: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 112: warden.v1.ApproveKeyRequest
-	(*UsageRequest)(nil),              // 113: warden.v1.UsageRequest
-	(*ExecInput)(nil),                 // 114: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 115: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 116: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 117: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 118: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 119: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 120: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 121: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 122: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 123: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 124: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 125: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 126: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 127: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 128: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 129: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 130: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 131: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 132: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 133: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 134: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 135: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 136: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 137: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 138: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 139: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 140: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 141: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 142: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 143: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 144: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 145: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 146: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 147: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 148: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 149: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 150: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 151: warden.v1.VerifyZoneReply
+	(*LogsResume)(nil),                // 80: warden.v1.LogsResume
+	(*EventsRequest)(nil),             // 81: warden.v1.EventsRequest
+	(*Event)(nil),                     // 82: warden.v1.Event
+	(*EventChange)(nil),               // 83: warden.v1.EventChange
+	(*RevocationListRequest)(nil),     // 84: warden.v1.RevocationListRequest
+	(*RevocationListPart)(nil),        // 85: warden.v1.RevocationListPart
+	nil,                               // 86: warden.v1.UpdateNodeRequest.LabelsAddEntry
+	nil,                               // 87: warden.v1.CreateNetworkRequest.LabelsEntry
+	nil,                               // 88: warden.v1.CreateNetworkRequest.OptionsEntry
+	nil,                               // 89: warden.v1.CreateSecretRequest.LabelsEntry
+	nil,                               // 90: warden.v1.UpdateSecretRequest.LabelsEntry
+	nil,                               // 91: warden.v1.CreateVolumeRequest.LabelsEntry
+	nil,                               // 92: warden.v1.LogsResume.SinceNsEntry
+	(Kind)(0),                         // 93: warden.v1.Kind
+	(*Object)(nil),                    // 94: warden.v1.Object
+	(*Renewal)(nil),                   // 95: warden.v1.Renewal
+	(*KeyProtection)(nil),             // 96: warden.v1.KeyProtection
+	(*IdentityState)(nil),             // 97: warden.v1.IdentityState
+	(*KeyShares)(nil),                 // 98: warden.v1.KeyShares
+	(PlacementStrategy)(0),            // 99: warden.v1.PlacementStrategy
+	(RootPlace)(0),                    // 100: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 101: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 102: warden.v1.RootChain
+	(Role)(0),                         // 103: warden.v1.Role
+	(Availability)(0),                 // 104: warden.v1.Availability
+	(*Exposure)(nil),                  // 105: warden.v1.Exposure
+	(*HostPort)(nil),                  // 106: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 107: warden.v1.TaskPolicy
+	(Confinement)(0),                  // 108: warden.v1.Confinement
+	(*NetworkFinding)(nil),            // 109: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 110: warden.v1.ServiceSpec
+	(*SecretRecipe)(nil),              // 111: warden.v1.SecretRecipe
+	(*RoundOptions)(nil),              // 112: warden.v1.RoundOptions
+	(*ResumeRequest)(nil),             // 113: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 114: warden.v1.ApproveKeyRequest
+	(*UsageRequest)(nil),              // 115: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 116: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 117: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 118: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 119: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 120: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 121: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 122: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 123: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 124: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 125: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 126: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 127: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 128: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 129: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 130: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 131: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 132: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 133: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 134: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 135: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 136: warden.v1.ImagesReply
+	(*LogChunk)(nil),                  // 137: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 138: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 139: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 140: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 141: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 142: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 143: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 144: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 145: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 146: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 147: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 148: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 149: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 150: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 151: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 152: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 153: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
-	91,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
+	93,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
 	5,   // 1: warden.v1.ListRequest.purpose:type_name -> warden.v1.Purpose
-	92,  // 2: warden.v1.ListReply.objects:type_name -> warden.v1.Object
+	94,  // 2: warden.v1.ListReply.objects:type_name -> warden.v1.Object
 	18,  // 3: warden.v1.ListReply.nodes:type_name -> warden.v1.NodeState
 	11,  // 4: warden.v1.ListReply.uses:type_name -> warden.v1.SecretUse
 	9,   // 5: warden.v1.ListReply.networks:type_name -> warden.v1.NetworkUse
 	10,  // 6: warden.v1.NetworkUse.services:type_name -> warden.v1.NetworkMember
-	91,  // 7: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
+	93,  // 7: warden.v1.BrowseRequest.kind:type_name -> warden.v1.Kind
 	13,  // 8: warden.v1.BrowseRequest.filters:type_name -> warden.v1.Filter
 	5,   // 9: warden.v1.BrowseRequest.purpose:type_name -> warden.v1.Purpose
 	15,  // 10: warden.v1.BrowseReply.lines:type_name -> warden.v1.Line
-	92,  // 11: warden.v1.Line.object:type_name -> warden.v1.Object
+	94,  // 11: warden.v1.Line.object:type_name -> warden.v1.Object
 	18,  // 12: warden.v1.Line.node:type_name -> warden.v1.NodeState
 	16,  // 13: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
 	17,  // 14: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
-	93,  // 15: warden.v1.Line.renewal:type_name -> warden.v1.Renewal
+	95,  // 15: warden.v1.Line.renewal:type_name -> warden.v1.Renewal
 	0,   // 16: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
-	94,  // 17: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
+	96,  // 17: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
 	2,   // 18: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	95,  // 19: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
+	97,  // 19: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
 	1,   // 20: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
-	96,  // 21: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	97,  // 22: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	96,  // 23: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	98,  // 24: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	99,  // 25: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	100, // 26: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	101, // 27: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	102, // 28: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	85,  // 29: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	101, // 30: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	101, // 31: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	103, // 32: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	98,  // 21: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	99,  // 22: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	98,  // 23: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	100, // 24: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	101, // 25: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	102, // 26: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	103, // 27: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	104, // 28: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	86,  // 29: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	103, // 30: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	103, // 31: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	105, // 32: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
 	35,  // 33: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
-	104, // 34: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	105, // 35: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	104, // 36: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	104, // 37: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	106, // 38: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	86,  // 39: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	87,  // 40: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	106, // 34: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	107, // 35: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	106, // 36: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	106, // 37: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	108, // 38: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	87,  // 39: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	88,  // 40: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
 	41,  // 41: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
 	41,  // 42: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	107, // 43: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	108, // 44: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	108, // 45: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	108, // 46: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	109, // 43: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	110, // 44: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	110, // 45: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	110, // 46: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
 	50,  // 47: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
 	52,  // 48: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
 	38,  // 49: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
@@ -8442,13 +8539,13 @@ var file_control_proto_depIdxs = []int32{
 	54,  // 57: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
 	3,   // 58: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
 	55,  // 59: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	88,  // 60: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	109, // 61: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	109, // 62: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	110, // 63: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
-	89,  // 64: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	89,  // 60: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	111, // 61: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	111, // 62: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	112, // 63: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
+	90,  // 64: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
 	59,  // 65: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	90,  // 66: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	91,  // 66: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
 	65,  // 67: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
 	18,  // 68: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
 	67,  // 69: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
@@ -8469,162 +8566,164 @@ var file_control_proto_depIdxs = []int32{
 	69,  // 84: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
 	72,  // 85: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
 	78,  // 86: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	91,  // 87: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	91,  // 88: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	82,  // 89: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	4,   // 90: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 91: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 92: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 93: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 94: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 95: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 96: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 97: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 98: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 99: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	111, // 100: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 101: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 102: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 103: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 104: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	112, // 105: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 106: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 107: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 108: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 109: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 110: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 111: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 112: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 113: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 114: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 115: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 116: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 117: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 118: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 119: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 120: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 121: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 122: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 123: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 124: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 125: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 126: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 127: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 128: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 129: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	60,  // 130: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	60,  // 131: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	62,  // 132: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 133: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	63,  // 134: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	64,  // 135: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	83,  // 136: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 137: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	113, // 138: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	114, // 139: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	114, // 140: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	115, // 141: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 142: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	80,  // 143: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	116, // 144: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	117, // 145: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 146: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	118, // 147: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	119, // 148: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	120, // 149: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	121, // 150: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	122, // 151: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	123, // 152: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	124, // 153: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 154: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	125, // 155: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 156: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	126, // 157: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	127, // 158: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	128, // 159: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	129, // 160: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	130, // 161: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	131, // 162: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	132, // 163: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 164: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 165: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 166: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 167: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 168: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 169: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 170: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 171: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 172: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 173: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	133, // 174: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 175: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 176: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 177: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 178: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 179: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 180: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 181: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 182: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 183: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 184: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 185: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 186: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 187: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 188: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 189: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 190: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 191: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 192: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 193: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 194: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 195: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	134, // 196: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 197: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 198: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 199: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 200: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 201: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 202: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 203: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 204: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 205: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 206: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 207: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 208: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	66,  // 209: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	84,  // 210: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	135, // 211: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	136, // 212: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	137, // 213: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	137, // 214: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	138, // 215: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 216: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	81,  // 217: warden.v1.Control.Events:output_type -> warden.v1.Event
-	139, // 218: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 219: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 220: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	140, // 221: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	141, // 222: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 223: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	142, // 224: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	143, // 225: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	144, // 226: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	145, // 227: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 228: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 229: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 230: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	146, // 231: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	147, // 232: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 233: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	148, // 234: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	149, // 235: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	150, // 236: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	151, // 237: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	164, // [164:238] is the sub-list for method output_type
-	90,  // [90:164] is the sub-list for method input_type
-	90,  // [90:90] is the sub-list for extension type_name
-	90,  // [90:90] is the sub-list for extension extendee
-	0,   // [0:90] is the sub-list for field type_name
+	80,  // 87: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
+	92,  // 88: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
+	93,  // 89: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	93,  // 90: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	83,  // 91: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	4,   // 92: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 93: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 94: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 95: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 96: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 97: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 98: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 99: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 100: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 101: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	113, // 102: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 103: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 104: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 105: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 106: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	114, // 107: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 108: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 109: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 110: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 111: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 112: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 113: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 114: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 115: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 116: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 117: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 118: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 119: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 120: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 121: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 122: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 123: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 124: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 125: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 126: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 127: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 128: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 129: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 130: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 131: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	60,  // 132: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	60,  // 133: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	62,  // 134: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 135: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	63,  // 136: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	64,  // 137: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	84,  // 138: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 139: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	115, // 140: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	116, // 141: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	116, // 142: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	117, // 143: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 144: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	81,  // 145: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	118, // 146: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	119, // 147: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 148: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	120, // 149: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	121, // 150: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	122, // 151: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	123, // 152: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	124, // 153: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	125, // 154: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	126, // 155: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 156: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	127, // 157: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 158: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	128, // 159: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	129, // 160: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	130, // 161: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	131, // 162: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	132, // 163: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	133, // 164: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	134, // 165: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 166: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 167: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 168: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 169: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 170: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 171: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 172: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 173: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 174: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 175: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	135, // 176: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 177: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 178: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 179: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 180: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 181: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 182: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 183: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 184: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 185: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 186: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 187: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 188: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 189: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 190: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 191: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 192: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 193: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 194: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 195: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 196: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 197: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	136, // 198: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 199: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 200: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 201: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 202: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 203: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 204: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 205: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 206: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 207: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 208: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 209: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 210: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	66,  // 211: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	85,  // 212: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	137, // 213: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	138, // 214: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	139, // 215: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	139, // 216: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	140, // 217: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 218: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	82,  // 219: warden.v1.Control.Events:output_type -> warden.v1.Event
+	141, // 220: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 221: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 222: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	142, // 223: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	143, // 224: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 225: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	144, // 226: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	145, // 227: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	146, // 228: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	147, // 229: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 230: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 231: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 232: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	148, // 233: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	149, // 234: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 235: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	150, // 236: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	151, // 237: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	152, // 238: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	153, // 239: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	166, // [166:240] is the sub-list for method output_type
+	92,  // [92:166] is the sub-list for method input_type
+	92,  // [92:92] is the sub-list for extension type_name
+	92,  // [92:92] is the sub-list for extension extendee
+	0,   // [0:92] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -8665,7 +8764,7 @@ func file_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_control_proto_rawDesc), len(file_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   87,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

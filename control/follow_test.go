@@ -144,3 +144,32 @@ func TestFollowService(t *testing.T) {
 		t.Error("Logs goes on for a minute after the service has ended")
 	}
 }
+
+// TestLogsAwaitNode: a call that does not follow waits for a node that reconnects, and a followed
+// log ends with its period, after the lines that were still on their way.
+func TestLogsAwaitNode(t *testing.T) {
+	box, web := worker("box"), storetest.Service("web", "default")
+	task := storetest.Placed(storetest.Task(web, 1), box.Id)
+	w := newWorld(t, box, web, task)
+	for _, r := range []*api.ControlLogsRequest{{}, {Follow: true, UntilNs: time.Now().Add(time.Second).UnixNano()}} {
+		calls, got := 0, ""
+		w.cluster.relay = func(ctx context.Context, _ string, r *api.LogsRequest, send func(*api.LogChunk) error) error {
+			if r.Follow {
+				<-ctx.Done()
+				return ctx.Err()
+			}
+			for at := range int64(calls) {
+				send(&api.LogChunk{TaskId: task.Id, TimeNs: at + 1, Data: fmt.Append(nil, at+1)})
+			}
+			if calls++; calls <= 3 {
+				return warden.Errorf(warden.CodeUnavailable, "", "no session")
+			}
+			return nil
+		}
+		r.References, r.Tail = []string{"web"}, -1
+		err := w.As(root).Logs(r, &stream[api.LogChunk]{ctx: t.Context(), send: func(c *api.LogChunk) error { got += string(c.Data); return nil }})
+		if err != nil || got != "123" {
+			t.Errorf("Logs(%v) = %q, %v, want 123", r, got, err)
+		}
+	}
+}

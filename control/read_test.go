@@ -274,6 +274,7 @@ func TestLogs(t *testing.T) {
 	if got, err := read(refs(t1.Id[:8]), nil); err != nil || !slices.Equal(got, []string{t1.Id}) {
 		t.Errorf("Logs(task) = %v, %v", got, err)
 	}
+	w.cluster.liveness[box.Id] = api.Liveness_LIVENESS_DOWN
 	w.cluster.logs[t1.Id] = warden.Errorf(warden.CodeUnavailable, "", "no session")
 	if got, err := read(refs("web"), nil); err != nil || !slices.Equal(got, []string{t2.Id}) || notices != "node box has been unreachable: the logs of its tasks are missing\n" {
 		t.Errorf("Logs where one task can't be read = %v, %v, notices %q", got, err, notices)
@@ -298,6 +299,7 @@ func TestLogs(t *testing.T) {
 		{refs(many(1001, "%d")...), warden.CodeInvalid, ""},
 		{refs("nobody"), warden.CodeNotFound, "no service or task"},
 		{refs("idle"), warden.CodeUnavailable, "service ps"},
+		{&api.ControlLogsRequest{References: []string{"web"}, Resume: &api.LogsResume{Tail: -2}}, warden.CodeInvalid, "lines"},
 		{&api.ControlLogsRequest{References: []string{"web"}, Tail: -2}, warden.CodeInvalid, "lines"},
 		{&api.ControlLogsRequest{References: []string{"web"}, Tail: warden.TailLogMax + 1}, warden.CodeInvalid, "lines"},
 	} {

@@ -13,6 +13,9 @@ import (
 	"warden/dockerspec"
 )
 
+// untilGrace is the time that a manager gets for the last lines of a period.
+const untilGrace = 10 * time.Second
+
 // containerLogs sends the output of all tasks that a container has had, oldest first. Following
 // ends with the newest task, as it ends on an engine when the container stops.
 func containerLogs(r engineRequest) error {
@@ -25,10 +28,7 @@ func containerLogs(r engineRequest) error {
 		return err
 	}
 	format.details = false // An engine's details are the attributes that --log-opt selects.
-	until, err := r.logTime("until")
-	if err != nil {
-		return err
-	}
+	until := asked.UntilNs
 	tasks, err := r.tasksOf(c)
 	if err != nil {
 		return err
@@ -38,9 +38,9 @@ func containerLogs(r engineRequest) error {
 	return r.sendLog(format, asked.Follow, func(error) bool { return false }, func(ctx context.Context) iter.Seq2[*api.LogChunk, error] {
 		return func(yield func(*api.LogChunk, error) bool) {
 			reading := ctx
-			if asked.Follow && until != 0 {
+			if asked.Follow && until != 0 { // Older managers do not end the log at that time.
 				var cancel func()
-				reading, cancel = context.WithDeadline(ctx, time.Unix(0, until))
+				reading, cancel = context.WithDeadline(ctx, time.Unix(0, until).Add(untilGrace))
 				defer cancel()
 			}
 			for _, one := range r.logRequests(reading, asked, tasks) {
@@ -66,7 +66,7 @@ func containerLogs(r engineRequest) error {
 func (r engineRequest) logRequests(ctx context.Context, asked *api.ControlLogsRequest, tasks []*api.Task) (all []*api.ControlLogsRequest) {
 	tail := asked.Tail
 	for i, t := range tasks {
-		one := &api.ControlLogsRequest{References: []string{t.GetId()}, Tail: tail, SinceNs: asked.SinceNs}
+		one := &api.ControlLogsRequest{References: []string{t.GetId()}, Tail: tail, SinceNs: asked.SinceNs, UntilNs: asked.UntilNs}
 		if tail > 0 && i < len(tasks)-1 {
 			// The second read reports an error.
 			for chunk, err := range replies(ctx, r.Control.Logs, api.Clone(one)) {

@@ -151,6 +151,7 @@ func TestTheClusterAsOneEngine(t *testing.T) {
 			return nil
 		}
 		for path, want := range map[string]string{"my.job/logs?follow=1": "1234", "my.job/logs?tail=3": "234", "my.job/logs?tail=1": "4", "my.job/logs?until=3": "123",
+			"my.job/logs?until=3&tail=2": "23", "my.job/logs?until=1&tail=1&follow=1": "1", "my.job/logs?since=2&until=3&tail=9": "23",
 			"my.job/logs?until=0": "1234", "my.job/logs?until=99999999999": "1234", "fresh/logs?follow=1": ""} {
 			var out strings.Builder
 			_, err := stdcopy.StdCopy(&out, &out, w.open("GET /containers/"+path+"&stdout=1", nil).Body)

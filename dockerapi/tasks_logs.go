@@ -125,7 +125,9 @@ func (r *request) logsRequest(serviceID string, spec *api.TaskSpec) (format logF
 			asked.Tail = n
 		}
 	}
-	asked.SinceNs, err = r.logTime("since")
+	if asked.SinceNs, err = r.logTime("since"); err == nil {
+		asked.UntilNs, err = r.logTime("until")
+	}
 	return format, asked, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -100,5 +101,64 @@ func TestLogs(t *testing.T) {
 	}
 	if got := m.Ctl("service", "logs", "--raw", "file"); got != want+"\n\xff\x00\n\nend" {
 		t.Errorf("logs --raw = %d bytes, %.50q…, want what was written", len(got), got)
+	}
+}
+
+// TestLogsOutliveManager follows a log while its manager is killed and the next one is stopped.
+func TestLogsOutliveManager(t *testing.T) {
+	t.Parallel()
+	c := newThree(t)
+	w := c.Host("w1")
+	c.m[0].Ctl("zone", "create", "prod")
+	w.Join(c.m[0].Token("worker", "--zone", "prod"), c.m[0])
+	alice := c.m[0].Invite("alice", "--role", "deployer", "--zone", "prod")
+	alice.Ctl("service", "create", "--no-resolve-image", "--name", "count", "host", "sh", "-c",
+		"i=1; while :; do seq $i $((i+2)); i=$((i+3)); sleep 0.2; done")
+	testcluster.AwaitRunning(t, alice, "count", 1)
+	logs := alice.Start("service", "logs", "-f", "--raw", "count")
+	seen := 0
+	goesOn := func() {
+		t.Helper()
+		before := seen
+		testcluster.Until(t, "more lines", func() bool {
+			seen = 0
+			for line := range strings.Lines(logs.Output()) {
+				if n, err := strconv.Atoi(strings.TrimSpace(line)); err == nil {
+					if seen++; n != seen {
+						t.Fatalf("line %d = %d:\n%s", seen, n, logs.Output())
+					}
+				}
+			}
+			return seen > before+30
+		})
+	}
+	goesOn()
+	for i, end := range []func(*testcluster.Host){(*testcluster.Host).Kill, (*testcluster.Host).Stop} {
+		// A context remembers its last manager.
+		name := alice.Line("whoami", "--format", "{{.Manager}}")
+		m := c.m[name[1]-'1']
+		end(m)
+		goesOn()
+		if got := strings.Count(logs.Output(), "has stopped sending the logs"); got <= i {
+			t.Fatalf("%d warnings after the end of %s:\n%s", got, name, logs.Output())
+		}
+		m.Start()
+		testcluster.AwaitCount(t, m, "Reachable", 2, "node", "ls")
+	}
+	logs.Interrupt()
+	if code := logs.Wait(); code != 0 {
+		t.Errorf("service logs -f = exit %d, %s", code, logs.Output())
+	}
+
+	// Lines that were written together have one time, so the period may end after line 6.
+	all := strings.Split(alice.Ctl("service", "logs", "--raw", "-t", "count"), "\n")
+	until, _, _ := strings.Cut(all[5], " ")
+	n := 6
+	for strings.HasPrefix(all[n], until+" ") {
+		n++
+	}
+	want := fmt.Sprintf("%d\n%d\n%d\n%d\n", n-3, n-2, n-1, n)
+	if got := alice.Ctl("service", "logs", "--raw", "--until", until, "--tail", "4", "count"); got != want {
+		t.Errorf("service logs --until --tail 4 = %q, want %q", got, want)
 	}
 }

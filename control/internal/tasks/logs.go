@@ -21,13 +21,15 @@ import (
 // logStreamsMax bounds how many tasks one call reads at once.
 const logStreamsMax = 256
 
-// Timing of followed logs.
+// Timing of logs.
 const (
 	// The backoff before an interrupted log is requested again. It starts short, because a node
 	// also reconnects when it gets a new leaf.
 	logRetryMin = 100 * time.Millisecond
 	logRetryMax = 2 * time.Second
-	logLostFor  = 4 * time.Second // a node is reported after being unreachable for this long
+	// A call that does not follow waits this long for a node that was connected a moment ago.
+	logReconnectFor = 15 * time.Second
+	logLostFor      = 4 * time.Second // a node is reported after being unreachable for this long
 	// logAskFor is the longest that a request to an unreachable node can take. A request that
 	// lasted longer must have had a session.
 	logAskFor = 30 * time.Second
@@ -43,10 +45,15 @@ const readingLogs = "reading logs"
 // Logs streams the logs of tasks and services from their nodes, ordered by timestamp. An unreadable
 // log is reported in a chunk with Notice set. If no log can be read, Logs returns an error.
 // Following a service includes its new tasks, and ends when the service is removed or its tasks
-// have ended for good.
+// have ended for good, or at the end of the period.
 func Logs(ctx context.Context, s *core.Call, r *api.ControlLogsRequest, send func(*api.LogChunk) error) error {
-	if r.Tail < -1 || r.Tail > warden.TailLogMax {
+	if tail := r.GetResume().GetTail(); min(r.Tail, tail) < -1 || max(r.Tail, tail) > warden.TailLogMax {
 		return warden.Errorf(warden.CodeInvalid, readingLogs, "the number of lines is -1 for all, or 0 to %d", warden.TailLogMax)
+	}
+	begun := time.Now()
+	if r.Follow && r.UntilNs != 0 && r.UntilNs < begun.UnixNano() {
+		r = api.Clone(r)
+		r.Follow = false
 	}
 	v := s.Seen()
 	chosen, err := choose(v, r.References)
@@ -64,7 +71,11 @@ func Logs(ctx context.Context, s *core.Call, r *api.ControlLogsRequest, send fun
 		return warden.Wrap(readingLogs, err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	l := &logCall{s: s, r: r, chosen: chosen, merge: newMerge(r.Follow), told: map[string]bool{}}
+	l := &logCall{s: s, r: r, begun: begun, chosen: chosen, merge: newMerge(r.Follow), told: map[string]bool{}}
+	l.states = sync.OnceValue(func() []*api.NodeState {
+		states, _ := s.NodeStates(ctx, s.Seen()) // falls back to local knowledge without a leader
+		return states
+	})
 	defer l.reads.Wait()
 	defer cancel()
 	if r.Follow {
@@ -160,6 +171,8 @@ func (c logChoice) in(v *store.View) []*api.Task {
 type logCall struct {
 	s      *core.Call
 	r      *api.ControlLogsRequest
+	begun  time.Time
+	states func() []*api.NodeState // as they were when the first node did not answer
 	chosen logChoice
 	merge  *merge
 	reads  sync.WaitGroup
@@ -200,10 +213,9 @@ func (l *logCall) readTasks(ctx context.Context) error {
 		out := l.merge.add()
 		l.reads.Go(func() {
 			defer out.end()
-			log := taskLog{id: t.Id, tail: l.r.Tail, since: l.r.SinceNs}
 			done, err := l.s.MayReadLog()
 			if err == nil {
-				err = l.relay(ctx, t, &log, out)
+				err = l.readTask(ctx, t, newTaskLog(t.Id, l.r, l.begun), out)
 				done()
 			}
 			l.mu.Lock()
@@ -217,6 +229,40 @@ func (l *logCall) readTasks(ctx context.Context) error {
 	}
 	l.merge.seal()
 	return nil
+}
+
+// readTask reads the rest of a log that is not followed. It waits for a node that reconnects.
+func (l *logCall) readTask(ctx context.Context, t *api.Task, log *taskLog, out *source) error {
+	var lost time.Time // when the node stopped answering
+	for retry := logRetryMin; ; retry = min(2*retry, logRetryMax/2) {
+		before := log.place.Lines()
+		err := l.relay(ctx, ctx, t, log, out)
+		if code := warden.CodeOf(err); code != warden.CodeUnavailable && code != warden.CodeTimeout || ctx.Err() != nil {
+			return err
+		}
+		if lost.IsZero() {
+			lost = l.lastHeard(t.NodeId)
+		} else if log.place.Lines() > before {
+			lost = time.Now()
+		}
+		if time.Since(lost) > logReconnectFor || !warden.Sleep(ctx, retry) {
+			return err
+		}
+	}
+}
+
+// lastHeard returns when a node that does not answer was last heard from. That is now, unless the
+// node is down or has left.
+func (l *logCall) lastHeard(nodeID string) time.Time {
+	if l.s.Seen().Node(nodeID) == nil {
+		return time.Unix(0, 0)
+	}
+	for _, state := range l.states() {
+		if state.NodeId == nodeID && state.Liveness == api.Liveness_LIVENESS_DOWN {
+			return time.Unix(0, state.SeenNs)
+		}
+	}
+	return time.Now()
 }
 
 // outcome sends notices about the logs that could not be read. If no log could be read, it returns
@@ -285,14 +331,14 @@ func notice(t *api.Task, text string) *api.LogChunk {
 	return &api.LogChunk{TaskId: t.GetId(), NodeId: t.GetNodeId(), TimeNs: time.Now().UnixNano(), Stderr: true, Notice: true, Data: []byte(text)}
 }
 
-// relay reads the log, resuming after the last line that was read.
-func (l *logCall) relay(ctx context.Context, t *api.Task, log *taskLog, out *source) error {
-	r := log.request()
-	r.Reader = l.s.LogReader()
-	return l.s.Cluster.RelayLogs(ctx, t.NodeId, r, func(c *api.LogChunk) error {
-		if c.Notice = false; log.passed(c) { // only this manager may send notices
-			return nil
-		}
+// relay reads the log, resuming after the last line that was read. The request to the node ends
+// with asking, but a line that has arrived is passed on as long as ctx lasts.
+func (l *logCall) relay(ctx, asking context.Context, t *api.Task, log *taskLog, out *source) error {
+	return log.read(func(r *api.LogsRequest, each func(*api.LogChunk) error) error {
+		r.Reader = l.s.LogReader()
+		return l.s.Cluster.RelayLogs(asking, t.NodeId, r, each)
+	}, func(c *api.LogChunk) error {
+		c.Notice = false // only this manager may send notices
 		return out.put(ctx, c)
 	})
 }
@@ -386,21 +432,21 @@ func (l *logCall) followTasks(ctx context.Context) {
 			}
 			known[t.Id] = true
 			l.open.Add(1)
-			log := taskLog{id: t.Id, follow: true, tail: -1, since: l.r.SinceNs}
-			if first {
-				log.tail = l.r.Tail
+			log := newTaskLog(t.Id, l.r, l.begun)
+			if !first {
+				log.begins(0)
 			}
 			out := l.merge.add()
 			l.reads.Go(func() {
 				defer l.open.Add(-1)
 				defer done()
 				defer out.end()
-				l.followTask(ctx, t, &log, out)
+				l.followTask(ctx, t, log, out)
 			})
 		}
 		maps.DeleteFunc(known, func(id string, _ bool) bool { return !there[id] })
 		now := time.Now()
-		if l.over(v, tasks, ended, now) {
+		if l.over(v, tasks, ended, now) || l.r.UntilNs != 0 && l.r.UntilNs < now.UnixNano() {
 			return
 		}
 		if !placed && len(tasks) > 0 && now.Sub(begun) >= logIdleFor {
@@ -448,15 +494,35 @@ func (l *logCall) over(v *store.View, tasks []*api.Task, ended map[string]time.T
 	return true
 }
 
-// followTask reads one task's log until the task ends, resuming whenever its node reconnects.
+// followTask reads one task's log until the task or the period ends.
 func (l *logCall) followTask(ctx context.Context, t *api.Task, log *taskLog, out *source) {
+	period, end := context.WithCancel(ctx)
+	defer end()
+	if log.until != 0 {
+		defer time.AfterFunc(time.Until(time.Unix(0, log.until).Add(lateMax)), end).Stop()
+	}
+	if l.followDuring(ctx, period, t, log, out) || ctx.Err() != nil {
+		return
+	}
+	// Lines of the period may still be on their way.
+	if log.follow = false; log.tail == 0 {
+		log.begins(l.begun.UnixNano())
+	}
+	if err := l.readTask(ctx, t, log, out); err != nil && warden.CodeOf(err) != warden.CodeNotFound {
+		l.tell(ctx, t, l.missing(ctx, t, err))
+	}
+}
+
+// followDuring follows a log, and resumes it whenever its node reconnects. It returns true at the
+// end of the log, and false when period ends.
+func (l *logCall) followDuring(ctx, period context.Context, t *api.Task, log *taskLog, out *source) bool {
 	called := time.Now()
 	lost, retry := time.Time{}, logRetryMin // lost is when the node stopped answering
 	for {
-		begun, before := time.Now(), log.at
-		err := l.relay(ctx, t, log, out)
-		if err == nil || ctx.Err() != nil {
-			return
+		begun, before := time.Now(), log.place.Lines()
+		err := l.relay(ctx, period, t, log, out)
+		if err == nil || period.Err() != nil {
+			return err == nil
 		}
 		now := l.s.Seen().Task(t.Id)
 		if now != nil {
@@ -468,13 +534,13 @@ func (l *logCall) followTask(ctx context.Context, t *api.Task, log *taskLog, out
 			log.begins(0)
 			lost, retry = time.Time{}, min(2*retry, logRetryMax/2)
 		case now == nil && code == warden.CodeNotFound: // it was removed
-			return
+			return true
 		case now != nil && (code == warden.CodeUnavailable || code == warden.CodeTimeout):
 			if log.tail == 0 {
 				log.begins(called.UnixNano())
 			}
 			// In these cases the node was connected until now, so a new outage begins.
-			if lost.IsZero() || log.at != before || time.Since(begun) > logAskFor {
+			if lost.IsZero() || log.place.Lines() != before || time.Since(begun) > logAskFor {
 				lost, retry = time.Now(), logRetryMin
 				l.back(t.NodeId)
 			} else if time.Since(lost) >= logLostFor {
@@ -494,10 +560,10 @@ func (l *logCall) followTask(ctx context.Context, t *api.Task, log *taskLog, out
 		default:
 			l.s.Logger.Warn("failed to follow the log of a task", "task_id", t.Id, "node_id", t.NodeId, "error", err)
 			l.tell(ctx, t, l.missing(ctx, t, err))
-			return
+			return true
 		}
-		if !warden.Sleep(ctx, retry) {
-			return
+		if !warden.Sleep(period, retry) {
+			return false
 		}
 	}
 }

@@ -1,83 +1,121 @@
 package tasks
 
 import (
-	"cmp"
+	"errors"
+	"time"
 
 	"warden/api"
+	"warden/internal/logplace"
 )
 
-// taskLog tracks how far one task's log has been read across reconnects of its node, so that no
-// line is lost or repeated.
+// taskLog selects lines of one task's log, across reconnects of its node. The manager applies the
+// end of the period itself, so that nodes of every version can serve it.
 type taskLog struct {
 	id     string
 	follow bool
 	tail   int64
+	tailAt int64 // if not 0, the tail counts back from this time
 	since  int64 // earlier lines are not wanted
-	// at holds the positions in standard output and standard error. Each stream is ordered by time.
-	at    [2]logMark
-	first int64 // time of the first line that came
+	until  int64 // if not 0, later lines are not wanted
+	drop   int64 // the number of lines after since that come before the tail
+	place  logplace.Place
 }
 
-// request returns a request for the unread part of the log.
-func (l *taskLog) request() *api.LogsRequest {
-	r := &api.LogsRequest{TaskId: l.id, Follow: l.follow, Tail: l.tail, SinceNs: l.since}
-	if l.first == 0 {
-		return r
+// newTaskLog returns the part of a task's log that the request asks for at the time now.
+func newTaskLog(id string, r *api.ControlLogsRequest, now time.Time) *taskLog {
+	l := &taskLog{id: id, follow: r.Follow, tail: r.Tail, since: r.SinceNs, until: r.UntilNs}
+	if r.Resume != nil {
+		l.tail, l.tailAt = r.Resume.Tail, now.UnixNano()-r.Resume.AgeNs
 	}
-	l.since = max(l.since, l.first) // lines that Tail omitted stay omitted
-	r.Tail, r.SinceNs = -1, max(l.since, min(cmp.Or(l.at[0].timeNs, l.since), cmp.Or(l.at[1].timeNs, l.since)))
-	l.at[0].resume()
-	l.at[1].resume()
-	return r
+	if l.until != 0 && l.until < now.UnixNano() && (l.tailAt == 0 || l.until < l.tailAt) {
+		l.tailAt = l.until
+	}
+	if since, known := r.GetResume().GetSinceNs()[id]; known {
+		l.begins(since)
+	} else if l.tail == 0 && l.tailAt != 0 {
+		l.begins(l.tailAt + 1)
+	}
+	return l
 }
 
 // begins drops the tail limit if no line has been read yet, so that all lines from sinceNs on are
 // read. It is for logs that start, or are followed, only from that time.
 func (l *taskLog) begins(sinceNs int64) {
-	if l.first == 0 {
+	if l.place.Lines() == 0 {
 		l.tail, l.since = -1, max(l.since, sinceNs)
 	}
 }
 
-// passed reports whether the line is a duplicate or too old. Otherwise it records the line as read.
-// Older nodes ignore since and send earlier lines.
-func (l *taskLog) passed(c *api.LogChunk) bool {
-	if c.TimeNs < l.since {
-		return true
+// nodeLog makes one request to the task's node.
+type nodeLog func(r *api.LogsRequest, each func(*api.LogChunk) error) error
+
+// read passes the wanted lines that are still unread to put.
+func (l *taskLog) read(node nodeLog, put func(*api.LogChunk) error) error {
+	if l.tail > 0 && l.tailAt != 0 && l.place.Lines() == 0 {
+		if err := l.findTail(node); err != nil {
+			return err
+		}
 	}
-	at := &l.at[0]
-	if c.Stderr {
-		at = &l.at[1]
+	r := &api.LogsRequest{TaskId: l.id, Follow: l.follow, Tail: l.tail, SinceNs: l.since}
+	if from := l.place.Resume(l.tail); from != 0 {
+		r.Tail, r.SinceNs = -1, from
 	}
-	if at.passed(c.TimeNs) {
-		return true
-	}
-	l.first = cmp.Or(l.first, c.TimeNs)
-	return false
+	return within(node, r, l.until, func(c *api.LogChunk) error {
+		if l.place.Passed(c) {
+			return nil
+		}
+		if l.drop > 0 {
+			l.drop--
+			return nil
+		}
+		return put(c)
+	})
 }
 
-// logMark is how far one output of a task was read.
-type logMark struct {
-	timeNs int64 // of the newest line
-	same   int   // number of lines read with that timestamp
-	skip   int   // number of those lines to skip after a resume
+// findTail replaces the tail with a time and a number of lines to drop. A node counts a tail from
+// the end of the log, so findTail reads the log up to tailAt. It keeps no line in memory.
+func (l *taskLog) findTail(node nodeLog) error {
+	type start struct{ timeNs, lines int64 } // a time, and the number of lines since then
+	older, newer, newest := start{timeNs: l.since}, start{timeNs: l.since}, int64(0)
+	err := within(node, &api.LogsRequest{TaskId: l.id, Tail: -1, SinceNs: l.since}, l.tailAt, func(c *api.LogChunk) error {
+		if c.TimeNs > newest && newer.lines >= l.tail {
+			older, newer = newer, start{timeNs: c.TimeNs}
+		}
+		newest = max(newest, c.TimeNs)
+		for _, s := range []*start{&older, &newer} {
+			if c.TimeNs >= s.timeNs {
+				s.lines++
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		l.since, l.drop, l.tail = older.timeNs, max(0, older.lines-l.tail), -1
+	}
+	return err
 }
 
-// resume prepares for the node to resend lines from timeNs or earlier.
-func (m *logMark) resume() { m.skip = m.same }
+// disorderMax is how much later than its time a line is expected in a log. Standard output and
+// standard error are stamped before they take turns at the file.
+const disorderMax = time.Second
 
-func (m *logMark) passed(timeNs int64) bool {
-	switch {
-	case timeNs < m.timeNs && m.skip > 0:
-		return true
-	case timeNs == m.timeNs && m.skip > 0:
-		m.skip--
-		return true
-	case timeNs == m.timeNs:
-		m.same++
-	case timeNs > m.timeNs:
-		m.timeNs, m.same = timeNs, 1
+var errPast = errors.New("the log has passed the end of the period")
+
+// within makes the request, and passes on the lines from r.SinceNs to untilNs, which may be 0 for
+// no end. Older nodes ignore r.SinceNs.
+func within(node nodeLog, r *api.LogsRequest, untilNs int64, each func(*api.LogChunk) error) error {
+	past := false
+	err := node(r, func(c *api.LogChunk) error {
+		if c.TimeNs >= r.SinceNs && (untilNs == 0 || c.TimeNs <= untilNs) {
+			return each(c)
+		}
+		if past = untilNs != 0 && c.TimeNs-int64(disorderMax) > untilNs; past {
+			return errPast
+		}
+		return nil
+	})
+	if past {
+		return nil
 	}
-	m.skip = 0
-	return false
+	return err
 }

@@ -1,35 +1,69 @@
 package tasks
 
 import (
+	"errors"
 	"slices"
 	"testing"
+	"time"
+
+	"pgregory.net/rapid"
 
 	"warden/api"
 )
 
-// TestLogGoesOn: what comes again after a session has ended is left out, and nothing else, also
-// where lines have the same time, or the first ones are gone meanwhile.
-func TestLogGoesOn(t *testing.T) {
-	for name, c := range map[string]struct{ before, again, want []int64 }{
-		"all again":          {[]int64{1, 2, 3}, []int64{1, 2, 3, 4}, []int64{1, 2, 3, 4}},
-		"the same time":      {[]int64{1, 2, 2}, []int64{1, 2, 2, 2, 2, 3}, []int64{1, 2, 2, 2, 2, 3}},
-		"only a tail before": {[]int64{5, 6}, []int64{1, 2, 5, 6, 7}, []int64{5, 6, 7}},
-		"the first are gone": {[]int64{1, 2, 3}, []int64{5, 6}, []int64{1, 2, 3, 5, 6}},
-		"out of order":       {[]int64{1, 3}, []int64{1, 3, 2, 4}, []int64{1, 3, 2, 4}},
-		"nothing new":        {[]int64{1, 2}, []int64{1, 2}, []int64{1, 2}},
-	} {
-		l := taskLog{tail: -1}
-		var got []int64
-		for _, part := range [][]int64{c.before, c.again} {
-			l.request()
-			for _, at := range part {
-				if !l.passed(&api.LogChunk{TimeNs: at}) {
-					got = append(got, at)
-				}
+// TestPeriodAndTail: a reader gets the last lines of the period, each once, however often the node
+// breaks off, and also from a node that ignores since. A resumed call gets the tail before its
+// first start, and all later lines.
+func TestPeriodAndTail(t *testing.T) {
+	const second = int64(time.Second)
+	now := time.Unix(100, 0)
+	rapid.Check(t, func(t *rapid.T) {
+		times := rapid.SliceOfN(rapid.Int64Range(1, 12), 0, 40).Draw(t, "times")
+		slices.Sort(times)
+		r := &api.ControlLogsRequest{Tail: rapid.Int64Range(-1, 12).Draw(t, "tail"),
+			SinceNs: second * rapid.Int64Range(0, 6).Draw(t, "since"), UntilNs: second * rapid.Int64Range(1, 13).Draw(t, "until")}
+		tail, tailAt := r.Tail, r.UntilNs
+		if began := second * rapid.Int64Range(0, 13).Draw(t, "began"); began != 0 {
+			r.Tail, r.Resume, tailAt = -1, &api.LogsResume{Tail: tail, AgeNs: now.UnixNano() - began}, min(tailAt, began)
+		}
+		var log []*api.LogChunk
+		var before, after, got []byte
+		for i, at := range times {
+			c := &api.LogChunk{TimeNs: at * second, Stderr: rapid.Bool().Draw(t, "stderr"), Data: []byte{byte(i)}}
+			switch log = append(log, c); {
+			case c.TimeNs < r.SinceNs || c.TimeNs > r.UntilNs:
+			case c.TimeNs <= tailAt:
+				before = append(before, byte(i))
+			default:
+				after = append(after, byte(i))
 			}
 		}
-		if !slices.Equal(got, c.want) {
-			t.Errorf("%s: sent %v, want %v", name, got, c.want)
+		if tail >= 0 {
+			before = before[max(0, len(before)-int(tail)):]
 		}
-	}
+		breaks, older := rapid.SliceOfN(rapid.IntRange(0, 60), 0, 4).Draw(t, "breaks"), rapid.Bool().Draw(t, "older")
+		node := func(asked *api.LogsRequest, each func(*api.LogChunk) error) error {
+			for _, c := range log {
+				if !older && c.TimeNs < asked.SinceNs {
+					continue
+				}
+				if len(breaks) > 0 {
+					if breaks[0]--; breaks[0] < 0 {
+						breaks = breaks[1:]
+						return errors.New("the session has ended")
+					}
+				}
+				if err := each(c); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		l := newTaskLog("task", r, now)
+		for l.read(node, func(c *api.LogChunk) error { got = append(got, c.Data...); return nil }) != nil {
+		}
+		if want := append(before, after...); !slices.Equal(got, want) {
+			t.Fatalf("read = lines %v, want %v", got, want)
+		}
+	})
 }

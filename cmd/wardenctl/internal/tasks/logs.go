@@ -3,7 +3,6 @@ package tasks
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -28,18 +27,27 @@ to standard error; so are warnings about nodes whose logs cannot be read. A node
 task, unless the service has --log-opt.
 
 With --follow the command prints new lines, including those of tasks that start later. It ends when the service is removed, or
-when its tasks have ended and are not restarted.`,
+when its tasks have ended and are not restarted. In a context, it goes on through another manager if its manager goes away.
+
+With --until, --tail counts back from that time, and --follow ends at that time.`,
 		Example: `  wardenctl service logs --tail 100 web
   wardenctl service logs -f --since 10m web
+  wardenctl service logs --until 2026-01-31T03:00:00Z --tail 50 web
   wardenctl service logs --raw report >report.csv`,
 		Args:              opt.Takes(1, -1),
 		ValidArgsFunction: c.Names(api.Kind_KIND_SERVICE),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := cli.CheckPeriod(request.GetSinceNs(), request.GetUntilNs()); err != nil {
+				return err
+			}
 			wrap := c.With
 			if request.GetFollow() {
 				wrap = c.Streaming
 			}
 			return wrap(func(ctx context.Context, d *cli.Daemon, args []string) error {
+				if err := d.NeedsIf(ctx, request.GetUntilNs() != 0, warden.LogsUntilVersion, "--until"); err != nil {
+					return err
+				}
 				request.References = args
 				return copyLogs(c, ctx, d, request, show)
 			})(cmd, args)
@@ -49,8 +57,7 @@ when its tasks have ended and are not restarted.`,
 	flags.BoolVarP(&request.Follow, "follow", "f", false, "keep printing new lines, also of new tasks, until Ctrl-C")
 	flags.VarP(&opt.Parsed[int64]{Value: &request.Tail, Kind: "N|all", Parse: opt.ParseTail}, "tail", "n",
 		"start with the last N lines of each task (default all)")
-	opt.Var(flags, &request.SinceNs, "since", "time", `show only lines since a time, such as "2026-01-31T13:23:37Z", or of the last "42m"`,
-		func(s string) (int64, error) { return opt.ParseSince(s, time.Now()) })
+	cli.PeriodFlags(flags, "only lines", &request.SinceNs, &request.UntilNs)
 	flags.BoolVarP(&show.timestamps, "timestamps", "t", false, "show the time of each line")
 	flags.BoolVar(&show.details, "details", false, "show the labels of the task that wrote a line (--container-label)")
 	flags.BoolVar(&show.raw, "raw", false, "print the output of the tasks unchanged, without task names")
@@ -65,38 +72,28 @@ type logFlags struct{ timestamps, details, raw, noResolve, noTrunc, noTaskIDs bo
 
 // copyLogs prints lines until the stream ends.
 func copyLogs(c *cli.Run, ctx context.Context, d *cli.Daemon, request *api.ControlLogsRequest, show logFlags) error {
-	stream, err := d.Control.Logs(ctx, request)
-	if err != nil {
+	p := logPrinter{logFlags: show, stdout: c.Stdout, stderr: c.Stderr, origin: (&origins{logFlags: show, d: d, known: map[string]origin{}}).of}
+	warn := func(text string) error {
+		err := p.breakLine()
+		if err == nil {
+			c.Warn("%s", text)
+		}
 		return err
 	}
-	p := logPrinter{logFlags: show, stdout: c.Stdout, stderr: c.Stderr, origin: (&origins{logFlags: show, d: d, known: map[string]origin{}}).of}
-	for {
-		chunk, err := stream.Recv()
-		if err != nil {
-			if errors.Is(err, io.EOF) {
-				err = nil
-			}
-			return cmp.Or(p.breakLine(), err)
-		}
+	r := logReader{d: d, request: request, warn: warn, each: func(chunk *api.LogChunk) error {
 		switch {
 		case chunk.GetNotice():
-			if err := p.breakLine(); err != nil {
-				return err
-			}
-			c.Warn("%s", chunk.GetData())
-			continue
-		case chunk.GetTimeNs() < request.GetSinceNs(): // older managers ignore SinceNs
-			continue
+			return warn(string(chunk.GetData()))
 		case show.raw && chunk.GetEnd() == api.LineEnd_LINE_END_UNKNOWN && !p.unsure:
 			p.unsure = true
 			c.Warn("the output of task %s may have missing or extra newlines: "+
 				"the version of Warden or Docker Engine on its node does not record the end of the last line and of lines over %d KiB",
 				chunk.GetTaskId(), warden.LogLineMax>>10)
 		}
-		if err := p.print(ctx, chunk); err != nil {
-			return err
-		}
-	}
+		return p.print(ctx, chunk)
+	}}
+	err := r.read(ctx)
+	return cmp.Or(p.breakLine(), err)
 }
 
 // logPrinter prints the lines of several tasks.

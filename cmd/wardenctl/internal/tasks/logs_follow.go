@@ -1,0 +1,118 @@
+package tasks
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/internal/logplace"
+)
+
+// Bounds for following logs through another manager.
+const (
+	resumePause = 500 * time.Millisecond
+	resumeFor   = 2 * time.Minute // how long the managers may be away
+	// A call that has lasted settledAfter was being served, even if no task has printed a line.
+	settledAfter = 30 * time.Second
+	// placesMax bounds the request. For further tasks, the manager only repeats more lines.
+	placesMax = 1024
+)
+
+// logReader reads logs from the managers.
+type logReader struct {
+	d       *cli.Daemon
+	request *api.ControlLogsRequest
+	each    func(*api.LogChunk) error
+	warn    func(text string) error
+
+	places map[string]*logplace.Place // by task ID
+	lines  int                        // that were passed to each
+	failed error                      // of each
+}
+
+// read passes each line and notice to r.each. In a context, a followed log goes on through another
+// manager if its manager goes away. A socket leads to no other manager.
+func (r *logReader) read(ctx context.Context) error {
+	r.places = map[string]*logplace.Place{}
+	if !r.request.GetFollow() || r.d.Remote == nil {
+		return r.call(ctx, r.request)
+	}
+	began := time.Now().Round(0) // The monotonic clock stands still while a laptop sleeps.
+	if _, err := r.d.Remote.Connect(ctx); err != nil {
+		return err
+	}
+	var lost time.Time // when the present outage began
+	for request := r.request; ; request = r.rest(time.Since(began)) {
+		called, before, address := time.Now(), r.lines, r.d.Remote.Address()
+		err := r.call(ctx, request)
+		if r.failed != nil || !cli.Lost(err) || ctx.Err() != nil {
+			return err
+		}
+		if lost.IsZero() || r.lines > before || time.Since(called) > settledAfter {
+			lost = time.Now()
+			if err := r.warn("the manager at " + address + " has stopped sending the logs: they continue when a manager answers"); err != nil {
+				return err
+			}
+		}
+		for connected := false; !connected; connected = err == nil {
+			if !cli.Lost(err) || time.Since(lost) > resumeFor || !warden.Sleep(ctx, resumePause) {
+				return err
+			}
+			_, err = r.d.Remote.Connect(ctx)
+		}
+	}
+}
+
+// call makes one call, and leaves out the lines that an earlier call has brought.
+func (r *logReader) call(ctx context.Context, request *api.ControlLogsRequest) error {
+	stream, err := r.d.Control.Logs(ctx, request)
+	if err != nil {
+		return err
+	}
+	for {
+		chunk, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if !chunk.GetNotice() {
+			id := chunk.GetTaskId()
+			if r.places[id] == nil {
+				r.places[id] = new(logplace.Place)
+			}
+			// Older managers ignore SinceNs.
+			if chunk.GetTimeNs() < request.GetSinceNs() || r.places[id].Passed(chunk) {
+				continue
+			}
+			r.lines++
+		}
+		if r.failed = r.each(chunk); r.failed != nil {
+			return r.failed
+		}
+	}
+}
+
+// rest returns the request for what is still unread. age is the time since the first call.
+func (r *logReader) rest(age time.Duration) *api.ControlLogsRequest {
+	since := map[string]int64{}
+	for id, place := range r.places {
+		if ns := place.Resume(r.request.GetTail()); ns != 0 {
+			since[id] = ns
+		}
+	}
+	newest := slices.SortedFunc(maps.Keys(since), func(a, b string) int { return cmp.Compare(since[b], since[a]) })
+	for _, id := range newest[min(len(newest), placesMax):] {
+		delete(since, id)
+	}
+	request := api.Clone(r.request)
+	request.Tail, request.Resume = -1, &api.LogsResume{AgeNs: int64(max(0, age)), Tail: r.request.GetTail(), SinceNs: since}
+	return request
+}
