@@ -167,7 +167,10 @@ func TestLogsAwaitNode(t *testing.T) {
 			return nil
 		}
 		r.References, r.Tail = []string{"web"}, -1
-		err := w.As(root).Logs(r, &stream[api.LogChunk]{ctx: t.Context(), send: func(c *api.LogChunk) error { got += string(c.Data); return nil }})
+		err := w.As(root).Logs(r, &stream[api.LogChunk]{ctx: t.Context(), send: func(c *api.LogChunk) error {
+			got += string(c.Data)
+			return nil
+		}})
 		if err != nil || got != "123" {
 			t.Errorf("Logs(%v) = %q, %v, want 123", r, got, err)
 		}

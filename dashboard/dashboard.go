@@ -24,7 +24,7 @@ import (
 )
 
 // Reader is the part of api.ControlClient that the dashboard calls. None of these calls changes
-// anything.
+// anything. A page shows logs and usage only if the Reader also has the calls Logs and Usage.
 type Reader interface {
 	WhoAmI(context.Context, *api.WhoAmIRequest, ...grpc.CallOption) (*api.WhoAmIReply, error)
 	Status(context.Context, *api.StatusRequest, ...grpc.CallOption) (*api.StatusReply, error)
@@ -52,6 +52,7 @@ type Server struct {
 	keys    keys
 	board   *board
 	streams chan struct{} // semaphore for open streams
+	relays  chan struct{} // semaphore for questions that wait for a manager
 }
 
 // New returns a Server. It makes no call before Serve.
@@ -59,7 +60,7 @@ func New(cfg Config) *Server {
 	if cfg.Explain == nil {
 		cfg.Explain = func(_ context.Context, err error) error { return api.FromError(err) }
 	}
-	return &Server{cfg: cfg, board: newBoard(), streams: make(chan struct{}, streamsMax)}
+	return &Server{cfg: cfg, board: newBoard(), streams: make(chan struct{}, streamsMax), relays: make(chan struct{}, relaysMax)}
 }
 
 var purpose = plainhttp.Purpose{Name: "the dashboard"}

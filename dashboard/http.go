@@ -2,7 +2,9 @@ package dashboard
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"embed"
+	"encoding/base64"
 	"encoding/json"
 	"net/http"
 	"net/netip"
@@ -26,7 +28,8 @@ var contentTypes = map[string]string{
 
 // headers are part of every answer.
 var headers = map[string]string{
-	"Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; worker-src 'none'; " +
+	"Content-Security-Policy": "default-src 'none'; script-src 'self' " + inlineScript() + "; style-src 'self'; img-src 'self'; " +
+		"connect-src 'self'; worker-src 'none'; " +
 		"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
 	"Cache-Control":                "no-store",
 	"Cross-Origin-Embedder-Policy": "require-corp",
@@ -38,6 +41,16 @@ var headers = map[string]string{
 	"X-Frame-Options":              "DENY",
 }
 
+// inlineScript returns the source expression that allows the one script inside index.html. A
+// browser hashes the script with its line ends normalized.
+func inlineScript() string {
+	index, _ := page.ReadFile("page/index.html") // The file is embedded.
+	_, script, _ := strings.Cut(strings.ReplaceAll(string(index), "\r\n", "\n"), "<script>")
+	script, _, _ = strings.Cut(script, "</script>")
+	sum := sha256.Sum256([]byte(script))
+	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
+}
+
 const newAddressHint = "press Enter in the terminal of `wardenctl dashboard` for a new address"
 
 func (s *Server) handler() http.Handler {
@@ -46,6 +59,10 @@ func (s *Server) handler() http.Handler {
 	mux.HandleFunc("POST /api/session", s.openSession)
 	mux.HandleFunc("GET /api/stream", s.inSession(s.serveStream))
 	mux.HandleFunc("GET /api/theft", s.inSession(s.serveTheft))
+	mux.HandleFunc("GET /api/history", s.aboutService(serveHistory))
+	// It adds a record to the audit log.
+	mux.HandleFunc("GET /api/usage", s.aboutService(s.serveUsage))
+	mux.HandleFunc("POST /api/log", s.aboutService(s.serveLog))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for name, value := range headers {
 			w.Header().Set(name, value)

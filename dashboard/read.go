@@ -24,11 +24,11 @@ type records struct {
 	networks map[string]*api.Network
 	secrets  map[string]*api.Secret
 	configs  map[string]*api.Secret
-	volumes  map[string]*api.Volume
 
 	zones     []*api.Zone
 	tokens    []*api.Token
 	operators []*api.Operator
+	volumes   []*api.Line
 
 	tasks     map[string][]*api.Line        // by service ID, in the order of api.CompareTasks
 	oldSpecs  map[specKey]*api.TaskSpec     // see specOf
@@ -71,7 +71,9 @@ func (r *reader) read(ctx context.Context, c changes) (err error) {
 	if r.status.GetNodeId() != r.me.GetNodeId() {
 		return errAgain
 	}
-	for _, read := range []func(context.Context, changes) error{r.readQuiet, r.readNodes, r.readLists, r.readServices, r.readVersions, r.readAudit} {
+	for _, read := range []func(context.Context, changes) error{
+		r.readQuiet, r.readNodes, r.readLists, r.readServices, r.readVolumes, r.readVersions, r.readAudit,
+	} {
 		if err := read(ctx, c); err != nil {
 			return err
 		}
@@ -195,9 +197,6 @@ func (r *reader) readLists(ctx context.Context, c changes) (err error) {
 	}
 	if err == nil {
 		err = refresh(ctx, r, c, api.Kind_KIND_CONFIG, (*api.Object).GetConfig, &r.configs)
-	}
-	if err == nil {
-		err = refresh(ctx, r, c, api.Kind_KIND_VOLUME, (*api.Object).GetVolume, &r.volumes)
 	}
 	return err
 }

@@ -42,6 +42,7 @@ func (s *scene) tables() map[string]map[string]any {
 		tableTasks:    tasks,
 		tableServices: rowsOf(services, func(row serviceRow) any { return row }),
 		tableNetworks: rowsOf(s.networks, s.networkRow),
+		tableVolumes:  s.volumeRows(),
 		tableFindings: s.findingRows(services),
 		tableExpiries: s.expiryRows(),
 		tableSecrets:  s.secretRows(),

@@ -24,13 +24,25 @@ func (s *scene) serviceRows() (services map[string]serviceRow, tasks map[string]
 		for i, l := range lines {
 			if t := taskOf(l); t.GetDesiredState() == api.TaskState_TASK_RUNNING && !s.hasExited(t) || t.Holds() {
 				tasks[t.GetId()] = taskRow{
-					Service: t.GetServiceId(), Node: t.GetNodeId(), Slot: t.GetSlot(), State: t.ShownState(),
+					Service: t.GetServiceId(), Node: t.GetNodeId(), Slot: t.GetSlot(), State: stateOf(t),
 					Stopping: t.GetDesiredState() != api.TaskState_TASK_RUNNING, Outdated: l.Current != nil && !l.GetCurrent(), Why: whyNotRunning(lines[i:]),
 				}
 			}
 		}
 	}
 	return services, tasks
+}
+
+// stateOf returns the state of a task, such as "pending" or "running". A task that waits out its
+// restart delay does not lack a node. It is "restarting" after a failure, and otherwise "resting".
+func stateOf(t *api.Task) string {
+	switch st := t.GetStatus(); {
+	case t.GetNodeId() != "" || t.GetStartAfterNs() == 0 || st.GetReasonClass() != "" || st.GetState().Ended():
+		return t.ShownState()
+	case t.GetRestarts() > 0:
+		return "restarting"
+	}
+	return "resting"
 }
 
 // isContainer reports whether the service is a container of `docker run`.
@@ -49,7 +61,7 @@ func (s *scene) serviceRow(sv *api.Service) serviceRow {
 	spec := sv.GetSpec()
 	row := serviceRow{
 		Name: spec.GetName(), Zone: spec.GetTask().GetZone(), Stack: spec.GetLabels()[dockerspec.StackLabel], Image: spec.GetTask().GetImage(),
-		Mode: strings.ReplaceAll(spec.GetMode().Word(), "-", " "), Wanted: sv.Wanted(), Rounds: s.roundsOf(sv),
+		Mode: strings.ReplaceAll(spec.GetMode().Word(), "-", " "), Wanted: sv.Wanted(), Rounds: s.roundsOf(sv), LogHidden: !s.mayReadLog(sv),
 	}
 	if isContainer(sv) {
 		row.Mode = "container"
@@ -78,7 +90,7 @@ func (s *scene) serviceRow(sv *api.Service) serviceRow {
 		case state == api.TaskState_TASK_COMPLETE:
 			row.Done++
 		default:
-			waits[waitRow{State: t.ShownState(), Why: whyNotRunning(lines[i:])}]++
+			waits[waitRow{State: stateOf(t), Why: whyNotRunning(lines[i:])}]++
 		}
 	}
 	for w, n := range waits {

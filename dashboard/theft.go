@@ -143,8 +143,8 @@ func (s *scene) addStolenData(t *theft) {
 			reachable[id] = true
 		}
 	}
-	for _, v := range s.volumes {
-		if v.GetNodeId() == t.Node {
+	for _, l := range s.volumes {
+		if v := l.GetObject().GetVolume(); v.GetNodeId() == t.Node {
 			t.Volumes = append(t.Volumes, v.GetName())
 		}
 	}

@@ -24,6 +24,7 @@ const (
 	tableTasks    = "tasks"    // ID: taskRow
 	tableServices = "services" // ID: serviceRow
 	tableNetworks = "networks" // ID: networkRow
+	tableVolumes  = "volumes"  // any text: volumeRow
 	tableFindings = "findings" // any text: findingRow
 	tableExpiries = "expiries" // any text: expiryRow
 	tableSecrets  = "secrets"  // ID: secretRow
@@ -102,9 +103,9 @@ type nodeRow struct {
 // taskRow is a task that should run or has not ended yet.
 type taskRow struct {
 	Service  string `json:"service"`        // a key of tableServices, unless the service is gone
-	Node     string `json:"node,omitempty"` // empty while the task waits for a node
+	Node     string `json:"node,omitempty"` // empty until the task is placed
 	Slot     uint64 `json:"slot,omitempty"`
-	State    string `json:"state"` // "pending", "preparing", "running", "failed" and so on
+	State    string `json:"state"` // see stateOf
 	Stopping bool   `json:"stopping,omitempty"`
 	Outdated bool   `json:"outdated,omitempty"` // An update will replace the task.
 	Why      string `json:"why,omitempty"`      // why the task does not run
@@ -124,6 +125,8 @@ type serviceRow struct {
 	Waits   []waitRow  `json:"waits,omitempty"`
 	// absent unless the job has a schedule or makes secrets
 	Rounds *roundsRow `json:"rounds,omitempty"`
+	// The operator's role may not read the service's log.
+	LogHidden bool `json:"logHidden,omitempty"`
 
 	// Two services can call each other if their Networks have a key in common. Anybody who reaches
 	// a node can call the service's Ports, or any of its ports if Net is "host". Egress says
@@ -178,6 +181,17 @@ type networkRow struct {
 	Internal bool     `json:"internal,omitempty"`
 	// It may have members in zones that the role hides.
 	Partial bool `json:"partial,omitempty"`
+}
+
+type volumeRow struct {
+	Name     string   `json:"name"`
+	Node     string   `json:"node,omitempty"` // empty if the volume is lost
+	Zone     string   `json:"zone"`
+	Stack    string   `json:"stack,omitempty"`
+	State    string   `json:"state"`         // "used", "unused", "removing", "claimed" or "lost"
+	Why      string   `json:"why,omitempty"` // how the volume was lost
+	Created  int64    `json:"created,omitempty"`
+	Services []string `json:"services,omitempty"` // keys of tableServices
 }
 
 // findingRow is something that is unwell, or a weakness. Text may have commands between backticks.
@@ -268,6 +282,60 @@ type stolenSecret struct {
 	Removed  bool     `json:"removed,omitempty"`  // The secret has been removed since.
 	First    int64    `json:"first,omitempty"`
 	Last     int64    `json:"last,omitempty"`
+}
+
+// history holds the tasks of a service that have ended, newest first.
+type history struct {
+	Tasks []endedTask `json:"tasks,omitempty"`
+	More  int         `json:"more,omitempty"` // the number of older ones
+}
+
+type endedTask struct {
+	Key     string `json:"key"` // the ID
+	Node    string `json:"node,omitempty"`
+	Slot    uint64 `json:"slot,omitempty"`
+	State   string `json:"state"`
+	Why     string `json:"why,omitempty"`     // why the task has failed
+	Started int64  `json:"started,omitempty"` // 0 if the task never ran
+	Ended   int64  `json:"ended"`
+}
+
+// usage is one sample of a service's running tasks.
+type usage struct {
+	Tasks map[string]taskUsage `json:"tasks,omitempty"` // by ID
+	// which nodes have given no figures, and why
+	Notices []string `json:"notices,omitempty"`
+}
+
+// taskUsage has the figures of api.TaskUsage. Here, a missing figure is unknown and not 0.
+type taskUsage struct {
+	Read      int64   `json:"read"` // on the node's clock
+	Memory    *uint64 `json:"memory,omitempty"`
+	Limit     *uint64 `json:"limit,omitempty"`
+	Processes *uint64 `json:"processes,omitempty"` // with threads
+	Kills     uint64  `json:"kills,omitempty"`
+
+	// The page computes rates from these counters of nanoseconds and bytes.
+	CPU         *uint64 `json:"cpu,omitempty"`
+	DiskRead    *uint64 `json:"diskRead,omitempty"`
+	DiskWritten *uint64 `json:"diskWritten,omitempty"`
+	Received    *uint64 `json:"received,omitempty"`
+	Sent        *uint64 `json:"sent,omitempty"`
+}
+
+// logEnd is the end of a service's log. It may hold anything that a task has printed.
+type logEnd struct {
+	Read    int64     `json:"read"`
+	Lines   []logLine `json:"lines,omitempty"`   // oldest first
+	Notices []string  `json:"notices,omitempty"` // what is missing, and why
+}
+
+type logLine struct {
+	Time int64 `json:"time"`
+	// such as "web.1"; empty for a task that is newer than the rows
+	Task   string `json:"task,omitempty"`
+	Stderr bool   `json:"stderr,omitempty"`
+	Text   string `json:"text,omitempty"`
 }
 
 // refusal is the body of every answer with an error status.

@@ -6,6 +6,7 @@ import { apply, clear, now } from './model.js';
 import { redraw } from './redraw.js';
 
 const SILENCE = 25_000; // wardenctl sends a heartbeat at least every 10 seconds.
+const PATIENCE = 70_000; // wardenctl waits a minute for a manager.
 const LONGEST_PAUSE = 5_000;
 
 // link is { state, since, text, hint }. To the states in dashboard/wire.go, the page adds
@@ -21,11 +22,15 @@ export async function connect(code) {
   attempts.abort();
   const { signal } = (attempts = new AbortController());
   session ??= storage((s) => s.getItem('session'));
+  // The page may load itself again before it has used the code.
+  code ??= storage((s) => s.getItem('code'));
+  if (code) storage((s) => s.setItem('code', code));
 
   for (let pause = 250; !signal.aborted; pause = Math.min(2 * pause, LONGEST_PAUSE)) {
     try {
       if (code) await redeem(code, signal);
       code = null;
+      storage((s) => s.removeItem('code'));
       if (!session) return setLink({ state: 'signed-out' });
       await follow(signal, () => { pause = 250; });
     } catch (error) {
@@ -38,9 +43,13 @@ export async function connect(code) {
   }
 }
 
-// get returns the answer to a request in the session. An error from wardenctl has a `status`.
-export async function get(path) {
-  return (await request('GET', path, session, AbortSignal.timeout(SILENCE))).json();
+// get and post return the answer to a request in the session. An error from wardenctl has a
+// `status`.
+export const get = (path) => answer('GET', path);
+export const post = (path) => answer('POST', path);
+
+async function answer(method, path) {
+  return (await request(method, path, session, AbortSignal.timeout(PATIENCE))).json();
 }
 
 async function redeem(code, signal) {
@@ -95,7 +104,7 @@ async function request(method, path, bearer, signal) {
 
 function signOut(state) {
   session = null;
-  storage((s) => s.removeItem('session'));
+  storage((s) => s.clear());
   clear();
   setLink({ state });
 }

@@ -1,6 +1,7 @@
 // Draws the view that the URL's fragment names, and handles navigation and the filter.
 
 import './start.js';
+import { beginDrawing } from './answers.js';
 import { forgetBlocks } from './blocks.js';
 import { patch } from './dom.js';
 import { drawFrame } from './frame.js';
@@ -20,6 +21,7 @@ const positions = new Map();
 function draw() {
   const at = route();
   const view = viewNamed(at.view);
+  beginDrawing(Boolean(cluster()));
   const page = cluster() ? view.draw({ ...at, matches: matcher(at.filter) }) : withoutData();
   const focused = document.activeElement;
 

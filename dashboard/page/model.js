@@ -2,7 +2,7 @@
 // describes the rows. Each row gets its key as the field `key`.
 
 const NAMES = [
-  'cluster', 'zones', 'nodes', 'tasks', 'services', 'networks', 'findings', 'expiries', 'secrets', 'audit',
+  'cluster', 'zones', 'nodes', 'tasks', 'services', 'networks', 'volumes', 'findings', 'expiries', 'secrets', 'audit',
 ];
 
 // tables has a Map from keys to rows for each table.
@@ -59,6 +59,7 @@ const sorted = (table, order) => derived(() => [...table.values()].sort(order));
 export const zones = sorted(tables.zones, byName);
 export const nodes = sorted(tables.nodes, (a, b) => compare(a.role, b.role) || byName(a, b));
 export const services = sorted(tables.services, byName);
+export const volumes = sorted(tables.volumes, byName);
 export const findings = sorted(tables.findings, (a, b) => a.order - b.order || compare(a.text, b.text));
 export const expiries = sorted(tables.expiries, (a, b) => a.expires - b.expires || byName(a, b));
 export const secrets = sorted(tables.secrets, (a, b) => a.changed - b.changed || byName(a, b));
@@ -92,6 +93,7 @@ export const tasksOn = index(tasks, (task) => [task.node ?? '']); // '' has the 
 export const tasksOf = index(tasks, (task) => [task.service]);
 export const secretsOn = index(secrets, (secret) => secret.nodes);
 export const secretsOf = index(secrets, (secret) => secret.services);
+export const volumesOf = index(volumes, (volume) => volume.services);
 export const membersOf = index(services, (service) => service.networks);
 export const findingsAbout = index(findings, (finding) => [finding.node, finding.service].filter(Boolean));
 

@@ -35,6 +35,8 @@ export const serviceLink = ({ key, name: text }) =>
 export const secretLink = (secret) =>
   h('a', { key: secret.key, href: href('secrets', secret.key) }, name(secret.name));
 
+export const stackLink = (stack) => h('a', { href: href('stacks', stack) }, name(stack));
+
 export const onward = (to, text) => h('a.onward', { href: to }, text, icon('arrow'));
 
 // several shows the first rows of a list, and counts the others. `to` is where all rows are shown.
@@ -73,6 +75,10 @@ export const empty = (symbol, title, ...content) =>
 
 export const noMatch = (filter) =>
   empty('search', 'Nothing matches the filter', h('p', 'No entry of this view contains “', name(filter), '”.'));
+
+// remarks says what is missing from a panel. The texts may quote a node.
+export const remarks = (texts) =>
+  h('div.remarks', { role: 'status' }, texts.map((text) => h('p', icon('warn'), name(text))));
 
 // gone stands in for an object that a link names, but that has no row.
 export const gone = (kind) => ({

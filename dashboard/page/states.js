@@ -35,8 +35,8 @@ export const managerState = (manager) =>
 export function taskState(task) {
   if (task.stopping) return state('idle', 'Stopping');
   if (task.state === 'running') return state('good', 'Running');
-  if (task.state === 'complete') return state('idle', 'Complete');
-  if (['failed', 'rejected', 'orphaned'].includes(task.state)) return state('bad', capital(task.state));
+  if (['complete', 'shutdown', 'resting'].includes(task.state)) return state('idle', capital(task.state));
+  if (['failed', 'rejected', 'orphaned', 'restarting'].includes(task.state)) return state('bad', capital(task.state));
   return state(task.node && task.state !== 'unknown' ? 'busy' : 'warn', capital(task.state));
 }
 
@@ -56,7 +56,16 @@ export function serviceState({ update, rounds, waits, mode, wanted = 0, running 
   if (!wanted) return state('idle', mode === 'container' ? 'Stopped' : 'No tasks');
   if (running + done >= wanted) return state('good', undone ? 'Running after a rollback' : 'Running');
   if (!waits?.some((wait) => wait.why)) return state('busy', mode.endsWith('job') ? 'In progress' : 'Starting');
-  return running ? state('warn', 'Degraded') : state('bad', 'Not running');
+  if (running) return state('warn', 'Degraded');
+  return state('bad', waits.some((wait) => wait.state === 'restarting') ? 'Keeps failing' : 'Not running');
+}
+
+export function volumeState(volume, node) {
+  if (volume.state === 'lost') return state('bad', 'Lost');
+  if (volume.state === 'removing') return state('busy', 'Being removed');
+  if (node?.state === 'down') return state('bad', 'Its node is down');
+  if (volume.state === 'claimed') return state('warn', 'Claimed');
+  return volume.state === 'used' ? state('good', 'In use') : state('idle', 'Unused');
 }
 
 export function expiryState({ expires, warn, renews }) {

@@ -17,7 +17,9 @@ import { reachView } from './views/reach.js';
 import { secretView, secretsView } from './views/secrets.js';
 import { serviceView } from './views/service.js';
 import { servicesView } from './views/services.js';
+import { stackView, stacksView } from './views/stacks.js';
 import { targetsView, theftView } from './views/theft.js';
+import { volumesView } from './views/volumes.js';
 
 const either = (all, one) => (at) => (at.id ? one(at) : all(at));
 
@@ -25,6 +27,8 @@ export const VIEWS = [
   { group: 'Cluster', name: 'overview', label: 'Overview', draw: overview },
   { group: 'Cluster', name: 'nodes', label: 'Nodes', draw: either(nodesView, nodeView) },
   { group: 'Cluster', name: 'services', label: 'Services', draw: either(servicesView, serviceView) },
+  { group: 'Cluster', name: 'stacks', label: 'Stacks', draw: either(stacksView, stackView) },
+  { group: 'Cluster', name: 'volumes', label: 'Volumes', draw: volumesView },
   { group: 'Security', name: 'expiry', label: 'Certificates', draw: expiryView },
   { group: 'Security', name: 'secrets', label: 'Secrets', draw: either(secretsView, secretView) },
   { group: 'Security', name: 'theft', label: 'Exposure', draw: either(targetsView, theftView) },

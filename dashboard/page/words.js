@@ -4,6 +4,8 @@ import { now } from './model.js';
 
 const numbers = new Intl.NumberFormat('en');
 const dates = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeStyle: 'short' });
+const days = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium' });
+const clocks = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 
 export const number = (n = 0) => numbers.format(n);
 
@@ -18,8 +20,10 @@ export function sentence(text) {
   return /[.!?]$/.test(text) ? start : `${start}.`;
 }
 
-// date is in the browser's time zone.
+// date, day and clock are in the browser's time zone.
 export const date = (time) => dates.format(time);
+export const day = (time) => days.format(time);
+export const clock = (time) => clocks.format(time);
 
 const MINUTE = 60_000;
 export const DAY = 24 * 60 * MINUTE;
@@ -40,6 +44,6 @@ export function relative(time) {
 }
 
 export function bytes(n) {
-  const power = Math.min(Math.floor(Math.log2(n) / 10), 4);
+  const power = Math.min(Math.floor(Math.log2(Math.max(n, 1)) / 10), 4);
   return `${number(Number((n / 1024 ** power).toFixed(1)))} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
 }

@@ -70,6 +70,8 @@ func TestDashboard(t *testing.T) {
 	t.Run("ZonedViewer", s.zonedViewer)
 	t.Run("Live", s.live)
 	t.Run("Rounds", s.rounds)
+	t.Run("Stack", s.stack)
+	t.Run("LoadsAgain", s.loadsAgain)
 	t.Run("Outages", s.outages)
 }
 
@@ -192,6 +194,25 @@ func (s *story) typedText(t *testing.T) {
 	p.holds(`(() => { try { document.body.innerHTML = '<b>' } catch { return true } })()`)
 }
 
+// checkReadable checks the contrast, the width, and the names for screen readers.
+func (p *tab) checkReadable(view string, width int) {
+	p.t.Helper()
+	p.settle()
+	if faint := eval[[]string](p, p.script("contrast.js")); len(faint) > 0 {
+		p.t.Errorf("%s at %d px has texts with too little contrast: %q", view, width, faint)
+	}
+	if got := eval[int](p, `() => document.documentElement.scrollWidth`); got > width {
+		p.t.Errorf("%s is %d px wide, want at most %d", view, got, width)
+	}
+	for _, n := range call(p, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{}).Nodes {
+		named := []string{`"link"`, `"button"`, `"searchbox"`, `"table"`, `"heading"`, `"image"`}
+		needsName := !n.Ignored && slices.Contains(named, string(n.Role.Value))
+		if needsName && (n.Name == nil || string(n.Name.Value) == `""`) {
+			p.t.Errorf("%s at %d px has a %s without a name for screen readers", view, width, n.Role.Value)
+		}
+	}
+}
+
 // readable checks each view in the light on a laptop, and in the dark on a phone.
 func (s *story) readable(t *testing.T) {
 	p := open(t, s.dashboard)
@@ -203,18 +224,7 @@ func (s *story) readable(t *testing.T) {
 			if strings.HasPrefix(view, "theft/") {
 				p.see(".steps", "wardenctl") // The report comes with a request of its own.
 			}
-			if faint := eval[[]string](p, p.script("contrast.js")); len(faint) > 0 {
-				t.Errorf("%s at %d px has texts with too little contrast: %q", view, width, faint)
-			}
-			if got := eval[int](p, `() => document.documentElement.scrollWidth`); got > width {
-				t.Errorf("%s is %d px wide, want at most %d", view, got, width)
-			}
-			for _, n := range call(p, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{}).Nodes {
-				needsName := !n.Ignored && slices.Contains([]string{`"link"`, `"button"`, `"searchbox"`, `"table"`, `"heading"`, `"image"`}, string(n.Role.Value))
-				if needsName && (n.Name == nil || string(n.Name.Value) == `""`) {
-					t.Errorf("%s at %d px has a %s without a name for screen readers", view, width, n.Role.Value)
-				}
-			}
+			p.checkReadable(view, width)
 		}
 		return eval[string](p, `() => getComputedStyle(document.documentElement).backgroundColor`)
 	}

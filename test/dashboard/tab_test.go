@@ -27,7 +27,7 @@ import (
 const patience = 2 * time.Minute
 
 // views are the fragments of the views in the navigation.
-var views = []string{"overview", "nodes", "services", "expiry", "secrets", "theft", "reach", "audit"}
+var views = []string{"overview", "nodes", "services", "stacks", "volumes", "expiry", "secrets", "theft", "reach", "audit"}
 
 // tab is a tab of the browser, which closes with its test. The test fails if the tab has logged an
 // error, such as a violation of the content security policy, or has asked another host.

@@ -15,6 +15,14 @@ import { taskName } from './tasks.js';
 const MOST_CARDS = 18; // A zone with more nodes is drawn densely.
 const MOST_TILES = 12;
 
+// A task without a node waits either for a node that fits, or for the end of its restart delay.
+const QUEUES = [
+  { state: 'pending', title: 'Waiting for a node' },
+  { state: 'restarting', title: 'Restarting after a failure' },
+  { state: 'resting', title: 'Waiting for the next run' },
+];
+const queueOf = (task) => QUEUES.find(({ state }) => state === task.state) ?? QUEUES[0];
+
 export function nodesView({ filter, matches }) {
   const waiting = Map.groupBy(tasksOn(''), (task) => tables.services.get(task.service)?.zone);
   const shown = zones()
@@ -58,14 +66,15 @@ function zoneBox({ key, zone, cards, queue }) {
   const dense = cards.length > MOST_CARDS;
   const tasks = cards.reduce((total, card) => total + card.tasks.length, 0);
   const unwell = cards.filter(({ node }) => node.state !== 'ready').length;
-  const width = Math.min(cards.length + Math.sign(queue.length), 6);
+  const queues = QUEUES.map((kind) => [kind, queue.filter((task) => queueOf(task) === kind)]).filter(([, some]) => some.length);
+  const width = Math.min(cards.length + queues.length, 6);
   return h('section.zone', { key, class: `width-${width}` },
     h('header',
       h('h2', icon('zone'), unseen('Zone '), name(zone.name)),
       zone.guarded && tag('guarded'),
       muted(`${count(cards.length, 'node')} · ${count(tasks, 'task')}`),
       dense && unwell > 0 && status({ tone: 'bad', text: `${number(unwell)} not ready` })),
-    h('div.cards', !dense && cards.map(card), queue.length > 0 && queueCard(queue)),
+    h('div.cards', !dense && cards.map(card), queues.map(queueCard)),
     dense && blocks({ name: `zone ${key}`, selector: 'div.cells', items: cards, draw: cell, itemHeight: 9 }));
 }
 
@@ -76,10 +85,10 @@ function card({ node, tasks }) {
     tasks.length ? tiles(tasks, href('nodes', node.key)) : note('No tasks'));
 }
 
-function queueCard(tasks) {
-  return h('article.card.queue',
-    h('header', h('h3', 'Waiting for a node'), h('div.line', muted(count(tasks.length, 'task')))),
-    tiles(tasks, href('services', '', 'pending')));
+function queueCard([{ state, title }, tasks]) {
+  return h('article.card.queue', { key: state },
+    h('header', h('h3', title), h('div.line', muted(count(tasks.length, 'task')))),
+    tiles(tasks, href('services', '', state)));
 }
 
 function tiles(tasks, all) {

@@ -22,15 +22,17 @@ export function servicesView({ filter, matches }) {
     summary: `${count(services().length, 'service')}, with their replicas, ports and updates.`,
     search: 'Filter services',
     found: rows.length,
-    body: [limits('zones'), h('div.panel', !rows.length ? nothing : table('Services', rows, [
-      { title: 'Service', cell: (service) => [serviceLink(service), note(name(shortImage(service.image)))] },
-      { title: 'Zone', width: 'narrow', cell: (service) => tag(service.zone) },
-      { title: 'Replicas', width: 'narrow', cell: replicas },
-      { title: 'Ports', width: 'medium', cell: (service) => ports(service, 3) },
-      { title: 'State', width: 'wide', cell: state },
-    ]))],
+    body: [limits('zones'), h('div.panel', rows.length ? servicesTable(rows) : nothing)],
   };
 }
+
+export const servicesTable = (rows) => table('Services', rows, [
+  { title: 'Service', cell: (service) => [serviceLink(service), note(name(shortImage(service.image)))] },
+  { title: 'Zone', width: 'narrow', cell: (service) => tag(service.zone) },
+  { title: 'Replicas', width: 'narrow', cell: replicas },
+  { title: 'Ports', width: 'medium', cell: (service) => ports(service, 3) },
+  { title: 'State', width: 'wide', cell: state },
+]);
 
 const state = (service) =>
   [status(serviceState(service)), roundsNotes(service), progress(service), waits(service, 2)];

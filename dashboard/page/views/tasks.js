@@ -1,10 +1,12 @@
-// The table of tasks, for the views of one node and of one service.
+// The tables of tasks, for the views of one node and of one service.
 
+import { current } from '../answers.js';
+import { h } from '../dom.js';
 import { tables } from '../model.js';
-import { empty, muted, name, nodeLink, note, panel, serviceLink, status } from '../parts.js';
+import { empty, muted, name, nodeLink, note, panel, serviceLink, status, when } from '../parts.js';
 import { taskState } from '../states.js';
 import { table } from '../table.js';
-import { number } from '../words.js';
+import { duration, number } from '../words.js';
 
 export function taskName(task) {
   const service = tables.services.get(task.service)?.name ?? 'removed service';
@@ -24,13 +26,26 @@ const state = (task) => [
   task.outdated && note('Old version'),
 ];
 
-export function tasksPanel(tasks, { withNodes }) {
+export function tasksPanel(tasks, { withNodes, more = [] }) {
   const columns = [
     { title: 'Task', cell: title },
     withNodes && { title: 'Node', cell: place },
-    { title: 'State', cell: state },
+    { title: 'State', width: more.length ? 'broad' : null, cell: state },
+    ...more,
   ];
   return panel('Tasks',
     tasks.length ? table('Tasks', tasks, columns.filter(Boolean)) : empty('services', 'No tasks'),
     muted(number(tasks.length)));
+}
+
+// endedPanel shows the tasks of a service that have ended last.
+export function endedPanel({ key }) {
+  const { tasks, more } = current(`api/history?${new URLSearchParams({ service: key })}`).answer ?? {};
+  const ran = ({ started, ended }) => note(started ? `Ran for ${duration(ended - started)}` : 'Never ran');
+  return tasks && panel('Recently ended', table('Tasks that have ended', tasks, [
+    { title: 'Task', cell: (task) => [name(taskName({ ...task, service: key })), note(h('code', task.key.slice(0, 12)))] },
+    { title: 'Node', cell: (task) => (task.node ? place(task) : muted('None')) },
+    { title: 'State', cell: state },
+    { title: 'Ended', cell: (task) => [when(task.ended), ran(task)] },
+  ]), muted(more ? `The last ${number(tasks.length)} of ${number(tasks.length + more)}` : number(tasks.length)));
 }

@@ -1,7 +1,7 @@
 // What the theft of a node would expose: a list to choose from, and the report on one node.
 
+import { current, failure } from '../answers.js';
 import { step } from '../commands.js';
-import { get, link } from '../connection.js';
 import { h } from '../dom.js';
 import { icon } from '../icons.js';
 import { derived, nodes, rowsOf, secretsOn, tables, tasksOn, zones } from '../model.js';
@@ -9,11 +9,10 @@ import {
   empty, facts, figure, gone, limit, limits, muted, name, noMatch, nodeLink, note, onward, panel,
   secretLink, serviceLink, several, status, tag, when,
 } from '../parts.js';
-import { redraw } from '../redraw.js';
 import { href } from '../route.js';
 import { nodeRole } from '../states.js';
 import { table } from '../table.js';
-import { count, number, sentence } from '../words.js';
+import { count, number } from '../words.js';
 
 const hasAll = (node) => node.role === 'manager' || node.wasManager;
 const weight = (node) => (hasAll(node) ? Number.MAX_SAFE_INTEGER : secretsOn(node.key).length);
@@ -42,33 +41,12 @@ export function targetsView({ filter, matches }) {
   };
 }
 
-// asked is the latest question to wardenctl: { id, link, busy, report, error }.
-let asked = {};
-
-// reportOn returns the latest answer about a node. Each line of the stream brings a new `link`, and
-// the question is then asked again.
-function reportOn(id) {
-  if (asked.id !== id) asked = { id };
-  const question = asked;
-  if (!question.busy && question.link !== link) {
-    Object.assign(question, { busy: true, link });
-    get(`api/theft?${new URLSearchParams({ node: id })}`)
-      .then((report) => Object.assign(question, { report }), (error) => Object.assign(question, { error }))
-      .finally(() => {
-        question.busy = false;
-        redraw();
-      });
-  }
-  return question;
-}
-
 export function theftView({ id }) {
   const node = tables.nodes.get(id);
   if (!node) return gone('node');
-  const { report, error } = reportOn(id);
+  const { answer: report, error } = current(`api/theft?${new URLSearchParams({ node: id })}`);
   const waiting = error
-    ? empty('warn', 'The report is not available',
-      h('p', error.status ? sentence(error.message) : 'wardenctl does not answer.'))
+    ? empty('warn', 'The report is not available', h('p', failure(error)))
     : empty('busy', 'Reading the report…');
   return {
     title: `If ${node.name} were stolen`,
@@ -106,9 +84,9 @@ function reportBody(report) {
 function secretsPanel(secrets) {
   const versions = ({ versions: list, older }) =>
     [list ? list.join(', ') : 'All', older > 0 && note(`and ${count(older, 'deleted version')}`)];
-  const value = ({ current, removed }) => {
+  const value = ({ current: used, removed }) => {
     if (removed) return status({ tone: 'idle', text: 'Removed' });
-    return status(current ? { tone: 'warn', text: 'Still in use' } : { tone: 'good', text: 'Rotated' });
+    return status(used ? { tone: 'warn', text: 'Still in use' } : { tone: 'good', text: 'Rotated' });
   };
   const nothing = empty('secrets', 'This node has received none of the secrets that you can see');
   return panel('Secrets that the thief gets',

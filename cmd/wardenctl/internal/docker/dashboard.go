@@ -34,9 +34,10 @@ func DashboardCommand(c *cli.Run) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dashboard",
 		Short: "Show the cluster on a live, read-only page in your browser",
-		Long: `Show the cluster on a live, read-only page in your browser: nodes and their tasks, services, what is unwell,
-certificates, tokens, secrets, what the theft of a node would expose, which services reach which, and the newest audit records. The
-page shows what your roles allow, and no value of a secret.
+		Long: `Show the cluster on a live, read-only page in your browser: nodes and their tasks, services with their
+usage and the end of their logs, stacks, volumes, what is unwell, certificates, tokens, secrets, what the theft of a node
+would expose, which services reach which, and the newest audit records. The
+page shows what your roles allow. It reads no secret, and reads a log only when you ask for it.
 
 The command serves the page on a loopback port of this machine until it is interrupted. It prints an address that works once,
 within ` + ui.Span(dashboard.AddressLife) + `. The tab that has used the
