@@ -127,8 +127,10 @@ var may = map[string]string{
 	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel internal/unixsocket",
 	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
 	"internal/backoff":     ".",
-	"agent":                ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger internal/host",
-	"orchestrator":         ". internal/fieldrule api store scheduler taskspec internal/tally",
+	"agent": ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger internal/host" +
+		" agent/internal/logforward",
+	"agent/internal/logforward": ". api executor taskspec internal/durable",
+	"orchestrator":              ". internal/fieldrule api store scheduler taskspec internal/tally",
 
 	"control": ". api store" +
 		belowControl("core renewal secrets networks volumes tasks usage audits nodes services access reads zones cluster authority status"),
@@ -154,7 +156,7 @@ var may = map[string]string{
 	"control/internal/cluster": handlers + " autolock backup backup/backupkey guard identity" +
 		belowControl("networks volumes nodes zones"),
 	"control/internal/authority": handlers + " clusterhealth identity" + belowControl("nodes cluster"),
-	"control/internal/status": handlers + " clusterhealth guard internal/tally scheduler" +
+	"control/internal/status": handlers + " clusterhealth guard internal/shellword internal/tally scheduler" +
 		belowControl("renewal secrets networks volumes nodes zones cluster authority"),
 	"control/internal/gencalls": "api internal/callrule",
 

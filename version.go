@@ -136,6 +136,8 @@ const (
 	HostTokensVersion = 13
 	// ZoneTokensVersion revokes the tokens of a zone that is removed.
 	ZoneTokensVersion = 13
+	// LogForwardVersion lets services and zones forward the output of tasks.
+	LogForwardVersion = 13
 	// RenamesVersion gives a node's change of its host name a record in the audit log.
 	RenamesVersion = 13
 	// RestoredExposuresVersion lets a restore add the exposures that followed the backup, and note

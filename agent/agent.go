@@ -2,9 +2,9 @@
 // runs them through the executor and reports their states.
 //
 // The agent does not handle TLS or the node's identity; Config.Dial, Config.Renew and
-// Config.Install do. It writes to disk only through Config.Guard. It never calls a manager, but
-// only serves the manager's calls on the connection that it dialled (invariant I5). It starts each
-// task once and never restarts it.
+// Config.Install do. It writes to disk only through Config.Guard and Config.Logs. It never calls a
+// manager, but only serves the manager's calls on the connection that it dialled (invariant I5). It
+// starts each task once and never restarts it.
 //
 // Invariants:
 //   - If an assignment set breaks a rule, no part of the set is applied.
@@ -36,6 +36,7 @@ import (
 	"time"
 
 	"warden"
+	"warden/agent/internal/logforward"
 	"warden/api"
 	"warden/executor"
 	"warden/guard/ledger"
@@ -58,8 +59,8 @@ const (
 	textMax      = 1 << 10 // maximum bytes of a report's message, and of its error
 )
 
-// Config holds the dependencies of an Agent. All fields except Guard, Network, Offline, ReadAPI and
-// WorkloadAPI are required. The functions must be safe for concurrent use.
+// Config holds the dependencies of an Agent. All fields except Guard, Logs, Network, Offline,
+// ReadAPI and WorkloadAPI are required. The functions must be safe for concurrent use.
 type Config struct {
 	NodeID      string
 	ClusterID   string
@@ -70,6 +71,7 @@ type Config struct {
 	ReadAPI     *readapi.Server // if nil, tasks that need the read-only API are rejected
 	WorkloadAPI WorkloadAPI     // if nil, tasks get their identities only as files
 	Guard       *ledger.Ledger  // nil unless the node is guarded
+	Logs        LogForwarding
 	Describe    func() *api.NodeDescription
 	// Dial connects to the next manager and returns its node ID. The agent handles backoff. silent
 	// is the ID of the manager that has just stopped answering, or "".
@@ -97,7 +99,8 @@ type Agent struct {
 	usage   sampler
 	secrets heldSecrets // the secrets and configs of this node's tasks
 
-	identities keeper.Keeper // its lock is taken after mu
+	identities keeper.Keeper         // its lock is taken after mu
+	logs       *logforward.Forwarder // its lock is taken after mu
 
 	partOnce sync.Once     // closes parted
 	sessions atomic.Uint64 // number of sessions opened so far
@@ -147,7 +150,7 @@ func New(cfg Config) *Agent {
 	if cfg.WorkloadAPI == nil {
 		cfg.WorkloadAPI = onlyFiles{}
 	}
-	return &Agent{cfg: cfg, starts: make(chan struct{}, startsMax), changed: make(chan struct{}), parted: make(chan struct{}),
+	return &Agent{cfg: cfg, logs: newForwarder(cfg), starts: make(chan struct{}, startsMax), changed: make(chan struct{}), parted: make(chan struct{}),
 		tasks: map[string]*task{}, secrets: heldSecrets{values: map[string]sensitive.Bytes{}}, watchers: map[*watcher]struct{}{}, connection: &api.NetworkReport{}}
 }
 
@@ -181,6 +184,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.cfg.Guard != nil {
 		defer a.cfg.Guard.Watch(a.obeyCharter)()
 	}
+	stopForwarding := a.resumeForwarding()
 	stopReadAPI := a.resumeReadAPI(ctx)
 	a.resumeIdentities(ctx)
 	a.mu.Lock()
@@ -195,6 +199,7 @@ func (a *Agent) Run(ctx context.Context) error {
 
 	cancel()
 	a.lives.Wait()
+	stopForwarding()
 	stopReadAPI()
 	a.cfg.WorkloadAPI.Close()
 	a.mu.Lock()
@@ -328,6 +333,7 @@ func (a *Agent) Session() (managerID string, since time.Time) {
 // agent accepts no more tasks afterwards. StopAll may be called during or after Run. If ctx ends
 // first, it returns CodeTimeout or CodeUnavailable with the number of remaining tasks.
 func (a *Agent) StopAll(ctx context.Context) error {
+	defer a.logs.Hurry()()
 	a.mu.Lock()
 	a.closed, a.viewRefusal = true, errViewGone
 	a.wake()
@@ -372,6 +378,7 @@ func (a *Agent) StopAll(ctx context.Context) error {
 	if left > 0 {
 		return warden.Recode(warden.CodeOf(ctx.Err()), "stopping all tasks", warden.Errorf(warden.CodeTimeout, "", "%d tasks are left", left))
 	}
+	a.logs.Clear()
 	return nil
 }
 

@@ -162,6 +162,7 @@ func (a *Agent) obeyCharter() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.hostForbidden, a.taskPolicy = charter.Rules().GetHostNetworkForbidden(), charter.Rules().GetTaskPolicy()
+	a.logs.Rule(charter.Zone(), a.taskPolicy)
 	for _, t := range a.tasks {
 		t.obey(charter)
 	}

@@ -179,11 +179,12 @@ func (s *session) CheckNetwork(ctx context.Context, req *api.CheckNetworkRequest
 
 // describe returns the description of this node, with the reports of its network and its guard.
 func (a *Agent) describe() *api.NodeDescription {
-	d := a.cfg.Describe()
-	if a.cfg.Network == nil && a.cfg.Guard == nil {
+	d, troubles := a.cfg.Describe(), a.logTroubles()
+	if a.cfg.Network == nil && a.cfg.Guard == nil && troubles == nil {
 		return d
 	}
 	d = api.Shallow(d)
+	d.LogTroubles = troubles
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if d.Guard = a.guardReport(); a.cfg.Network != nil {

@@ -357,6 +357,7 @@ func (a *Agent) rule(s *session, set *api.AssignmentSet) {
 		return
 	}
 	a.ruleExecs(s, set.GetTaskPolicy())
+	a.logs.Rule(set.GetZone(), set.GetTaskPolicy())
 	a.hostForbidden, a.taskPolicy = set.GetHostNetworkForbidden(), set.GetTaskPolicy()
 	a.nodeAddress, a.viewRefusal = set.GetNodeAddress(), viewRefusalOf(a.taskPolicy)
 }
@@ -389,6 +390,9 @@ func (a *Agent) put(record *api.Task) {
 	}
 	if !named { // the task was adopted from an earlier daemon
 		a.attachAgain(t)
+	}
+	if t.exec != nil && !t.dropping {
+		a.logs.Add(record, t.exec, false)
 	}
 	if record.GetDesiredState() == api.TaskState_TASK_SHUTDOWN {
 		t.order(false)

@@ -132,7 +132,7 @@ func (t *task) live(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	if t.exec != nil {
+	if t.a.logs.Release(ctx, t.id); t.exec != nil && ctx.Err() == nil {
 		t.insist(ctx, "wiping task", func() error { return t.exec.Remove(ctx) })
 	}
 	if ctx.Err() == nil {
@@ -174,6 +174,7 @@ func (t *task) begin(ctx context.Context) {
 		_ = t.readExposed(ctx, started) // task.expose retries after an error
 		t.a.mu.Lock()
 		t.exec, t.health = started, health
+		t.a.logs.Add(t.record, started, true)
 		if t.attached && t.plane != t.a.planes {
 			t.a.attachAgain(t)
 		}

@@ -9,6 +9,7 @@ import (
 
 // Wipe waits until all tasks and secrets of this node are gone, and then removes its images.
 func (s *session) Wipe(ctx context.Context, _ *api.WipeRequest) (*api.WipeReply, error) {
+	defer s.a.logs.Hurry()()
 	for {
 		left, changed, err := s.remains()
 		if err != nil {
@@ -16,6 +17,7 @@ func (s *session) Wipe(ctx context.Context, _ *api.WipeRequest) (*api.WipeReply,
 		}
 		if left == 0 {
 			s.a.ruleView()
+			s.a.logs.Clear()
 			// Images are removed because they may have been pulled with a login of the old zone. An
 			// engine that is down does not block the move, because `wardenctl image prune` can
 			// remove them later.

@@ -2999,6 +2999,11 @@ type UpdateZoneRequest struct {
 	// See TaskPolicy.identity_dns. Removals are applied before identity_dns_add.
 	IdentityDnsRemove []string `protobuf:"bytes,22,rep,name=identity_dns_remove,json=identityDnsRemove,proto3" json:"identity_dns_remove,omitempty"`
 	IdentityDnsAdd    []string `protobuf:"bytes,23,rep,name=identity_dns_add,json=identityDnsAdd,proto3" json:"identity_dns_add,omitempty"`
+	// See TaskPolicy.log_destinations. Removals are applied before log_destinations_add.
+	LogDestinationsRemove []string `protobuf:"bytes,65,rep,name=log_destinations_remove,json=logDestinationsRemove,proto3" json:"log_destinations_remove,omitempty"`
+	LogDestinationsAdd    []string `protobuf:"bytes,66,rep,name=log_destinations_add,json=logDestinationsAdd,proto3" json:"log_destinations_add,omitempty"`
+	// If absent, the setting is unchanged. Empty ends the forwarding. See TaskPolicy.log_forward.
+	LogForward *string `protobuf:"bytes,67,opt,name=log_forward,json=logForward,proto3,oneof" json:"log_forward,omitempty"`
 	// If absent, the setting is unchanged. See Zone.wait_for_lost_volumes.
 	WaitForLostVolumes *bool `protobuf:"varint,30,opt,name=wait_for_lost_volumes,json=waitForLostVolumes,proto3,oneof" json:"wait_for_lost_volumes,omitempty"`
 	// If absent, the setting is unchanged. See TaskPolicy.secret_env_forbidden.
@@ -3157,6 +3162,27 @@ func (x *UpdateZoneRequest) GetIdentityDnsAdd() []string {
 		return x.IdentityDnsAdd
 	}
 	return nil
+}
+
+func (x *UpdateZoneRequest) GetLogDestinationsRemove() []string {
+	if x != nil {
+		return x.LogDestinationsRemove
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetLogDestinationsAdd() []string {
+	if x != nil {
+		return x.LogDestinationsAdd
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetLogForward() string {
+	if x != nil && x.LogForward != nil {
+		return *x.LogForward
+	}
+	return ""
 }
 
 func (x *UpdateZoneRequest) GetWaitForLostVolumes() bool {
@@ -7771,7 +7797,8 @@ const file_control_proto_rawDesc = "" +
 	"\vtask_policy\x18\x04 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
 	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\x121\n" +
-	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"\xe2\b\n" +
+	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"\x82\n" +
+	"\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x129\n" +
 	"\x16host_network_forbidden\x18\x02 \x01(\bH\x00R\x14hostNetworkForbidden\x88\x01\x01\x12?\n" +
@@ -7792,15 +7819,20 @@ const file_control_proto_rawDesc = "" +
 	"\bread_api\x18\x15 \x01(\bH\x04R\areadApi\x88\x01\x01\x12.\n" +
 	"\x13identity_dns_remove\x18\x16 \x03(\tR\x11identityDnsRemove\x12(\n" +
 	"\x10identity_dns_add\x18\x17 \x03(\tR\x0eidentityDnsAdd\x126\n" +
-	"\x15wait_for_lost_volumes\x18\x1e \x01(\bH\x05R\x12waitForLostVolumes\x88\x01\x01\x125\n" +
-	"\x14secret_env_forbidden\x18\x1f \x01(\bH\x06R\x12secretEnvForbidden\x88\x01\x01\x12)\n" +
+	"\x17log_destinations_remove\x18A \x03(\tR\x15logDestinationsRemove\x120\n" +
+	"\x14log_destinations_add\x18B \x03(\tR\x12logDestinationsAdd\x12$\n" +
+	"\vlog_forward\x18C \x01(\tH\x05R\n" +
+	"logForward\x88\x01\x01\x126\n" +
+	"\x15wait_for_lost_volumes\x18\x1e \x01(\bH\x06R\x12waitForLostVolumes\x88\x01\x01\x125\n" +
+	"\x14secret_env_forbidden\x18\x1f \x01(\bH\aR\x12secretEnvForbidden\x88\x01\x01\x12)\n" +
 	"\x10audiences_remove\x18  \x03(\tR\x0faudiencesRemove\x12#\n" +
 	"\raudiences_add\x18! \x03(\tR\faudiencesAddB\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
 	"\x0f_setuid_allowedB\x11\n" +
 	"\x0f_exec_forbiddenB\v\n" +
-	"\t_read_apiB\x18\n" +
+	"\t_read_apiB\x0e\n" +
+	"\f_log_forwardB\x18\n" +
 	"\x16_wait_for_lost_volumesB\x17\n" +
 	"\x15_secret_env_forbidden\"\x98\x03\n" +
 	"\x14CreateNetworkRequest\x12\x12\n" +

@@ -2748,6 +2748,9 @@ type NodeDescription struct {
 	// The node's file systems that are short of space.
 	// Requires apply version 13.
 	ShortDisks []*ShortDisk `protobuf:"bytes,17,rep,name=short_disks,json=shortDisks,proto3" json:"short_disks,omitempty"`
+	// The destinations of logs that fail or have missed lines, sorted.
+	// Requires apply version 13.
+	LogTroubles []*LogTrouble `protobuf:"bytes,65,rep,name=log_troubles,json=logTroubles,proto3" json:"log_troubles,omitempty"`
 	// A node names the volumes on its disk. Its manager passes on only those of the node's zone that
 	// have no record. They are claims, which place no task.
 	Volumes       []*ClaimedVolume `protobuf:"bytes,30,rep,name=volumes,proto3" json:"volumes,omitempty"`
@@ -2907,6 +2910,13 @@ func (x *NodeDescription) GetGuard() *GuardReport {
 func (x *NodeDescription) GetShortDisks() []*ShortDisk {
 	if x != nil {
 		return x.ShortDisks
+	}
+	return nil
+}
+
+func (x *NodeDescription) GetLogTroubles() []*LogTrouble {
+	if x != nil {
+		return x.LogTroubles
 	}
 	return nil
 }
@@ -3281,6 +3291,9 @@ type Ability struct {
 	// True if the node cannot run images from its own files and folders, such as "docker-archive:".
 	// If this field is false on a node with apply version 6, such images run even if trouble is set.
 	LacksFiles bool `protobuf:"varint,9,opt,name=lacks_files,json=lacksFiles,proto3" json:"lacks_files,omitempty"`
+	// The default log driver of the node's Docker Engine, if that driver sends logs somewhere. It
+	// gets nothing from tasks.
+	UnusedLogDriver string `protobuf:"bytes,65,opt,name=unused_log_driver,json=unusedLogDriver,proto3" json:"unused_log_driver,omitempty"`
 	// True if the executor cannot run a task without a network setting, because such a task needs the
 	// default bridge of a Docker Engine.
 	LacksBridge   bool `protobuf:"varint,10,opt,name=lacks_bridge,json=lacksBridge,proto3" json:"lacks_bridge,omitempty"`
@@ -3379,6 +3392,13 @@ func (x *Ability) GetLacksFiles() bool {
 		return x.LacksFiles
 	}
 	return false
+}
+
+func (x *Ability) GetUnusedLogDriver() string {
+	if x != nil {
+		return x.UnusedLogDriver
+	}
+	return ""
 }
 
 func (x *Ability) GetLacksBridge() bool {
@@ -4314,6 +4334,13 @@ type TaskPolicy struct {
 	// names below example.org.
 	// Requires apply version 11.
 	IdentityDns []string `protobuf:"bytes,9,rep,name=identity_dns,json=identityDns,proto3" json:"identity_dns,omitempty"`
+	// The destinations to which services may forward their output, sorted. See log_forward.proto.
+	// Requires apply version 13.
+	LogDestinations []string `protobuf:"bytes,65,rep,name=log_destinations,json=logDestinations,proto3" json:"log_destinations,omitempty"`
+	// The destination that gets the output of all tasks of the zone, or empty. Services may name it
+	// too.
+	// Requires apply version 13.
+	LogForward string `protobuf:"bytes,66,opt,name=log_forward,json=logForward,proto3" json:"log_forward,omitempty"`
 	// If true, tasks cannot get secrets as environment variables.
 	// Requires apply version 13.
 	SecretEnvForbidden bool `protobuf:"varint,10,opt,name=secret_env_forbidden,json=secretEnvForbidden,proto3" json:"secret_env_forbidden,omitempty"`
@@ -4415,6 +4442,20 @@ func (x *TaskPolicy) GetIdentityDns() []string {
 		return x.IdentityDns
 	}
 	return nil
+}
+
+func (x *TaskPolicy) GetLogDestinations() []string {
+	if x != nil {
+		return x.LogDestinations
+	}
+	return nil
+}
+
+func (x *TaskPolicy) GetLogForward() string {
+	if x != nil {
+		return x.LogForward
+	}
+	return ""
 }
 
 func (x *TaskPolicy) GetSecretEnvForbidden() bool {
@@ -5160,6 +5201,9 @@ type TaskSpec struct {
 	// If absent, the node's own limits apply.
 	// Requires apply version 6.
 	Logs *LogLimits `protobuf:"bytes,33,opt,name=logs,proto3" json:"logs,omitempty"`
+	// If absent, only the zone's log_forward applies.
+	// Requires apply version 13.
+	LogForward *LogForward `protobuf:"bytes,65,opt,name=log_forward,json=logForward,proto3" json:"log_forward,omitempty"`
 	// A copy of the service's labels that placeholders can refer to. Managers fill it in.
 	// Requires apply version 6.
 	ServiceLabels map[string]string `protobuf:"bytes,34,rep,name=service_labels,json=serviceLabels,proto3" json:"service_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -5360,6 +5404,13 @@ func (x *TaskSpec) GetTemplates() bool {
 func (x *TaskSpec) GetLogs() *LogLimits {
 	if x != nil {
 		return x.Logs
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetLogForward() *LogForward {
+	if x != nil {
+		return x.LogForward
 	}
 	return nil
 }
@@ -8781,7 +8832,7 @@ var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
 	"\n" +
-	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\frounds.proto\"t\n" +
+	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\"t\n" +
 	"\x04Meta\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
@@ -8911,7 +8962,7 @@ const file_objects_proto_rawDesc = "" +
 	"\rleaving_chain\x18\t \x03(\fR\fleavingChain\x12\x1f\n" +
 	"\vovertime_ns\x18\n" +
 	" \x01(\x03R\n" +
-	"overtimeNs\"\xae\a\n" +
+	"overtimeNs\"\xe8\a\n" +
 	"\x0fNodeDescription\x12\x1a\n" +
 	"\bhostname\x18\x01 \x01(\tR\bhostname\x12\x0e\n" +
 	"\x02os\x18\x02 \x01(\tR\x02os\x12\x12\n" +
@@ -8932,7 +8983,8 @@ const file_objects_proto_rawDesc = "" +
 	"\farch_variant\x18\x0f \x01(\tR\varchVariant\x12,\n" +
 	"\x05guard\x18\x10 \x01(\v2\x16.warden.v1.GuardReportR\x05guard\x125\n" +
 	"\vshort_disks\x18\x11 \x03(\v2\x14.warden.v1.ShortDiskR\n" +
-	"shortDisks\x122\n" +
+	"shortDisks\x128\n" +
+	"\flog_troubles\x18A \x03(\v2\x15.warden.v1.LogTroubleR\vlogTroubles\x122\n" +
 	"\avolumes\x18\x1e \x03(\v2\x18.warden.v1.ClaimedVolumeR\avolumes\x1a?\n" +
 	"\x11EngineLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -8964,7 +9016,7 @@ const file_objects_proto_rawDesc = "" +
 	"\vNodeNetwork\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12(\n" +
-	"\x04keys\x18\x03 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\"\xb2\x02\n" +
+	"\x04keys\x18\x03 \x03(\v2\x14.warden.v1.TunnelKeyR\x04keys\"\xde\x02\n" +
 	"\aAbility\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x18\n" +
@@ -8978,7 +9030,8 @@ const file_objects_proto_rawDesc = "" +
 	"grants_any\x18\a \x01(\bR\tgrantsAny\x12\x15\n" +
 	"\x06id_max\x18\b \x01(\rR\x05idMax\x12\x1f\n" +
 	"\vlacks_files\x18\t \x01(\bR\n" +
-	"lacksFiles\x12!\n" +
+	"lacksFiles\x12*\n" +
+	"\x11unused_log_driver\x18A \x01(\tR\x0funusedLogDriver\x12!\n" +
 	"\flacks_bridge\x18\n" +
 	" \x01(\bR\vlacksBridge\"\x8c\t\n" +
 	"\x04Node\x12\x0e\n" +
@@ -9078,7 +9131,7 @@ const file_objects_proto_rawDesc = "" +
 	"\atrouble\x18\x03 \x01(\tR\atrouble\x12\x18\n" +
 	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1d\n" +
 	"\n" +
-	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\xab\x03\n" +
+	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\xf7\x03\n" +
 	"\n" +
 	"TaskPolicy\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
@@ -9090,7 +9143,10 @@ const file_objects_proto_rawDesc = "" +
 	"\x0esetuid_allowed\x18\x06 \x01(\bR\rsetuidAllowed\x12%\n" +
 	"\x0eexec_forbidden\x18\a \x01(\bR\rexecForbidden\x12\x19\n" +
 	"\bread_api\x18\b \x01(\bR\areadApi\x12!\n" +
-	"\fidentity_dns\x18\t \x03(\tR\videntityDns\x120\n" +
+	"\fidentity_dns\x18\t \x03(\tR\videntityDns\x12)\n" +
+	"\x10log_destinations\x18A \x03(\tR\x0flogDestinations\x12\x1f\n" +
+	"\vlog_forward\x18B \x01(\tR\n" +
+	"logForward\x120\n" +
 	"\x14secret_env_forbidden\x18\n" +
 	" \x01(\bR\x12secretEnvForbidden\x12\x1c\n" +
 	"\taudiences\x18\v \x03(\tR\taudiences\"O\n" +
@@ -9169,7 +9225,8 @@ const file_objects_proto_rawDesc = "" +
 	"\ageneric\x18\x06 \x03(\v2!.warden.v1.Resources.GenericEntryR\ageneric\x1a:\n" +
 	"\fGenericEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xd9\t\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x91\n" +
+	"\n" +
 	"\bTaskSpec\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +
@@ -9194,7 +9251,9 @@ const file_objects_proto_rawDesc = "" +
 	"\tplatforms\x18\x1e \x01(\v2\x19.warden.v1.ImagePlatformsR\tplatforms\x12\x18\n" +
 	"\aedition\x18\x1f \x01(\rR\aedition\x12\x1c\n" +
 	"\ttemplates\x18  \x01(\bR\ttemplates\x12(\n" +
-	"\x04logs\x18! \x01(\v2\x14.warden.v1.LogLimitsR\x04logs\x12M\n" +
+	"\x04logs\x18! \x01(\v2\x14.warden.v1.LogLimitsR\x04logs\x126\n" +
+	"\vlog_forward\x18A \x01(\v2\x15.warden.v1.LogForwardR\n" +
+	"logForward\x12M\n" +
 	"\x0eservice_labels\x18\" \x03(\v2&.warden.v1.TaskSpec.ServiceLabelsEntryR\rserviceLabels\x123\n" +
 	"\bidentity\x18# \x01(\v2\x17.warden.v1.TaskIdentityR\bidentity\x12'\n" +
 	"\x05makes\x18$ \x01(\v2\x11.warden.v1.MakingR\x05makes\x1a9\n" +
@@ -9795,10 +9854,12 @@ var file_objects_proto_goTypes = []any{
 	(*BackupRecipient)(nil),   // 101: warden.v1.BackupRecipient
 	(*Restore)(nil),           // 102: warden.v1.Restore
 	(*WorkloadCA)(nil),        // 103: warden.v1.WorkloadCA
-	(*TaskIdentity)(nil),      // 104: warden.v1.TaskIdentity
-	(*Making)(nil),            // 105: warden.v1.Making
-	(*Schedule)(nil),          // 106: warden.v1.Schedule
-	(*Rounds)(nil),            // 107: warden.v1.Rounds
+	(*LogTrouble)(nil),        // 104: warden.v1.LogTrouble
+	(*LogForward)(nil),        // 105: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 106: warden.v1.TaskIdentity
+	(*Making)(nil),            // 107: warden.v1.Making
+	(*Schedule)(nil),          // 108: warden.v1.Schedule
+	(*Rounds)(nil),            // 109: warden.v1.Rounds
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -9823,132 +9884,134 @@ var file_objects_proto_depIdxs = []int32{
 	88,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
 	47,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
 	35,  // 21: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	84,  // 22: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
-	38,  // 23: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
-	37,  // 24: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
-	49,  // 25: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
-	5,   // 26: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
-	38,  // 27: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
-	24,  // 28: warden.v1.Node.meta:type_name -> warden.v1.Meta
-	1,   // 29: warden.v1.Node.role:type_name -> warden.v1.Role
-	1,   // 30: warden.v1.Node.desired_role:type_name -> warden.v1.Role
-	2,   // 31: warden.v1.Node.availability:type_name -> warden.v1.Availability
-	89,  // 32: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
-	34,  // 33: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
-	1,   // 34: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
-	39,  // 35: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
-	42,  // 36: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
-	24,  // 37: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
-	1,   // 38: warden.v1.Tombstone.role:type_name -> warden.v1.Role
-	42,  // 39: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
-	24,  // 40: warden.v1.Zone.meta:type_name -> warden.v1.Meta
-	49,  // 41: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
-	48,  // 42: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
-	45,  // 43: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
-	24,  // 44: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
-	10,  // 45: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
-	6,   // 46: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
-	24,  // 47: warden.v1.Network.meta:type_name -> warden.v1.Meta
-	90,  // 48: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
-	91,  // 49: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
-	24,  // 50: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
-	24,  // 51: warden.v1.Token.meta:type_name -> warden.v1.Meta
-	1,   // 52: warden.v1.Token.role:type_name -> warden.v1.Role
-	7,   // 53: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
-	92,  // 54: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
-	93,  // 55: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
-	53,  // 56: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
-	54,  // 57: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
-	8,   // 58: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
-	63,  // 59: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
-	60,  // 60: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
-	53,  // 61: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
-	59,  // 62: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
-	58,  // 63: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
-	57,  // 64: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
-	56,  // 65: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	94,  // 66: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	104, // 67: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	105, // 68: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
-	9,   // 69: warden.v1.Mount.type:type_name -> warden.v1.MountType
-	95,  // 70: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	10,  // 71: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	96,  // 72: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	61,  // 73: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	62,  // 74: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	12,  // 75: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 76: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	13,  // 77: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	64,  // 78: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	6,   // 79: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	14,  // 80: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	16,  // 81: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	17,  // 82: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	97,  // 83: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	55,  // 84: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	66,  // 85: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	65,  // 86: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	15,  // 87: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	66,  // 88: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	19,  // 89: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	69,  // 90: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	98,  // 91: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	68,  // 92: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	106, // 93: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
-	18,  // 94: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	24,  // 95: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	67,  // 96: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	72,  // 97: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	73,  // 98: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	71,  // 99: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	65,  // 100: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	83,  // 101: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	107, // 102: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	20,  // 103: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	67,  // 104: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 105: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 106: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	49,  // 107: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	49,  // 108: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	24,  // 109: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 110: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	74,  // 111: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	55,  // 112: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	53,  // 113: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	77,  // 114: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	76,  // 115: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	21,  // 116: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 117: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	99,  // 118: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	80,  // 119: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	79,  // 120: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 121: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	24,  // 122: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	23,  // 123: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 124: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	100, // 125: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	25,  // 126: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	41,  // 127: warden.v1.Object.node:type_name -> warden.v1.Node
-	43,  // 128: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	44,  // 129: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	52,  // 130: warden.v1.Object.token:type_name -> warden.v1.Token
-	70,  // 131: warden.v1.Object.service:type_name -> warden.v1.Service
-	75,  // 132: warden.v1.Object.task:type_name -> warden.v1.Task
-	78,  // 133: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	81,  // 134: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	82,  // 135: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	50,  // 136: warden.v1.Object.network:type_name -> warden.v1.Network
-	51,  // 137: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	78,  // 138: warden.v1.Object.config:type_name -> warden.v1.Secret
-	81,  // 139: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	85,  // 140: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 141: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	46,  // 142: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	143, // [143:143] is the sub-list for method output_type
-	143, // [143:143] is the sub-list for method input_type
-	143, // [143:143] is the sub-list for extension type_name
-	143, // [143:143] is the sub-list for extension extendee
-	0,   // [0:143] is the sub-list for field type_name
+	104, // 22: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	84,  // 23: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
+	38,  // 24: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
+	37,  // 25: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
+	49,  // 26: warden.v1.WithheldPort.port:type_name -> warden.v1.HostPort
+	5,   // 27: warden.v1.WithheldPort.holder:type_name -> warden.v1.PortHolder
+	38,  // 28: warden.v1.NodeNetwork.keys:type_name -> warden.v1.TunnelKey
+	24,  // 29: warden.v1.Node.meta:type_name -> warden.v1.Meta
+	1,   // 30: warden.v1.Node.role:type_name -> warden.v1.Role
+	1,   // 31: warden.v1.Node.desired_role:type_name -> warden.v1.Role
+	2,   // 32: warden.v1.Node.availability:type_name -> warden.v1.Availability
+	89,  // 33: warden.v1.Node.labels:type_name -> warden.v1.Node.LabelsEntry
+	34,  // 34: warden.v1.Node.description:type_name -> warden.v1.NodeDescription
+	1,   // 35: warden.v1.Node.leaf_role:type_name -> warden.v1.Role
+	39,  // 36: warden.v1.Node.network:type_name -> warden.v1.NodeNetwork
+	42,  // 37: warden.v1.Node.issued:type_name -> warden.v1.IssuedCertificate
+	24,  // 38: warden.v1.Tombstone.meta:type_name -> warden.v1.Meta
+	1,   // 39: warden.v1.Tombstone.role:type_name -> warden.v1.Role
+	42,  // 40: warden.v1.Tombstone.issued:type_name -> warden.v1.IssuedCertificate
+	24,  // 41: warden.v1.Zone.meta:type_name -> warden.v1.Meta
+	49,  // 42: warden.v1.Zone.host_ports:type_name -> warden.v1.HostPort
+	48,  // 43: warden.v1.Zone.task_policy:type_name -> warden.v1.TaskPolicy
+	45,  // 44: warden.v1.Zone.guard:type_name -> warden.v1.ZoneGuard
+	24,  // 45: warden.v1.CharterItem.meta:type_name -> warden.v1.Meta
+	10,  // 46: warden.v1.TaskPolicy.confinement:type_name -> warden.v1.Confinement
+	6,   // 47: warden.v1.HostPort.protocol:type_name -> warden.v1.Protocol
+	24,  // 48: warden.v1.Network.meta:type_name -> warden.v1.Meta
+	90,  // 49: warden.v1.Network.labels:type_name -> warden.v1.Network.LabelsEntry
+	91,  // 50: warden.v1.Network.options:type_name -> warden.v1.Network.OptionsEntry
+	24,  // 51: warden.v1.AddressBlock.meta:type_name -> warden.v1.Meta
+	24,  // 52: warden.v1.Token.meta:type_name -> warden.v1.Meta
+	1,   // 53: warden.v1.Token.role:type_name -> warden.v1.Role
+	7,   // 54: warden.v1.SecretReference.on_change:type_name -> warden.v1.OnChange
+	92,  // 55: warden.v1.Resources.generic:type_name -> warden.v1.Resources.GenericEntry
+	93,  // 56: warden.v1.TaskSpec.labels:type_name -> warden.v1.TaskSpec.LabelsEntry
+	53,  // 57: warden.v1.TaskSpec.secrets:type_name -> warden.v1.SecretReference
+	54,  // 58: warden.v1.TaskSpec.resources:type_name -> warden.v1.Resources
+	8,   // 59: warden.v1.TaskSpec.restart:type_name -> warden.v1.RestartCondition
+	63,  // 60: warden.v1.TaskSpec.network:type_name -> warden.v1.TaskNetwork
+	60,  // 61: warden.v1.TaskSpec.container:type_name -> warden.v1.Container
+	53,  // 62: warden.v1.TaskSpec.configs:type_name -> warden.v1.SecretReference
+	59,  // 63: warden.v1.TaskSpec.mounts:type_name -> warden.v1.Mount
+	58,  // 64: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
+	57,  // 65: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
+	56,  // 66: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
+	105, // 67: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	94,  // 68: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
+	106, // 69: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	107, // 70: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	9,   // 71: warden.v1.Mount.type:type_name -> warden.v1.MountType
+	95,  // 72: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
+	10,  // 73: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	96,  // 74: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	61,  // 75: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	62,  // 76: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	12,  // 77: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 78: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	13,  // 79: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	64,  // 80: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	6,   // 81: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	14,  // 82: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	16,  // 83: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	17,  // 84: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	97,  // 85: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	55,  // 86: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	66,  // 87: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	65,  // 88: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	15,  // 89: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	66,  // 90: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	19,  // 91: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	69,  // 92: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	98,  // 93: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	68,  // 94: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	108, // 95: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	18,  // 96: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	24,  // 97: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	67,  // 98: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	72,  // 99: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	73,  // 100: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	71,  // 101: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	65,  // 102: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	83,  // 103: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	109, // 104: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	20,  // 105: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	67,  // 106: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 107: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 108: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	49,  // 109: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	49,  // 110: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 111: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 112: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	74,  // 113: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	55,  // 114: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	53,  // 115: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	77,  // 116: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	76,  // 117: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 118: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 119: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	99,  // 120: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	80,  // 121: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	79,  // 122: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 123: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	24,  // 124: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	23,  // 125: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 126: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	100, // 127: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	25,  // 128: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 129: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 130: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 131: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 132: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 133: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 134: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 135: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 136: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 137: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 138: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 139: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 140: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 141: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	85,  // 142: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 143: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 144: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	145, // [145:145] is the sub-list for method output_type
+	145, // [145:145] is the sub-list for method input_type
+	145, // [145:145] is the sub-list for extension type_name
+	145, // [145:145] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -9960,6 +10023,7 @@ func file_objects_proto_init() {
 	file_identity_proto_init()
 	file_restore_proto_init()
 	file_rounds_proto_init()
+	file_log_forward_proto_init()
 	file_objects_proto_msgTypes[62].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),

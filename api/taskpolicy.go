@@ -41,7 +41,8 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 // Check returns a CodeWrongZone error if the zone's policy does not allow spec. had is the
 // service's current task spec, or nil for a new service.
 func (p *TaskPolicy) Check(spec, had *TaskSpec) error {
-	return cmp.Or(checkPolicy(p.Values(), spec, had, spec.GetIdentity().GetDnsNames()), p.checkAudiences(spec, had))
+	return cmp.Or(checkPolicy(p.Values(), spec, had, spec.GetIdentity().GetDnsNames()), p.checkAudiences(spec, had),
+		p.checkLogForward(spec, had))
 }
 
 // CheckAt is like Check, with the rules and the hints of an apply version.
@@ -54,7 +55,7 @@ func (p *TaskPolicy) CheckAt(applyVersion uint32, spec, had *TaskSpec) error {
 	if err := checkPolicy(values, spec, had, spec.GetIdentity().GetDnsNames()); err != nil || applyVersion < warden.AudiencesVersion {
 		return err
 	}
-	return p.checkAudiences(spec, had)
+	return cmp.Or(p.checkAudiences(spec, had), p.checkLogForward(spec, had))
 }
 
 func (p *TaskPolicy) checkAudiences(spec, had *TaskSpec) error {

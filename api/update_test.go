@@ -73,6 +73,7 @@ func TestChanged(t *testing.T) {
 		{"mounts", "one", func(s *api.TaskSpec) { s.Mounts = []*api.Mount{{Target: "/x"}} }, true},
 		{"edition", "newer", func(s *api.TaskSpec) { s.Edition = 6 }, true},
 		{"templates", "on", func(s *api.TaskSpec) { s.Templates = true }, true},
+		{"log_forward", "the journal", func(s *api.TaskSpec) { s.LogForward = &api.LogForward{Destination: "journald"} }, true},
 		{"logs", "more files", func(s *api.TaskSpec) { s.Logs = &api.LogLimits{Files: 9} }, true},
 		{"service_labels", "one that no placeholder uses", func(s *api.TaskSpec) { s.ServiceLabels = map[string]string{"a": "b"} }, false},
 		{"identity", "one without settings", func(s *api.TaskSpec) { s.Identity = &api.TaskIdentity{} }, true},

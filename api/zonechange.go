@@ -13,6 +13,7 @@ import (
 // Normalized returns the policy as a new zone stores it. Errors: those of Changed.
 func (p *TaskPolicy) Normalized() (*TaskPolicy, error) {
 	return new(TaskPolicy).Changed(&UpdateZoneRequest{SecretEnvForbidden: new(p.GetSecretEnvForbidden()),
+		LogDestinationsAdd: p.GetLogDestinations(), LogForward: new(p.GetLogForward()),
 		Confinement: p.GetConfinement(), CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), ImagesAdd: p.GetImages(), BindMountsAdd: p.GetBindMounts(),
 		ExecForbidden: new(p.GetExecForbidden()), SetuidAllowed: new(p.GetSetuidAllowed()), ReadApi: new(p.GetReadApi()), IdentityDnsAdd: p.GetIdentityDns(),
 		AudiencesAdd: p.GetAudiences()})
@@ -49,6 +50,9 @@ func (p *TaskPolicy) Changed(r *UpdateZoneRequest) (*TaskPolicy, error) {
 	next.BindMounts = append(next.BindMounts, r.GetBindMountsAdd()...)
 	slices.Sort(next.BindMounts)
 	next.BindMounts = slices.Compact(next.BindMounts)
+	if err := next.changeLogs(r); err != nil {
+		return nil, err
+	}
 	if r.ReadApi != nil {
 		next.ReadApi = *r.ReadApi
 	}

@@ -44,6 +44,9 @@ const (
 	StateEvicted       = "evicted"
 )
 
+// journalSocket is where journald takes records in its native protocol.
+const journalSocket = "/run/systemd/journal/socket"
+
 // Config holds the settings of `warden run`.
 type Config struct {
 	StateDir     string
@@ -84,6 +87,9 @@ type Config struct {
 	// UnlockProgram is the absolute path of the program with which a manager unlocks itself if the
 	// cluster allows that, or empty.
 	UnlockProgram string
+
+	// LogTLSDir holds the TLS files for the receivers of logs; see agent.LogForwarding.
+	LogTLSDir string
 
 	// RegistryMirrors are the mirrors that a manager asks for digests; see image.Mirrors.
 	RegistryMirrors []string
@@ -478,6 +484,7 @@ func (d *Daemon) startAgent() {
 		},
 		Evicted: d.evicted, Offline: heartbeats{offline, i}, ReadAPI: d.newReadAPI(id.NodeID, id.ClusterID), Logger: d.logger.With("part", "agent"),
 		Guard:       i.ledger,
+		Logs:        agent.LogForwarding{StateFile: d.dir.file(forwardedFile), TLSDir: d.cfg.LogTLSDir, Journal: journalSocket},
 		Killed:      d.whyKilled,
 		WorkloadAPI: workloadapi.New(d.logger.With("part", "workload-api")),
 	})
@@ -603,7 +610,7 @@ func (d *Daemon) describe() *api.NodeDescription {
 		}
 		abilities = append(abilities, &api.Ability{Kind: a.Kind, Executor: a.Executor, Trouble: agent.OneLine(a.Trouble),
 			LimitsCpu: a.LimitsCPU, LimitsMemory: a.LimitsMemory, SharesRoot: a.SharesRoot, GrantsAny: a.GrantsAny,
-			IdMax: a.IDMax, LacksFiles: a.LacksFiles, LacksBridge: a.LacksBridge})
+			IdMax: a.IDMax, LacksFiles: a.LacksFiles, LacksBridge: a.LacksBridge, UnusedLogDriver: agent.OneLine(a.UnusedLogDriver)})
 	}
 	short, _ := d.lookAtDisks()
 	return &api.NodeDescription{

@@ -30,6 +30,8 @@
 //     ones.
 //   - identity/offline.json: the offline limit, when a manager was last heard, the ID of that boot,
 //     and when the tasks had to stop.
+//   - identity/forwarded.json: for each task whose log is forwarded, its name, zone, tag and
+//     destinations, and the time of the last line that each destination has got.
 //   - identity/address.json: the values of --advertise, --listen and --listen-addr, and addresses
 //     of the host.
 //   - guard/, until a leave with --unguard: pin (the zone and each pin that the host was given),

@@ -34,17 +34,18 @@ const (
 	identityDir = "identity"
 	// keyFile holds the node's key, its chain and, on a manager, the DEK. This file alone decides
 	// whether the host is a node.
-	keyFile      = "identity/node.key"
-	certFile     = "identity/node.crt"      // copy of the chain, for people and tools
-	managersFile = "identity/managers.json" // addresses and pinned keys of the managers
-	addressFile  = "identity/address.json"  // how this manager's address was chosen
-	offlineFile  = "identity/offline.json"  // offline limit and last contact with a manager
-	raftDir      = "raft"
-	logFile      = "raft/log.db"
-	tasksDir     = "tasks"
-	volumesDir   = "tasks/.volumes"
-	lockFile     = "lock"
-	roomFile     = "room" // reserves disk space during a join
+	keyFile       = "identity/node.key"
+	certFile      = "identity/node.crt"       // copy of the chain, for people and tools
+	managersFile  = "identity/managers.json"  // addresses and pinned keys of the managers
+	addressFile   = "identity/address.json"   // how this manager's address was chosen
+	forwardedFile = "identity/forwarded.json" // how far the logs of tasks are forwarded
+	offlineFile   = "identity/offline.json"   // offline limit and last contact with a manager
+	raftDir       = "raft"
+	logFile       = "raft/log.db"
+	tasksDir      = "tasks"
+	volumesDir    = "tasks/.volumes"
+	lockFile      = "lock"
+	roomFile      = "room" // reserves disk space during a join
 
 	// If unfinishedFile exists and the key file does not, the next start wipes the state directory.
 	unfinishedFile = "unfinished"

@@ -13,6 +13,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/internal/chans"
+	"warden/taskspec"
 )
 
 // Limits on reports.
@@ -187,7 +188,8 @@ func checkDescription(d *api.NodeDescription) error {
 		return bad("the list of abilities")
 	}
 	for _, a := range d.GetAbilities() {
-		if !isText(a.GetKind(), warden.NameMax) || !isText(a.GetExecutor(), warden.NameMax) || !isText(a.GetTrouble(), warden.LabelValueMax) {
+		if !isText(a.GetKind(), warden.NameMax) || !isText(a.GetExecutor(), warden.NameMax) || !isText(a.GetTrouble(), warden.LabelValueMax) ||
+			!isText(a.GetUnusedLogDriver(), warden.LabelValueMax) {
 			return bad("an ability")
 		}
 	}
@@ -195,6 +197,12 @@ func checkDescription(d *api.NodeDescription) error {
 		return !isText(s.GetPath(), warden.LabelKeyMax) || s.GetFreeBytes() < 0 || s.GetSizeBytes() < 0
 	}) {
 		return bad("the list of short disks")
+	}
+	if troubles := d.GetLogTroubles(); len(troubles) > api.LogTroublesMax || slices.ContainsFunc(troubles, func(t *api.LogTrouble) bool {
+		return taskspec.CheckLogDestinations(t.GetDestination()) != nil || !isText(t.GetFailure(), warden.LabelValueMax) ||
+			t.GetGapService() != "" && warden.CheckNameAnyCase("service", t.GetGapService()) != nil
+	}) {
+		return bad("the report about its logs")
 	}
 	if g := d.GetGuard(); len(g.GetPin()) > 0 || !isText(g.GetTrouble(), warden.LabelValueMax) || !isText(g.GetRefusal(), warden.LabelValueMax) {
 		return bad("the report of its guard")

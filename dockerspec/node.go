@@ -60,7 +60,7 @@ func formatGeneric(counts map[string]int64) (all []swarm.GenericResource) {
 // Drivers returns the drivers that a spec may name. Docker's clients know them as plugins.
 func Drivers() []swarm.PluginDescription {
 	return []swarm.PluginDescription{
-		{Type: "Log", Name: "json-file"}, {Type: "Log", Name: "local"},
+		{Type: "Log", Name: "journald"}, {Type: "Log", Name: "json-file"}, {Type: "Log", Name: "local"}, {Type: "Log", Name: "syslog"},
 		{Type: "Network", Name: "host"}, {Type: "Network", Name: "overlay"},
 		{Type: "Volume", Name: "local"},
 	}

@@ -55,7 +55,7 @@ func (f serviceFormat) task(t *api.TaskSpec, placement *api.Placement) swarm.Tas
 		RestartPolicy: f.restartPolicy(t),
 		Placement:     f.placement(t, placement),
 		Networks:      formatNetworks(t),
-		LogDriver:     f.logDriver(t.GetLogs()),
+		LogDriver:     f.logDriver(t.GetLogs(), t.GetLogForward()),
 		ForceUpdate:   t.GetForce(),
 		Runtime:       swarm.RuntimeContainer,
 	}

@@ -1,6 +1,7 @@
 package dockerspec
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -51,8 +52,13 @@ func (p *serviceParser) logDriver(d *swarm.Driver) {
 	if d == nil {
 		return
 	}
+	if forward := ForwardingDriver(d.Name); forward != nil {
+		p.forwardLogs(d, forward)
+		return
+	}
 	if !IsLogDriver(d.Name) {
-		p.refuse(logDriverPath+".Name", "there is no log driver "+quote(d.Name)+": "+WhyNoLogDriver, "leave out the driver, and forward the output of `wardenctl service logs --follow`")
+		p.refuse(logDriverPath+".Name", "there is no log driver "+quote(d.Name)+": "+WhyNoLogDriver,
+			"let your collector read the journal, or receive syslog")
 		return
 	}
 	p.store(logDriverPath+".Name", d.Name)
@@ -72,6 +78,10 @@ func (p *serviceParser) logDriver(d *swarm.Driver) {
 			}
 		}
 	}
+	p.limitLogs(limits)
+}
+
+func (p *serviceParser) limitLogs(limits *api.LogLimits) {
 	if limits.FileBytes != 0 || limits.Files != 0 {
 		p.task.Logs = limits
 		p.check(logOptionsPath, &api.TaskSpec{Logs: limits})
@@ -79,8 +89,8 @@ func (p *serviceParser) logDriver(d *swarm.Driver) {
 }
 
 // logDriver shows a limit in the client's own spelling while that spelling has the limit's value.
-func (f serviceFormat) logDriver(limits *api.LogLimits) *swarm.Driver {
-	if limits == nil && len(f.stored) == 0 {
+func (f serviceFormat) logDriver(limits *api.LogLimits, forward *api.LogForward) *swarm.Driver {
+	if limits == nil && forward == nil && len(f.stored) == 0 {
 		return nil
 	}
 	options := map[string]string{}
@@ -88,6 +98,9 @@ func (f serviceFormat) logDriver(limits *api.LogLimits) *swarm.Driver {
 		if value := f.stored[logOptionsPath+"."+key]; value != "" {
 			options[key] = value
 		}
+	}
+	if forward != nil {
+		options = f.forwardOptions(forward)
 	}
 	for key, n := range map[string]int64{"max-size": limits.GetFileBytes(), "max-file": int64(limits.GetFiles())} {
 		var said api.LogLimits
@@ -98,7 +111,7 @@ func (f serviceFormat) logDriver(limits *api.LogLimits) *swarm.Driver {
 			options[key] = strconv.FormatInt(n, 10)
 		}
 	}
-	d := &swarm.Driver{Name: f.stored[logDriverPath+".Name"]}
+	d := &swarm.Driver{Name: cmp.Or(forward.Driver(), f.stored[logDriverPath+".Name"])}
 	if len(options) > 0 {
 		d.Options = options
 	} else if d.Name == "" {

@@ -7,6 +7,6 @@ const (
 	WhyNoSwap           = "a task with a memory limit gets no swap beyond that limit"
 	WhyNoSwappiness     = "the node's own swappiness applies to all tasks"
 	WhyNoOOMScore       = "a service cannot choose which processes of a node the kernel kills first"
-	WhyNoLogDriver      = "nodes keep the output of tasks in files, like the drivers local and json-file, and have no other drivers"
-	WhyNoLogOption      = "the only options are max-size and max-file, because nodes keep the output of tasks uncompressed and unchanged"
+	WhyNoLogDriver      = "nodes keep the output of tasks in files, like the drivers local and json-file, and can forward it only to journald and syslog"
+	WhyNoLogOption      = "the only options for files are max-size and max-file, because nodes keep the output of tasks uncompressed and unchanged"
 )

@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"math/big"
+	"slices"
 
 	"warden/api"
 )
@@ -49,7 +50,7 @@ func Node(n *api.Node, st *api.NodeState, blocks []*api.AddressBlock) Object {
 			{"Advertise", d.GetAdvertise()},
 			{"Abilities", abilityViews(d.GetAbilities())},
 			{"ApplyVersion", d.GetApplyVersion()},
-		}, append(shortDisks(d), claimedVolumes(d)...)...)},
+		}, slices.Concat(shortDisks(d), claimedVolumes(d), logTroubles(d))...)},
 		Member{"Status", append(Object{
 			{"State", st.GetLiveness().Word()},
 			{"Message", st.GetMessage()},
@@ -81,6 +82,16 @@ func shortDisks(d *api.NodeDescription) []Member {
 	return ifAny("ShortDisks", all)
 }
 
+// logTroubles returns the member that shows a node's troubles with forwarded logs, if it has any.
+func logTroubles(d *api.NodeDescription) []Member {
+	var all []Object
+	for _, t := range d.GetLogTroubles() {
+		all = append(all, Object{{"Destination", t.GetDestination()}, {"Failure", t.GetFailure()},
+			{"GapService", t.GetGapService()}, {"GapAt", Stamp(t.GetGapNs())}})
+	}
+	return ifAny("LogTroubles", all)
+}
+
 // zoneMove shows the progress of a node's move to another zone, or nil if the node is not moving.
 func zoneMove(n *api.Node, st *api.NodeState) Object {
 	if n.GetNextZone() == "" {
@@ -98,6 +109,9 @@ func abilityViews(abilities []*api.Ability) []Object {
 			{"LimitsCPU", a.GetLimitsCpu()}, {"LimitsMemory", a.GetLimitsMemory()}, {"SharesRoot", a.GetSharesRoot()}, {"GrantsAny", a.GetGrantsAny()}}
 		if a.GetIdMax() != 0 {
 			view = append(view, Member{"IDMax", a.GetIdMax()})
+		}
+		if driver := a.GetUnusedLogDriver(); driver != "" {
+			view = append(view, Member{"UnusedLogDriver", driver})
 		}
 		if a.GetLacksFiles() {
 			view = append(view, Member{"LacksFiles", true})

@@ -114,8 +114,8 @@ func taskSpec(t *api.TaskSpec, place Object) Object {
 		{"NetworkMode", t.GetNetwork().GetMode().Word()},
 		{"Networks", networksOf(t)},
 	}
-	if t.GetLogs() != nil {
-		view = append(view, Member{"LogDriver", logDriver(t.GetLogs())})
+	if t.GetLogs() != nil || t.GetLogForward() != nil {
+		view = append(view, Member{"LogDriver", logDriver(t.GetLogs(), t.GetLogForward())})
 	}
 	if t.GetIdentity() != nil {
 		view = append(view, Member{"Identity", taskIdentity(t.GetIdentity())})
@@ -161,15 +161,15 @@ func taskIdentity(id *api.TaskIdentity) Object {
 }
 
 // logDriver shows the limits of a task's log as options of Docker's driver "local".
-func logDriver(l *api.LogLimits) Object {
-	options := map[string]string{}
+func logDriver(l *api.LogLimits, forward *api.LogForward) Object {
+	options := forward.Options()
 	if l.GetFileBytes() != 0 {
 		options["max-size"] = strconv.FormatInt(l.GetFileBytes(), 10)
 	}
 	if l.GetFiles() != 0 {
 		options["max-file"] = strconv.FormatUint(uint64(l.GetFiles()), 10)
 	}
-	return Object{{"Name", "local"}, {"Options", labelsOf(options)}}
+	return Object{{"Name", cmp.Or(forward.Driver(), "local")}, {"Options", labelsOf(options)}}
 }
 
 // healthcheck shows a health check. It returns nil if the image's check applies.

@@ -34,6 +34,10 @@ func Zone(z *api.Zone) Object {
 	if len(policy.Audiences) > 0 {
 		view = append(view, Member{"Audiences", List(policy.Audiences)})
 	}
+	view = append(view, ifAny("LogDestinations", z.GetTaskPolicy().GetLogDestinations())...)
+	if destination := z.GetTaskPolicy().GetLogForward(); destination != "" {
+		view = append(view, Member{"LogForward", destination})
+	}
 	// The pin is left out, so that nobody gives a new node a pin that a manager has chosen.
 	if g := z.GetGuard(); g != nil {
 		view = append(view, Member{"Guard", Object{{"Entries", g.GetLength()}}})

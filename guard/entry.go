@@ -121,6 +121,9 @@ func checkRules(r *api.CharterRules) error {
 	if err := taskspec.RefuseGuardedAudiences(r.TaskPolicy.GetAudiences()); err != nil {
 		return err
 	}
+	if err := r.TaskPolicy.CheckLogDestinations(); err != nil {
+		return err
+	}
 	if r.TaskPolicy.GetReadApi() {
 		return invalid("a guarded zone has no read-only API, because a manager could feed a proxy false labels there")
 	}

@@ -128,7 +128,7 @@ const settingsDir = "/etc/warden"
 func (o options) credentialPaths() []string {
 	paths := []string{settingsDir}
 	// The folder of the PINs may be a symlink that leads out of settingsDir.
-	for _, path := range []string{cmp.Or(os.Getenv("WARDEN_KMS_PIN_DIR"), settingsDir+"/pins"), o.discovery.tokenFile} {
+	for _, path := range []string{cmp.Or(os.Getenv("WARDEN_KMS_PIN_DIR"), settingsDir+"/pins"), o.discovery.tokenFile, o.logTLSDir} {
 		if path != "" {
 			paths = append(paths, placeOf(path))
 		}

@@ -25,7 +25,7 @@ import (
 // WARDEN_STATE_DIR for --state-dir.
 type options struct {
 	stateDir, listen, advertise, socket, executor, hostname, metrics, crl, logLevel, logFormat string
-	unlockProgram                                                                              string
+	unlockProgram, logTLSDir                                                                   string
 	engineLabels, generic, mirrors                                                             []string
 	docker                                                                                     dockerOptions
 	discovery                                                                                  discoveryOptions
@@ -76,6 +76,8 @@ the socket of a Docker Engine on this machine (unix:///path). HTTPS_PROXY and NO
 	f.StringArrayVar(&o.generic, "generic-resource", nil, "number of things that tasks of this node can reserve, such as gpu=2")
 	f.StringArrayVar(&o.engineLabels, "engine-label", nil, "label k=v that this node reports about itself; do not rely on it for security")
 	f.StringSliceVar(&o.mirrors, "registry-mirror", nil, "URL of a mirror to ask before Docker Hub, or REGISTRY=URL for another registry; may be repeated. A Docker Engine uses its own mirrors")
+	f.StringVar(&o.logTLSDir, "log-tls-dir", settingsDir+"/log-tls",
+		"folder that may have a subfolder HOST:PORT for each syslog server, with ca.pem, and with cert.pem and key.pem for this node")
 	f.StringVar(&o.unlockProgram, "unlock-program", "", "absolute path of a program with which this manager unlocks itself if the cluster allows that, such as /usr/lib/warden/unlock-tpm2 (default: none)")
 	f.StringVar(&o.metrics, "metrics", "", "address[:port] that serves metrics for Prometheus; a port alone means loopback (default: off)")
 	f.StringVar(&o.crl, "crl", "", "address[:port] where a manager serves revocation lists for programs outside the cluster, as /issuing.crl and /root.crl; a port alone means loopback (default: off)")
@@ -100,7 +102,7 @@ func fromEnvironment(flags *pflag.FlagSet) (err error) {
 func (o options) config(cmd *cobra.Command) (daemon.Config, error) {
 	cfg := daemon.Config{
 		StateDir: o.stateDir, Listen: o.listen, Advertise: o.advertise, Socket: o.socket, Hostname: o.hostname, Version: version, Metrics: o.metrics, CRL: o.crl,
-		EngineLabels: map[string]string{}, GenericResources: map[string]int64{}, RegistryMirrors: o.mirrors,
+		EngineLabels: map[string]string{}, GenericResources: map[string]int64{}, RegistryMirrors: o.mirrors, LogTLSDir: o.logTLSDir,
 	}
 	usage := func(op, format string, args ...any) error {
 		return warden.Errorf(warden.CodeUsage, op, format, args...)

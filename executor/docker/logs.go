@@ -90,6 +90,11 @@ func (t *task) Logs(ctx context.Context, o executor.LogOptions, f func(executor.
 	}
 }
 
+// JumpsWhenBehind marks a task whose followed log can skip lines that the node still has. At the
+// end of a file, Docker 20.10 goes on with the newest file, however many rotations there have been.
+// A new call of Logs reads all files.
+func (t *task) JumpsWhenBehind() {}
+
 // sinceText formats a time for the engine's "since" option.
 func sinceText(t time.Time) string { return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond()) }
 

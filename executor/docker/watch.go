@@ -33,6 +33,7 @@ type facts struct {
 	swap              bool // whether the engine can limit swap
 	cpus              int
 	root              string // the engine's data root
+	logDriver         string // the engine's default log driver, unless that only writes files
 	remapped          bool   // whether root in a container is an unprivileged uid of the host
 	idMax             uint32 // the highest uid or gid in a container; 0 if unknown
 	unfit             error  // why no task can start on this engine, or nil
@@ -68,6 +69,9 @@ func (e *engine) learn(ctx context.Context) (f facts, err error) {
 		}
 		f = facts{version: v.Version, memory: i.Info.MemoryLimit, cpu: i.Info.CPUCfsQuota && i.Info.CPUCfsPeriod, pids: i.Info.PidsLimit, swap: i.Info.SwapLimit, cpus: i.Info.NCPU}
 		f.root = i.Info.DockerRootDir
+		if driver := i.Info.LoggingDriver; !slices.Contains([]string{"json-file", "local", "none"}, driver) {
+			f.logDriver = driver
+		}
 		f.readSecurity(i.Info, os.DirFS("/"))
 		f.process = e.findDockerd(ctx, i.Info.LiveRestoreEnabled)
 		e.mu.Lock()
@@ -181,7 +185,7 @@ func (e *Executor) Ability(kind string) (executor.Ability, bool) {
 		a.Trouble = "the daemon has not connected to the Docker Engine yet"
 	default:
 		a.LimitsCPU, a.LimitsMemory, a.SharesRoot, a.GrantsAny = known.cpu, known.limitsMemory(), !known.remapped, true
-		a.IDMax = known.idMax
+		a.IDMax, a.UnusedLogDriver = known.idMax, known.logDriver
 	}
 	return a, kind == warden.KindImage
 }

@@ -120,6 +120,12 @@ func ruleOf(field string) Rule {
 		return Rule{words: Obeyed}
 	case "warden.v1.JoinGrant.operator":
 		return Rule{words: Ignored}
+	case "warden.v1.LogForward.destination":
+		return Rule{words: Private | Signed, Since: 13}
+	case "warden.v1.LogForward.tag":
+		return Rule{words: Private | Signed, Since: 13}
+	case "warden.v1.LogForward.facility":
+		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.ManagerInfo.node_id":
 		return Rule{words: Obeyed}
 	case "warden.v1.ManagerInfo.address":
@@ -484,6 +490,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private}
 	case "warden.v1.NodeDescription.short_disks":
 		return Rule{words: Private, Since: 13}
+	case "warden.v1.NodeDescription.log_troubles":
+		return Rule{words: Private, Since: 13}
 	case "warden.v1.NodeDescription.volumes":
 		return Rule{words: Private}
 	case "warden.v1.NetworkReport.withheld":
@@ -590,6 +598,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Ignored, Since: 8}
 	case "warden.v1.TaskPolicy.identity_dns":
 		return Rule{words: Signed, Since: 11}
+	case "warden.v1.TaskPolicy.log_destinations":
+		return Rule{words: Signed, Since: 13}
+	case "warden.v1.TaskPolicy.log_forward":
+		return Rule{words: Signed, Since: 13}
 	case "warden.v1.TaskPolicy.secret_env_forbidden":
 		return Rule{words: Signed, Since: 13}
 	case "warden.v1.TaskPolicy.audiences":
@@ -706,6 +718,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed | Audited | Replaces, Since: 6}
 	case "warden.v1.TaskSpec.logs":
 		return Rule{words: Private | Signed | Audited | Replaces, Since: 6, Docker: "TaskTemplate.LogDriver"}
+	case "warden.v1.TaskSpec.log_forward":
+		return Rule{words: Private | Signed | Audited | Replaces, Since: 13, Docker: "TaskTemplate.LogDriver"}
 	case "warden.v1.TaskSpec.service_labels":
 		return Rule{words: Private | Signed | Unaudited | Replaces, Since: 6}
 	case "warden.v1.TaskSpec.identity":

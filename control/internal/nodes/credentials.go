@@ -55,9 +55,9 @@ func hostCredentials(v *store.View, e *eviction, seen []*api.Exposure) []*api.Ho
 // hostFiles names the credentials that a host can have without the cluster's knowledge.
 func hostFiles(manager bool) string {
 	if manager {
-		return "credentials for discovery and for the unlock program, the key in --tls-key, operators' contexts and Docker folders"
+		return "credentials for discovery, for receivers of logs and for the unlock program, the key in --tls-key, operators' contexts and Docker folders"
 	}
-	return "credentials for discovery, operators' contexts and Docker folders"
+	return "credentials for discovery and for receivers of logs, operators' contexts and Docker folders"
 }
 
 func (c *credentials) addTaskData(e *eviction) {

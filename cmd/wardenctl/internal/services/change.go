@@ -280,7 +280,6 @@ func (u *serviceChange) apply(spec *api.ServiceSpec, secretRecords, configRecord
 	missing = append(missing, u.identify(t)...)
 	missing = append(missing, u.repeat(spec)...)
 	u.watch(t)
-	u.limitLogs(t)
 	missing = append(missing, relabel(&spec.Labels, "label", u.labelRemove, u.labelAdd)...)
 	return append(missing, relabel(&t.Labels, "container label", u.taskLabelRemove, u.taskLabelAdd)...)
 }

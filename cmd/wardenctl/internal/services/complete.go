@@ -37,6 +37,9 @@ func (u *serviceChange) checkVersion(ctx context.Context, d *cli.Daemon) (uint32
 	if u.given("log-opt") && version < warden.ProgramsVersion {
 		return 0, cli.NotUpgraded("--log-opt")
 	}
+	if dockerspec.ForwardingDriver(u.logs.driver) != nil && version < warden.LogForwardVersion {
+		return 0, cli.NotUpgraded("--log-driver " + u.logs.driver)
+	}
 	if flag := u.identifies(); flag != "" && version < warden.IdentityVersion {
 		return 0, cli.NotUpgraded("--" + flag)
 	}

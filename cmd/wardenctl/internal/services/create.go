@@ -66,6 +66,9 @@ engine.labels.KEY with a value, by == or !=. A node must match all constraints.`
 		spec.Name, spec.Task.Image, spec.Task.Command = u.name, args[0], args[1:]
 		u.apply(spec, nil, nil)
 		u.connect(spec)
+		if err := u.logs.apply(spec.Task); err != nil {
+			return err
+		}
 		return c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			if spec.Name == "" {
 				spec.Name = servicespec.ChooseName(spec.GetTask(), c.RequestID)

@@ -1,17 +1,19 @@
 package services
 
 import (
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
+	"warden"
 	"warden/api"
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/dockerspec"
 )
 
-// logChange holds the flags that change how much of a task's output is kept.
+// logChange holds the flags that change how much of a task's output is kept, and where it is sent.
 type logChange struct {
 	driver  string
 	options [][2]string // keys and values
@@ -19,15 +21,15 @@ type logChange struct {
 
 func (u *serviceChange) addLogs(flags *pflag.FlagSet) {
 	flags.Var(&opt.EachOf{Kind: "KEY=VALUE", Take: u.logs.takeOption}, "log-opt",
-		"how much output of each task its node keeps: max-size=SIZE of a file (default about 5m), or max-file=N files (default 2) (repeatable)")
-	flags.VarPF(&opt.EachOf{Kind: "driver", Take: u.logs.takeDriver}, "log-driver", "", "").Hidden = true
+		"how much output of each task its node keeps: max-size=SIZE of a file (default about 5m), or max-file=N files (default 2); "+
+			"for --log-driver, also tag=TEXT, syslog-address=tcp[+tls]://HOST:PORT or syslog-facility=NAME (repeatable)")
+	flags.Var(&opt.EachOf{Kind: "driver", Take: u.logs.takeDriver}, "log-driver",
+		"also send the output of tasks to journald or syslog, if the zone allows that; local only keeps it on the node")
 }
 
-// takeDriver accepts the drivers that keep logs in files on the node, as Warden does.
 func (l *logChange) takeDriver(name string) error {
-	if !dockerspec.IsLogDriver(name) {
-		return opt.Refuse("log-driver", dockerspec.WhyNoLogDriver,
-			"forward the output of `wardenctl service logs --follow`, or keep less of it with --log-opt max-size=SIZE")
+	if !dockerspec.IsLogDriver(name) && dockerspec.ForwardingDriver(name) == nil {
+		return opt.Refuse("log-driver", dockerspec.WhyNoLogDriver, "let your collector read the journal, or receive syslog")
 	}
 	l.driver = name
 	return nil
@@ -35,26 +37,40 @@ func (l *logChange) takeDriver(name string) error {
 
 func (l *logChange) takeOption(text string) error {
 	key, value, _ := strings.Cut(text, "=")
-	known, err := dockerspec.SetLogOption(&api.LogLimits{}, key, value)
-	if !known {
-		return opt.Refuse("log-opt", dockerspec.WhyNoLogOption,
-			"leave out the other options; `wardenctl service logs --details` shows the labels of tasks")
-	}
 	l.options = append(l.options, [2]string{key, value})
+	_, err := dockerspec.SetLogOption(&api.LogLimits{}, key, value)
 	return err
 }
 
-// limitLogs applies the log flags to t. As in Docker, naming a driver drops the earlier options.
-// Pure.
-func (u *serviceChange) limitLogs(t *api.TaskSpec) {
+// apply applies the log flags to t. As in Docker, naming a driver drops the earlier options. Which
+// options exist depends on the driver, which may be the one that t has already. Errors: CodeUsage.
+func (l *logChange) apply(t *api.TaskSpec) error {
+	if l.driver != "" {
+		t.Logs, t.LogForward = nil, dockerspec.ForwardingDriver(l.driver)
+	}
 	limits := t.GetLogs()
-	if limits == nil || u.logs.driver != "" {
+	if limits == nil {
 		limits = &api.LogLimits{}
 	}
-	for _, option := range u.logs.options {
-		_, _ = dockerspec.SetLogOption(limits, option[0], option[1]) // checked before
+	refuse := func(what, why, hint string) error {
+		return warden.Hint(warden.Errorf(warden.CodeUsage, "", "%s is refused: %s", what, why), hint)
+	}
+	for _, option := range l.options {
+		key, value := option[0], option[1]
+		if t.LogForward != nil {
+			if err := dockerspec.SetForwardOption(t.LogForward, limits, key, value); err != nil {
+				return refuse("--log-opt "+strconv.Quote(warden.Clip(key)), err.Error(), warden.HintOf(err))
+			}
+		} else if known, _ := dockerspec.SetLogOption(limits, key, value); !known {
+			// takeOption has checked the value
+			return refuse("--log-opt", dockerspec.WhyNoLogOption, "leave out the other options, or add --log-driver journald or syslog")
+		}
+	}
+	if t.LogForward != nil && t.LogForward.Destination == "" {
+		return warden.Recode(warden.CodeUsage, "reading --log-driver", dockerspec.ErrNoSyslogAddress)
 	}
 	if t.Logs = limits; proto.Size(limits) == 0 {
 		t.Logs = nil
 	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"context"
 
 	"warden"
@@ -92,7 +93,7 @@ func updateOrder(c *cli.Run, ctx context.Context, d *cli.Daemon, e *signing.Edit
 			spec.Task.Force = max(spec.Task.Force, o.Spec.GetTask().GetForce()+1)
 		}
 	}
-	if err := checkConnected(spec); err != nil {
+	if err := cmp.Or(u.logs.apply(spec.Task), checkConnected(spec)); err != nil {
 		return err
 	}
 	if spec, err = u.completeOrder(c, ctx, d, spec, base.Spec); err != nil {

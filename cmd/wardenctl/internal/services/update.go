@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -150,7 +151,7 @@ func updateRecord(c *cli.Run, ctx context.Context, d *cli.Daemon, ref string, u 
 		spec := api.Clone(s.GetSpec())
 		u.network.has = s.GetPorts()
 		missing := append(u.apply(spec, secretRecords, configRecords), u.connect(spec)...)
-		if err := checkConnected(spec); err != nil {
+		if err := cmp.Or(u.logs.apply(spec.Task), checkConnected(spec)); err != nil {
 			return err
 		}
 		if spec, err = u.complete(c, ctx, d, spec, servicespec.Options{ApplyVersion: version, Current: s.GetSpec()}); err != nil {

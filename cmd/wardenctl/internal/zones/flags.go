@@ -41,6 +41,7 @@ func newZoneFlags(flags *pflag.FlagSet, forbid *bool, ports *[]*api.HostPort, po
 	opt.Var(flags, &policy.SecretEnvForbidden, "secret-env", "allow|forbid", secretEnvHelp+" (default allow)", either("allow|forbid", "forbid"))
 	flags.StringArrayVar(&policy.BindMounts, "bind-mount", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
+	newLogFlags(flags, policy)
 	flags.StringArrayVar(&policy.Images, "image", nil,
 		"allow only `IMAGE` and others that are named so: a repository, REGISTRY/FOLDER/*, a digest, or host (repeatable; default any)")
 	flags.StringSliceVar(&policy.IdentityDns, "identity-dns", nil,

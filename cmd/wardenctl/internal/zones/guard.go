@@ -107,6 +107,9 @@ func (f *founding) run(ctx context.Context, d *cli.Daemon, args []string) error 
 	if err := d.Needs(ctx, warden.GuardVersion, "zone guard"); err != nil {
 		return err
 	}
+	if err := d.NeedsIf(ctx, f.policy.HasLogDestinations(), warden.LogForwardVersion, logFlagsText); err != nil {
+		return err
+	}
 	if err := d.NeedsIf(ctx, f.policy.SecretEnvForbidden, warden.SecretEnvVersion, "--secret-env"); err != nil {
 		return err
 	}

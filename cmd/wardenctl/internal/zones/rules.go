@@ -176,14 +176,20 @@ func warnOfRules(c *cli.Run, charter *guard.Charter, next *api.CharterRules) {
 // checkNodesKnow refuses a rule that a node of the zone is too old to read. Such a node could not
 // follow the charter beyond that entry, and a signed entry cannot be taken back.
 func checkNodesKnow(ctx context.Context, d *cli.Daemon, zone string, old, next *api.CharterRules) error {
-	if old.TaskPolicy.GetSecretEnvForbidden() || !next.TaskPolicy.GetSecretEnvForbidden() {
+	var rule, meanwhile string
+	switch was, is := old.TaskPolicy, next.TaskPolicy; {
+	case is.GetSecretEnvForbidden() && !was.GetSecretEnvForbidden():
+		rule, meanwhile = "--secret-env forbid", ". They give no task a secret as a variable until then"
+	case is.HasLogDestinations() && !was.HasLogDestinations():
+		rule = "a destination of logs"
+	default:
 		return nil
 	}
 	nodes, err := cli.Listed(ctx, d, api.Kind_KIND_NODE, false, (*api.Object).GetNode)
 	for _, n := range nodes {
 		if n.GetZone() == zone && n.GetDescription() != nil && n.GetDescription().GetApplyVersion() < warden.SecretEnvVersion {
-			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "node %s is too old to read a charter with --secret-env forbid",
-				n.GetHostname()), "upgrade the zone's nodes first. They give no task a secret as a variable until then")
+			return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "node %s is too old to read a charter with %s",
+				n.GetHostname(), rule), "upgrade the zone's nodes first"+meanwhile)
 		}
 	}
 	return err

@@ -43,7 +43,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 		Short: "Create a zone",
 		Long: `Create a zone. Nodes, services, secrets and join tokens can only use zones that exist, so a mistyped name is refused.
 
-` + hostNetworkHelp + taskPolicyHelp + readAPIHelp + offlineHelp + lostVolumeHelp,
+` + hostNetworkHelp + taskPolicyHelp + logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp,
 		Example: `  wardenctl zone create pci
   wardenctl zone create --host-network forbid --host-port 53/udp pci
   wardenctl zone create --confinement strict --image registry.example/pci/* pci
@@ -60,6 +60,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 				{forbid || len(ports) > 0, warden.NetworksVersion, "--host-network or --host-port"},
 				{policy.SecretEnvForbidden, warden.SecretEnvVersion, "--secret-env"},
 				{policy.ExecForbidden, warden.ExecVersion, "--exec"},
+				{policy.HasLogDestinations(), warden.LogForwardVersion, logFlagsText},
 				{policy.ReadApi, warden.ReadAPIVersion, "--docker-api"},
 				{len(policy.IdentityDns) > 0, warden.IdentityVersion, "--identity-dns"},
 				{len(policy.Audiences) > 0, warden.AudiencesVersion, "--audience"},
@@ -100,7 +101,7 @@ func updateCommand(c *cli.Run) *cobra.Command {
 ` + hostNetworkHelp + taskPolicyHelp + `
 
 Running tasks continue when the zone forbids what they have, but their services cannot start new ones.` +
-			readAPIHelp + offlineHelp + lostVolumeHelp + rulesHelp,
+			logsHelp + readAPIHelp + offlineHelp + lostVolumeHelp + rulesHelp,
 		Example: `  wardenctl zone update --host-network forbid pci
   wardenctl zone update --host-port-add 53/udp --host-port-rm 8125/udp pci
   wardenctl zone update --cap-add NET_ADMIN default
@@ -116,6 +117,9 @@ Running tasks continue when the zone forbids what they have, but their services 
 			return err
 		}
 		if err := d.NeedsIf(ctx, request.SecretEnvForbidden != nil, warden.SecretEnvVersion, "--secret-env"); err != nil {
+			return err
+		}
+		if err := d.NeedsIf(ctx, changesLogs(&request), warden.LogForwardVersion, logFlagsText); err != nil {
 			return err
 		}
 		if proto.Size(&request) == 0 && rules.given() == "" {
@@ -153,6 +157,7 @@ Running tasks continue when the zone forbids what they have, but their services 
 	taskPolicyFlags(cmd.Flags(), &request.Confinement, &request.CapabilityAdd, &request.CapabilityDrop)
 	switchFlag(cmd.Flags(), &request.SetuidAllowed, "setuid", "allow|forbid", "allow",
 		"whether set-uid programs such as sudo work in new tasks")
+	updateLogFlags(cmd.Flags(), &request)
 	switchFlag(cmd.Flags(), &request.SecretEnvForbidden, "secret-env", "allow|forbid", "forbid", secretEnvHelp)
 	cmd.Flags().StringArrayVar(&request.BindMountsAdd, "bind-mount-add", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable)")

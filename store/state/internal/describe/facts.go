@@ -199,6 +199,10 @@ func (f *Facts) Zone(z *api.Zone, version uint32) {
 	if version >= warden.AudiencesVersion {
 		f.Add("audiences", p.GetAudiences()...)
 	}
+	if version >= warden.LogForwardVersion {
+		f.Add("log_destinations", p.GetLogDestinations()...)
+		f.Add("log_forward", p.GetLogForward())
+	}
 	f.Seconds("offline_limit_seconds", z.GetOfflineLimitNs())
 	f.Flag("wait_for_lost_volumes", version >= warden.LostVolumesVersion && z.GetWaitForLostVolumes())
 }

@@ -1,0 +1,229 @@
+package logforward
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"warden"
+	"warden/executor"
+	"warden/taskspec"
+)
+
+// A log has no line numbers, and its reader says nothing when it skips a file that was rotated
+// away. A feed therefore looks at the log's oldest line now and then. If that line is older than
+// the place where the feed was at its previous look, no unread file has been deleted. Otherwise the
+// feed reports that lines may be missing.
+
+const (
+	// lineCost is about the number of bytes that a log file needs for a line, besides its text.
+	lineCost = 30
+	// lagMax is the age of a line from which its feed counts as behind. Such a feed looks for gaps
+	// at this interval.
+	lagMax = time.Second
+	// clockStep is how far the node's clock can be set back without a loss of lines.
+	clockStep = time.Hour
+	// writeRate is about the most bytes that a task can add to an engine's log in a second.
+	writeRate = 25_000_000
+	// readPause is the pause after an error of the log, such as an engine that is down.
+	readPause = 5 * time.Second
+)
+
+// position is a place in a log. Times are in nanoseconds since 1970.
+type position struct {
+	Time   int64 // the time of the last line; 0 before the first line
+	Run    int   // how many lines in a row have had this time
+	Oldest int64 // the time of the log's oldest line at the last look
+	Whole  bool  `json:",omitempty"` // the destination expects the task's very first line
+	Done   bool  `json:",omitempty"` // the log has ended here
+}
+
+// pass moves the position over a line.
+func (p *position) pass(l executor.Line) {
+	if at := l.Time.UnixNano(); at != p.Time {
+		p.Time, p.Run = at, 0
+	}
+	p.Run++
+}
+
+// feed reads the log of one task, and queues its lines on the link of one destination.
+type feed struct {
+	log       Log
+	limits    taskspec.LogLimits
+	link      *link
+	logger    *slog.Logger
+	noteGap   func()
+	cancel    func()                   // ends the feed
+	abandon   func()                   // ends the reading, because the log is being deleted
+	delivered atomic.Pointer[position] // set by the link
+	done      chan struct{}            // closed by the link when delivered is Done
+
+	// Only run uses the fields below.
+	format    *format
+	records   []byte    // reused for each line
+	at        position  // the last line that was queued
+	safe      int64     // lines up to this time were read, or their loss was reported
+	unchecked int64     // bytes of the log that were read since the last look
+	looked    time.Time // when the last look was
+}
+
+// run returns when the log's end is delivered, or ctx ends. If only reading ends, run reports the
+// rest of the log as a gap.
+func (fd *feed) run(ctx, reading context.Context) {
+	err := reading.Err()
+	for reading.Err() == nil {
+		if err = fd.read(reading); err == nil {
+			break
+		}
+		if reading.Err() == nil && !errors.Is(err, errJumped) {
+			fd.logger.Warn("could not read a log that is forwarded", "error", err)
+			warden.Sleep(reading, readPause)
+		}
+	}
+	if ctx.Err() != nil || err != nil && fd.gap(ctx, "the task was removed before the node could send them", fd.at.Time, 0) != nil {
+		return
+	}
+	fd.at.Done = true
+	if fd.link.put(ctx, nil, fd) == nil {
+		_ = executor.Await(ctx, fd.done) // Either way, the feed is over.
+	}
+}
+
+// jumper is a Log that can skip files which it still has, if its follower falls behind.
+type jumper interface{ JumpsWhenBehind() }
+
+// errJumped means that the log may have skipped a file, and must be read again.
+var errJumped = errors.New("the log may have skipped a file")
+
+// read queues the lines after fd.at, and returns nil at the end of the log.
+func (fd *feed) read(ctx context.Context) error {
+	options, from, skipping := executor.LogOptions{Follow: true, Tail: -1}, fd.at, false
+	if from.Time != 0 {
+		fd.safe = max(fd.safe, from.Time)
+		if err := fd.look(ctx); err != nil {
+			return err
+		}
+		// If a rotation has taken some of the lines with that time, from.Run counts too many.
+		skipping = fd.at.Oldest < from.Time || fd.at.Oldest == from.Oldest
+		options.Since = time.Unix(0, from.Time).Add(-clockStep)
+	}
+	var seen position
+	_, jumps := fd.log.(jumper)
+	fill := time.Duration(float64(fd.limits.FileBytes) / writeRate * float64(time.Second))
+	resumed := time.Now() // when the log has reached fd.at
+	taken := resumed      // when the previous line was queued
+	err := fd.log.Logs(ctx, options, func(l executor.Line) error {
+		if skipping {
+			seen.pass(l)
+			if skipping = seen.Time < from.Time || seen.Time == from.Time && seen.Run < from.Run; seen.Time <= from.Time {
+				resumed = time.Now()
+				return nil
+			}
+		}
+		// A jump ends at a new line that was written while the feed was behind, and so long after
+		// the previous line that a whole file fits in between.
+		if jumps && l.Time.After(resumed) && l.Time.Before(taken) && l.Time.Sub(time.Unix(0, fd.at.Time)) >= fill {
+			return errJumped
+		}
+		err := fd.take(ctx, l)
+		taken = time.Now()
+		return err
+	})
+	if err != nil || fd.unchecked == 0 {
+		return err
+	}
+	return fd.look(ctx)
+}
+
+// take queues a line. It looks for a gap first if enough of the log has passed, or the feed is
+// behind.
+func (fd *feed) take(ctx context.Context, l executor.Line) (err error) {
+	switch now := time.Now(); {
+	case fd.at.Time == 0:
+		err = fd.begin(ctx, l)
+	case fd.unchecked > fd.kept()/4, now.Sub(l.Time) > lagMax && now.Sub(fd.looked) > lagMax:
+		err = fd.look(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	before := fd.at
+	fd.at.pass(l)
+	fd.unchecked += int64(len(l.Data)) + lineCost
+	fd.records = fd.format.line(fd.records[:0], l)
+	if err = fd.link.put(ctx, fd.records, fd); err != nil {
+		fd.at = before
+	}
+	return err
+}
+
+// kept returns the size of a log that has just lost a file, or else of the log's only file.
+func (fd *feed) kept() int64 { return fd.limits.FileBytes * max(1, int64(fd.limits.Files)-1) }
+
+// errEnough ends a call of Logs early.
+var errEnough = errors.New("read enough of the log")
+
+// scan calls more with each line that the log has now, until more returns false.
+func (fd *feed) scan(ctx context.Context, more func(executor.Line) bool) error {
+	err := fd.log.Logs(ctx, executor.LogOptions{Tail: -1}, func(l executor.Line) error {
+		if more(l) {
+			return nil
+		}
+		return errEnough
+	})
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return err
+}
+
+// begin is the first look. There is no earlier place to compare, so only the log's size can tell
+// that the log may have lost its beginning.
+func (fd *feed) begin(ctx context.Context, first executor.Line) error {
+	fd.safe, fd.at.Oldest, fd.looked = first.Time.UnixNano(), first.Time.UnixNano(), time.Now()
+	if !fd.at.Whole {
+		return nil
+	}
+	room := fd.kept() * 9 / 10
+	err := fd.scan(ctx, func(l executor.Line) bool {
+		room -= int64(len(l.Data)) + lineCost
+		return room > 0
+	})
+	if err != nil || room > 0 {
+		return err
+	}
+	return fd.gap(ctx, rotated, 0, fd.safe)
+}
+
+const rotated = "the log was rotated faster than the node could send it"
+
+// look reports a gap if the log has lost the lines at fd.safe.
+func (fd *feed) look(ctx context.Context) error {
+	oldest := time.Now().UnixNano() // An empty log has lost all its lines.
+	if err := fd.scan(ctx, func(l executor.Line) bool { oldest = l.Time.UnixNano(); return false }); err != nil {
+		return err
+	}
+	if oldest != fd.at.Oldest && oldest >= fd.safe {
+		if err := fd.gap(ctx, rotated, fd.safe, oldest); err != nil {
+			return err
+		}
+	}
+	fd.safe, fd.at.Oldest, fd.unchecked, fd.looked = max(fd.safe, fd.at.Time, oldest), oldest, 0, time.Now()
+	return nil
+}
+
+// gap reports that lines between two times may be missing. A time of 0 leaves that side open.
+func (fd *feed) gap(ctx context.Context, why string, from, to int64) error {
+	stamp := func(ns int64, open string) string {
+		if ns == 0 {
+			return open
+		}
+		return time.Unix(0, ns).UTC().Format(stampLayout)
+	}
+	text := fmt.Sprintf("lines from %s to %s may be missing: %s", stamp(from, "the start"), stamp(to, "the end"), why)
+	fd.noteGap()
+	return fd.link.put(ctx, fd.format.gap(nil, text), fd)
+}

@@ -1,0 +1,385 @@
+// Package logforward sends the output of a node's tasks to the journal and to syslog servers.
+//
+// It reads each log through executor.Task.Logs, as `service logs` does, so it treats both executors
+// alike and no task ever waits for it. The task's log files are the only buffer on disk. A feed
+// reads one task's log for one destination, and a link carries the records of all feeds of one
+// destination.
+//
+// Invariants:
+//   - Lines go only to destinations that the zone's latest known policy allows.
+//   - A line counts as delivered when the receiver's kernel has it. Other lines are sent again
+//     after a broken connection or a restart of the daemon, so a line can arrive twice.
+//   - If lines may be missing, the receiver gets a record of the stream "gap", and Troubles says
+//     so.
+//   - A line is only ever the message of its own records.
+package logforward
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden/api"
+	"warden/executor"
+	"warden/internal/chans"
+	"warden/taskspec"
+)
+
+const (
+	// lastWait is how long the removal of any task waits for the delivery of its last lines.
+	lastWait = 10 * time.Second
+	// holdTime is how much longer the removal waits, for at most heldMax tasks of the node.
+	holdTime = time.Hour
+	heldMax  = 100
+	// removedMax bounds the removed tasks whose gaps still wait for their receivers.
+	removedMax = 1000
+	// gapShown is how long Troubles reports a gap. A newer gap replaces it only after gapStep,
+	// because each change of a report is a change of the replicated state.
+	gapShown = 24 * time.Hour
+	gapStep  = 10 * time.Minute
+)
+
+// Config holds the settings of a Forwarder.
+type Config struct {
+	NodeID   string
+	Hostname func() string // may be slow
+	// StateFile stores how far each log has been delivered. If it is empty, nothing is stored.
+	StateFile string
+	// TLSDir may have a folder HOST:PORT for each receiver; see tlsConfig.
+	TLSDir  string
+	Journal string // the path of journald's socket
+	Logger  *slog.Logger
+}
+
+// Log is the part of executor.Task that a Forwarder calls.
+type Log interface {
+	Logs(ctx context.Context, o executor.LogOptions, f func(executor.Line) error) error
+}
+
+// source describes a task to its feeds. It is stored, so that the next daemon can go on before a
+// manager has named the task.
+type source struct {
+	Task, Name, Service, Zone string
+	Own, Tag, Facility        string // from the task's api.LogForward
+	Limits                    taskspec.LogLimits
+}
+
+// task is a task with its feeds. It is guarded by Forwarder.mu.
+type task struct {
+	source
+	log   Log              // nil once the task is removed
+	feeds map[string]*feed // by destination
+}
+
+// gap is the latest gap of a destination. Service is empty if the gap may concern any task.
+type gap struct {
+	Service string
+	At      time.Time
+}
+
+// Forwarder forwards the logs of one node. It is safe for concurrent use. Only Start, its stop
+// function, Release and Clear wait for anything.
+type Forwarder struct {
+	cfg     Config
+	workers sync.WaitGroup // feeds, links and the saver, which all end with life
+	file    stateFile
+	grown   chan struct{} // signals a new feed; capacity 1
+
+	mu      sync.Mutex      // guards the fields below; locked before link.mu
+	life    context.Context // nil unless the Forwarder is started
+	zone    string          // the zone of policy; empty before the first Rule
+	policy  *api.TaskPolicy
+	tasks   map[string]*task
+	links   map[string]*link // by destination
+	gaps    map[string]gap   // by destination
+	held    int              // calls of Release that have waited longer than lastWait
+	hurries int              // calls of Hurry that have not ended
+	changed chan struct{}    // closed and replaced when a call of Release may have to return
+}
+
+// New returns a Forwarder that is not started.
+func New(cfg Config) *Forwarder {
+	return &Forwarder{cfg: cfg, file: stateFile{path: cfg.StateFile, logger: cfg.Logger}, tasks: map[string]*task{},
+		links: map[string]*link{}, gaps: map[string]gap{}, changed: make(chan struct{}), grown: make(chan struct{}, 1)}
+}
+
+// Start resumes the feeds of an earlier daemon. logs holds the node's tasks by ID. stop ends all
+// feeds, and stores their positions.
+func (f *Forwarder) Start(logs map[string]Log) (stop func()) {
+	life, cancel := context.WithCancel(context.Background())
+	stored := f.file.load()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.life = life
+	clear(f.tasks)
+	maps.Copy(f.gaps, stored.Gaps)
+	for _, s := range stored.Tasks {
+		t := &task{source: s.Source, log: logs[s.Source.Task], feeds: map[string]*feed{}}
+		f.tasks[t.Task] = t
+		for destination, at := range s.Positions {
+			if f.wants(t, destination) {
+				f.startFeed(t, destination, at)
+			}
+		}
+		f.align(t, false)
+	}
+	f.workers.Go(func() { f.keepSaving(life) })
+	return func() {
+		f.mu.Lock()
+		f.life = nil
+		f.mu.Unlock()
+		cancel()
+		f.workers.Wait()
+		f.file.save(f.state)
+	}
+}
+
+// Rule applies a zone's policy to the tasks of that zone, whether they run or have ended.
+func (f *Forwarder) Rule(zone string, policy *api.TaskPolicy) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if zone == f.zone && proto.Equal(policy, f.policy) {
+		return
+	}
+	f.zone, f.policy = zone, policy
+	for _, t := range f.tasks {
+		f.align(t, false)
+	}
+	f.wake()
+}
+
+// Add makes a task known, unless it is known already. isNew says that the task has just started, so
+// that the destinations expect its very first line. Otherwise they get what the log still holds.
+func (f *Forwarder) Add(record *api.Task, log Log, isNew bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	spec, id := record.GetSpec(), record.GetId()
+	if f.life == nil || spec == nil || f.tasks[id] != nil {
+		return
+	}
+	own, name := spec.GetLogForward(), record.Name()+"."+id
+	f.tasks[id] = &task{log: log, feeds: map[string]*feed{}, source: source{
+		Task: id, Name: name, Service: record.GetServiceName(), Zone: spec.GetZone(),
+		Own: own.GetDestination(), Tag: taskspec.ExpandLogTag(own.GetTag(), id, name, spec.GetImage()), Facility: own.GetFacility(),
+		Limits: taskspec.LogLimits{FileBytes: spec.GetLogs().GetFileBytes(), Files: spec.GetLogs().GetFiles()},
+	}}
+	f.align(f.tasks[id], isNew)
+}
+
+// wants reports whether a feed of the task may go on. Without the policy of the task's zone, the
+// feeds stay as the last policy has left them. The caller holds mu.
+func (f *Forwarder) wants(t *task, destination string) bool {
+	return f.zone != t.Zone || f.policy.AllowsLogDestination(destination) && (destination == t.Own || destination == f.policy.GetLogForward())
+}
+
+// align starts and ends the task's feeds according to the policy. It forgets a removed task that
+// has nothing left to send. The caller holds mu.
+func (f *Forwarder) align(t *task, isNew bool) {
+	if f.life == nil {
+		return
+	}
+	for destination, fd := range t.feeds {
+		if !f.wants(t, destination) {
+			fd.cancel()
+			delete(t.feeds, destination)
+		}
+	}
+	for _, destination := range []string{t.Own, f.policy.GetLogForward()} {
+		if t.log != nil && f.zone == t.Zone && t.feeds[destination] == nil && f.wants(t, destination) {
+			f.startFeed(t, destination, position{Whole: isNew})
+			chans.Notify(f.grown)
+		}
+	}
+	if t.log == nil && t.delivered() && f.tasks[t.Task] == t {
+		delete(f.tasks, t.Task)
+	}
+}
+
+// delivered reports whether all destinations have the end of the task's log.
+func (t *task) delivered() bool {
+	for _, fd := range t.feeds {
+		if !fd.delivered.Load().Done {
+			return false
+		}
+	}
+	return true
+}
+
+// startFeed adds a feed that goes on after a position. The caller holds mu.
+func (f *Forwarder) startFeed(t *task, destination string, at position) {
+	ctx, cancel := context.WithCancel(f.life)
+	reading, abandon := context.WithCancel(ctx)
+	fd := &feed{log: t.log, limits: t.Limits.OrDefaults(), cancel: cancel, abandon: abandon, done: make(chan struct{}), at: at}
+	fd.delivered.Store(&at)
+	t.feeds[destination] = fd
+	if at.Done {
+		cancel()
+		return
+	}
+	if t.log == nil {
+		abandon()
+	}
+	fd.logger = f.cfg.Logger.With("task_id", t.Task, "destination", destination)
+	fd.link, fd.noteGap = f.joinLink(destination, t.Zone), func() { f.noteGap(destination, t.Service) }
+	f.workers.Go(func() { // ends with ctx, or when the log's end is delivered
+		defer cancel()
+		fd.format = f.formatOf(destination, t.source)
+		fd.run(ctx, reading)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if fd.link.feeds--; fd.link.feeds == 0 {
+			fd.link.cancel()
+			delete(f.links, destination)
+		}
+		f.align(t, false)
+		f.wake()
+	})
+}
+
+// joinLink returns the destination's link for one more feed. The caller holds mu.
+func (f *Forwarder) joinLink(destination, zone string) *link {
+	l := f.links[destination]
+	if l == nil {
+		ctx, cancel := context.WithCancel(f.life)
+		l = newLink(cancel, f.cfg.Logger.With("destination", destination))
+		f.links[destination] = l
+		f.workers.Go(func() { // ends with its last feed
+			l.run(ctx, func() (connection, error) { return dial(ctx, destination, f.cfg) }, func() []byte {
+				f.noteGap(destination, "")
+				return f.formatOf(destination, source{Zone: zone}).gap(nil, "the receiver has reset the connection, "+
+					"so the last lines that the node sent on it may be missing")
+			})
+		})
+	}
+	l.feeds++
+	return l
+}
+
+func (f *Forwarder) formatOf(destination string, s source) *format {
+	if destination != s.Own {
+		s.Tag, s.Facility = "", ""
+	}
+	return newFormat(destination == taskspec.Journald, s, f.cfg.NodeID, f.cfg.Hostname())
+}
+
+func (f *Forwarder) noteGap(destination, service string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Since(f.gaps[destination].At).Abs() > gapStep {
+		f.gaps[destination] = gap{Service: service, At: time.Now()}
+	}
+}
+
+// wake makes the calls of Release look again. The caller holds mu.
+func (f *Forwarder) wake() {
+	close(f.changed)
+	f.changed = make(chan struct{})
+}
+
+// Release returns when the log of an ended task may be deleted. That is when all destinations have
+// its last lines, or when the node has waited long enough. If ctx ends first, the task stays known.
+func (f *Forwarder) Release(ctx context.Context, id string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	t := f.tasks[id]
+	if f.life == nil || t == nil {
+		return
+	}
+	f.await(ctx, lastWait, t.delivered)
+	if f.held < heldMax {
+		f.held++
+		f.await(ctx, holdTime, func() bool { return t.delivered() || f.hurries > 0 })
+		f.held--
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	t.log = nil
+	removed := 0
+	for _, other := range f.tasks {
+		if other.log == nil {
+			removed++
+		}
+	}
+	for destination, fd := range t.feeds {
+		if fd.abandon(); removed > removedMax {
+			fd.cancel()
+			delete(t.feeds, destination)
+		}
+	}
+	f.align(t, false)
+}
+
+// await waits until holds returns true, the limit has passed, or ctx ends. The caller holds mu,
+// which await releases while it waits.
+func (f *Forwarder) await(ctx context.Context, limit time.Duration, holds func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for !holds() && ctx.Err() == nil {
+		changed := f.changed
+		f.mu.Unlock()
+		_ = executor.Await(ctx, changed) // the loop looks at ctx
+		f.mu.Lock()
+	}
+}
+
+// Hurry limits each call of Release to lastWait, until end is called. A node that leaves its zone
+// or its cluster must not keep logs for a receiver that is away.
+func (f *Forwarder) Hurry() (end func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.hurries++
+	f.wake()
+	return func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.hurries--
+	}
+}
+
+// Clear drops the queued lines and all that is known about tasks, in memory and on disk. The node
+// must have no tasks.
+func (f *Forwarder) Clear() {
+	f.mu.Lock()
+	for _, t := range f.tasks {
+		for destination, fd := range t.feeds {
+			if fd.cancel(); !fd.delivered.Load().Done {
+				f.cfg.Logger.Warn("wiped a log before its end was forwarded", "task_id", t.Task, "destination", destination)
+			}
+		}
+	}
+	clear(f.tasks)
+	f.await(context.Background(), lastWait, func() bool { return len(f.links) == 0 })
+	clear(f.gaps)
+	f.mu.Unlock()
+	f.file.save(f.state)
+}
+
+// Troubles returns the destinations that fail or have had a gap, sorted. Those in use have
+// priority if there are more than api.LogTroublesMax. The texts are not bounded.
+func (f *Forwarder) Troubles() (troubles []*api.LogTrouble) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.gaps, func(_ string, g gap) bool { return time.Since(g.At) > gapShown })
+	for _, destination := range slices.Concat(slices.Sorted(maps.Keys(f.links)), slices.Sorted(maps.Keys(f.gaps))) {
+		trouble := &api.LogTrouble{Destination: destination}
+		if l := f.links[destination]; l != nil {
+			trouble.Failure = l.trouble()
+		}
+		if g, had := f.gaps[destination]; had {
+			trouble.GapService, trouble.GapNs = g.Service, g.At.UnixNano()
+		}
+		listed := slices.ContainsFunc(troubles, func(t *api.LogTrouble) bool { return t.Destination == destination })
+		if (trouble.Failure != "" || trouble.GapNs != 0) && !listed && len(troubles) < api.LogTroublesMax {
+			troubles = append(troubles, trouble)
+		}
+	}
+	slices.SortFunc(troubles, func(a, b *api.LogTrouble) int { return cmp.Compare(a.Destination, b.Destination) })
+	return troubles
+}

@@ -1,0 +1,43 @@
+package agent
+
+import (
+	"warden/agent/internal/logforward"
+	"warden/api"
+)
+
+// LogForwarding holds the paths that the node needs to forward the output of its tasks.
+type LogForwarding struct {
+	// how far each log has been delivered; if empty, a restart sends the logs again
+	StateFile string
+	// may have a folder HOST:PORT for each receiver, with ca.pem, cert.pem and key.pem
+	TLSDir  string
+	Journal string // journald's socket
+}
+
+func newForwarder(cfg Config) *logforward.Forwarder {
+	return logforward.New(logforward.Config{NodeID: cfg.NodeID, Hostname: func() string { return cfg.Describe().GetHostname() },
+		StateFile: cfg.Logs.StateFile, TLSDir: cfg.Logs.TLSDir, Journal: cfg.Logs.Journal, Logger: cfg.Logger})
+}
+
+// resumeForwarding goes on to forward the logs of the tasks that have started, until stop is
+// called.
+func (a *Agent) resumeForwarding() (stop func()) {
+	logs := map[string]logforward.Log{}
+	a.mu.Lock()
+	for id, t := range a.tasks {
+		if t.exec != nil {
+			logs[id] = t.exec
+		}
+	}
+	a.mu.Unlock()
+	return a.logs.Start(logs)
+}
+
+// logTroubles returns the node's report about the destinations of logs.
+func (a *Agent) logTroubles() []*api.LogTrouble {
+	troubles := a.logs.Troubles()
+	for _, t := range troubles {
+		t.Failure = OneLine(t.Failure)
+	}
+	return troubles
+}

@@ -1,0 +1,107 @@
+package api
+
+import (
+	"cmp"
+	"slices"
+
+	"warden"
+	"warden/internal/shellword"
+	"warden/taskspec"
+)
+
+// LogTroublesMax is the maximum number of troubles with logs in a node's description.
+const LogTroublesMax = 16
+
+// Check refuses malformed settings. nil is valid. Errors: CodeInvalid, CodeTooLarge.
+func (l *LogForward) Check() error {
+	if l == nil {
+		return nil
+	}
+	_, err := taskspec.ParseLogFacility(l.Facility)
+	return cmp.Or(taskspec.CheckLogDestinations(l.Destination), taskspec.CheckLogTag(l.Tag), err)
+}
+
+// Driver returns the name of Docker's log driver for the destination, or "" if l is nil.
+func (l *LogForward) Driver() string {
+	switch {
+	case l == nil:
+		return ""
+	case l.Destination == taskspec.Journald:
+		return "journald"
+	}
+	return "syslog"
+}
+
+// Options returns the settings as options of Docker's log driver. The map is never nil.
+func (l *LogForward) Options() map[string]string {
+	options := map[string]string{}
+	if l.Driver() == "syslog" {
+		options["syslog-address"] = l.Destination
+	}
+	if l.GetFacility() != "" {
+		options["syslog-facility"] = l.Facility
+	}
+	if l.GetTag() != "" {
+		options["tag"] = l.Tag
+	}
+	return options
+}
+
+// HasLogDestinations reports whether the policy has a setting that needs warden.LogForwardVersion.
+func (p *TaskPolicy) HasLogDestinations() bool {
+	return p.GetLogForward() != "" || len(p.GetLogDestinations()) > 0
+}
+
+// AllowsLogDestination reports whether the zone's tasks may forward their output to a destination.
+func (p *TaskPolicy) AllowsLogDestination(destination string) bool {
+	return destination != "" && (destination == p.GetLogForward() || slices.Contains(p.GetLogDestinations(), destination))
+}
+
+// CheckLogDestinations refuses malformed destinations. Errors: CodeInvalid, CodeTooLarge.
+func (p *TaskPolicy) CheckLogDestinations() error {
+	if err := taskspec.CheckLogDestinations(p.GetLogDestinations()...); err != nil || p.GetLogForward() == "" {
+		return err
+	}
+	return taskspec.CheckLogDestinations(p.GetLogForward())
+}
+
+// checkLogForward is the part of Check about the spec's destination. It accepts the destination in
+// had, which the service has already.
+func (p *TaskPolicy) checkLogForward(spec, had *TaskSpec) error {
+	l, zone := spec.GetLogForward(), spec.GetZone()
+	if err := l.Check(); err != nil || l == nil {
+		return err
+	}
+	if p.AllowsLogDestination(l.Destination) || had.GetZone() == zone && had.GetLogForward().GetDestination() == l.Destination {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeWrongZone, "", "zone %q does not allow tasks to send their logs to %s", zone, l.Destination),
+		"an admin can allow that: wardenctl zone update --log-destination-add "+shellword.Quote(l.Destination)+" "+shellword.Quote(zone))
+}
+
+// changeLogs is the part of Changed about the destinations of logs. It changes p.
+func (p *TaskPolicy) changeLogs(r *UpdateZoneRequest) (err error) {
+	for _, text := range r.GetLogDestinationsRemove() {
+		gone, err := taskspec.ParseLogDestination(text)
+		if err != nil {
+			return err
+		}
+		p.LogDestinations = slices.DeleteFunc(p.LogDestinations, func(have string) bool { return have == gone })
+	}
+	for _, text := range r.GetLogDestinationsAdd() {
+		added, err := taskspec.ParseLogDestination(text)
+		if err != nil {
+			return err
+		}
+		p.LogDestinations = append(p.LogDestinations, added)
+	}
+	slices.Sort(p.LogDestinations)
+	p.LogDestinations = slices.Compact(p.LogDestinations)
+	if r.LogForward != nil {
+		p.LogForward = ""
+	}
+	if r.GetLogForward() != "" {
+		p.LogForward, err = taskspec.ParseLogDestination(r.GetLogForward())
+	}
+	return cmp.Or(err, p.CheckLogDestinations())
+}

@@ -1,0 +1,54 @@
+package zones
+
+import (
+	"github.com/spf13/pflag"
+
+	"warden/api"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/taskspec"
+)
+
+const logsHelp = `
+
+Nodes can forward the output of tasks. DEST is journald, or a syslog server as tcp://HOST:PORT or tcp+tls://HOST:PORT.
+--log-forward sends the output of all tasks of the zone there, also of those that run already. A service can name its own
+destination with --log-driver, if the zone allows it. Nodes stop sending as soon as the zone withdraws a destination.`
+
+// logFlagsText names the flags in the refusal of a cluster that is not upgraded.
+const logFlagsText = "--log-forward or a destination of logs"
+
+func logDestinationFlag(flags *pflag.FlagSet, destinations *[]string) {
+	flags.StringArrayVar(destinations, "log-destination-add", nil,
+		"allow services to send their output to `DEST` (repeatable; a new zone allows none)")
+}
+
+// parseLogForward parses the value of --log-forward. It returns "" for none.
+func parseLogForward(text string) (string, error) {
+	if text == "none" {
+		return "", nil
+	}
+	return taskspec.ParseLogDestination(text)
+}
+
+const logForwardHelp = "send the output of all tasks to journald, tcp://HOST:PORT or tcp+tls://HOST:PORT, or to none"
+
+// newLogFlags are the flags of a new zone or charter.
+func newLogFlags(flags *pflag.FlagSet, policy *api.TaskPolicy) {
+	logDestinationFlag(flags, &policy.LogDestinations)
+	opt.Var(flags, &policy.LogForward, "log-forward", "DEST", logForwardHelp, parseLogForward)
+}
+
+// updateLogFlags are the flags of an update.
+func updateLogFlags(flags *pflag.FlagSet, r *api.UpdateZoneRequest) {
+	logDestinationFlag(flags, &r.LogDestinationsAdd)
+	flags.StringArrayVar(&r.LogDestinationsRemove, "log-destination-rm", nil, "stop allowing services to send their output to `DEST` (repeatable)")
+	opt.Var(flags, &r.LogForward, "log-forward", "DEST", logForwardHelp, func(text string) (*string, error) {
+		destination, err := parseLogForward(text)
+		return &destination, err
+	})
+}
+
+// changesLogs reports whether one of the flags of updateLogFlags was given.
+func changesLogs(r *api.UpdateZoneRequest) bool {
+	return r.LogForward != nil || len(r.LogDestinationsAdd)+len(r.LogDestinationsRemove) > 0
+}

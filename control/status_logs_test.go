@@ -1,0 +1,38 @@
+package control_test
+
+import (
+	"strings"
+	"testing"
+
+	"warden"
+	"warden/api"
+)
+
+func TestStatusOfForwardedLogs(t *testing.T) {
+	old, engine := worker("old"), worker("engine")
+	old.Description.ApplyVersion, engine.Description.ApplyVersion = warden.LogForwardVersion-1, warden.LogForwardVersion
+	engine.Description.Abilities = []*api.Ability{{Kind: warden.KindImage, UnusedLogDriver: "fluentd"}}
+	w := newWorldOf(t, warden.LogForwardVersion, old, engine)
+	const unused, tooOld = `log driver "fluentd" gets nothing`, "until they are upgraded: old"
+	const withdrawn = "does not allow the destination: web"
+	says := func(want string) {
+		t.Helper()
+		r := do[*api.StatusReply](t, w.Server, "Status", &api.StatusRequest{})
+		all := strings.Join(append(r.Unwell, r.Notes...), "\n")
+		for _, text := range []string{unused, tooOld, withdrawn} {
+			if got := strings.Contains(all, text); got != strings.Contains(want, text) {
+				t.Errorf("status says\n%s\nwhich has %q: %t", all, text, got)
+			}
+		}
+	}
+	forward := func(destination string) {
+		do[*api.ChangeReply](t, w.Server, "UpdateZone", &api.UpdateZoneRequest{Reference: warden.DefaultZone, LogForward: &destination})
+	}
+	says(unused)
+	forward("journald")
+	do[*api.ChangeReply](t, w.Server, "CreateService", &api.CreateServiceRequest{Spec: &api.ServiceSpec{Name: "web",
+		Task: &api.TaskSpec{Image: "nginx", LogForward: &api.LogForward{Destination: "journald"}}}})
+	says(tooOld)
+	forward("")
+	says(unused + withdrawn)
+}

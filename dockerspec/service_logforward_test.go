@@ -1,0 +1,48 @@
+package dockerspec_test
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"warden"
+	"warden/api"
+	"warden/dockerspec"
+)
+
+func TestForwardingDrivers(t *testing.T) {
+	options := dockerspec.Options{ApplyVersion: warden.ApplyVersion}
+	for driver, want := range map[string]*api.LogForward{
+		`{"Name":"journald"}`: {Destination: "journald"},
+		`{"Name":"journald","Options":{"tag":"{{.Name}}","mode":"non-blocking","max-size":"1m"}}`: {
+			Destination: "journald", Tag: "{{.Name}}"},
+		`{"Name":"syslog","Options":{"syslog-address":"tcp://Logs","syslog-facility":"local0","syslog-format":"rfc5424"}}`: {
+			Destination: "tcp://logs:514", Facility: "local0"},
+		`{"Name":"json-file","Options":{"tag":"a b {{.Other}}","labels":"a"}}`: nil,
+	} {
+		sent := fromJSON(t, webJSON("", `"LogDriver":`+driver, ""))
+		spec, findings := dockerspec.ParseService(sent, nil, options)
+		if err := findings.Err(""); err != nil || !proto.Equal(spec.Task.LogForward, want) {
+			t.Errorf("ParseService(%s) = %v, %v, want %v", driver, spec.Task.LogForward, err, want)
+		}
+		shown := dockerspec.FormatServiceSpec(spec, false).TaskTemplate.LogDriver
+		if !reflect.DeepEqual(shown, sent.TaskTemplate.LogDriver) {
+			t.Errorf("the driver %s is shown as %v", driver, shown)
+		}
+	}
+	for _, option := range []string{``, `"syslog-address":"udp://hunter2:514"`, `"syslog-address":"unix:///hunter2"`,
+		`"syslog-address":"journald"`,
+		`"syslog-tls-key":"/hunter2"`, `"syslog-tls-skip-verify":"true"`, `"syslog-format":"rfc3164"`, `"syslog-facility":"hunter2"`,
+		`"mode":"blocking"`, `"env":"hunter2"`, `"tag":"hunter2\n"`, `"splunk-token":"hunter2"`} {
+		if option != "" && !strings.Contains(option, "syslog-address") {
+			option += `,"syslog-address":"tcp://logs:514"`
+		}
+		sent := fromJSON(t, webJSON("", `"LogDriver":{"Name":"syslog","Options":{`+option+`}}`, ""))
+		_, findings := dockerspec.ParseService(sent, nil, options)
+		if len(findings) != 1 || findings.Err("") == nil || findings[0].Hint == "" || strings.Contains(findings[0].Text, "hunter2") {
+			t.Errorf("the options %s give %+v, want one refusal with a hint and without the value", option, findings)
+		}
+	}
+}
