@@ -121,6 +121,6 @@ func TestAMakersRoundEndsAfterItsTimeout(t *testing.T) {
 	b.wantRound(id, "open")
 	b.after(time.Minute)
 	b.wantRound(id, "took longer than 10m0s (--makes-timeout): no suitable node")
-	b.wantRound(id, "1 node that cannot honour --makes")
+	b.wantRound(id, "1 node that cannot honour --log-driver, --makes")
 	b.want(id, "")
 }
