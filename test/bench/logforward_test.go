@@ -21,6 +21,7 @@ func BenchmarkForwardLogs(b *testing.B) {
 	const tasks, each = 4, 250_000
 	m := testcluster.New(b).Host("m1")
 	m.Ctl("swarm", "init")
+	m.Ctl("node", "update", "--availability", "active", "m1")
 	m.Ctl("service", "create", "--detach=false", "--name", "talk", "--mode", "replicated-job", "--replicas", fmt.Sprint(tasks),
 		"--log-opt", "max-size=50m", "host", "seq", "-f", "%0100.0f", fmt.Sprint(each))
 	// The daemon's processor time is in its fields 14 and 15, in hundredths of a second.

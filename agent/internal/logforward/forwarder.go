@@ -175,7 +175,8 @@ func (f *Forwarder) Add(record *api.Task, log Log, isNew bool) {
 // wants reports whether a feed of the task may go on. Without the policy of the task's zone, the
 // feeds stay as the last policy has left them. The caller holds mu.
 func (f *Forwarder) wants(t *task, destination string) bool {
-	return f.zone != t.Zone || f.policy.AllowsLogDestination(destination) && (destination == t.Own || destination == f.policy.GetLogForward())
+	return f.zone != t.Zone ||
+		f.policy.AllowsLogDestination(destination) && (destination == t.Own || destination == f.policy.GetLogForward())
 }
 
 // align starts and ends the task's feeds according to the policy. It forgets a removed task that

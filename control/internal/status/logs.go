@@ -36,7 +36,8 @@ func reportLogs(r report.Status, v *store.View, nodes []*api.Node, states []*api
 		for _, a := range n.GetDescription().GetAbilities() {
 			if a.GetUnusedLogDriver() != "" && v.Zone(n.Zone).GetTaskPolicy().GetLogForward() == "" {
 				text := fmt.Sprintf("the Docker Engine's default log driver %q gets nothing from Warden's tasks. "+
-					"Forward their output with `wardenctl zone update --log-forward DEST %s`. Nodes: ", a.GetUnusedLogDriver(), shellword.Quote(n.Zone))
+					"Forward their output with `wardenctl zone update --log-forward DEST %s`. Nodes: ",
+					a.GetUnusedLogDriver(), shellword.Quote(n.Zone))
 				notes[text] = append(notes[text], n.Hostname)
 			}
 		}

@@ -41,7 +41,8 @@ func newLogFlags(flags *pflag.FlagSet, policy *api.TaskPolicy) {
 // updateLogFlags are the flags of an update.
 func updateLogFlags(flags *pflag.FlagSet, r *api.UpdateZoneRequest) {
 	logDestinationFlag(flags, &r.LogDestinationsAdd)
-	flags.StringArrayVar(&r.LogDestinationsRemove, "log-destination-rm", nil, "stop allowing services to send their output to `DEST` (repeatable)")
+	flags.StringArrayVar(&r.LogDestinationsRemove, "log-destination-rm", nil,
+		"stop allowing services to send their output to `DEST` (repeatable)")
 	opt.Var(flags, &r.LogForward, "log-forward", "DEST", logForwardHelp, func(text string) (*string, error) {
 		destination, err := parseLogForward(text)
 		return &destination, err
