@@ -128,12 +128,15 @@ var may = map[string]string{
 	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
 	"internal/backoff":     ".",
 	"agent": ". api taskspec executor identity/keeper readapi internal/sensitive internal/tally guard guard/ledger internal/host" +
-		" agent/internal/logforward",
+		" agent/internal/logforward agent/internal/transfer executor/mounts",
+	"agent/internal/transfer":   ". api taskspec guard backup/backupkey executor/mounts internal/durable internal/volumetar",
+	"internal/volumetar":        ".",
 	"agent/internal/logforward": ". api executor taskspec internal/durable",
 	"orchestrator":              ". internal/fieldrule api store scheduler taskspec internal/tally",
 
 	"control": ". api store" +
-		belowControl("core renewal secrets networks volumes tasks usage audits nodes services access reads zones cluster authority status"),
+		belowControl("core renewal secrets networks volumes tasks usage audits nodes services access reads zones cluster authority status") +
+		belowControl("transfers"),
 	"control/internal/report":  ". api internal/namelist",
 	"control/internal/needs":   ".",
 	"control/internal/lookup":  ". api secrets store taskspec" + belowControl("needs"),
@@ -157,8 +160,9 @@ var may = map[string]string{
 		belowControl("networks volumes nodes zones"),
 	"control/internal/authority": handlers + " clusterhealth identity" + belowControl("nodes cluster"),
 	"control/internal/status": handlers + " clusterhealth guard internal/shellword internal/tally scheduler" +
-		belowControl("renewal secrets networks volumes nodes zones cluster authority"),
-	"control/internal/gencalls": "api internal/callrule",
+		belowControl("renewal secrets networks volumes nodes zones cluster authority transfers"),
+	"control/internal/transfers": handlers + " backup/backupkey guard internal/shellword scheduler" + belowControl("volumes"),
+	"control/internal/gencalls":  "api internal/callrule",
 
 	"internal/allowance":  ".",
 	"liveness":            ". api ca clusterhealth store store/rafttransport internal/allowance",
@@ -230,7 +234,7 @@ var ctlMay = map[string]string{
 	"signing":  "opt ui cli",
 	"secrets":  "opt ui cli await signing",
 	"networks": "opt ui cli signing",
-	"volumes":  "opt ui cli",
+	"volumes":  "opt ui cli signing backup",
 	"tasks":    "opt ui cli",
 	"services": "opt ui cli await signing secrets volumes tasks",
 	"stacks":   "opt ui cli await signing secrets tasks services",

@@ -33,3 +33,7 @@ const IdentityTTLMin = 10 * time.Minute
 
 // RenewalPeriodMin is the shortest period of a job's rounds, and of a secret's rotations.
 const RenewalPeriodMin = time.Minute
+
+// VolumeHoldLease is how long tasks stay stopped for a backup, restore or move whose manager has
+// fallen silent.
+const VolumeHoldLease = 30 * time.Second

@@ -29,3 +29,6 @@ const IdentityTTLMin = 6 * time.Second
 
 // RenewalPeriodMin is short in the test build, so that one test can see several rounds.
 const RenewalPeriodMin = time.Second
+
+// VolumeHoldLease is shortened in the test build; see limits_release.go.
+const VolumeHoldLease = 15 * time.Second

@@ -180,4 +180,6 @@ const (
 	SecretEnvVersion = 13
 	// AudiencesVersion adds the tokens of tasks (JWT-SVIDs), and the audiences that a zone allows.
 	AudiencesVersion = 13
+	// VolumeTransferVersion adds the backup, the restore and the move of a volume.
+	VolumeTransferVersion = 13
 )

@@ -18,7 +18,7 @@ var guardedCalls = []string{
 	api.Session_Identify_FullMethodName, api.Session_CheckNetwork_FullMethodName, api.Session_Images_FullMethodName,
 	api.Session_ListTasks_FullMethodName, api.Session_Logs_FullMethodName, api.Session_Wipe_FullMethodName,
 	api.Session_Evict_FullMethodName, api.Session_Charter_FullMethodName, api.Session_Attest_FullMethodName,
-	api.Session_Usage_FullMethodName,
+	api.Session_Usage_FullMethodName, api.Session_TransferVolume_FullMethodName,
 }
 
 // refusedCalls says what some of the other calls would do.

@@ -32,32 +32,35 @@ func (a *Agent) RemoveVolume(ctx context.Context, name string, by ...any) error 
 	if err := cmp.Or(taskspec.CheckVolumeName(name), a.adopt(ctx)); err != nil {
 		return err
 	}
-	if user := a.volumeUser(name); user != "" {
-		return warden.Errorf(warden.CodeInUse, "", "task %s is using the volume", user)
+	a.mu.Lock()
+	err := a.checkUnused(name)
+	a.mu.Unlock()
+	if err != nil {
+		return err
 	}
 	a.cfg.Logger.Info("deleting volume", append(by, "volume", name)...)
-	err := volumes.RemoveVolume(ctx, name)
-	if err != nil {
+	if err = volumes.RemoveVolume(ctx, name); err != nil {
 		a.cfg.Logger.Error("could not delete volume", "volume", name, "error", err)
 	}
 	return err
 }
 
-// volumeUser returns the name of a task that uses the volume and has not ended, or "" if there is
-// none.
-func (a *Agent) volumeUser(volume string) string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+// checkUnused returns CodeInUse if a transfer uses the volume, or a task that has not ended. The
+// caller holds mu.
+func (a *Agent) checkUnused(volume string) error {
+	if a.transfers[volume] != nil {
+		return warden.Errorf(warden.CodeInUse, "", "a backup, a restore or a move is using the volume")
+	}
 	for _, t := range a.tasks {
 		switch {
 		case t.status.GetState().Ended():
 		case t.record == nil: // an adopted task might use the volume; its spec is unknown
-			return t.id
+			return warden.Errorf(warden.CodeInUse, "", "task %s is using the volume", t.id)
 		case t.record.HasVolume(volume):
-			return t.record.Name()
+			return warden.Errorf(warden.CodeInUse, "", "task %s is using the volume", t.record.Name())
 		}
 	}
-	return ""
+	return nil
 }
 
 // awaitVolumes waits until the task may use its volumes. A manager may assign the volume of a task
@@ -87,12 +90,12 @@ func (t *task) awaitVolumes(ctx context.Context) bool {
 	}
 }
 
-// volumesFree reports whether the task's volumes are free of tasks that are stopping or may have to
-// stop. The node knows which tasks must stop only after the manager has named all its tasks, so no
-// volume is free before then. The caller holds Agent.mu.
+// volumesFree reports whether the task's volumes are free of transfers, and of tasks that are
+// stopping or may have to stop. The node knows which tasks must stop only after the manager has
+// named all its tasks, so no volume is free before then. The caller holds Agent.mu.
 func (t *task) volumesFree() bool {
 	for name := range t.record.Volumes() {
-		if !t.settled {
+		if copying := t.a.transfers[name]; !t.settled || copying != nil && !copying.Live {
 			return false
 		}
 		for _, other := range t.a.tasks {

@@ -230,6 +230,7 @@ type Operation struct {
 	//	*Operation_RequestRound
 	//	*Operation_BeginRound
 	//	*Operation_EndRound
+	//	*Operation_HoldVolume
 	Of            isOperation_Of `protobuf_oneof:"of"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -461,6 +462,15 @@ func (x *Operation) GetEndRound() *EndRound {
 	return nil
 }
 
+func (x *Operation) GetHoldVolume() *HoldVolume {
+	if x != nil {
+		if x, ok := x.Of.(*Operation_HoldVolume); ok {
+			return x.HoldVolume
+		}
+	}
+	return nil
+}
+
 type isOperation_Of interface {
 	isOperation_Of()
 }
@@ -555,6 +565,10 @@ type Operation_EndRound struct {
 	EndRound *EndRound `protobuf:"bytes,63,opt,name=end_round,json=endRound,proto3,oneof"`
 }
 
+type Operation_HoldVolume struct {
+	HoldVolume *HoldVolume `protobuf:"bytes,75,opt,name=hold_volume,json=holdVolume,proto3,oneof"`
+}
+
 func (*Operation_Put) isOperation_Of() {}
 
 func (*Operation_Delete) isOperation_Of() {}
@@ -596,6 +610,8 @@ func (*Operation_RequestRound) isOperation_Of() {}
 func (*Operation_BeginRound) isOperation_Of() {}
 
 func (*Operation_EndRound) isOperation_Of() {}
+
+func (*Operation_HoldVolume) isOperation_Of() {}
 
 // AuditNote changes no object and only adds a record to the audit log. It records a refusal, a
 // sensitive read or an unlock.
@@ -1925,7 +1941,7 @@ var File_command_proto protoreflect.FileDescriptor
 
 const file_command_proto_rawDesc = "" +
 	"\n" +
-	"\rcommand.proto\x12\twarden.v1\x1a\robjects.proto\x1a\vaudit.proto\x1a\frounds.proto\"\x9d\x01\n" +
+	"\rcommand.proto\x12\twarden.v1\x1a\robjects.proto\x1a\vaudit.proto\x1a\frounds.proto\x1a\x14volume_records.proto\"\x9d\x01\n" +
 	"\x05Actor\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -1942,7 +1958,7 @@ const file_command_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x04 \x03(\v2\x14.warden.v1.OperationR\n" +
 	"operations\x12\x16\n" +
-	"\x06action\x18\x05 \x01(\tR\x06action\"\xb9\t\n" +
+	"\x06action\x18\x05 \x01(\tR\x06action\"\xf3\t\n" +
 	"\tOperation\x12\"\n" +
 	"\x03put\x18\x01 \x01(\v2\x0e.warden.v1.PutH\x00R\x03put\x12+\n" +
 	"\x06delete\x18\x02 \x01(\v2\x11.warden.v1.DeleteH\x00R\x06delete\x122\n" +
@@ -1970,7 +1986,9 @@ const file_command_proto_rawDesc = "" +
 	"\rrequest_round\x18= \x01(\v2\x17.warden.v1.RequestRoundH\x00R\frequestRound\x128\n" +
 	"\vbegin_round\x18> \x01(\v2\x15.warden.v1.BeginRoundH\x00R\n" +
 	"beginRound\x122\n" +
-	"\tend_round\x18? \x01(\v2\x13.warden.v1.EndRoundH\x00R\bendRoundB\x04\n" +
+	"\tend_round\x18? \x01(\v2\x13.warden.v1.EndRoundH\x00R\bendRound\x128\n" +
+	"\vhold_volume\x18K \x01(\v2\x15.warden.v1.HoldVolumeH\x00R\n" +
+	"holdVolumeB\x04\n" +
 	"\x02of\"\xed\x01\n" +
 	"\tAuditNote\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
@@ -2112,14 +2130,15 @@ var file_command_proto_goTypes = []any{
 	(*RequestRound)(nil),     // 24: warden.v1.RequestRound
 	(*BeginRound)(nil),       // 25: warden.v1.BeginRound
 	(*EndRound)(nil),         // 26: warden.v1.EndRound
-	(*AuditObject)(nil),      // 27: warden.v1.AuditObject
-	(*Object)(nil),           // 28: warden.v1.Object
-	(Kind)(0),                // 29: warden.v1.Kind
-	(*TaskStatus)(nil),       // 30: warden.v1.TaskStatus
-	(*NodeDescription)(nil),  // 31: warden.v1.NodeDescription
-	(UpdateState)(0),         // 32: warden.v1.UpdateState
-	(*AuditTree)(nil),        // 33: warden.v1.AuditTree
-	(*AuditAge)(nil),         // 34: warden.v1.AuditAge
+	(*HoldVolume)(nil),       // 27: warden.v1.HoldVolume
+	(*AuditObject)(nil),      // 28: warden.v1.AuditObject
+	(*Object)(nil),           // 29: warden.v1.Object
+	(Kind)(0),                // 30: warden.v1.Kind
+	(*TaskStatus)(nil),       // 31: warden.v1.TaskStatus
+	(*NodeDescription)(nil),  // 32: warden.v1.NodeDescription
+	(UpdateState)(0),         // 33: warden.v1.UpdateState
+	(*AuditTree)(nil),        // 34: warden.v1.AuditTree
+	(*AuditAge)(nil),         // 35: warden.v1.AuditAge
 }
 var file_command_proto_depIdxs = []int32{
 	0,  // 0: warden.v1.Command.actor:type_name -> warden.v1.Actor
@@ -2145,21 +2164,22 @@ var file_command_proto_depIdxs = []int32{
 	24, // 20: warden.v1.Operation.request_round:type_name -> warden.v1.RequestRound
 	25, // 21: warden.v1.Operation.begin_round:type_name -> warden.v1.BeginRound
 	26, // 22: warden.v1.Operation.end_round:type_name -> warden.v1.EndRound
-	27, // 23: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
-	0,  // 24: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
-	28, // 25: warden.v1.Put.object:type_name -> warden.v1.Object
-	29, // 26: warden.v1.Delete.kind:type_name -> warden.v1.Kind
-	30, // 27: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
-	31, // 28: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
-	32, // 29: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
-	33, // 30: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
-	34, // 31: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
-	21, // 32: warden.v1.StoredResult.result:type_name -> warden.v1.Result
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	27, // 23: warden.v1.Operation.hold_volume:type_name -> warden.v1.HoldVolume
+	28, // 24: warden.v1.AuditNote.objects:type_name -> warden.v1.AuditObject
+	0,  // 25: warden.v1.AuditNote.actor:type_name -> warden.v1.Actor
+	29, // 26: warden.v1.Put.object:type_name -> warden.v1.Object
+	30, // 27: warden.v1.Delete.kind:type_name -> warden.v1.Kind
+	31, // 28: warden.v1.ReportTask.status:type_name -> warden.v1.TaskStatus
+	32, // 29: warden.v1.DescribeNode.description:type_name -> warden.v1.NodeDescription
+	33, // 30: warden.v1.AdvanceUpdate.state:type_name -> warden.v1.UpdateState
+	34, // 31: warden.v1.SnapshotHeader.audit:type_name -> warden.v1.AuditTree
+	35, // 32: warden.v1.SnapshotHeader.audit_age:type_name -> warden.v1.AuditAge
+	21, // 33: warden.v1.StoredResult.result:type_name -> warden.v1.Result
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -2170,6 +2190,7 @@ func file_command_proto_init() {
 	file_objects_proto_init()
 	file_audit_proto_init()
 	file_rounds_proto_init()
+	file_volume_records_proto_init()
 	file_command_proto_msgTypes[2].OneofWrappers = []any{
 		(*Operation_Put)(nil),
 		(*Operation_Delete)(nil),
@@ -2192,6 +2213,7 @@ func file_command_proto_init() {
 		(*Operation_RequestRound)(nil),
 		(*Operation_BeginRound)(nil),
 		(*Operation_EndRound)(nil),
+		(*Operation_HoldVolume)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -7549,7 +7549,7 @@ var File_control_proto protoreflect.FileDescriptor
 const file_control_proto_rawDesc = "" +
 	"\n" +
 	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
-	"exec.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
+	"exec.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"node.proto\"\xc7\x01\n" +
 	"\vListRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x1e\n" +
@@ -8243,7 +8243,7 @@ const file_control_proto_rawDesc = "" +
 	"\x13STEP_EFFECT_REFUSED\x10\x01\x12\x14\n" +
 	"\x10STEP_EFFECT_NONE\x10\x02\x12\x17\n" +
 	"\x13STEP_EFFECT_CHANGES\x10\x03\x12\x1e\n" +
-	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xcbD\n" +
+	"\x1aSTEP_EFFECT_REPLACES_TASKS\x10\x042\xbeG\n" +
 	"\aControl\x12^\n" +
 	"\x04List\x12\x16.warden.v1.ListRequest\x1a\x14.warden.v1.ListReply\"(\xc2\xf3\x18$\b\x01\x10\x03\x1a\x18list or inspect anything\"\x04list\x12f\n" +
 	"\x06Browse\x12\x18.warden.v1.BrowseRequest\x1a\x16.warden.v1.BrowseReply\"(\xc2\xf3\x18$\b\x01\x10\x03\x1a\x18list or inspect anything\"\x04list0\x01\x12\x81\x01\n" +
@@ -8297,7 +8297,10 @@ const file_control_proto_rawDesc = "" +
 	"\fUpdateConfig\x12\x1e.warden.v1.UpdateSecretRequest\x1a\x1c.warden.v1.UpdateSecretReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0eupdate configs\"\rupdate config(\a\x12s\n" +
 	"\fCreateVolume\x12\x1e.warden.v1.CreateVolumeRequest\x1a\x16.warden.v1.ChangeReply\"+\xc2\xf3\x18'\b\x03\x10\x03\x1a\x0ecreate volumes\"\rcreate volume(\t0\x04\x12\x83\x01\n" +
 	"\x12AcceptEmptyVolumes\x12\x1b.warden.v1.ReferenceRequest\x1a\x16.warden.v1.ChangeReply\"8\xc2\xf3\x184\b\x03\x10\x03\x1a\x14accept empty volumes\"\x14accept empty volumes(\x040\r\x12q\n" +
-	"\fRemoveVolume\x12\x1e.warden.v1.RemoveVolumeRequest\x1a\x16.warden.v1.ChangeReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0eremove volumes\"\rremove volume(\t\x12m\n" +
+	"\fRemoveVolume\x12\x1e.warden.v1.RemoveVolumeRequest\x1a\x16.warden.v1.ChangeReply\")\xc2\xf3\x18%\b\x03\x10\x03\x1a\x0eremove volumes\"\rremove volume(\t\x12|\n" +
+	"\fBackUpVolume\x12 .warden.v1.VolumeTransferRequest\x1a\x19.warden.v1.TransferOutput\"-\xc2\xf3\x18)\b\x03\x10\x03\x1a\x0fback up volumes\"\x0eback up volume(\t0\r0\x01\x12|\n" +
+	"\rRestoreVolume\x12\x1d.warden.v1.RestoreVolumeInput\x1a\x19.warden.v1.TransferOutput\"-\xc2\xf3\x18)\b\x03\x10\x03\x1a\x0frestore volumes\"\x0erestore volume(\t0\r(\x010\x01\x12u\n" +
+	"\vMoveVolumes\x12 .warden.v1.VolumeTransferRequest\x1a\x19.warden.v1.TransferOutput\"'\xc2\xf3\x18#\b\x03\x10\x03\x1a\fmove volumes\"\vmove volume(\t0\r0\x01\x12m\n" +
 	"\x06Status\x12\x18.warden.v1.StatusRequest\x1a\x16.warden.v1.StatusReply\"1\xc2\xf3\x18-\b\x01\x10\x03\x1a\x18see the cluster's status\"\vread status8\x01\x12\x8c\x01\n" +
 	"\x0eRevocationList\x12 .warden.v1.RevocationListRequest\x1a\x1d.warden.v1.RevocationListPart\"7\xc2\xf3\x183\b\x01\x10\x02\x1a\x17get the revocation list\"\x14read revocation list0\x01\x12^\n" +
 	"\x04Logs\x12\x1d.warden.v1.ControlLogsRequest\x1a\x13.warden.v1.LogChunk\" \xc2\xf3\x18\x1c\b\x02\x10\x03\x1a\tread logs\"\tread logs(\x040\x01\x12f\n" +
@@ -8470,45 +8473,48 @@ var file_control_proto_goTypes = []any{
 	(*RoundOptions)(nil),              // 112: warden.v1.RoundOptions
 	(*ResumeRequest)(nil),             // 113: warden.v1.ResumeRequest
 	(*ApproveKeyRequest)(nil),         // 114: warden.v1.ApproveKeyRequest
-	(*UsageRequest)(nil),              // 115: warden.v1.UsageRequest
-	(*ExecInput)(nil),                 // 116: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 117: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 118: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 119: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 120: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 121: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 122: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 123: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 124: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 125: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 126: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 127: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 128: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 129: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 130: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 131: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 132: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 133: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 134: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 135: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 136: warden.v1.ImagesReply
-	(*LogChunk)(nil),                  // 137: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 138: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 139: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 140: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 141: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 142: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 143: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 144: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 145: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 146: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 147: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 148: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 149: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 150: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 151: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 152: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 153: warden.v1.VerifyZoneReply
+	(*VolumeTransferRequest)(nil),     // 115: warden.v1.VolumeTransferRequest
+	(*RestoreVolumeInput)(nil),        // 116: warden.v1.RestoreVolumeInput
+	(*UsageRequest)(nil),              // 117: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 118: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 119: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 120: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 121: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 122: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 123: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 124: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 125: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 126: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 127: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 128: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 129: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 130: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 131: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 132: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 133: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 134: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 135: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 136: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 137: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 138: warden.v1.ImagesReply
+	(*TransferOutput)(nil),            // 139: warden.v1.TransferOutput
+	(*LogChunk)(nil),                  // 140: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 141: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 142: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 143: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 144: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 145: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 146: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 147: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 148: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 149: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 150: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 151: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 152: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 153: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 154: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 155: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 156: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	93,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -8648,111 +8654,117 @@ var file_control_proto_depIdxs = []int32{
 	62,  // 134: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
 	20,  // 135: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
 	63,  // 136: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	64,  // 137: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	84,  // 138: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 139: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	115, // 140: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	116, // 141: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	116, // 142: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	117, // 143: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 144: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	81,  // 145: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	118, // 146: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	119, // 147: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 148: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	120, // 149: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	121, // 150: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	122, // 151: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	123, // 152: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	124, // 153: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	125, // 154: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	126, // 155: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 156: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	127, // 157: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 158: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	128, // 159: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	129, // 160: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	130, // 161: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	131, // 162: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	132, // 163: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	133, // 164: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	134, // 165: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 166: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 167: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 168: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 169: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 170: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 171: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 172: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 173: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 174: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 175: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	135, // 176: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 177: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 178: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 179: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 180: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 181: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 182: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 183: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 184: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 185: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 186: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 187: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 188: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 189: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 190: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 191: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 192: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 193: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 194: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 195: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 196: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 197: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	136, // 198: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 199: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 200: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 201: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 202: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 203: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 204: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 205: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 206: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 207: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 208: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 209: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 210: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	66,  // 211: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	85,  // 212: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	137, // 213: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	138, // 214: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	139, // 215: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	139, // 216: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	140, // 217: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 218: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	82,  // 219: warden.v1.Control.Events:output_type -> warden.v1.Event
-	141, // 220: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 221: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 222: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	142, // 223: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	143, // 224: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 225: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	144, // 226: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	145, // 227: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	146, // 228: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	147, // 229: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 230: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 231: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 232: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	148, // 233: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	149, // 234: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 235: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	150, // 236: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	151, // 237: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	152, // 238: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	153, // 239: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	166, // [166:240] is the sub-list for method output_type
-	92,  // [92:166] is the sub-list for method input_type
+	115, // 137: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
+	116, // 138: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
+	115, // 139: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
+	64,  // 140: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	84,  // 141: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 142: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	117, // 143: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	118, // 144: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	118, // 145: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	119, // 146: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 147: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	81,  // 148: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	120, // 149: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	121, // 150: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 151: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	122, // 152: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	123, // 153: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	124, // 154: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	125, // 155: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	126, // 156: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	127, // 157: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	128, // 158: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 159: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	129, // 160: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 161: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	130, // 162: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	131, // 163: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	132, // 164: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	133, // 165: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	134, // 166: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	135, // 167: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	136, // 168: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 169: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 170: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 171: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 172: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 173: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 174: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 175: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 176: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 177: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 178: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	137, // 179: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 180: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 181: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 182: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 183: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 184: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 185: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 186: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 187: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 188: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 189: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 190: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 191: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 192: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 193: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 194: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 195: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 196: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 197: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 198: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 199: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 200: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	138, // 201: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 202: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 203: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 204: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 205: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 206: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 207: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 208: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 209: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 210: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 211: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 212: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 213: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	139, // 214: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	139, // 215: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	139, // 216: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	66,  // 217: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	85,  // 218: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	140, // 219: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	141, // 220: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	142, // 221: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	142, // 222: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	143, // 223: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 224: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	82,  // 225: warden.v1.Control.Events:output_type -> warden.v1.Event
+	144, // 226: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 227: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 228: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	145, // 229: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	146, // 230: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 231: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	147, // 232: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	148, // 233: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	149, // 234: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	150, // 235: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 236: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 237: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 238: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	151, // 239: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	152, // 240: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 241: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	153, // 242: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	154, // 243: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	155, // 244: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	156, // 245: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	169, // [169:246] is the sub-list for method output_type
+	92,  // [92:169] is the sub-list for method input_type
 	92,  // [92:92] is the sub-list for extension type_name
 	92,  // [92:92] is the sub-list for extension extendee
 	0,   // [0:92] is the sub-list for field type_name
@@ -8769,6 +8781,7 @@ func file_control_proto_init() {
 	file_audit_search_proto_init()
 	file_backup_proto_init()
 	file_exec_proto_init()
+	file_volume_transfer_proto_init()
 	file_guard_proto_init()
 	file_usage_proto_init()
 	file_identity_proto_init()

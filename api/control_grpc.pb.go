@@ -64,6 +64,9 @@ const (
 	Control_CreateVolume_FullMethodName          = "/warden.v1.Control/CreateVolume"
 	Control_AcceptEmptyVolumes_FullMethodName    = "/warden.v1.Control/AcceptEmptyVolumes"
 	Control_RemoveVolume_FullMethodName          = "/warden.v1.Control/RemoveVolume"
+	Control_BackUpVolume_FullMethodName          = "/warden.v1.Control/BackUpVolume"
+	Control_RestoreVolume_FullMethodName         = "/warden.v1.Control/RestoreVolume"
+	Control_MoveVolumes_FullMethodName           = "/warden.v1.Control/MoveVolumes"
 	Control_Status_FullMethodName                = "/warden.v1.Control/Status"
 	Control_RevocationList_FullMethodName        = "/warden.v1.Control/RevocationList"
 	Control_Logs_FullMethodName                  = "/warden.v1.Control/Logs"
@@ -209,6 +212,13 @@ type ControlClient interface {
 	AcceptEmptyVolumes(ctx context.Context, in *ReferenceRequest, opts ...grpc.CallOption) (*ChangeReply, error)
 	// RemoveVolume makes a node delete a volume and its data, and then removes the volume's record.
 	RemoveVolume(ctx context.Context, in *RemoveVolumeRequest, opts ...grpc.CallOption) (*ChangeReply, error)
+	// BackUpVolume streams a volume's encrypted archive. The archive is whole only if the call sends
+	// the receipt SENT and ends without an error.
+	BackUpVolume(ctx context.Context, in *VolumeTransferRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TransferOutput], error)
+	// RestoreVolume replaces a volume's data with an archive, or creates the volume.
+	RestoreVolume(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RestoreVolumeInput, TransferOutput], error)
+	// MoveVolumes moves volumes to another node of their zone. A repeated call finishes the move.
+	MoveVolumes(ctx context.Context, in *VolumeTransferRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TransferOutput], error)
 	// Status answers from the replica of the manager that receives the call. That manager asks the
 	// leader for the facts that only the leader knows.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
@@ -741,6 +751,57 @@ func (c *controlClient) RemoveVolume(ctx context.Context, in *RemoveVolumeReques
 	return out, nil
 }
 
+func (c *controlClient) BackUpVolume(ctx context.Context, in *VolumeTransferRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TransferOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[1], Control_BackUpVolume_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[VolumeTransferRequest, TransferOutput]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_BackUpVolumeClient = grpc.ServerStreamingClient[TransferOutput]
+
+func (c *controlClient) RestoreVolume(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RestoreVolumeInput, TransferOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[2], Control_RestoreVolume_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RestoreVolumeInput, TransferOutput]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_RestoreVolumeClient = grpc.BidiStreamingClient[RestoreVolumeInput, TransferOutput]
+
+func (c *controlClient) MoveVolumes(ctx context.Context, in *VolumeTransferRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TransferOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[3], Control_MoveVolumes_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[VolumeTransferRequest, TransferOutput]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_MoveVolumesClient = grpc.ServerStreamingClient[TransferOutput]
+
 func (c *controlClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StatusReply)
@@ -753,7 +814,7 @@ func (c *controlClient) Status(ctx context.Context, in *StatusRequest, opts ...g
 
 func (c *controlClient) RevocationList(ctx context.Context, in *RevocationListRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RevocationListPart], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[1], Control_RevocationList_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[4], Control_RevocationList_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -772,7 +833,7 @@ type Control_RevocationListClient = grpc.ServerStreamingClient[RevocationListPar
 
 func (c *controlClient) Logs(ctx context.Context, in *ControlLogsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[2], Control_Logs_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_Logs_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -791,7 +852,7 @@ type Control_LogsClient = grpc.ServerStreamingClient[LogChunk]
 
 func (c *controlClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[NodeUsage], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[3], Control_Usage_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_Usage_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -810,7 +871,7 @@ type Control_UsageClient = grpc.ServerStreamingClient[NodeUsage]
 
 func (c *controlClient) Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[4], Control_Exec_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[7], Control_Exec_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -823,7 +884,7 @@ type Control_ExecClient = grpc.BidiStreamingClient[ExecInput, ExecOutput]
 
 func (c *controlClient) Attach(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_Attach_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[8], Control_Attach_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -856,7 +917,7 @@ func (c *controlClient) RemoveTask(ctx context.Context, in *ReferenceRequest, op
 
 func (c *controlClient) Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Event], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_Events_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[9], Control_Events_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -945,7 +1006,7 @@ func (c *controlClient) ExportKey(ctx context.Context, in *ExportKeyRequest, opt
 
 func (c *controlClient) SearchAudit(ctx context.Context, in *SearchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SearchAuditReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[7], Control_SearchAudit_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[10], Control_SearchAudit_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -964,7 +1025,7 @@ type Control_SearchAuditClient = grpc.ServerStreamingClient[SearchAuditReply]
 
 func (c *controlClient) ExportAudit(ctx context.Context, in *ExportAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditLines], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[8], Control_ExportAudit_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[11], Control_ExportAudit_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1023,7 +1084,7 @@ func (c *controlClient) RemoveBackupRecipient(ctx context.Context, in *Reference
 
 func (c *controlClient) CreateBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BackupInput, BackupOutput], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[9], Control_CreateBackup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[12], Control_CreateBackup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1086,7 +1147,7 @@ func (c *controlClient) ReadCharter(ctx context.Context, in *ReadCharterRequest,
 
 func (c *controlClient) VerifyZone(ctx context.Context, in *VerifyZoneRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyZoneReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[10], Control_VerifyZone_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[13], Control_VerifyZone_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1217,6 +1278,13 @@ type ControlServer interface {
 	AcceptEmptyVolumes(context.Context, *ReferenceRequest) (*ChangeReply, error)
 	// RemoveVolume makes a node delete a volume and its data, and then removes the volume's record.
 	RemoveVolume(context.Context, *RemoveVolumeRequest) (*ChangeReply, error)
+	// BackUpVolume streams a volume's encrypted archive. The archive is whole only if the call sends
+	// the receipt SENT and ends without an error.
+	BackUpVolume(*VolumeTransferRequest, grpc.ServerStreamingServer[TransferOutput]) error
+	// RestoreVolume replaces a volume's data with an archive, or creates the volume.
+	RestoreVolume(grpc.BidiStreamingServer[RestoreVolumeInput, TransferOutput]) error
+	// MoveVolumes moves volumes to another node of their zone. A repeated call finishes the move.
+	MoveVolumes(*VolumeTransferRequest, grpc.ServerStreamingServer[TransferOutput]) error
 	// Status answers from the replica of the manager that receives the call. That manager asks the
 	// leader for the facts that only the leader knows.
 	Status(context.Context, *StatusRequest) (*StatusReply, error)
@@ -1424,6 +1492,15 @@ func (UnimplementedControlServer) AcceptEmptyVolumes(context.Context, *Reference
 }
 func (UnimplementedControlServer) RemoveVolume(context.Context, *RemoveVolumeRequest) (*ChangeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveVolume not implemented")
+}
+func (UnimplementedControlServer) BackUpVolume(*VolumeTransferRequest, grpc.ServerStreamingServer[TransferOutput]) error {
+	return status.Error(codes.Unimplemented, "method BackUpVolume not implemented")
+}
+func (UnimplementedControlServer) RestoreVolume(grpc.BidiStreamingServer[RestoreVolumeInput, TransferOutput]) error {
+	return status.Error(codes.Unimplemented, "method RestoreVolume not implemented")
+}
+func (UnimplementedControlServer) MoveVolumes(*VolumeTransferRequest, grpc.ServerStreamingServer[TransferOutput]) error {
+	return status.Error(codes.Unimplemented, "method MoveVolumes not implemented")
 }
 func (UnimplementedControlServer) Status(context.Context, *StatusRequest) (*StatusReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
@@ -2336,6 +2413,35 @@ func _Control_RemoveVolume_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_BackUpVolume_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(VolumeTransferRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControlServer).BackUpVolume(m, &grpc.GenericServerStream[VolumeTransferRequest, TransferOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_BackUpVolumeServer = grpc.ServerStreamingServer[TransferOutput]
+
+func _Control_RestoreVolume_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ControlServer).RestoreVolume(&grpc.GenericServerStream[RestoreVolumeInput, TransferOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_RestoreVolumeServer = grpc.BidiStreamingServer[RestoreVolumeInput, TransferOutput]
+
+func _Control_MoveVolumes_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(VolumeTransferRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControlServer).MoveVolumes(m, &grpc.GenericServerStream[VolumeTransferRequest, TransferOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_MoveVolumesServer = grpc.ServerStreamingServer[TransferOutput]
+
 func _Control_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StatusRequest)
 	if err := dec(in); err != nil {
@@ -3040,6 +3146,22 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Browse",
 			Handler:       _Control_Browse_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "BackUpVolume",
+			Handler:       _Control_BackUpVolume_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "RestoreVolume",
+			Handler:       _Control_RestoreVolume_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "MoveVolumes",
+			Handler:       _Control_MoveVolumes_Handler,
 			ServerStreams: true,
 		},
 		{

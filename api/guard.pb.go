@@ -436,10 +436,12 @@ func (x *ZonePublicKey) GetVerifying() []byte {
 
 // CharterLines is the part of a charter that deployers sign.
 type CharterLines struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Networks      []*NetworkLine         `protobuf:"bytes,1,rep,name=networks,proto3" json:"networks,omitempty"`
-	Values        []*ValueLine           `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
-	Orders        []*OrderLine           `protobuf:"bytes,3,rep,name=orders,proto3" json:"orders,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Networks []*NetworkLine         `protobuf:"bytes,1,rep,name=networks,proto3" json:"networks,omitempty"`
+	Values   []*ValueLine           `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
+	Orders   []*OrderLine           `protobuf:"bytes,3,rep,name=orders,proto3" json:"orders,omitempty"`
+	// Requires apply version 13.
+	Volumes       []*VolumeLine `protobuf:"bytes,75,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -491,6 +493,13 @@ func (x *CharterLines) GetValues() []*ValueLine {
 func (x *CharterLines) GetOrders() []*OrderLine {
 	if x != nil {
 		return x.Orders
+	}
+	return nil
+}
+
+func (x *CharterLines) GetVolumes() []*VolumeLine {
+	if x != nil {
+		return x.Volumes
 	}
 	return nil
 }
@@ -1221,7 +1230,7 @@ func (x *AttestRequest) GetNonce() []byte {
 	return nil
 }
 
-// SignedStatement is a node's answer to `zone verify`.
+// SignedStatement is a node's answer to `zone verify`, or its receipt in a transfer of a volume.
 type SignedStatement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// An encoded NodeStatement.
@@ -1288,7 +1297,9 @@ type NodeStatement struct {
 	// The tasks that have not ended.
 	Tasks []*StatedTask `protobuf:"bytes,6,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// Why the node's network may not follow the newest entry of the report. Usually empty.
-	NetworkLag    string `protobuf:"bytes,7,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`
+	NetworkLag string `protobuf:"bytes,7,opt,name=network_lag,json=networkLag,proto3" json:"network_lag,omitempty"`
+	// Set in a transfer of a volume. Such a statement has no report and no tasks.
+	Receipt       *VolumeReceipt `protobuf:"bytes,75,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1370,6 +1381,13 @@ func (x *NodeStatement) GetNetworkLag() string {
 		return x.NetworkLag
 	}
 	return ""
+}
+
+func (x *NodeStatement) GetReceipt() *VolumeReceipt {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
 }
 
 type StatedTask struct {
@@ -1568,7 +1586,7 @@ var File_guard_proto protoreflect.FileDescriptor
 
 const file_guard_proto_rawDesc = "" +
 	"\n" +
-	"\vguard.proto\x12\twarden.v1\x1a\robjects.proto\"A\n" +
+	"\vguard.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x14volume_records.proto\"A\n" +
 	"\vSignedEntry\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1e\n" +
 	"\n" +
@@ -1600,11 +1618,12 @@ const file_guard_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"G\n" +
 	"\rZonePublicKey\x12\x18\n" +
 	"\asealing\x18\x01 \x01(\fR\asealing\x12\x1c\n" +
-	"\tverifying\x18\x02 \x01(\fR\tverifying\"\x9e\x01\n" +
+	"\tverifying\x18\x02 \x01(\fR\tverifying\"\xcf\x01\n" +
 	"\fCharterLines\x122\n" +
 	"\bnetworks\x18\x01 \x03(\v2\x16.warden.v1.NetworkLineR\bnetworks\x12,\n" +
 	"\x06values\x18\x02 \x03(\v2\x14.warden.v1.ValueLineR\x06values\x12,\n" +
-	"\x06orders\x18\x03 \x03(\v2\x14.warden.v1.OrderLineR\x06orders\"\xe7\x02\n" +
+	"\x06orders\x18\x03 \x03(\v2\x14.warden.v1.OrderLineR\x06orders\x12/\n" +
+	"\avolumes\x18K \x03(\v2\x15.warden.v1.VolumeLineR\avolumes\"\xe7\x02\n" +
 	"\vNetworkLine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06subnet\x18\x02 \x01(\tR\x06subnet\x12\x1a\n" +
@@ -1670,7 +1689,7 @@ const file_guard_proto_rawDesc = "" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1e\n" +
 	"\n" +
 	"signatures\x18\x02 \x03(\fR\n" +
-	"signatures\"\xec\x01\n" +
+	"signatures\"\xa0\x02\n" +
 	"\rNodeStatement\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\fR\x05nonce\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x1a\n" +
@@ -1679,7 +1698,8 @@ const file_guard_proto_rawDesc = "" +
 	"\x06report\x18\x05 \x01(\v2\x16.warden.v1.GuardReportR\x06report\x12+\n" +
 	"\x05tasks\x18\x06 \x03(\v2\x15.warden.v1.StatedTaskR\x05tasks\x12\x1f\n" +
 	"\vnetwork_lag\x18\a \x01(\tR\n" +
-	"networkLag\"\x93\x01\n" +
+	"networkLag\x122\n" +
+	"\areceipt\x18K \x01(\v2\x18.warden.v1.VolumeReceiptR\areceipt\"\x93\x01\n" +
 	"\n" +
 	"StatedTask\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
@@ -1738,8 +1758,10 @@ var file_guard_proto_goTypes = []any{
 	nil,                        // 25: warden.v1.ValueLine.LabelsEntry
 	(*TaskPolicy)(nil),         // 26: warden.v1.TaskPolicy
 	(*HostPort)(nil),           // 27: warden.v1.HostPort
-	(*SecretRecipe)(nil),       // 28: warden.v1.SecretRecipe
-	(*GuardReport)(nil),        // 29: warden.v1.GuardReport
+	(*VolumeLine)(nil),         // 28: warden.v1.VolumeLine
+	(*SecretRecipe)(nil),       // 29: warden.v1.SecretRecipe
+	(*GuardReport)(nil),        // 30: warden.v1.GuardReport
+	(*VolumeReceipt)(nil),      // 31: warden.v1.VolumeReceipt
 }
 var file_guard_proto_depIdxs = []int32{
 	2,  // 0: warden.v1.CharterEntry.rules:type_name -> warden.v1.CharterRules
@@ -1754,26 +1776,28 @@ var file_guard_proto_depIdxs = []int32{
 	7,  // 9: warden.v1.CharterLines.networks:type_name -> warden.v1.NetworkLine
 	8,  // 10: warden.v1.CharterLines.values:type_name -> warden.v1.ValueLine
 	9,  // 11: warden.v1.CharterLines.orders:type_name -> warden.v1.OrderLine
-	23, // 12: warden.v1.NetworkLine.labels:type_name -> warden.v1.NetworkLine.LabelsEntry
-	24, // 13: warden.v1.NetworkLine.options:type_name -> warden.v1.NetworkLine.OptionsEntry
-	25, // 14: warden.v1.ValueLine.labels:type_name -> warden.v1.ValueLine.LabelsEntry
-	28, // 15: warden.v1.ValueLine.recipe:type_name -> warden.v1.SecretRecipe
-	0,  // 16: warden.v1.Proposal.entry:type_name -> warden.v1.SignedEntry
-	0,  // 17: warden.v1.CharterPart.entries:type_name -> warden.v1.SignedEntry
-	11, // 18: warden.v1.PushCharterRequest.part:type_name -> warden.v1.CharterPart
-	11, // 19: warden.v1.ReadCharterReply.part:type_name -> warden.v1.CharterPart
-	12, // 20: warden.v1.ReadCharterReply.progress:type_name -> warden.v1.CharterProgress
-	16, // 21: warden.v1.ReadCharterReply.arrival:type_name -> warden.v1.EntryArrival
-	29, // 22: warden.v1.NodeStatement.report:type_name -> warden.v1.GuardReport
-	20, // 23: warden.v1.NodeStatement.tasks:type_name -> warden.v1.StatedTask
-	9,  // 24: warden.v1.StatedTask.order:type_name -> warden.v1.OrderLine
-	8,  // 25: warden.v1.StatedTask.values:type_name -> warden.v1.ValueLine
-	18, // 26: warden.v1.VerifyZoneReply.statement:type_name -> warden.v1.SignedStatement
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	28, // 12: warden.v1.CharterLines.volumes:type_name -> warden.v1.VolumeLine
+	23, // 13: warden.v1.NetworkLine.labels:type_name -> warden.v1.NetworkLine.LabelsEntry
+	24, // 14: warden.v1.NetworkLine.options:type_name -> warden.v1.NetworkLine.OptionsEntry
+	25, // 15: warden.v1.ValueLine.labels:type_name -> warden.v1.ValueLine.LabelsEntry
+	29, // 16: warden.v1.ValueLine.recipe:type_name -> warden.v1.SecretRecipe
+	0,  // 17: warden.v1.Proposal.entry:type_name -> warden.v1.SignedEntry
+	0,  // 18: warden.v1.CharterPart.entries:type_name -> warden.v1.SignedEntry
+	11, // 19: warden.v1.PushCharterRequest.part:type_name -> warden.v1.CharterPart
+	11, // 20: warden.v1.ReadCharterReply.part:type_name -> warden.v1.CharterPart
+	12, // 21: warden.v1.ReadCharterReply.progress:type_name -> warden.v1.CharterProgress
+	16, // 22: warden.v1.ReadCharterReply.arrival:type_name -> warden.v1.EntryArrival
+	30, // 23: warden.v1.NodeStatement.report:type_name -> warden.v1.GuardReport
+	20, // 24: warden.v1.NodeStatement.tasks:type_name -> warden.v1.StatedTask
+	31, // 25: warden.v1.NodeStatement.receipt:type_name -> warden.v1.VolumeReceipt
+	9,  // 26: warden.v1.StatedTask.order:type_name -> warden.v1.OrderLine
+	8,  // 27: warden.v1.StatedTask.values:type_name -> warden.v1.ValueLine
+	18, // 28: warden.v1.VerifyZoneReply.statement:type_name -> warden.v1.SignedStatement
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_guard_proto_init() }
@@ -1782,6 +1806,7 @@ func file_guard_proto_init() {
 		return
 	}
 	file_objects_proto_init()
+	file_volume_records_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -2616,7 +2616,7 @@ const file_node_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"node.proto\x12\twarden.v1\x1a\robjects.proto\x1a\n" +
-	"exec.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\frounds.proto\"_\n" +
+	"exec.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\frounds.proto\"_\n" +
 	"\vManagerInfo\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1d\n" +
@@ -2822,7 +2822,8 @@ const file_node_proto_rawDesc = "" +
 	"\aLineEnd\x12\x14\n" +
 	"\x10LINE_END_UNKNOWN\x10\x00\x12\x14\n" +
 	"\x10LINE_END_NEWLINE\x10\x01\x12\x11\n" +
-	"\rLINE_END_NONE\x10\x022\xf3\t\n" +
+	"\rLINE_END_NONE\x10\x022\xbe\n" +
+	"\n" +
 	"\aSession\x12@\n" +
 	"\bDescribe\x12\x1a.warden.v1.DescribeRequest\x1a\x18.warden.v1.DescribeReply\x12@\n" +
 	"\x06Assign\x12\x18.warden.v1.AssignmentSet\x1a\x18.warden.v1.AssignmentAck(\x010\x01\x12;\n" +
@@ -2839,7 +2840,8 @@ const file_node_proto_rawDesc = "" +
 	"\x04Logs\x12\x16.warden.v1.LogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x127\n" +
 	"\x04Exec\x12\x14.warden.v1.ExecInput\x1a\x15.warden.v1.ExecOutput(\x010\x01\x12:\n" +
 	"\x06Signal\x12\x18.warden.v1.SignalRequest\x1a\x16.warden.v1.SignalReply\x12L\n" +
-	"\fDeleteVolume\x12\x1e.warden.v1.DeleteVolumeRequest\x1a\x1c.warden.v1.DeleteVolumeReply\x124\n" +
+	"\fDeleteVolume\x12\x1e.warden.v1.DeleteVolumeRequest\x1a\x1c.warden.v1.DeleteVolumeReply\x12I\n" +
+	"\x0eTransferVolume\x12\x18.warden.v1.TransferInput\x1a\x19.warden.v1.TransferOutput(\x010\x01\x124\n" +
 	"\x04Wipe\x12\x16.warden.v1.WipeRequest\x1a\x14.warden.v1.WipeReply\x127\n" +
 	"\x05Evict\x12\x17.warden.v1.EvictRequest\x1a\x15.warden.v1.EvictReply\x12=\n" +
 	"\aCharter\x12\x16.warden.v1.CharterPart\x1a\x1a.warden.v1.CharterProgress\x12>\n" +
@@ -2917,16 +2919,18 @@ var file_node_proto_goTypes = []any{
 	(*ListTasksRequest)(nil),    // 53: warden.v1.ListTasksRequest
 	(*ExecInput)(nil),           // 54: warden.v1.ExecInput
 	(*SignalRequest)(nil),       // 55: warden.v1.SignalRequest
-	(*CharterPart)(nil),         // 56: warden.v1.CharterPart
-	(*AttestRequest)(nil),       // 57: warden.v1.AttestRequest
-	(*IdentifyReply)(nil),       // 58: warden.v1.IdentifyReply
-	(*CollectReply)(nil),        // 59: warden.v1.CollectReply
-	(*NodeUsage)(nil),           // 60: warden.v1.NodeUsage
-	(*ListTasksReply)(nil),      // 61: warden.v1.ListTasksReply
-	(*ExecOutput)(nil),          // 62: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 63: warden.v1.SignalReply
-	(*CharterProgress)(nil),     // 64: warden.v1.CharterProgress
-	(*SignedStatement)(nil),     // 65: warden.v1.SignedStatement
+	(*TransferInput)(nil),       // 56: warden.v1.TransferInput
+	(*CharterPart)(nil),         // 57: warden.v1.CharterPart
+	(*AttestRequest)(nil),       // 58: warden.v1.AttestRequest
+	(*IdentifyReply)(nil),       // 59: warden.v1.IdentifyReply
+	(*CollectReply)(nil),        // 60: warden.v1.CollectReply
+	(*NodeUsage)(nil),           // 61: warden.v1.NodeUsage
+	(*ListTasksReply)(nil),      // 62: warden.v1.ListTasksReply
+	(*ExecOutput)(nil),          // 63: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 64: warden.v1.SignalReply
+	(*TransferOutput)(nil),      // 65: warden.v1.TransferOutput
+	(*CharterProgress)(nil),     // 66: warden.v1.CharterProgress
+	(*SignedStatement)(nil),     // 67: warden.v1.SignedStatement
 }
 var file_node_proto_depIdxs = []int32{
 	1,  // 0: warden.v1.ManagerList.managers:type_name -> warden.v1.ManagerInfo
@@ -2974,32 +2978,34 @@ var file_node_proto_depIdxs = []int32{
 	54, // 42: warden.v1.Session.Exec:input_type -> warden.v1.ExecInput
 	55, // 43: warden.v1.Session.Signal:input_type -> warden.v1.SignalRequest
 	21, // 44: warden.v1.Session.DeleteVolume:input_type -> warden.v1.DeleteVolumeRequest
-	11, // 45: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
-	23, // 46: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
-	56, // 47: warden.v1.Session.Charter:input_type -> warden.v1.CharterPart
-	57, // 48: warden.v1.Session.Attest:input_type -> warden.v1.AttestRequest
-	4,  // 49: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
-	7,  // 50: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
-	9,  // 51: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
-	14, // 52: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
-	18, // 53: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
-	31, // 54: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
-	58, // 55: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
-	59, // 56: warden.v1.Session.Collect:output_type -> warden.v1.CollectReply
-	33, // 57: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
-	36, // 58: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
-	60, // 59: warden.v1.Session.Usage:output_type -> warden.v1.NodeUsage
-	61, // 60: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
-	20, // 61: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
-	62, // 62: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
-	63, // 63: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
-	22, // 64: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
-	12, // 65: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
-	24, // 66: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
-	64, // 67: warden.v1.Session.Charter:output_type -> warden.v1.CharterProgress
-	65, // 68: warden.v1.Session.Attest:output_type -> warden.v1.SignedStatement
-	49, // [49:69] is the sub-list for method output_type
-	29, // [29:49] is the sub-list for method input_type
+	56, // 45: warden.v1.Session.TransferVolume:input_type -> warden.v1.TransferInput
+	11, // 46: warden.v1.Session.Wipe:input_type -> warden.v1.WipeRequest
+	23, // 47: warden.v1.Session.Evict:input_type -> warden.v1.EvictRequest
+	57, // 48: warden.v1.Session.Charter:input_type -> warden.v1.CharterPart
+	58, // 49: warden.v1.Session.Attest:input_type -> warden.v1.AttestRequest
+	4,  // 50: warden.v1.Session.Describe:output_type -> warden.v1.DescribeReply
+	7,  // 51: warden.v1.Session.Assign:output_type -> warden.v1.AssignmentAck
+	9,  // 52: warden.v1.Session.Watch:output_type -> warden.v1.WatchReply
+	14, // 53: warden.v1.Session.Renew:output_type -> warden.v1.RenewReply
+	18, // 54: warden.v1.Session.Install:output_type -> warden.v1.InstallReply
+	31, // 55: warden.v1.Session.Network:output_type -> warden.v1.NetworkAck
+	59, // 56: warden.v1.Session.Identify:output_type -> warden.v1.IdentifyReply
+	60, // 57: warden.v1.Session.Collect:output_type -> warden.v1.CollectReply
+	33, // 58: warden.v1.Session.CheckNetwork:output_type -> warden.v1.CheckNetworkReply
+	36, // 59: warden.v1.Session.Images:output_type -> warden.v1.ImagesReply
+	61, // 60: warden.v1.Session.Usage:output_type -> warden.v1.NodeUsage
+	62, // 61: warden.v1.Session.ListTasks:output_type -> warden.v1.ListTasksReply
+	20, // 62: warden.v1.Session.Logs:output_type -> warden.v1.LogChunk
+	63, // 63: warden.v1.Session.Exec:output_type -> warden.v1.ExecOutput
+	64, // 64: warden.v1.Session.Signal:output_type -> warden.v1.SignalReply
+	22, // 65: warden.v1.Session.DeleteVolume:output_type -> warden.v1.DeleteVolumeReply
+	65, // 66: warden.v1.Session.TransferVolume:output_type -> warden.v1.TransferOutput
+	12, // 67: warden.v1.Session.Wipe:output_type -> warden.v1.WipeReply
+	24, // 68: warden.v1.Session.Evict:output_type -> warden.v1.EvictReply
+	66, // 69: warden.v1.Session.Charter:output_type -> warden.v1.CharterProgress
+	67, // 70: warden.v1.Session.Attest:output_type -> warden.v1.SignedStatement
+	50, // [50:71] is the sub-list for method output_type
+	29, // [29:50] is the sub-list for method input_type
 	29, // [29:29] is the sub-list for extension type_name
 	29, // [29:29] is the sub-list for extension extendee
 	0,  // [0:29] is the sub-list for field type_name
@@ -3012,6 +3018,7 @@ func file_node_proto_init() {
 	}
 	file_objects_proto_init()
 	file_exec_proto_init()
+	file_volume_transfer_proto_init()
 	file_guard_proto_init()
 	file_usage_proto_init()
 	file_identity_proto_init()

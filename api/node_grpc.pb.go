@@ -19,26 +19,27 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Session_Describe_FullMethodName     = "/warden.v1.Session/Describe"
-	Session_Assign_FullMethodName       = "/warden.v1.Session/Assign"
-	Session_Watch_FullMethodName        = "/warden.v1.Session/Watch"
-	Session_Renew_FullMethodName        = "/warden.v1.Session/Renew"
-	Session_Install_FullMethodName      = "/warden.v1.Session/Install"
-	Session_Network_FullMethodName      = "/warden.v1.Session/Network"
-	Session_Identify_FullMethodName     = "/warden.v1.Session/Identify"
-	Session_Collect_FullMethodName      = "/warden.v1.Session/Collect"
-	Session_CheckNetwork_FullMethodName = "/warden.v1.Session/CheckNetwork"
-	Session_Images_FullMethodName       = "/warden.v1.Session/Images"
-	Session_Usage_FullMethodName        = "/warden.v1.Session/Usage"
-	Session_ListTasks_FullMethodName    = "/warden.v1.Session/ListTasks"
-	Session_Logs_FullMethodName         = "/warden.v1.Session/Logs"
-	Session_Exec_FullMethodName         = "/warden.v1.Session/Exec"
-	Session_Signal_FullMethodName       = "/warden.v1.Session/Signal"
-	Session_DeleteVolume_FullMethodName = "/warden.v1.Session/DeleteVolume"
-	Session_Wipe_FullMethodName         = "/warden.v1.Session/Wipe"
-	Session_Evict_FullMethodName        = "/warden.v1.Session/Evict"
-	Session_Charter_FullMethodName      = "/warden.v1.Session/Charter"
-	Session_Attest_FullMethodName       = "/warden.v1.Session/Attest"
+	Session_Describe_FullMethodName       = "/warden.v1.Session/Describe"
+	Session_Assign_FullMethodName         = "/warden.v1.Session/Assign"
+	Session_Watch_FullMethodName          = "/warden.v1.Session/Watch"
+	Session_Renew_FullMethodName          = "/warden.v1.Session/Renew"
+	Session_Install_FullMethodName        = "/warden.v1.Session/Install"
+	Session_Network_FullMethodName        = "/warden.v1.Session/Network"
+	Session_Identify_FullMethodName       = "/warden.v1.Session/Identify"
+	Session_Collect_FullMethodName        = "/warden.v1.Session/Collect"
+	Session_CheckNetwork_FullMethodName   = "/warden.v1.Session/CheckNetwork"
+	Session_Images_FullMethodName         = "/warden.v1.Session/Images"
+	Session_Usage_FullMethodName          = "/warden.v1.Session/Usage"
+	Session_ListTasks_FullMethodName      = "/warden.v1.Session/ListTasks"
+	Session_Logs_FullMethodName           = "/warden.v1.Session/Logs"
+	Session_Exec_FullMethodName           = "/warden.v1.Session/Exec"
+	Session_Signal_FullMethodName         = "/warden.v1.Session/Signal"
+	Session_DeleteVolume_FullMethodName   = "/warden.v1.Session/DeleteVolume"
+	Session_TransferVolume_FullMethodName = "/warden.v1.Session/TransferVolume"
+	Session_Wipe_FullMethodName           = "/warden.v1.Session/Wipe"
+	Session_Evict_FullMethodName          = "/warden.v1.Session/Evict"
+	Session_Charter_FullMethodName        = "/warden.v1.Session/Charter"
+	Session_Attest_FullMethodName         = "/warden.v1.Session/Attest"
 )
 
 // SessionClient is the client API for Session service.
@@ -93,8 +94,11 @@ type SessionClient interface {
 	// Unimplemented.
 	Signal(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalReply, error)
 	// DeleteVolume deletes one of the node's volumes, including its data. A manager makes this call
-	// only when an operator removes the volume.
+	// only when an operator removes or moves the volume.
 	DeleteVolume(ctx context.Context, in *DeleteVolumeRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error)
+	// TransferVolume sends or receives the data of a volume, unless the task policy forbids exec.
+	// TransferInput describes the steps. Nodes of older versions answer Unimplemented.
+	TransferVolume(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TransferInput, TransferOutput], error)
 	// Wipe returns once nothing of the node's former tasks is left in memory or on disk, except their
 	// volumes and images. Before this call, the manager has told the node to end all tasks. Nodes of
 	// older versions answer Unimplemented.
@@ -298,6 +302,19 @@ func (c *sessionClient) DeleteVolume(ctx context.Context, in *DeleteVolumeReques
 	return out, nil
 }
 
+func (c *sessionClient) TransferVolume(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TransferInput, TransferOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Session_ServiceDesc.Streams[5], Session_TransferVolume_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[TransferInput, TransferOutput]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Session_TransferVolumeClient = grpc.BidiStreamingClient[TransferInput, TransferOutput]
+
 func (c *sessionClient) Wipe(ctx context.Context, in *WipeRequest, opts ...grpc.CallOption) (*WipeReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(WipeReply)
@@ -390,8 +407,11 @@ type SessionServer interface {
 	// Unimplemented.
 	Signal(context.Context, *SignalRequest) (*SignalReply, error)
 	// DeleteVolume deletes one of the node's volumes, including its data. A manager makes this call
-	// only when an operator removes the volume.
+	// only when an operator removes or moves the volume.
 	DeleteVolume(context.Context, *DeleteVolumeRequest) (*DeleteVolumeReply, error)
+	// TransferVolume sends or receives the data of a volume, unless the task policy forbids exec.
+	// TransferInput describes the steps. Nodes of older versions answer Unimplemented.
+	TransferVolume(grpc.BidiStreamingServer[TransferInput, TransferOutput]) error
 	// Wipe returns once nothing of the node's former tasks is left in memory or on disk, except their
 	// volumes and images. Before this call, the manager has told the node to end all tasks. Nodes of
 	// older versions answer Unimplemented.
@@ -461,6 +481,9 @@ func (UnimplementedSessionServer) Signal(context.Context, *SignalRequest) (*Sign
 }
 func (UnimplementedSessionServer) DeleteVolume(context.Context, *DeleteVolumeRequest) (*DeleteVolumeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteVolume not implemented")
+}
+func (UnimplementedSessionServer) TransferVolume(grpc.BidiStreamingServer[TransferInput, TransferOutput]) error {
+	return status.Error(codes.Unimplemented, "method TransferVolume not implemented")
 }
 func (UnimplementedSessionServer) Wipe(context.Context, *WipeRequest) (*WipeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Wipe not implemented")
@@ -732,6 +755,13 @@ func _Session_DeleteVolume_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Session_TransferVolume_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(SessionServer).TransferVolume(&grpc.GenericServerStream[TransferInput, TransferOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Session_TransferVolumeServer = grpc.BidiStreamingServer[TransferInput, TransferOutput]
+
 func _Session_Wipe_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(WipeRequest)
 	if err := dec(in); err != nil {
@@ -899,6 +929,12 @@ var Session_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Exec",
 			Handler:       _Session_Exec_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "TransferVolume",
+			Handler:       _Session_TransferVolume_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

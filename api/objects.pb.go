@@ -8393,7 +8393,17 @@ type Volume struct {
 	// True from an operator's confirmation that the node has data until a task gets the volume. Set
 	// by the store.
 	// Requires apply version 13.
-	Confirmed     bool `protobuf:"varint,11,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	Confirmed bool `protobuf:"varint,11,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	// Set while a backup, a restore or a move keeps tasks off the volume.
+	// Requires apply version 13.
+	Hold *VolumeHold `protobuf:"bytes,75,opt,name=hold,proto3" json:"hold,omitempty"`
+	// The ID of the node to which the data has moved. This copy is outdated, and removing is true.
+	// Requires apply version 13.
+	MovedTo string `protobuf:"bytes,76,opt,name=moved_to,json=movedTo,proto3" json:"moved_to,omitempty"`
+	// The slots that shared the volume with its owner before it moved here. Their tasks come here
+	// too.
+	// Requires apply version 13.
+	Sharers       []*VolumeSlot `protobuf:"bytes,77,rep,name=sharers,proto3" json:"sharers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8503,6 +8513,27 @@ func (x *Volume) GetConfirmed() bool {
 		return x.Confirmed
 	}
 	return false
+}
+
+func (x *Volume) GetHold() *VolumeHold {
+	if x != nil {
+		return x.Hold
+	}
+	return nil
+}
+
+func (x *Volume) GetMovedTo() string {
+	if x != nil {
+		return x.MovedTo
+	}
+	return ""
+}
+
+func (x *Volume) GetSharers() []*VolumeSlot {
+	if x != nil {
+		return x.Sharers
+	}
+	return nil
 }
 
 // Object is one record of any kind.
@@ -8832,7 +8863,7 @@ var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
 	"\n" +
-	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\"t\n" +
+	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\x1a\x14volume_records.proto\"t\n" +
 	"\x04Meta\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
@@ -9549,7 +9580,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x05empty\x18\t \x01(\bR\x05empty\"7\n" +
 	"\rClaimedVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04zone\x18\x02 \x01(\tR\x04zone\"\xf7\x02\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\"\xee\x03\n" +
 	"\x06Volume\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x12\n" +
@@ -9562,7 +9593,10 @@ const file_objects_proto_rawDesc = "" +
 	"\bremoving\x18\b \x01(\bR\bremoving\x12\x14\n" +
 	"\x05fresh\x18\n" +
 	" \x01(\bR\x05fresh\x12\x1c\n" +
-	"\tconfirmed\x18\v \x01(\bR\tconfirmed\x1a9\n" +
+	"\tconfirmed\x18\v \x01(\bR\tconfirmed\x12)\n" +
+	"\x04hold\x18K \x01(\v2\x15.warden.v1.VolumeHoldR\x04hold\x12\x19\n" +
+	"\bmoved_to\x18L \x01(\tR\amovedTo\x12/\n" +
+	"\asharers\x18M \x03(\v2\x15.warden.v1.VolumeSlotR\asharers\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x06\n" +
@@ -9860,6 +9894,8 @@ var file_objects_proto_goTypes = []any{
 	(*Making)(nil),            // 107: warden.v1.Making
 	(*Schedule)(nil),          // 108: warden.v1.Schedule
 	(*Rounds)(nil),            // 109: warden.v1.Rounds
+	(*VolumeHold)(nil),        // 110: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 111: warden.v1.VolumeSlot
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -9990,28 +10026,30 @@ var file_objects_proto_depIdxs = []int32{
 	23,  // 125: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
 	24,  // 126: warden.v1.Volume.meta:type_name -> warden.v1.Meta
 	100, // 127: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	25,  // 128: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	41,  // 129: warden.v1.Object.node:type_name -> warden.v1.Node
-	43,  // 130: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	44,  // 131: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	52,  // 132: warden.v1.Object.token:type_name -> warden.v1.Token
-	70,  // 133: warden.v1.Object.service:type_name -> warden.v1.Service
-	75,  // 134: warden.v1.Object.task:type_name -> warden.v1.Task
-	78,  // 135: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	81,  // 136: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	82,  // 137: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	50,  // 138: warden.v1.Object.network:type_name -> warden.v1.Network
-	51,  // 139: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	78,  // 140: warden.v1.Object.config:type_name -> warden.v1.Secret
-	81,  // 141: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	85,  // 142: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 143: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	46,  // 144: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	145, // [145:145] is the sub-list for method output_type
-	145, // [145:145] is the sub-list for method input_type
-	145, // [145:145] is the sub-list for extension type_name
-	145, // [145:145] is the sub-list for extension extendee
-	0,   // [0:145] is the sub-list for field type_name
+	110, // 128: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	111, // 129: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	25,  // 130: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 131: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 132: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 133: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 134: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 135: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 136: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 137: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 138: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 139: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 140: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 141: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 142: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 143: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	85,  // 144: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 145: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 146: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	147, // [147:147] is the sub-list for method output_type
+	147, // [147:147] is the sub-list for method input_type
+	147, // [147:147] is the sub-list for extension type_name
+	147, // [147:147] is the sub-list for extension extendee
+	0,   // [0:147] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -10024,6 +10062,7 @@ func file_objects_proto_init() {
 	file_restore_proto_init()
 	file_rounds_proto_init()
 	file_log_forward_proto_init()
+	file_volume_records_proto_init()
 	file_objects_proto_msgTypes[62].OneofWrappers = []any{
 		(*Object_Cluster)(nil),
 		(*Object_Node)(nil),

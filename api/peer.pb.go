@@ -1046,7 +1046,7 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"peer.proto\x12\twarden.v1\x1a\robjects.proto\x1a\x0eidentity.proto\x1a\x12audit_export.proto\x1a\vaudit.proto\x1a\n" +
-	"exec.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\rcommand.proto\x1a\n" +
+	"exec.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\rcommand.proto\x1a\n" +
 	"node.proto\x1a\frounds.proto\"\x12\n" +
 	"\x10RecipientRequest\"7\n" +
 	"\x11FetchAuditRequest\x12\x12\n" +
@@ -1136,14 +1136,15 @@ const file_peer_proto_rawDesc = "" +
 	"\fcommit_index\x18\x01 \x01(\x04R\vcommitIndex\x12%\n" +
 	"\x0eclose_sessions\x18\x02 \x03(\tR\rcloseSessions\x12\x17\n" +
 	"\atime_ns\x18\x03 \x01(\x03R\x06timeNs\x12\x1b\n" +
-	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\xe1\a\n" +
+	"\tleader_id\x18\x04 \x01(\tR\bleaderId2\xab\b\n" +
 	"\x04Peer\x12=\n" +
 	"\aForward\x12\x19.warden.v1.ForwardRequest\x1a\x17.warden.v1.ForwardReply\x12:\n" +
 	"\x06Report\x12\x18.warden.v1.ReportRequest\x1a\x16.warden.v1.ReportReply\x126\n" +
 	"\x05Relay\x12\x16.warden.v1.LogsRequest\x1a\x13.warden.v1.LogChunk0\x01\x12H\n" +
 	"\n" +
 	"RelayCheck\x12\x1c.warden.v1.RelayCheckRequest\x1a\x1c.warden.v1.CheckNetworkReply\x12J\n" +
-	"\vRelayDelete\x12\x1d.warden.v1.RelayDeleteRequest\x1a\x1c.warden.v1.DeleteVolumeReply\x12D\n" +
+	"\vRelayDelete\x12\x1d.warden.v1.RelayDeleteRequest\x1a\x1c.warden.v1.DeleteVolumeReply\x12H\n" +
+	"\rRelayTransfer\x12\x18.warden.v1.TransferInput\x1a\x19.warden.v1.TransferOutput(\x010\x01\x12D\n" +
 	"\vRelayImages\x12\x1d.warden.v1.RelayImagesRequest\x1a\x16.warden.v1.ImagesReply\x12@\n" +
 	"\n" +
 	"RelayUsage\x12\x1c.warden.v1.RelayUsageRequest\x1a\x14.warden.v1.NodeUsage\x12H\n" +
@@ -1200,24 +1201,26 @@ var file_peer_proto_goTypes = []any{
 	(*TaskReport)(nil),          // 25: warden.v1.TaskReport
 	(*KeyProtection)(nil),       // 26: warden.v1.KeyProtection
 	(*LogsRequest)(nil),         // 27: warden.v1.LogsRequest
-	(*RelayUsageRequest)(nil),   // 28: warden.v1.RelayUsageRequest
-	(*ExecInput)(nil),           // 29: warden.v1.ExecInput
-	(*SignalRequest)(nil),       // 30: warden.v1.SignalRequest
-	(*CollectRequest)(nil),      // 31: warden.v1.CollectRequest
-	(*Command)(nil),             // 32: warden.v1.Command
-	(*CheckAuditRequest)(nil),   // 33: warden.v1.CheckAuditRequest
-	(*LogChunk)(nil),            // 34: warden.v1.LogChunk
-	(*CheckNetworkReply)(nil),   // 35: warden.v1.CheckNetworkReply
-	(*DeleteVolumeReply)(nil),   // 36: warden.v1.DeleteVolumeReply
-	(*ImagesReply)(nil),         // 37: warden.v1.ImagesReply
-	(*NodeUsage)(nil),           // 38: warden.v1.NodeUsage
-	(*SignedStatement)(nil),     // 39: warden.v1.SignedStatement
-	(*ExecOutput)(nil),          // 40: warden.v1.ExecOutput
-	(*SignalReply)(nil),         // 41: warden.v1.SignalReply
-	(*CollectReply)(nil),        // 42: warden.v1.CollectReply
-	(*Result)(nil),              // 43: warden.v1.Result
-	(*LockState)(nil),           // 44: warden.v1.LockState
-	(*AuditCopy)(nil),           // 45: warden.v1.AuditCopy
+	(*TransferInput)(nil),       // 28: warden.v1.TransferInput
+	(*RelayUsageRequest)(nil),   // 29: warden.v1.RelayUsageRequest
+	(*ExecInput)(nil),           // 30: warden.v1.ExecInput
+	(*SignalRequest)(nil),       // 31: warden.v1.SignalRequest
+	(*CollectRequest)(nil),      // 32: warden.v1.CollectRequest
+	(*Command)(nil),             // 33: warden.v1.Command
+	(*CheckAuditRequest)(nil),   // 34: warden.v1.CheckAuditRequest
+	(*LogChunk)(nil),            // 35: warden.v1.LogChunk
+	(*CheckNetworkReply)(nil),   // 36: warden.v1.CheckNetworkReply
+	(*DeleteVolumeReply)(nil),   // 37: warden.v1.DeleteVolumeReply
+	(*TransferOutput)(nil),      // 38: warden.v1.TransferOutput
+	(*ImagesReply)(nil),         // 39: warden.v1.ImagesReply
+	(*NodeUsage)(nil),           // 40: warden.v1.NodeUsage
+	(*SignedStatement)(nil),     // 41: warden.v1.SignedStatement
+	(*ExecOutput)(nil),          // 42: warden.v1.ExecOutput
+	(*SignalReply)(nil),         // 43: warden.v1.SignalReply
+	(*CollectReply)(nil),        // 44: warden.v1.CollectReply
+	(*Result)(nil),              // 45: warden.v1.Result
+	(*LockState)(nil),           // 46: warden.v1.LockState
+	(*AuditCopy)(nil),           // 47: warden.v1.AuditCopy
 }
 var file_peer_proto_depIdxs = []int32{
 	18, // 0: warden.v1.AuditPiece.start:type_name -> warden.v1.AuditTree
@@ -1241,33 +1244,35 @@ var file_peer_proto_depIdxs = []int32{
 	27, // 18: warden.v1.Peer.Relay:input_type -> warden.v1.LogsRequest
 	4,  // 19: warden.v1.Peer.RelayCheck:input_type -> warden.v1.RelayCheckRequest
 	5,  // 20: warden.v1.Peer.RelayDelete:input_type -> warden.v1.RelayDeleteRequest
-	6,  // 21: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
-	28, // 22: warden.v1.Peer.RelayUsage:input_type -> warden.v1.RelayUsageRequest
-	7,  // 23: warden.v1.Peer.RelayAttest:input_type -> warden.v1.RelayAttestRequest
-	29, // 24: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
-	30, // 25: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
-	31, // 26: warden.v1.Peer.RelayCollect:input_type -> warden.v1.CollectRequest
-	32, // 27: warden.v1.Peer.Propose:input_type -> warden.v1.Command
-	0,  // 28: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
-	33, // 29: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
-	1,  // 30: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
-	9,  // 31: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
-	14, // 32: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
-	34, // 33: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
-	35, // 34: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
-	36, // 35: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
-	37, // 36: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
-	38, // 37: warden.v1.Peer.RelayUsage:output_type -> warden.v1.NodeUsage
-	39, // 38: warden.v1.Peer.RelayAttest:output_type -> warden.v1.SignedStatement
-	40, // 39: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
-	41, // 40: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
-	42, // 41: warden.v1.Peer.RelayCollect:output_type -> warden.v1.CollectReply
-	43, // 42: warden.v1.Peer.Propose:output_type -> warden.v1.Result
-	44, // 43: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
-	45, // 44: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
-	2,  // 45: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
-	31, // [31:46] is the sub-list for method output_type
-	16, // [16:31] is the sub-list for method input_type
+	28, // 21: warden.v1.Peer.RelayTransfer:input_type -> warden.v1.TransferInput
+	6,  // 22: warden.v1.Peer.RelayImages:input_type -> warden.v1.RelayImagesRequest
+	29, // 23: warden.v1.Peer.RelayUsage:input_type -> warden.v1.RelayUsageRequest
+	7,  // 24: warden.v1.Peer.RelayAttest:input_type -> warden.v1.RelayAttestRequest
+	30, // 25: warden.v1.Peer.RelayExec:input_type -> warden.v1.ExecInput
+	31, // 26: warden.v1.Peer.RelaySignal:input_type -> warden.v1.SignalRequest
+	32, // 27: warden.v1.Peer.RelayCollect:input_type -> warden.v1.CollectRequest
+	33, // 28: warden.v1.Peer.Propose:input_type -> warden.v1.Command
+	0,  // 29: warden.v1.Peer.Recipient:input_type -> warden.v1.RecipientRequest
+	34, // 30: warden.v1.Peer.CheckAuditCopy:input_type -> warden.v1.CheckAuditRequest
+	1,  // 31: warden.v1.Peer.FetchAudit:input_type -> warden.v1.FetchAuditRequest
+	9,  // 32: warden.v1.Peer.Forward:output_type -> warden.v1.ForwardReply
+	14, // 33: warden.v1.Peer.Report:output_type -> warden.v1.ReportReply
+	35, // 34: warden.v1.Peer.Relay:output_type -> warden.v1.LogChunk
+	36, // 35: warden.v1.Peer.RelayCheck:output_type -> warden.v1.CheckNetworkReply
+	37, // 36: warden.v1.Peer.RelayDelete:output_type -> warden.v1.DeleteVolumeReply
+	38, // 37: warden.v1.Peer.RelayTransfer:output_type -> warden.v1.TransferOutput
+	39, // 38: warden.v1.Peer.RelayImages:output_type -> warden.v1.ImagesReply
+	40, // 39: warden.v1.Peer.RelayUsage:output_type -> warden.v1.NodeUsage
+	41, // 40: warden.v1.Peer.RelayAttest:output_type -> warden.v1.SignedStatement
+	42, // 41: warden.v1.Peer.RelayExec:output_type -> warden.v1.ExecOutput
+	43, // 42: warden.v1.Peer.RelaySignal:output_type -> warden.v1.SignalReply
+	44, // 43: warden.v1.Peer.RelayCollect:output_type -> warden.v1.CollectReply
+	45, // 44: warden.v1.Peer.Propose:output_type -> warden.v1.Result
+	46, // 45: warden.v1.Peer.Recipient:output_type -> warden.v1.LockState
+	47, // 46: warden.v1.Peer.CheckAuditCopy:output_type -> warden.v1.AuditCopy
+	2,  // 47: warden.v1.Peer.FetchAudit:output_type -> warden.v1.AuditPiece
+	32, // [32:48] is the sub-list for method output_type
+	16, // [16:32] is the sub-list for method input_type
 	16, // [16:16] is the sub-list for extension type_name
 	16, // [16:16] is the sub-list for extension extendee
 	0,  // [0:16] is the sub-list for field type_name
@@ -1283,6 +1288,7 @@ func file_peer_proto_init() {
 	file_audit_export_proto_init()
 	file_audit_proto_init()
 	file_exec_proto_init()
+	file_volume_transfer_proto_init()
 	file_guard_proto_init()
 	file_usage_proto_init()
 	file_command_proto_init()

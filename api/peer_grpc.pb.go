@@ -24,6 +24,7 @@ const (
 	Peer_Relay_FullMethodName          = "/warden.v1.Peer/Relay"
 	Peer_RelayCheck_FullMethodName     = "/warden.v1.Peer/RelayCheck"
 	Peer_RelayDelete_FullMethodName    = "/warden.v1.Peer/RelayDelete"
+	Peer_RelayTransfer_FullMethodName  = "/warden.v1.Peer/RelayTransfer"
 	Peer_RelayImages_FullMethodName    = "/warden.v1.Peer/RelayImages"
 	Peer_RelayUsage_FullMethodName     = "/warden.v1.Peer/RelayUsage"
 	Peer_RelayAttest_FullMethodName    = "/warden.v1.Peer/RelayAttest"
@@ -57,6 +58,9 @@ type PeerClient interface {
 	// RelayDelete makes a node delete a volume. The node must have its session with the called
 	// manager.
 	RelayDelete(ctx context.Context, in *RelayDeleteRequest, opts ...grpc.CallOption) (*DeleteVolumeReply, error)
+	// RelayTransfer makes a node send or receive the data of a volume. The node must have its session
+	// with the called manager.
+	RelayTransfer(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TransferInput, TransferOutput], error)
 	// RelayImages makes a node list or prune its images. The node must have its session with the
 	// called manager.
 	RelayImages(ctx context.Context, in *RelayImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error)
@@ -156,6 +160,19 @@ func (c *peerClient) RelayDelete(ctx context.Context, in *RelayDeleteRequest, op
 	return out, nil
 }
 
+func (c *peerClient) RelayTransfer(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TransferInput, TransferOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[1], Peer_RelayTransfer_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[TransferInput, TransferOutput]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_RelayTransferClient = grpc.BidiStreamingClient[TransferInput, TransferOutput]
+
 func (c *peerClient) RelayImages(ctx context.Context, in *RelayImagesRequest, opts ...grpc.CallOption) (*ImagesReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ImagesReply)
@@ -188,7 +205,7 @@ func (c *peerClient) RelayAttest(ctx context.Context, in *RelayAttestRequest, op
 
 func (c *peerClient) RelayExec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecInput, ExecOutput], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[1], Peer_RelayExec_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[2], Peer_RelayExec_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -251,7 +268,7 @@ func (c *peerClient) CheckAuditCopy(ctx context.Context, in *CheckAuditRequest, 
 
 func (c *peerClient) FetchAudit(ctx context.Context, in *FetchAuditRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditPiece], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[2], Peer_FetchAudit_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[3], Peer_FetchAudit_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -289,6 +306,9 @@ type PeerServer interface {
 	// RelayDelete makes a node delete a volume. The node must have its session with the called
 	// manager.
 	RelayDelete(context.Context, *RelayDeleteRequest) (*DeleteVolumeReply, error)
+	// RelayTransfer makes a node send or receive the data of a volume. The node must have its session
+	// with the called manager.
+	RelayTransfer(grpc.BidiStreamingServer[TransferInput, TransferOutput]) error
 	// RelayImages makes a node list or prune its images. The node must have its session with the
 	// called manager.
 	RelayImages(context.Context, *RelayImagesRequest) (*ImagesReply, error)
@@ -343,6 +363,9 @@ func (UnimplementedPeerServer) RelayCheck(context.Context, *RelayCheckRequest) (
 }
 func (UnimplementedPeerServer) RelayDelete(context.Context, *RelayDeleteRequest) (*DeleteVolumeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RelayDelete not implemented")
+}
+func (UnimplementedPeerServer) RelayTransfer(grpc.BidiStreamingServer[TransferInput, TransferOutput]) error {
+	return status.Error(codes.Unimplemented, "method RelayTransfer not implemented")
 }
 func (UnimplementedPeerServer) RelayImages(context.Context, *RelayImagesRequest) (*ImagesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RelayImages not implemented")
@@ -477,6 +500,13 @@ func _Peer_RelayDelete_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _Peer_RelayTransfer_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PeerServer).RelayTransfer(&grpc.GenericServerStream[TransferInput, TransferOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_RelayTransferServer = grpc.BidiStreamingServer[TransferInput, TransferOutput]
 
 func _Peer_RelayImages_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RelayImagesRequest)
@@ -701,6 +731,12 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Relay",
 			Handler:       _Peer_Relay_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "RelayTransfer",
+			Handler:       _Peer_RelayTransfer_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 		{
 			StreamName:    "RelayExec",

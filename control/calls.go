@@ -18,6 +18,7 @@ import (
 	"warden/control/internal/services"
 	"warden/control/internal/status"
 	"warden/control/internal/tasks"
+	"warden/control/internal/transfers"
 	"warden/control/internal/usage"
 	"warden/control/internal/volumes"
 	"warden/control/internal/zones"
@@ -201,6 +202,18 @@ func (c caller) AcceptEmptyVolumes(ctx context.Context, r *api.ReferenceRequest)
 
 func (c caller) RemoveVolume(ctx context.Context, r *api.RemoveVolumeRequest) (*api.ChangeReply, error) {
 	return core.Answer(ctx, c.Caller, api.Control_RemoveVolume_FullMethodName, r, volumes.RemoveVolume)
+}
+
+func (c caller) BackUpVolume(r *api.VolumeTransferRequest, to api.Control_BackUpVolumeServer) error {
+	return core.Stream(c.Caller, api.Control_BackUpVolume_FullMethodName, r, to, transfers.BackUpVolume)
+}
+
+func (c caller) RestoreVolume(from api.Control_RestoreVolumeServer) error {
+	return core.Converse(c.Caller, api.Control_RestoreVolume_FullMethodName, from, transfers.RestoreVolume)
+}
+
+func (c caller) MoveVolumes(r *api.VolumeTransferRequest, to api.Control_MoveVolumesServer) error {
+	return core.Stream(c.Caller, api.Control_MoveVolumes_FullMethodName, r, to, transfers.MoveVolumes)
 }
 
 func (c caller) Status(ctx context.Context, r *api.StatusRequest) (*api.StatusReply, error) {

@@ -33,6 +33,7 @@ import (
 	"warden/control/internal/renewal"
 	"warden/control/internal/services"
 	"warden/control/internal/status"
+	"warden/control/internal/transfers"
 	"warden/store"
 )
 
@@ -110,6 +111,10 @@ func (s *Server) Run(ctx context.Context, method string, request []byte, actor *
 func (s *Server) Renew(ctx context.Context, collect func(context.Context, string, *api.CollectRequest) (*api.CollectReply, error)) {
 	renewal.Run(ctx, s.core, collect)
 }
+
+// ExpireHolds releases the volumes whose backup, restore or move has lost its manager, until ctx
+// ends. Call it only while this manager leads.
+func (s *Server) ExpireHolds(ctx context.Context) { transfers.ExpireHolds(ctx, s.core) }
 
 // Note queues a note about the actor for the audit log and returns at once. SendNotes commits the
 // note, usually within a second. Equal notes are counted, and the notes about one actor have a

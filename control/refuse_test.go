@@ -369,9 +369,9 @@ func TestOnlyDecidedCalls(t *testing.T) {
 			exported = append(exported, m.Name)
 		}
 	}
-	if !slices.Equal(exported, []string{"As", "Note", "NoteRefusal", "Renew", "Run", "SendNotes"}) {
+	if !slices.Equal(exported, []string{"As", "ExpireHolds", "Note", "NoteRefusal", "Renew", "Run", "SendNotes"}) {
 		t.Errorf("a Server has the methods %v, want As and Run, which decide on each call, those that only write audit notes, "+
-			"and Renew, which takes no request", exported)
+			"and Renew and ExpireHolds, which take no request", exported)
 	}
 	var makers []string
 	for _, name := range sources(t) {

@@ -23,6 +23,8 @@ import (
 // wholeViews lists the functions that may look past the caller's zones, and why that is safe.
 var wholeViews = map[string]string{
 	"wholeState":      "the leader renews secrets for no caller",
+	"ExpireHolds":     "the leader releases volumes for no caller",
+	"makeRoom":        "says that a node keeps a volume of that name from its former zone",
 	"Seen":            "narrows the view",
 	"Commit":          "narrows the view",
 	"permit":          "reads the caller's own record",

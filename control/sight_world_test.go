@@ -252,6 +252,7 @@ func newTenancy(t *testing.T, grants []*api.Grant, tenants ...tenant) tenancy {
 		NodeUsage: func(_ context.Context, nodeID string) (*api.NodeUsage, error) {
 			return honestUsage(w.store.View(), nodeID, 1), nil
 		},
+		OpenTransfer: func(context.Context, *api.TransferStart) (*api.TransferCall, error) { return nil, errExecReached },
 	})
 	return tenancy{w, &api.Actor{Kind: policy.KindOperator, Name: "alice", Id: alice.Id, KeyId: alice.Keys[0].Id, KeyHash: alice.Keys[0].Hash, Via: self}}
 }

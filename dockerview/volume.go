@@ -24,6 +24,8 @@ func VolumeStatus(line *api.Line) string {
 	switch {
 	case line.GetClaimed():
 		return "claimed"
+	case line.GetObject().GetVolume().GetHold() != nil:
+		return "copying"
 	case line.GetObject().GetVolume().GetRemoving():
 		return "removing"
 	case len(line.GetServices()) > 0:

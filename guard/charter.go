@@ -22,6 +22,7 @@ type Charter struct {
 	values   map[valueName][]*api.ValueLine // by rising version
 	orders   map[string][]Hash              // by service, in the order of their signing
 	byHash   map[Hash]*Order
+	volumes  map[volumeName]*api.VolumeLine
 
 	chainBytes, specsBytes int
 }
@@ -35,7 +36,8 @@ func nameOf(v *api.ValueLine) valueName { return valueName{v.GetConfig(), v.GetN
 
 // New returns the charter of a zone before its first entry. That charter lists nothing.
 func New(zone string) *Charter {
-	return &Charter{zone: zone, networks: map[string]*api.NetworkLine{}, values: map[valueName][]*api.ValueLine{}, orders: map[string][]Hash{}, byHash: map[Hash]*Order{}}
+	return &Charter{zone: zone, networks: map[string]*api.NetworkLine{}, values: map[valueName][]*api.ValueLine{},
+		orders: map[string][]Hash{}, byHash: map[Hash]*Order{}, volumes: map[volumeName]*api.VolumeLine{}}
 }
 
 // Clone returns an independent copy. The cost is linear in the number of lines.
@@ -43,6 +45,7 @@ func (c *Charter) Clone() *Charter {
 	next := *c
 	next.pins = slices.Clip(c.pins)
 	next.networks, next.values, next.orders, next.byHash = maps.Clone(c.networks), maps.Clone(c.values), maps.Clone(c.orders), maps.Clone(c.byHash)
+	next.volumes = maps.Clone(c.volumes)
 	return &next
 }
 

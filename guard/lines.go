@@ -38,7 +38,7 @@ func without[T comparable](list []T, item T) []T {
 // changeLines makes all removals and additions of an entry, or none.
 func (c *Charter) changeLines(e *api.CharterEntry) error {
 	var undo undoLog
-	err := cmp.Or(c.changeNetworks(&undo, e), c.changeValues(&undo, e), c.changeOrders(&undo, e))
+	err := cmp.Or(c.changeNetworks(&undo, e), c.changeValues(&undo, e), c.changeOrders(&undo, e), c.changeVolumes(&undo, e))
 	if err != nil {
 		for _, f := range slices.Backward(undo) {
 			f()

@@ -237,6 +237,7 @@ func Start(cfg Config) (*Manager, error) {
 		Forecast:  m.forecast, Reconcile: func(ctx context.Context) error { return m.newOrchestrator().Once(ctx) },
 		Signal: (&peers.Signals{Peers: m.peers, Own: m.dispatcher.Signal}).Send, TendWorkloadCA: m.keys.TendWorkloadCA,
 		Audit: control.AuditConfig{Signer: clusterkeys.AuditSigner, CatchUp: m.reporter.CatchUp, Copies: m.peers.AuditCopies}, DockerPort: m.describeDocker,
+		OpenTransfer: (&peers.Transfers{Peers: m.peers, Own: m.dispatcher.OpenTransfer}).Open,
 	})
 	m.backups = &backup.Schedule{
 		Plan: cfg.Backups, ClusterID: cfg.ClusterID, NodeID: cfg.NodeID, Store: m.store, CatchUp: m.reporter.CatchUp, Note: m.control.Note, Logger: cfg.Logger.With("part", "backup"),
@@ -252,6 +253,8 @@ func (m *Manager) run(ctx context.Context, listener net.Listener) {
 	defer close(m.done)
 	peerListener := door.NewListener()
 	peerServer := peers.NewServer(peers.ServerConfig{
+		Transfer: m.dispatcher.OpenTransfer,
+
 		Store: m.store, Run: m.control.Run, Report: m.leader.Report, Logs: m.dispatcher.Logs, Check: m.dispatcher.CheckNetwork, Images: m.dispatcher.Images, Delete: m.dispatcher.DeleteVolume,
 		Exec:    m.dispatcher.OpenExec,
 		Signal:  m.dispatcher.Signal,
@@ -486,6 +489,7 @@ func (m *Manager) asLeader(ctx context.Context, changes <-chan struct{}) {
 		loops.Go(func() { m.tidyImages(ctx) })
 		loops.Go(func() { m.endRotations(ctx) })
 		loops.Go(func() { m.stepWorkloadCA(ctx) })
+		loops.Go(func() { m.control.ExpireHolds(ctx) })
 		loops.Go(func() { m.control.Renew(ctx, m.outputs.Collect) })
 		err = m.newOrchestrator().Run(ctx)
 	})

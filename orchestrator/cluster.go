@@ -11,6 +11,7 @@ import (
 	"warden"
 	"warden/api"
 	"warden/scheduler"
+	"warden/store"
 )
 
 // cluster gives Reconcile and Schedule access to nodes, secrets and the other records. It builds
@@ -44,6 +45,8 @@ type cluster struct {
 	// volumes returns the volumes with the name on all nodes. It may be nil if there are no
 	// volumes.
 	volumes func(name string) []*api.Volume
+	// volume returns the node's volume with the name, or nil.
+	volume func(nodeID, name string) *api.Volume
 	// addresses returns how many tasks on the node can have an address. If addresses is nil, there
 	// is no limit.
 	addresses func(nodeID string) int
@@ -119,7 +122,9 @@ func newCluster(in Input) *cluster {
 	for _, v := range in.Volumes {
 		volumes[v.GetName()] = append(volumes[v.GetName()], v)
 	}
+	volumeByID := index(in.Volumes, (*api.Volume).GetId)
 	return &cluster{
+		volume: func(nodeID, name string) *api.Volume { return volumeByID[store.VolumeID(nodeID, name)] },
 		ids:    func() []string { return slices.Sorted(maps.Keys(nodes)) },
 		record: lookup(nodes), secret: lookup(secrets), zone: lookup(zones), service: lookup(services), named: lookup(names),
 		volumes: lookup(volumes), tasks: lookup(byNode), live: contacts(in.Liveness, in.Absence),
@@ -396,8 +401,8 @@ func (c *cluster) misplaced(w *want, t *api.Task, n *host) string {
 	if n.leaves {
 		return "its node moves to another zone"
 	}
-	if g.broken != "" {
-		return g.broken
+	if why := cmp.Or(g.broken, c.held(t)); why != "" {
+		return why
 	}
 	ok, reason := scheduler.Belongs(n.Node, g.Group)
 	if ok {

@@ -51,7 +51,7 @@ func Explain(v *store.View, liveness func(nodeID string) api.Liveness, s *api.Se
 		case g.refused != warden.Reason{}:
 			out.Fits, out.Reason, out.ReasonClass = false, g.refused.Text, g.refused.Class
 		case volumes.waits[t.GetId()] != warden.Reason{}:
-			out.Fits, out.Reason, out.ReasonClass = false, volumes.waits[t.GetId()].Text, scheduler.ClassVolume
+			out.Fits, out.Reason, out.ReasonClass = false, volumes.waits[t.GetId()].Text, volumes.waits[t.GetId()].Class
 		}
 		all = append(all, out)
 	}

@@ -246,8 +246,16 @@ func (o *Orchestrator) note(c store.Changes, todo *work) {
 			if v.Object(k.Kind, k.ID).GetZone().GetMeta().GetVersion() != 1 {
 				todo.now, todo.all = true, true
 			}
-		// More addresses may be available, or a volume that blocked a task may have been removed.
-		case api.Kind_KIND_CLUSTER, api.Kind_KIND_NETWORK, api.Kind_KIND_VOLUME:
+		// A hold may have begun or ended, or a volume that blocked a task may have been removed.
+		case api.Kind_KIND_VOLUME:
+			if v.Object(k.Kind, k.ID).GetVolume().GetHold() != nil {
+				for _, t := range v.TasksByVolume(k.ID) {
+					todo.service(t.GetServiceId())
+				}
+			}
+			todo.now = todo.now || len(o.waiting) > 0
+		// More addresses may be available.
+		case api.Kind_KIND_CLUSTER, api.Kind_KIND_NETWORK:
 			todo.now = todo.now || len(o.waiting) > 0
 		// Only an edit of a secret or config matters, because a new or removed one has no users.
 		default:
@@ -470,7 +478,7 @@ func (o *Orchestrator) clusterOf(v *store.View) *cluster {
 	return &cluster{failures: o.failures, ids: func() []string { return slices.Sorted(maps.Keys(o.nodes)) },
 		record: func(id string) *api.Node { return o.record(v, id) }, live: func(id string) contact { return o.live[id] },
 		secret: v.File, exists: versions(v), zone: v.Zone, service: v.Service, services: v.Services, strategy: v.Cluster().GetPlacementStrategy(), opens: opens(v), tasks: v.TasksByNode, volumes: v.VolumesByName, slot: v.TasksBySlot,
-		named: v.ServiceByName, secretNamed: v.SecretByName, present: sync.OnceValue(v.PresentTasks), addresses: addresses(v), version: v.ApplyVersion()}
+		volume: v.Volume, named: v.ServiceByName, secretNamed: v.SecretByName, present: sync.OnceValue(v.PresentTasks), addresses: addresses(v), version: v.ApplyVersion()}
 }
 
 // decide returns the steps for the services in todo and for all waiting tasks. New tasks are

@@ -104,7 +104,7 @@ func (r *reconciler) failedSoon(w *want, t *api.Task) bool {
 // the longest that an update waits for a task. The deadline restarts when the task gets a node,
 // because its slot may have been a vacancy before.
 func (r *reconciler) late(w *want, t *api.Task) bool {
-	if t.GetMeta() == nil || t.GetStatus().GetState().Ended() || t.Serves() || rests(t) || w.blameless[t.GetId()] {
+	if t.GetMeta() == nil || t.GetStatus().GetState().Ended() || t.Serves() || rests(t) || w.blameless[t.GetId()] || awaitsHold(t) {
 		return false
 	}
 	at := max(t.GetMeta().GetCreatedNs(), t.GetStartAfterNs(), assignedAt(t)) + int64(warden.UpdateDeadline)

@@ -110,7 +110,7 @@ func (r *reconciler) survey(w *want, slots []slot) (homeless, older []*api.Task,
 // foundNoNode reports whether the scheduler has tried to place the task and has found no node.
 func foundNoNode(t *api.Task) bool {
 	class := t.GetStatus().GetReasonClass()
-	return waiting(t) && class != "" && class != scheduler.ClassRefused
+	return waiting(t) && class != "" && class != scheduler.ClassRefused && !awaitsHold(t)
 }
 
 // successorsFit reports whether a new task would find a node for each of the old ones, once these

@@ -103,6 +103,7 @@ func (c *cluster) findVolumes(tasks []*api.Task) volumes {
 		}
 	}
 	c.awaitOperators(&found, waits, copies)
+	c.awaitHolds(&found, waits, copies)
 	return found
 }
 
@@ -141,7 +142,7 @@ func (c *cluster) shut(v *api.Volume) bool {
 func (c *cluster) home(t, before *api.Task, copies []*api.Volume) string {
 	var mine, oldest *api.Volume
 	for _, v := range copies {
-		if t.GetOnlyNode() != "" && t.GetOnlyNode() != v.GetNodeId() {
+		if t.GetOnlyNode() != "" && t.GetOnlyNode() != v.GetNodeId() || v.GetMovedTo() != "" || v.GetHold().GetIncoming() {
 			continue
 		}
 		if host := c.host(v.GetNodeId()).Zone; host != t.GetSpec().GetZone() || host != v.GetZone() {
@@ -150,7 +151,7 @@ func (c *cluster) home(t, before *api.Task, copies []*api.Volume) string {
 		if v.GetNodeId() == before.GetNodeId() && before.HasVolume(v.GetName()) {
 			return v.GetNodeId()
 		}
-		if v.GetServiceName() == t.GetServiceName() && v.GetSlot() == t.GetSlot() && (mine == nil || v.GetMeta().GetCreatedNs() > mine.GetMeta().GetCreatedNs()) {
+		if v.Shares(t.GetServiceName(), t.GetSlot()) && (mine == nil || v.GetMeta().GetCreatedNs() > mine.GetMeta().GetCreatedNs()) {
 			mine = v
 		}
 		if t.GetOfRun() && !v.GetRemoving() && (oldest == nil || v.GetMeta().GetCreatedNs() < oldest.GetMeta().GetCreatedNs()) {

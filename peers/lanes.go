@@ -13,9 +13,9 @@ import (
 // connections from each node.
 const lanesMax = 16
 
-// lane is a connection to another manager that carries only logs. A followed log occupies a call
-// for hours, and a connection has only callsMax calls. On the main connection, logs could therefore
-// hold up changes and reports.
+// lane is a connection to another manager that carries only logs and the data of volumes. A
+// followed log occupies a call for hours, and a connection has only callsMax calls. On the main
+// connection, logs could therefore hold up changes and reports.
 type lane struct {
 	conn *grpc.ClientConn
 	logs int // guarded by Peers.mu

@@ -32,6 +32,8 @@ type ServerConfig struct {
 	Usage   func(ctx context.Context, nodeID string) (*api.NodeUsage, error)
 	// Delete deletes a volume on a node that has its session with this manager.
 	Delete func(ctx context.Context, nodeID, name string) error
+	// Transfer opens the transfer of a volume on a node that has its session with this manager.
+	Transfer func(ctx context.Context, start *api.TransferStart) (*api.TransferCall, error)
 	// Exec offers a command to a node that has its session with this manager.
 	Exec func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error)
 	// Collect returns the values of a task on a node that has its session with this manager.

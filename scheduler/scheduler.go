@@ -231,7 +231,8 @@ const (
 	ClassConstraint = "constraint"
 	// The task's volumes are on different nodes, or are being removed.
 	ClassVolume   = "volume"
-	ClassPlatform = "platform" // the image was not built for the node's platform
+	ClassHeld     = "volume-held" // a volume of the task is being backed up, restored or moved
+	ClassPlatform = "platform"    // the image was not built for the node's platform
 	// An affinity or anti-affinity of this task, or of another task, rules the node out.
 	ClassAffinity   = "affinity"
 	ClassMaxPerNode = "max-per-node"
@@ -248,7 +249,7 @@ const (
 )
 
 // Classes lists all classes, in roughly the order of the filters.
-var Classes = []string{ClassNoNodes, ClassZone, ClassSecretZone, ClassInactive, ClassDown, ClassVolume,
+var Classes = []string{ClassNoNodes, ClassZone, ClassSecretZone, ClassInactive, ClassDown, ClassVolume, ClassHeld,
 	ClassAbility, ClassNetwork, ClassConstraint, ClassPlatform, ClassAffinity, ClassMaxPerNode, ClassDisk,
 	ClassPort, ClassFull, ClassAddress, ClassCPU, ClassMemory, ClassGeneric, ClassRefused, ClassOther}
 

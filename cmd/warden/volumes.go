@@ -1,6 +1,9 @@
 package main
 
-import "warden/executor"
+import (
+	"warden/executor"
+	"warden/executor/mounts"
+)
 
 // HasVolume implements executor.VolumeLister. Both executors share the volumes.
 func (b both) HasVolume(name string) bool { return b.process.(executor.VolumeLister).HasVolume(name) }
@@ -8,4 +11,9 @@ func (b both) HasVolume(name string) bool { return b.process.(executor.VolumeLis
 // ListVolumes implements executor.VolumeLister.
 func (b both) ListVolumes(cluster string) map[string]string {
 	return b.process.(executor.VolumeLister).ListVolumes(cluster)
+}
+
+// MountsNode returns where the volumes are.
+func (b both) MountsNode() mounts.Node {
+	return b.process.(interface{ MountsNode() mounts.Node }).MountsNode()
 }

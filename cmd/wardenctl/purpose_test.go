@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"filippo.io/age"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
@@ -81,6 +82,9 @@ var attemptsByCommand = map[string][]attempt{
 	"volume create":        {onHidden("--node hidden new", "create volume", "node")},
 	"volume confirm":       {onHidden("--node hidden new", "create volume", "node")},
 	"service accept-empty": {onHidden("hidden", "accept empty volumes", "service")},
+	"volume backup":        {onHidden("-r public.key hidden out.age", "back up volume", "volume")},
+	"volume restore":       {onHidden("-i private.key hidden in.age", "restore volume", "volume")},
+	"volume move":          {onHidden("--to hidden other", "move volume", "node")},
 	"volume inspect":       {onHidden("hidden", "inspect", "volume"), onHidden("--node hidden hidden", "inspect", "volume")},
 	"volume rm":            {onHidden("hidden", "remove volume", "volume"), onHidden("--node hidden other", "remove volume", "node")},
 
@@ -168,7 +172,13 @@ func TestEveryCommandRecordsItsAttempts(t *testing.T) {
 	m := audittest.New(t, nil)
 	wardenctl := asDana(t, m)
 	const stack = "services: {web: {image: host, command: [sleep, '1'], networks: [%[1]s]}}\nnetworks: {%[1]s: {external: true}}\n"
-	for name, content := range map[string]string{"value": "x", "hidden.yml": fmt.Sprintf(stack, "hidden"), "absent.yml": fmt.Sprintf(stack, "absent")} {
+	key, _ := age.GenerateX25519Identity()
+	var archive strings.Builder
+	if _, err := age.Encrypt(&archive, key.Recipient()); err != nil {
+		t.Fatal(err)
+	}
+	for name, content := range map[string]string{"public.key": key.Recipient().String(), "private.key": key.String(), "in.age": archive.String(),
+		"value": "x", "hidden.yml": fmt.Sprintf(stack, "hidden"), "absent.yml": fmt.Sprintf(stack, "absent")} {
 		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -72,6 +72,9 @@ func (n Node) use(ctx context.Context, m taskspec.Mount) (data string, lock *os.
 	if err = admit(path, m); err == nil {
 		err = admitService(path, m)
 	}
+	if err == nil {
+		err = markUsed(path)
+	}
 	if err != nil {
 		lock.Close()
 		return "", nil, err

@@ -69,6 +69,9 @@ func (p *page) lines(verb string, l *api.CharterLines) {
 	for _, o := range l.GetOrders() {
 		p.item(nil, "%s %s", verb, orderName(o))
 	}
+	for _, v := range l.GetVolumes() {
+		p.item(nil, "%s %s", verb, guard.VolumeText(v))
+	}
 }
 
 func orderName(o *api.OrderLine) string {
@@ -132,8 +135,11 @@ func (z *Zone) Describe() string {
 	for _, r := range fields(c.Rules()) {
 		p.item(nil, "%s", r.text)
 	}
-	if len(c.Networks())+len(c.Values())+len(c.Services()) > 0 {
+	if len(c.Networks())+len(c.Values())+len(c.Services())+len(c.Volumes()) > 0 {
 		p.WriteString("Lines:\n")
+	}
+	for _, v := range c.Volumes() {
+		p.item(nil, "%s", guard.VolumeText(v))
 	}
 	for _, n := range c.Networks() {
 		parts := []string{"network " + n.Name}

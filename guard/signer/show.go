@@ -38,6 +38,9 @@ func (z *Zone) Show(r *guard.Review) string {
 			p.item(changes(earlier[0].Spec, o.Spec), "update service %s: order %s, compared with order %s", o.Service, o.Hash.Short(), earlier[0].Hash.Short())
 		}
 	}
+	for _, v := range r.Entry.Add.GetVolumes() {
+		p.item(nil, "allow %s", guard.VolumeText(v))
+	}
 	if len(r.Tally.Signed) > 0 {
 		fmt.Fprintf(p, "Signed by %s\n", Names(r.Tally.Signed...))
 	}
@@ -95,6 +98,9 @@ func (p *page) removals(r *guard.Review) {
 	}
 	for _, n := range r.Entry.Remove.GetNetworks() {
 		p.item(changes(n, &api.NetworkLine{Name: n.Name}), "remove network %s", n.Name)
+	}
+	for _, v := range r.Entry.Remove.GetVolumes() {
+		p.item(nil, "remove %s", guard.VolumeText(v))
 	}
 }
 

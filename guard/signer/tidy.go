@@ -3,6 +3,7 @@ package signer
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"warden/api"
 	"warden/guard"
@@ -41,7 +42,8 @@ type Stay struct {
 	Claimed bool
 }
 
-// Tidy drafts the removal of the unused orders and versions. Whatever the usage says, the newest
+// Tidy drafts the removal of the unused orders and versions, of all restores and moves, and of
+// the backups of unused volumes. Whatever the usage says, the newest
 // order of each service, the versions that it pins, and each newest version stay. Pure.
 func Tidy(c *guard.Charter, u Usage) (d *guard.Draft, stays []Stay) {
 	k := keeper{c, map[*guard.Order]Stay{}, map[*api.ValueLine]Stay{}}
@@ -85,6 +87,13 @@ func Tidy(c *guard.Charter, u Usage) (d *guard.Draft, stays []Stay) {
 			stays = append(stays, Stay{ValueName(v), stay.Why, stay.Claimed})
 		} else {
 			d.RemoveValue(v)
+		}
+	}
+	for _, v := range c.Volumes() {
+		if i := slices.IndexFunc(u.Tasks, func(t *api.Task) bool { return t.HasVolume(v.Volume) }); i >= 0 && v.To == "" {
+			stays = append(stays, Stay{Line: "the recipients of volume " + v.Volume, Why: "service " + u.Tasks[i].ServiceName + " uses the volume"})
+		} else {
+			d.RemoveVolume(v)
 		}
 	}
 	return d, stays

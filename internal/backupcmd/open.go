@@ -48,31 +48,43 @@ type Flags struct {
 // Add declares the flags on cmd.
 func (b *Flags) Add(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringArrayVarP(&b.identities, "identity", "i", nil,
-		"`FILE` with the backup key, with shares of it, or with an SSH private key; may be repeated (default: standard input)")
+	IdentityFlag(cmd, &b.identities)
 	f.StringVar(&b.Root, "root", "", "refuse the backup unless its root certificate is the one in this `FILE`")
 	f.StringVar(&b.cluster, "cluster", "", "refuse the backup unless its cluster has this `ID`")
+}
+
+// IdentityFlag declares --identity, whose values ReadKeys takes.
+func IdentityFlag(cmd *cobra.Command, files *[]string) {
+	cmd.Flags().StringArrayVarP(files, "identity", "i", nil,
+		"`FILE` with the backup key, with shares of it, or with an SSH private key; may be repeated (default: standard input)")
+}
+
+// OpenFile opens the backup at path. It refuses a key in place of this path or of the others.
+func OpenFile(path string, others []string) (*os.File, error) {
+	if slices.ContainsFunc(append([]string{path}, others...), keyArgument.MatchString) {
+		return nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the command line has a key or share where the name of a file belongs"),
+			"other users can read command lines: give the key at the prompt, on standard input or in a file")
+	}
+	// Opening a named pipe would wait for a writer, and no signal would end the wait.
+	if info, err := os.Stat(path); path == "-" || err == nil && info.Mode()&fs.ModeNamedPipe != 0 {
+		return nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "a backup cannot be read from a pipe or from standard input"),
+			"save the backup in a file first")
+	}
+	file, err := OpenInput(path)
+	return file, warden.Wrap("reading the backup", err)
 }
 
 // Open gets the key, and reads and checks the whole backup at path. The caller calls done after its
 // last use of the backup's audit records.
 func (b *Flags) Open(cmd *cobra.Command, path string) (_ *backupfile.File, done func(), _ error) {
-	if slices.ContainsFunc(append([]string{path, b.Root}, b.identities...), keyArgument.MatchString) {
-		return nil, nil, warden.Hint(warden.Errorf(warden.CodeUsage, "", "the command line has a key or share where the name of a file belongs"),
-			"other users can read command lines: give the key at the prompt, on standard input or in a file")
+	file, err := OpenFile(path, append([]string{b.Root}, b.identities...))
+	if err != nil {
+		return nil, nil, err
 	}
 	roots, err := b.readRoots(cmd)
 	if err != nil {
+		file.Close()
 		return nil, nil, warden.Wrap("reading --root", err)
-	}
-	// Opening a named pipe would wait for a writer, and no signal would end the wait.
-	if info, err := os.Stat(path); path == "-" || err == nil && info.Mode()&fs.ModeNamedPipe != 0 {
-		return nil, nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "", "a backup cannot be read from a pipe or from standard input"),
-			"save the backup in a file first")
-	}
-	file, err := OpenInput(path)
-	if err != nil {
-		return nil, nil, warden.Wrap("reading the backup", err)
 	}
 	// An interrupt ends the reading.
 	stop := context.AfterFunc(cmd.Context(), func() { file.Close() })
@@ -121,16 +133,22 @@ func (b *Flags) checkCluster(cmd *cobra.Command, id string) error {
 		id, warden.Clip(b.cluster))
 }
 
-func (b *Flags) readKeys(cmd *cobra.Command, label backupfile.Label) (keys []age.Identity, _ error) {
-	terminal := prompt.On(cmd.InOrStdin(), cmd.ErrOrStderr())
-	if terminal != nil && len(b.identities) == 0 && label.ClusterID != "" {
+func (b *Flags) readKeys(cmd *cobra.Command, label backupfile.Label) ([]age.Identity, error) {
+	if prompt.On(cmd.InOrStdin(), cmd.ErrOrStderr()) != nil && len(b.identities) == 0 && label.ClusterID != "" {
 		fmt.Fprintf(cmd.ErrOrStderr(), "This backup needs backup key %s, or its shares.\n", strings.Join(label.KeyIDs, " or "))
 	}
 	var only string
 	if len(label.KeyIDs) == 1 {
 		only = label.KeyIDs[0]
 	}
-	text, err := keyio.Input{Files: b.identities, Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr()}.Key(cmd.Context(), keyio.Backup, only)
+	return ReadKeys(cmd, b.identities, only)
+}
+
+// ReadKeys reads private keys or shares from the files, or else from standard input. Shares must
+// belong to the key with the ID only, unless that is empty.
+func ReadKeys(cmd *cobra.Command, files []string, only string) (keys []age.Identity, _ error) {
+	terminal := prompt.On(cmd.InOrStdin(), cmd.ErrOrStderr())
+	text, err := keyio.Input{Files: files, Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr()}.Key(cmd.Context(), keyio.Backup, only)
 	if err != nil {
 		return nil, err
 	}

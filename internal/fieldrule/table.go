@@ -54,6 +54,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Checked}
 	case "warden.v1.AttestRequest.nonce":
 		return Rule{words: Obeyed}
+	case "warden.v1.SignedStatement.body":
+		return Rule{words: Checked}
+	case "warden.v1.SignedStatement.signatures":
+		return Rule{words: Checked}
 	case "warden.v1.TaskIdentity.uid":
 		return Rule{words: Private | Signed}
 	case "warden.v1.TaskIdentity.gid":
@@ -1094,6 +1098,12 @@ func ruleOf(field string) Rule {
 		return Rule{words: Unaudited, Since: 13}
 	case "warden.v1.Volume.confirmed":
 		return Rule{words: Unaudited, Since: 13}
+	case "warden.v1.Volume.hold":
+		return Rule{words: Unaudited, Since: 13}
+	case "warden.v1.Volume.moved_to":
+		return Rule{words: Unaudited, Since: 13}
+	case "warden.v1.Volume.sharers":
+		return Rule{words: Unaudited, Since: 13}
 	case "warden.v1.Making.secrets":
 		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.Making.seed":
@@ -1142,6 +1152,34 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Uninspected}
 	case "warden.v1.CollectRequest.task_id":
 		return Rule{words: Obeyed}
+	case "warden.v1.TransferInput.start":
+		return Rule{words: Checked}
+	case "warden.v1.TransferInput.key":
+		return Rule{words: Checked}
+	case "warden.v1.TransferInput.data":
+		return Rule{words: Checked}
+	case "warden.v1.TransferInput.end":
+		return Rule{words: Obeyed}
+	case "warden.v1.TransferInput.statement":
+		return Rule{words: Checked}
+	case "warden.v1.TransferStart.node_id":
+		return Rule{words: Ignored}
+	case "warden.v1.TransferStart.volume":
+		return Rule{words: Checked}
+	case "warden.v1.TransferStart.recipients":
+		return Rule{words: Checked}
+	case "warden.v1.TransferStart.live":
+		return Rule{words: Obeyed}
+	case "warden.v1.TransferStart.replace":
+		return Rule{words: Signed}
+	case "warden.v1.TransferStart.labels":
+		return Rule{words: Obeyed}
+	case "warden.v1.TransferStart.offer":
+		return Rule{words: Checked}
+	case "warden.v1.TransferStart.nonce":
+		return Rule{words: Obeyed}
+	case "warden.v1.TransferStart.caller":
+		return Rule{words: Ignored}
 	}
 	return Rule{}
 }

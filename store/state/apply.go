@@ -169,6 +169,11 @@ func (x *tx) run() error {
 				return errUnknownOperation
 			}
 			version, err = decideVolumes(x, of.DecideVolumes)
+		case *api.Operation_HoldVolume:
+			if x.version() < warden.VolumeTransferVersion {
+				return errUnknownOperation
+			}
+			err = holdVolume(x, of.HoldVolume)
 		case *api.Operation_RequestRound, *api.Operation_BeginRound, *api.Operation_EndRound:
 			if x.version() < warden.RoundsVersion {
 				return errUnknownOperation

@@ -197,6 +197,9 @@ func (x *tx) facts(r Record) describe.Facts {
 			f.Flag("confirmed", true)
 			f.Number("slot", r.GetSlot())
 		}
+		if x.version() >= warden.VolumeTransferVersion && r.GetMovedTo() != "" {
+			f.Add("moved_to", r.GetMovedTo())
+		}
 	case *api.Operator:
 		f.Add("grants", describe.Texts(r.GetGrants(), (*api.Grant).Text)...)
 		var keys, next []string

@@ -170,6 +170,11 @@ func (g *guard) operation(op *api.Operation) error {
 			if g.version() >= warden.LostVolumesVersion {
 				return g.service(as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.DecideVolumes.GetServiceId())), nil)
 			}
+		case *api.Operation_HoldVolume:
+			if h := of.HoldVolume; g.version() >= warden.VolumeTransferVersion {
+				stored := as[*api.Volume](g.find(api.Kind_KIND_VOLUME, VolumeID(h.GetNodeId(), h.GetName())))
+				return g.volume(&api.Volume{NodeId: h.GetNodeId(), Zone: stored.GetZone()})
+			}
 		case *api.Operation_RollBack:
 			s := as[*api.Service](g.find(api.Kind_KIND_SERVICE, of.RollBack.GetServiceId()))
 			if s == nil {

@@ -12,6 +12,13 @@ import (
 func VolumeID(nodeID, name string) string { return nodeID + "/" + name }
 
 func ruleVolume(x *tx, old, next *api.Volume) error {
+	if x.version() >= warden.VolumeTransferVersion {
+		if old.GetHold() != nil {
+			return errHeld(warden.CodeInUse, old)
+		}
+		next.Hold, next.MovedTo, next.Sharers = nil, old.GetMovedTo(), old.GetSharers()
+		next.Removing = next.Removing || next.MovedTo != ""
+	}
 	if old != nil {
 		if next.GetRemoving() && !old.GetRemoving() {
 			orphanAbsentUsers(x, old.GetId())
@@ -88,6 +95,8 @@ func takeVolumes(x *tx, node *api.Node, t *api.Task) error {
 				ServiceName: t.GetServiceName(), Slot: t.GetSlot(), Fresh: tracked})
 		case old.GetZone() != node.GetZone():
 			return warden.Errorf(warden.CodeWrongZone, "", "volume %s of node %s has data of zone %s", name, node.GetHostname(), old.GetZone())
+		case old.GetHold() != nil && x.version() >= warden.VolumeTransferVersion:
+			return errHeld(warden.CodeNoFit, old)
 		case old.GetRemoving():
 			return warden.Errorf(warden.CodeNoFit, "", "volume %s of node %s is being removed", name, node.GetHostname())
 		// The volume has no owner, or the service that owned it was removed.

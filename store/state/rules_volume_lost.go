@@ -37,6 +37,9 @@ func slotsOn(db source, node *api.Node, version uint32) map[string][]*api.Task {
 		if s := first[*api.Service](db, api.Kind_KIND_SERVICE, byName, v.GetServiceName()); KeepsVolume(s, v, version) {
 			add(s, v.GetSlot(), v)
 		}
+		for _, o := range v.GetSharers() {
+			add(first[*api.Service](db, api.Kind_KIND_SERVICE, byName, o.GetServiceName()), o.GetSlot(), v)
+		}
 	}
 	for t := range each[*api.Task](db, api.Kind_KIND_TASK, byNode, node.GetId()) {
 		for name := range t.Volumes() {
@@ -56,7 +59,8 @@ func returnsTo(db source, t *api.Task, v *api.Volume) bool {
 			last = o
 		}
 	}
-	if last.HasVolume(v.Name) && first[*api.Volume](db, api.Kind_KIND_VOLUME, byID, VolumeID(last.NodeId, v.Name)) != nil {
+	had := first[*api.Volume](db, api.Kind_KIND_VOLUME, byID, VolumeID(last.GetNodeId(), v.Name))
+	if last.HasVolume(v.Name) && had != nil && had.MovedTo == "" && !had.Hold.GetIncoming() {
 		return last.NodeId == v.NodeId
 	}
 	for o := range each[*api.Volume](db, api.Kind_KIND_VOLUME, byName, v.Name) {

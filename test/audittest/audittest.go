@@ -65,6 +65,9 @@ func New(t testing.TB, edit func(store.Record)) *Manager {
 		OpenExec: func(context.Context, string, *api.ExecStart) (*api.ExecCall, error) {
 			return nil, warden.Errorf(warden.CodeUnsupported, "", "no node runs")
 		},
+		OpenTransfer: func(context.Context, *api.TransferStart) (*api.TransferCall, error) {
+			return nil, warden.Errorf(warden.CodeUnsupported, "", "no node runs")
+		},
 		// A stalled machine must not run into the deadline for the last notes.
 		Propose: func(ctx context.Context, cmd *api.Command) (*api.Result, error) {
 			return m.Store.Propose(context.WithoutCancel(ctx), cmd)

@@ -125,3 +125,6 @@ func (r *Running) Wait() int {
 		return -1
 	}
 }
+
+// Kill ends the command by SIGKILL.
+func (r *Running) Kill() { _ = r.cmd.Process.Kill() }

@@ -54,13 +54,17 @@ func Stream[Q proto.Message, R any](c Caller, method string, r Q, to grpc.Server
 // ExecStream is the manager's end of a call of Exec or Attach.
 type ExecStream = grpc.BidiStreamingServer[api.ExecInput, api.ExecOutput]
 
-// Converse authorises a call of Exec or Attach by its first message, and runs it on this manager.
-func Converse(c Caller, method string, from ExecStream, do func(*Call, ExecStream, *api.ExecStart) error) error {
+// Converse authorises a call by the field start of its first message, and runs it on this manager.
+func Converse[In, Out, Start any, First interface {
+	*In
+	GetStart() Start
+}](c Caller, method string, from grpc.BidiStreamingServer[In, Out], do func(*Call, grpc.BidiStreamingServer[In, Out], Start) error) error {
 	first, err := from.Recv()
 	if err != nil {
 		return api.Error(err)
 	}
-	return c.run(method, first.GetStart(), func(s *Call) error { return do(s, from, first.GetStart()) })
+	start := First(first).GetStart()
+	return c.run(method, start, func(s *Call) error { return do(s, from, start) })
 }
 
 // Serve authorises a call with a stream in both directions before it reads a message, and runs it

@@ -91,6 +91,9 @@ type Config struct {
 	// OpenExec offers a node a command or a request to attach, and returns the call once the node
 	// has accepted it. If the field is nil, Exec and Attach are refused.
 	OpenExec func(ctx context.Context, nodeID string, start *api.ExecStart) (*api.ExecCall, error)
+	// OpenTransfer asks a node to send or to receive the data of a volume, and returns the call
+	// once the node is ready. If the field is nil, the calls that copy volumes are refused.
+	OpenTransfer func(ctx context.Context, start *api.TransferStart) (*api.TransferCall, error)
 	// Signal has a node send a signal to a task. If the field is nil, SignalTask is refused.
 	Signal func(ctx context.Context, nodeID string, req *api.SignalRequest) error
 	// Attest asks a guarded node for its statement. If the field is nil, VerifyZone is refused.

@@ -11,10 +11,11 @@ import (
 // Shares divides the resources of one manager, so that one caller cannot lock the others out.
 // docs/reference/limits.md lists the numbers.
 type Shares struct {
-	Plans    fairshare.Share // calls of CheckPlan
-	Resolves fairshare.Share // calls that contact a registry
-	Execs    fairshare.Share // commands in tasks
-	Backups  fairshare.Share // backups that go to operators; each one holds an old view in memory
+	Plans     fairshare.Share // calls of CheckPlan
+	Resolves  fairshare.Share // calls that contact a registry
+	Execs     fairshare.Share // commands in tasks
+	Backups   fairshare.Share // backups that go to operators; each one holds an old view in memory
+	Transfers fairshare.Share // backups, restores and moves of volumes
 	// SocketBackups limits the backups that are requested over the local socket. It is separate
 	// from Backups, so that no operator can delay those backups.
 	SocketBackups fairshare.Share
@@ -33,6 +34,7 @@ func newShares() *Shares {
 		Resolves:      fairshare.Share{Each: 8, Total: 16},
 		Execs:         fairshare.Share{Each: 256, Total: 512},
 		Backups:       fairshare.Share{Each: 2, Total: 4},
+		Transfers:     fairshare.Share{Each: 8, Total: 32},
 		SocketBackups: fairshare.Share{Each: 2, Total: 2},
 		Logs:          fairshare.Share{Each: 2048},
 		AuditChecks:   fairshare.Share{Each: 1},

@@ -130,6 +130,11 @@ func (s *Server) sendNotes(ctx context.Context, cmd *api.Command) bool {
 	return true
 }
 
+// Submit commits the command through the leader, from any manager.
+func (s *Server) Submit(ctx context.Context, cmd *api.Command) error {
+	return s.propose(ctx, cmd, ForwardFor)
+}
+
 // propose commits the command through the leader, and gives up after patience.
 func (s *Server) propose(ctx context.Context, cmd *api.Command, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)

@@ -70,7 +70,7 @@ func main() {
 			}
 			form := answer
 			switch {
-			case m.Input().Name() == "ExecInput":
+			case m.IsStreamingClient() && m.Input().Fields().ByName("start") != nil:
 				form = converse
 			case m.IsStreamingClient():
 				form = serve

@@ -139,6 +139,12 @@ func ReferencesOf(kind api.Kind, req any) (all []Reference) {
 		}
 		add(api.Kind_KIND_VOLUME, strings.TrimPrefix(node+"/"+volume, "/"))
 		add(api.Kind_KIND_NODE, node)
+	case *api.VolumeTransferRequest:
+		for _, volume := range r.GetReferences() {
+			add(api.Kind_KIND_VOLUME, strings.TrimPrefix(r.Node+"/"+volume, "/"))
+		}
+		add(api.Kind_KIND_NODE, r.GetNode(), r.GetTo())
+		add(api.Kind_KIND_SERVICE, r.GetOwner(), strings.TrimSuffix(r.GetOwner(), path.Ext(r.GetOwner())))
 	case interface{ GetReference() string }:
 		add(kind, r.GetReference())
 	}

@@ -21,6 +21,7 @@ import (
 	"warden/control/internal/renewal"
 	"warden/control/internal/report"
 	"warden/control/internal/secrets"
+	"warden/control/internal/transfers"
 	"warden/control/internal/volumes"
 	"warden/control/internal/zones"
 	"warden/store"
@@ -123,6 +124,7 @@ func Status(ctx context.Context, s *core.Call, _ *api.StatusRequest) (*api.Statu
 	secrets.ReportStolen(out, v)
 	renewal.Describe(ctx, s, v).Report(out)
 	volumes.Report(out, v)
+	transfers.Report(out, v)
 	authority.ReportIdentities(out, v, now)
 	reportEngines(out, v)
 	if !v.SeesAllZones() {

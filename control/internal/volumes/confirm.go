@@ -204,3 +204,34 @@ func otherCopies(v *store.View, volume *api.Volume) (warnings []string) {
 	}
 	return warnings
 }
+
+// OwnerOfRestored returns the slot that gets a volume after a restore, or nil if the store chooses
+// or the volume keeps its owner. ref is as in ownedBy, or empty. The volume need not have a record.
+func OwnerOfRestored(v *store.View, n *api.Node, volume *api.Volume, ref string) (_ *api.VolumeSlot, warnings []string, _ error) {
+	if ref != "" {
+		unconfirmed := api.Shallow(volume)
+		unconfirmed.Confirmed = false // A restore does not take a volume away from a slot.
+		next, err := ownedBy(v, n, unconfirmed, ref)
+		if err != nil {
+			return nil, nil, err
+		}
+		return &api.VolumeSlot{ServiceName: next.ServiceName, Slot: next.Slot}, otherCopies(v, next), nil
+	}
+	if owned(v, volume) {
+		return nil, nil, nil
+	}
+	if err := needsOwner(v, n, volume.Name); err != nil {
+		return nil, nil, warden.Hint(err, "name the slot with --for SERVICE.SLOT")
+	}
+	if heirs, _ := v.VolumeHeirs(n, volume.Name); heirs > 0 {
+		return nil, nil, nil
+	}
+	for _, o := range v.VolumesByName(volume.Name) {
+		if o.Zone == n.Zone && owned(v, o) && len(warnings) < copiesShown {
+			warnings = append(warnings, fmt.Sprintf("slot %s keeps its volume on node %s, and does not get the restored data. "+
+				"If that node is lost, run %s, and then remove the node", slotName(o.ServiceName, o.Slot), v.Node(o.NodeId).GetHostname(),
+				confirmCommand(v, n, "--for "+slotName(o.ServiceName, o.Slot)+" "+o.Name)))
+		}
+	}
+	return nil, warnings, nil
+}

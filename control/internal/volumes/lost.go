@@ -75,7 +75,7 @@ func Report(r report.Status, v *store.View) {
 		switch offers := confirmOffers(v, s, pending); {
 		case len(pending) == 0:
 		case v.Zone(s.Spec.Task.Zone).GetWaitForLostVolumes():
-			unwell = append(unwell, lossesText(s, pending)+". The task waits until the data is back, or until you let it start empty with "+
+			unwell = append(unwell, lossesText(s, pending)+". The task waits until the data is back or restored, or until you let it start empty with "+
 				accept+offers)
 		default:
 			notes = append(notes, lossesText(s, pending)+". Unless the data comes back, the slot's next task starts empty or "+
@@ -111,12 +111,12 @@ func firstLines(lines []string) []string {
 
 // confirmCommand returns a `volume confirm` command for the node, which ends with args.
 func confirmCommand(v *store.View, n *api.Node, args string) string {
-	return "`wardenctl volume confirm --node " + nodeRef(v, n) + " " + args + "`"
+	return "`wardenctl volume confirm --node " + NodeRef(v, n) + " " + args + "`"
 }
 
-// nodeRef returns the node's host name. It returns the node's ID if the host name is ambiguous, as
+// NodeRef returns the node's host name. It returns the node's ID if the host name is ambiguous, as
 // it is after a host has joined again.
-func nodeRef(v *store.View, n *api.Node) string {
+func NodeRef(v *store.View, n *api.Node) string {
 	if id, _ := v.Resolve(api.Kind_KIND_NODE, n.Hostname); id == n.Id && warden.CheckNameAnyCase("node", n.Hostname) == nil {
 		return n.Hostname
 	}
@@ -298,7 +298,7 @@ func afterLoss(v *store.View, s *api.Service, losses []*api.LostVolume, wait boo
 				gets = "may get"
 			}
 			copies = append(copies, fmt.Sprintf("slot %s %s volume %s on node %s",
-				slotName(s.Spec.Name, l.Slot), gets, o.Name, nodeRef(v, v.Node(o.NodeId))))
+				slotName(s.Spec.Name, l.Slot), gets, o.Name, NodeRef(v, v.Node(o.NodeId))))
 		}
 	}
 	if len(copies) == 0 {
@@ -356,7 +356,7 @@ func confirmOffers(v *store.View, s *api.Service, losses []*api.LostVolume, gone
 func confirmOffer(v *store.View, s *api.Service, l *api.LostVolume, o *api.Volume) string {
 	n, slot := v.Node(o.NodeId), slotName(s.Spec.Name, l.Slot)
 	return fmt.Sprintf("If the copy on node %s has the current data of %s, run %s",
-		nodeRef(v, n), slot, confirmCommand(v, n, "--for "+slot+" "+o.Name))
+		NodeRef(v, n), slot, confirmCommand(v, n, "--for "+slot+" "+o.Name))
 }
 
 // LossLines returns one line for each service. gone lists the nodes that are about to leave. If

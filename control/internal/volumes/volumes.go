@@ -124,7 +124,7 @@ func RemoveVolume(ctx context.Context, s *core.Call, r *api.RemoveVolumeRequest)
 			return c, err
 		}
 		if len(found) > 1 {
-			return c, warden.Hint(warden.Errorf(warden.CodeAmbiguous, op, "%d nodes have one of this name: %s", len(found), hostsOf(v, found)),
+			return c, warden.Hint(warden.Errorf(warden.CodeAmbiguous, op, "%d nodes have one of this name: %s", len(found), HostsOf(v, found)),
 				"say whose to remove: --node NODE")
 		}
 		volume := found[0]
@@ -237,8 +237,8 @@ func forgetVolume(ctx context.Context, s *core.Call, op, nodeID, name string) er
 	return warden.Wrap(op, err)
 }
 
-// hostsOf names the nodes of the first report.VolumesShown volumes.
-func hostsOf(v *store.View, volumes []*api.Volume) string {
+// HostsOf names the nodes of the first report.VolumesShown volumes.
+func HostsOf(v *store.View, volumes []*api.Volume) string {
 	var hosts []string
 	for _, o := range volumes {
 		hosts = append(hosts, v.Node(o.NodeId).GetHostname())

@@ -51,19 +51,16 @@ name only when it is complete. It may replace an earlier backup, but no other fi
 }
 
 func createBackup(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api.BackupInput, path string, quiet bool) error {
-	if err := checkBackupTarget(c, path); err != nil {
+	if err := CheckTarget(c, path, func(start string) bool { return start == backupkey.FileStart }); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	call := &backupCall{Daemon: d, ctx: ctx, cancel: cancel}
-	progress := &byteProgress{to: c.Stderr, drawn: time.Now()}
-	if quiet {
-		progress.to = io.Discard
-	}
+	progress := ui.NewByteProgress(c.Stderr, "Received", quiet)
 	var summary *api.BackupSummary
 	receive := func(w io.Writer) (err error) {
-		defer progress.end()
+		defer progress.End()
 		summary, err = call.receive(request, io.MultiWriter(w, progress))
 		return err
 	}
@@ -95,14 +92,15 @@ func createBackup(ctx context.Context, c *cli.Run, d *cli.Daemon, request *api.B
 		c.Warn("this manager's copy of the audit log has a gap, so the backup has only the records after the gap; `wardenctl status` says more")
 	}
 	if !quiet {
-		_, err = fmt.Fprintf(result, "Wrote %s to %s, encrypted to backup key %s.\nSHA-256: %x\n", mebibytes(summary.Bytes), path,
+		_, err = fmt.Fprintf(result, "Wrote %s to %s, encrypted to backup key %s.\nSHA-256: %x\n", ui.Mebibytes(summary.Bytes), path,
 			ui.Clean(strings.Join(summary.RecipientIds, ", ")), summary.Sha256)
 	}
 	return ui.WriteFailed(err)
 }
 
-// checkBackupTarget keeps a mistyped path from replacing a key file or a device.
-func checkBackupTarget(c *cli.Run, path string) error {
+// CheckTarget keeps a mistyped path from replacing a key file or a device. isBackup tells from the
+// start of a file whether the file may be replaced.
+func CheckTarget(c *cli.Run, path string, isBackup func(start string) bool) error {
 	refuse := func(code warden.Code, format string, args ...any) error {
 		return warden.Hint(warden.Errorf(code, "creating a backup", format, args...), "give the name of a new file, or - for a pipe")
 	}
@@ -119,20 +117,20 @@ func checkBackupTarget(c *cli.Run, path string) error {
 	case err != nil: // The file is new, or the write will name the cause.
 	case !info.Mode().IsRegular():
 		return refuse(warden.CodeExists, "%q is not a regular file", path)
-	case info.Size() > 0 && !beginsLikeBackup(path):
+	case info.Size() > 0 && !isBackup(startOf(path)):
 		return refuse(warden.CodeExists, "%s exists and is not a backup", path)
 	}
 	return nil
 }
 
-func beginsLikeBackup(path string) bool {
+func startOf(path string) string {
 	file, err := os.Open(path)
 	if err != nil {
-		return false
+		return ""
 	}
 	defer file.Close()
 	start, _ := io.ReadAll(io.LimitReader(file, int64(len(backupkey.FileStart))))
-	return string(start) == backupkey.FileStart
+	return string(start)
 }
 
 // backupCall is one call of CreateBackup.
@@ -186,33 +184,3 @@ func (b *backupCall) receive(request *api.BackupInput, w io.Writer) (*api.Backup
 		}
 	}
 }
-
-// byteProgress shows how many bytes were written to it: on one changing line at a terminal, and
-// otherwise on a new line every few seconds.
-type byteProgress struct {
-	to    io.Writer
-	bytes uint64
-	drawn time.Time
-	open  bool // the cursor is at the end of the changing line
-}
-
-func (p *byteProgress) Write(data []byte) (int, error) {
-	p.bytes += uint64(len(data))
-	switch since := time.Since(p.drawn); {
-	case since >= 100*time.Millisecond && ui.TerminalOf(p.to) != nil:
-		fmt.Fprintf(p.to, "\rReceived %s", mebibytes(p.bytes))
-		p.drawn, p.open = time.Now(), true
-	case since >= 5*time.Second:
-		fmt.Fprintf(p.to, "Received %s\n", mebibytes(p.bytes))
-		p.drawn = time.Now()
-	}
-	return len(data), nil
-}
-
-func (p *byteProgress) end() {
-	if p.open {
-		fmt.Fprintf(p.to, "\rReceived %s\n", mebibytes(p.bytes))
-	}
-}
-
-func mebibytes(n uint64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }

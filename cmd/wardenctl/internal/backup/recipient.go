@@ -47,19 +47,10 @@ Either all recipients are post-quantum keys, like those of "wardenctl backup key
 		Example: `  wardenctl backup recipient add --name alice ~/.ssh/id_ed25519.pub
   age-keygen -y safe.key | wardenctl backup recipient add -`,
 		Args: opt.Takes(1, 1),
-		// The key is parsed here, so that a private key never leaves this machine.
 		PreRunE: func(cmd *cobra.Command, args []string) error {
-			text := args[0]
-			if !backupkey.IsRecipient(text) && !backupkey.IsPrivate(text) {
-				raw, err := c.ReadText(cmd.Context(), "public key", text, 4*warden.BackupRecipientBytes)
-				if err != nil {
-					return err
-				}
-				text = string(raw)
-			}
-			parsed, err := backupkey.ParseRecipient(text)
+			parsed, err := ReadRecipient(cmd.Context(), c, args[0])
 			request.Key = parsed.Key
-			return warden.Wrap("reading the recipient", err)
+			return err
 		},
 		RunE: c.With(func(ctx context.Context, d *cli.Daemon, _ []string) error {
 			if err := c.Outcome(d.Control.AddBackupRecipient(ctx, request)); err != nil {
@@ -109,4 +100,18 @@ func recipientRemoveCommand(c *cli.Run) *cobra.Command {
 		Args:    opt.Takes(1, -1),
 		RunE:    c.With(c.Removal(api.ControlClient.RemoveBackupRecipient)),
 	}
+}
+
+// ReadRecipient reads a public key, or the file that has one. It parses the key here, so that a
+// private key never leaves this machine.
+func ReadRecipient(ctx context.Context, c *cli.Run, text string) (backupkey.Recipient, error) {
+	if !backupkey.IsRecipient(text) && !backupkey.IsPrivate(text) {
+		raw, err := c.ReadText(ctx, "public key", text, 4*warden.BackupRecipientBytes)
+		if err != nil {
+			return backupkey.Recipient{}, err
+		}
+		text = string(raw)
+	}
+	parsed, err := backupkey.ParseRecipient(text)
+	return parsed, warden.Wrap("reading the recipient", err)
 }

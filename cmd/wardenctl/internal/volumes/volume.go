@@ -21,7 +21,8 @@ import (
 func Command(c *cli.Run) *cobra.Command {
 	return opt.Group("volume", "Manage volumes, which keep the data of tasks on their nodes",
 		"  wardenctl service create --name db --mount source=data,target=/var/lib/postgresql/data postgres:17\n  wardenctl volume ls",
-		createCommand(c), confirmCommand(c), listCommand(c), inspectCommand(c), removeCommand(c))
+		createCommand(c), confirmCommand(c), listCommand(c), inspectCommand(c), removeCommand(c),
+		backupCommand(c), restoreCommand(c), moveCommand(c))
 }
 
 func createCommand(c *cli.Run) *cobra.Command {

@@ -1,0 +1,143 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"warden"
+	"warden/agent/internal/transfer"
+	"warden/api"
+	"warden/executor/mounts"
+	"warden/taskspec"
+)
+
+const (
+	transfersMax = 8 // volumes that a node copies at once
+	// transferPatience is how long a transfer waits for the end of a task or of another transfer,
+	// and for an entry of the charter.
+	transferPatience = 10 * time.Second
+)
+
+// TransferVolume sends or receives the data of a volume. The errors do not name the volume, because
+// the manager adds the name.
+func (s *session) TransferVolume(stream api.TransferStream) error {
+	keeper, able := s.a.cfg.Executor.(interface{ MountsNode() mounts.Node })
+	if !able {
+		return s.UnimplementedSessionServer.TransferVolume(stream)
+	}
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	start, shared := cmp.Or(first.Start, &api.TransferStart{}), &sharedStream{TransferStream: stream}
+	start.Live = start.Live && len(start.Recipients) > 0
+	log := api.ExecLog(s.a.cfg.Logger).With("volume", warden.Clip(start.Volume), "sends", len(start.Recipients) > 0,
+		"subject", warden.Clip(start.Caller.GetKind()+":"+start.Caller.GetName()), "manager_id", s.manager)
+	t := &transfer.Transfer{Start: start, Stream: shared, Node: keeper.MountsNode(),
+		Volume: taskspec.Mount{Source: start.Volume, Labels: start.Labels, Cluster: s.a.cfg.ClusterID, Zone: s.zone, Node: s.a.cfg.NodeID}}
+	if err := s.admitTransfer(stream.Context(), t); err != nil {
+		log.Warn("refused to transfer a volume", "error", err)
+		return err
+	}
+	log.Info("began to transfer a volume")
+	// The session must not wait for a slow disk when it ends, so the work has its own goroutine.
+	ended := make(chan error, 1)
+	go func() { // ends with the stream, after it has deleted what it does not keep
+		err := t.Run(stream.Context())
+		t.Release()
+		if warden.CodeOf(err) == warden.CodeUnauthentic {
+			s.a.refuse(err, "manager_id", s.manager)
+		}
+		log.Info("ended the transfer of a volume", "error", err)
+		ended <- err
+	}()
+	tick := time.NewTicker(warden.HeartbeatPeriod)
+	defer tick.Stop()
+	for {
+		select {
+		case err := <-ended:
+			return err
+		case <-stream.Context().Done():
+			return stream.Context().Err()
+		case <-tick.C:
+			// The transfer notices a broken stream by itself.
+			_ = shared.Send(&api.TransferOutput{})
+		}
+	}
+}
+
+// sharedStream is a stream on which several goroutines may send.
+type sharedStream struct {
+	api.TransferStream
+	mu sync.Mutex // held during Send
+}
+
+// Send sends a message.
+func (s *sharedStream) Send(out *api.TransferOutput) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.TransferStream.Send(out)
+}
+
+// admitTransfer checks the request, and reserves the volume. It sets t.Permit and t.Release.
+func (s *session) admitTransfer(ctx context.Context, t *transfer.Transfer) (err error) {
+	a, name := s.a, t.Start.Volume
+	if err := cmp.Or(taskspec.CheckVolumeName(name), warden.CheckLabels("labels", t.Start.Labels)); err != nil {
+		return err
+	}
+	if len(t.Start.Recipients) > warden.BackupRecipientsMax {
+		return tooLarge("the number of recipients")
+	}
+	ctx, cancel := context.WithTimeout(ctx, transferPatience)
+	defer cancel()
+	if l := a.cfg.Guard; l != nil {
+		t.Volume.Cluster = "guarded" // See task.start.
+		for {
+			t.Permit, err = transfer.Allow(l.Charter(), l.Keys(), a.cfg.Describe().GetHostname(), t.Start, time.Now())
+			// The entry may be on its way.
+			if err = cmp.Or(l.Trouble(), err); err == nil || !warden.Sleep(ctx, 100*time.Millisecond) {
+				break
+			}
+		}
+		if err != nil {
+			a.refuse(err, "manager_id", s.manager)
+			return err
+		}
+	}
+	a.await(ctx, func() bool {
+		if err = s.checkTransfer(t.Start); err == nil {
+			if a.transfers == nil {
+				a.transfers = map[string]*api.TransferStart{}
+			}
+			a.transfers[name] = t.Start
+		}
+		return warden.CodeOf(err) != warden.CodeInUse
+	})
+	t.Release = sync.OnceFunc(func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		delete(a.transfers, name)
+		a.wake()
+	})
+	return err
+}
+
+// checkTransfer returns why the transfer cannot begin now. The caller holds Agent.mu.
+func (s *session) checkTransfer(start *api.TransferStart) error {
+	a := s.a
+	if err := s.checkCaller(start.Caller); err != nil {
+		return err
+	}
+	if err := a.taskPolicy.CheckExec(s.zone); err != nil && a.cfg.Guard == nil {
+		return err
+	}
+	if err := a.checkUnused(start.Volume); err != nil && (!start.Live || a.transfers[start.Volume] != nil) {
+		return err
+	}
+	if len(a.transfers) >= transfersMax {
+		return warden.Errorf(warden.CodeLimited, "", "the node is copying %d volumes already; that is the limit", transfersMax)
+	}
+	return nil
+}

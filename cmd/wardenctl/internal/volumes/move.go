@@ -1,0 +1,141 @@
+package volumes
+
+import (
+	"context"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"warden"
+	"warden/api"
+	"warden/cmd/wardenctl/internal/cli"
+	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/ui"
+	"warden/internal/shellword"
+)
+
+func moveCommand(c *cli.Run) *cobra.Command {
+	t := newTransfer(c)
+	var drain string
+	cmd := &cobra.Command{
+		Use:     "move --to NODE [flags] VOLUME... | --drain NODE",
+		Aliases: []string{"mv"},
+		Short:   "Move volumes and their tasks to another node of the zone",
+		Long: `Move volumes to another node of their zone. The tasks that use a volume stop, and start on the new node when the data is
+there. The old copy is deleted last. The data passes through a manager, and not through this machine.
+
+With --drain, all volumes of a node move, and the node is drained. The volumes of global services stay.
+
+If the command or a daemon is interrupted, the tasks start again where the whole data is. Repeat the command to finish the move.`,
+		Example:           "  wardenctl volume move --to w2 data\n  wardenctl volume move --drain w1 --to w2",
+		Args:              opt.Takes(0, -1),
+		ValidArgsFunction: c.Names(api.Kind_KIND_VOLUME),
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case t.request.To == "":
+				return opt.Usage(cmd, "--to is missing")
+			case (drain == "") == (len(args) == 0) || drain != "" && t.request.Node != "":
+				return opt.Usage(cmd, "name either volumes, or a node with --drain")
+			case drain != "":
+				t.request.Node = drain
+			}
+			return nil
+		},
+		RunE: t.run(func(ctx context.Context, args []string) error {
+			if drain != "" {
+				return t.drain(ctx)
+			}
+			_, err := t.move(ctx, args)
+			return err
+		}),
+	}
+	t.addFlags(cmd, "`NODE` whose volumes to move, if several have one of the name")
+	cmd.Flags().StringVar(&t.request.To, "to", "", "`NODE` that gets the volumes")
+	cmd.Flags().StringVar(&drain, "drain", "", "move all volumes of `NODE`, and drain it")
+	return cmd
+}
+
+// move moves the volumes, or without any all volumes of the request's node. It returns false if it
+// has only written a proposal.
+func (t *transfer) move(ctx context.Context, volumes []string) (done bool, err error) {
+	r := t.request
+	r.References = volumes
+	var lines []*api.VolumeLine
+	if t.zone != nil {
+		there, err := t.volumesOf(ctx)
+		if err != nil {
+			return false, err
+		}
+		for _, name := range there { // An earlier command may have moved the others.
+			if len(volumes) == 0 || slices.Contains(volumes, name) {
+				lines = append(lines, &api.VolumeLine{Volume: name, From: r.Node, To: r.To})
+			}
+		}
+	}
+	if goOn, err := t.sign(ctx, lines...); !goOn {
+		return false, err
+	}
+	stream, err := t.d.Control.MoveVolumes(ctx, r)
+	if err != nil {
+		return false, err
+	}
+	err = t.follow(stream, func(out *api.TransferOutput) (err error) {
+		if out.Moved == "" {
+			t.progress.Add(int(out.Copied))
+			return nil
+		}
+		if out.Receipt.GetBlank() {
+			var ready *api.VolumeReceipt
+			if ready, err = t.receipt(out, out.Moved, r.Node, api.VolumeReceipt_READY); err == nil && !ready.Blank {
+				err = warden.Errorf(warden.CodeUnauthentic, "", "the manager has skipped the data of volume %s", warden.Clip(out.Moved))
+			}
+		} else {
+			_, err = t.receipt(out, out.Moved, r.To, api.VolumeReceipt_STORED)
+		}
+		if t.progress.End(); err != nil {
+			return err
+		}
+		return t.c.Println(ui.Clean(out.Moved))
+	}, nil)
+	if err = t.d.Explain(ctx, err); cli.Lost(err) {
+		err = warden.Hint(err, "no data is lost, and the tasks start again by themselves; repeat the command to finish the move")
+	}
+	return err == nil, err
+}
+
+// volumesOf returns the names of the volumes that the request's node has, without old copies.
+func (t *transfer) volumesOf(ctx context.Context) (names []string, err error) {
+	lines, err := t.d.AllLines(ctx,
+		&api.BrowseRequest{Kind: api.Kind_KIND_VOLUME, Filters: []*api.Filter{{Key: "node", Values: []string{t.request.Node}}}})
+	for _, line := range lines {
+		if v := line.GetObject().GetVolume(); !v.GetRemoving() && (t.zone == nil || line.Hostname == t.request.Node) {
+			names = append(names, v.GetName())
+		}
+	}
+	return names, err
+}
+
+// drain drains the node after its volumes have moved. The other order would stop all tasks at once,
+// and none could start again after a failure.
+func (t *transfer) drain(ctx context.Context) error {
+	if done, err := t.move(ctx, nil); !done {
+		return err
+	}
+	node := t.request.Node
+	err := t.c.Outcome(t.d.Control.UpdateNode(ctx,
+		&api.UpdateNodeRequest{Reference: node, Availability: api.Availability_AVAILABILITY_DRAIN}))
+	if err != nil {
+		return warden.Hint(t.d.Explain(ctx, err),
+			"the volumes have moved; a maintainer can run `wardenctl node update --availability drain "+shellword.Quote(node)+"`")
+	}
+	// A new task may have created a volume meanwhile.
+	if left, err := t.volumesOf(ctx); err != nil {
+		return err
+	} else if len(left) > 0 {
+		if _, err := t.move(ctx, nil); err != nil {
+			return err
+		}
+	}
+	t.say("Node %s is drained.", node)
+	return nil
+}

@@ -1,0 +1,238 @@
+package transfers
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/lookup"
+	"warden/control/internal/report"
+	"warden/internal/shellword"
+	"warden/scheduler"
+	"warden/store"
+)
+
+const (
+	renewPeriod = 3 * time.Second
+	// startFor is how long a call waits for the tasks that it has stopped to run again.
+	startFor = 30 * time.Second
+	// placeFor replaces startFor for tasks that have found no node.
+	placeFor = 3 * time.Second
+)
+
+// hold is a job's api.VolumeHold on some volumes.
+type hold struct {
+	job     *job
+	id      string
+	volumes []*api.Volume // as they were before; a volume without Meta had no record
+	// stop ends the renewals, and waits for that.
+	stop     func()
+	finished bool
+}
+
+// steps returns one operation for each volume.
+func (h *hold) steps(step api.HoldVolume_Step) (ops []*api.Operation) {
+	for _, v := range h.volumes {
+		ops = append(ops, holdStep(step, v, &api.VolumeHold{Id: h.id, Purpose: h.job.purpose, By: h.job.Actor.Name,
+			Incoming: v.Meta == nil}))
+	}
+	return ops
+}
+
+func holdStep(step api.HoldVolume_Step, v *api.Volume, hold *api.VolumeHold) *api.Operation {
+	return &api.Operation{Of: &api.Operation_HoldVolume{HoldVolume: &api.HoldVolume{Step: step, NodeId: v.NodeId, Name: v.Name,
+		Hold: hold}}}
+}
+
+// holding calls work while the volumes have a hold and no task. work may end the hold with finish.
+func (j *job) holding(volumes []*api.Volume, work func(*hold) error) error {
+	h, system := &hold{job: j, id: warden.NewID(), volumes: volumes}, store.System("volumes", j.NodeID)
+	renewing, cancel := context.WithCancel(j.ctx)
+	var renewals sync.WaitGroup
+	h.stop = func() { cancel(); renewals.Wait() }
+	// The release also follows a failed TAKE, whose outcome may be unknown. It is not in the
+	// operator's name, because the operator may have been removed.
+	defer func() {
+		if h.stop(); h.finished {
+			return
+		}
+		release := store.NamedCommand("release volume", system, h.steps(api.HoldVolume_RELEASE)...)
+		if err := j.Submit(context.WithoutCancel(j.ctx), release); err != nil {
+			j.warn(fmt.Sprintf("the tasks stay stopped until the managers have had a leader for %s: %v", warden.VolumeHoldLease, err))
+		}
+	}()
+	if err := h.commit("reserve volume", h.steps(api.HoldVolume_TAKE)); err != nil {
+		return err
+	}
+	renewals.Go(func() {
+		for warden.Sleep(renewing, renewPeriod) {
+			// Other errors pass, or end in the loss of the hold.
+			renew := store.Command(system, h.steps(api.HoldVolume_RENEW)...)
+			if err := j.Submit(renewing, renew); warden.CodeOf(err) == warden.CodeConflict {
+				j.cancel(err)
+			}
+		}
+	})
+	var user *api.Task
+	if !j.poll(warden.StopGraceMax+time.Minute, func(v *store.View) bool {
+		user = nil
+		for _, volume := range volumes {
+			user = cmp.Or(append(v.TasksByVolume(store.VolumeID(volume.NodeId, volume.Name)), user)...)
+		}
+		return user == nil
+	}) {
+		return warden.Errorf(warden.CodeTimeout, "", "task %s has not stopped", user.Name())
+	}
+	return work(h)
+}
+
+// commit commits the operations in the operator's name, and waits until this replica has them.
+func (h *hold) commit(action string, ops []*api.Operation) error {
+	if err := h.job.Submit(h.job.ctx, store.NamedCommand(action, h.job.Actor, ops...)); err != nil {
+		return core.Denied(err)
+	}
+	return h.job.CatchUp(h.job.ctx)
+}
+
+// finish ends the hold with steps of FINISH.
+func (h *hold) finish(ops []*api.Operation) error {
+	h.stop()
+	err := h.commit("finish "+h.job.purpose, ops)
+	h.finished = err == nil
+	return warden.Hint(warden.Wrap("recording the result", err),
+		"the node has stored the data; repeat the command to finish the "+h.job.purpose)
+}
+
+// checkStop refuses to stop a task of the volume that would not start again as it was. home is the
+// node of the next tasks.
+func checkStop(v *store.View, volume *api.Volume, home *api.Node) error {
+	for _, t := range v.TasksByVolume(volume.Id) {
+		switch s := v.Service(t.ServiceId); {
+		case t.DesiredState != api.TaskState_TASK_RUNNING:
+		case s.GetSpec().GetMode().Job() || s.RunsOnce():
+			return warden.Hint(warden.Errorf(warden.CodeInUse, "", "task %s uses the volume, and cannot continue after a stop", t.Name()),
+				"wait until the task has ended; a backup also works with --live")
+		case home.Availability != api.Availability_AVAILABILITY_ACTIVE:
+			return warden.Hint(warden.Errorf(warden.CodeNoFit, "",
+				"task %s could not start again, because the availability of node %s is %s",
+				t.Name(), home.Hostname, home.Availability.Word()),
+				"run `wardenctl node update --availability active "+shellword.Quote(home.Hostname)+"`; a backup also works with --live")
+		}
+	}
+	return nil
+}
+
+// awaitTasks waits a while for the tasks of the node's volumes to run, and warns of the others.
+func (j *job) awaitTasks(nodeID string, volumes ...string) {
+	if j.CatchUp(j.ctx) != nil {
+		return
+	}
+	v := j.Seen()
+	var slots, late []*api.Task
+	all := v.VolumeSlots(v.Node(nodeID))
+	for _, name := range volumes {
+		slots = append(slots, all[name]...)
+	}
+	begun := time.Now()
+	j.poll(startFor, func(v *store.View) bool {
+		late = nil
+		for _, slot := range slots {
+			for _, t := range v.TasksBySlot(slot.ServiceId, slot.Slot) {
+				if t.DesiredState == api.TaskState_TASK_RUNNING && t.Status.GetState() < api.TaskState_TASK_RUNNING &&
+					!slices.Contains(late, t) {
+					late = append(late, t)
+				}
+			}
+		}
+		return !slices.ContainsFunc(late, func(t *api.Task) bool {
+			class := t.Status.GetReasonClass()
+			return class == "" || class == scheduler.ClassHeld || time.Since(begun) < placeFor
+		})
+	})
+	for _, t := range late {
+		j.warn(fmt.Sprintf("task %s does not run yet: %s; see `wardenctl service ps %s`", t.Name(),
+			cmp.Or(t.Reason(), t.Status.GetState().Word()), t.ServiceName))
+	}
+}
+
+// awaitOtherHolds waits for the end of a hold that an interrupted call has left on the request's
+// volumes. It refuses if the hold's call is still at work.
+func (j *job) awaitOtherHolds() (err error) {
+	r, seen := j.request, map[string]uint64{}
+	j.poll(2*warden.VolumeHoldLease, func(*store.View) bool {
+		v := j.Seen()
+		var volumes []*api.Volume
+		for _, ref := range r.References {
+			found, _ := lookup.VolumesOf(v, ref, r.Node) // The handler reports errors.
+			volumes = append(volumes, found...)
+		}
+		if node, _ := lookup.NodeOf(v, r.Node); node != nil && len(r.References) == 0 {
+			volumes = v.VolumesByNode(node.Id)
+		}
+		i := slices.IndexFunc(volumes, func(o *api.Volume) bool { return o.Hold != nil })
+		if err = nil; i < 0 {
+			return true
+		}
+		hold := volumes[i].Hold
+		err = warden.Hint(warden.Errorf(warden.CodeInUse, "", "%s, by %s", hold.Text(volumes[i].Name), hold.By),
+			"try again when it has ended")
+		if _, known := seen[hold.Id]; !known {
+			seen[hold.Id] = hold.Renewals
+		}
+		// One renewal may have been on its way.
+		return hold.Renewals > seen[hold.Id]+1
+	})
+	return err
+}
+
+// ExpireHolds releases each hold that has not been renewed for warden.VolumeHoldLease, until ctx
+// ends. It measures that time on this leader, so the clocks of other managers do not matter.
+func ExpireHolds(ctx context.Context, s *core.Server) {
+	type renewal struct {
+		hold  string
+		count uint64
+	}
+	var since map[renewal]time.Time
+	for warden.Sleep(ctx, renewPeriod) {
+		next := map[renewal]time.Time{}
+		var ops []*api.Operation
+		for _, v := range s.Store.View().Volumes() {
+			if v.Hold == nil {
+				continue
+			}
+			last := renewal{v.Hold.Id, v.Hold.Renewals}
+			if next[last] = cmp.Or(since[last], time.Now()); time.Since(next[last]) > warden.VolumeHoldLease {
+				ops = append(ops, holdStep(api.HoldVolume_RELEASE, v, v.Hold))
+			}
+		}
+		for some := range slices.Chunk(ops, 2*movedAtOnce) {
+			s.Logger.Warn("releasing volumes whose backup, restore or move was interrupted", "volumes", len(some))
+			release := store.NamedCommand("release volume", store.System("volumes", s.NodeID), some...)
+			if _, err := s.Store.Propose(ctx, release); err != nil {
+				s.Logger.Warn("failed to release volumes", "error", err)
+			}
+		}
+		since = next
+	}
+}
+
+// Report names the volumes that have a hold, and the old copies of moved volumes.
+func Report(r report.Status, v *store.View) {
+	var notes []string
+	for _, o := range v.Volumes() {
+		switch node := v.Node(o.NodeId); {
+		case o.Hold != nil && !o.Hold.Incoming:
+			notes = append(notes, fmt.Sprintf("%s on node %s, by %s since %s. The volume's tasks are stopped until it ends",
+				o.Hold.Text(o.Name), node.GetHostname(), o.Hold.By, warden.FormatTime(time.Unix(0, o.Meta.GetUpdatedNs()))))
+		case o.MovedTo != "":
+			notes = append(notes, oldCopy(v, node, o.Name))
+		}
+	}
+	r.Notes = append(r.Notes, report.First(notes, report.ProblemsMax, "and %d more such volumes: see `wardenctl volume ls`")...)
+}

@@ -1,0 +1,391 @@
+package transfers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"warden"
+	"warden/api"
+	"warden/control/internal/core"
+	"warden/control/internal/guarded"
+	"warden/control/internal/lookup"
+	"warden/control/internal/report"
+	"warden/control/internal/volumes"
+	"warden/internal/browse"
+	"warden/internal/shellword"
+	"warden/scheduler"
+	"warden/store"
+)
+
+// movedAtOnce bounds the volumes that one call names, and those that move together.
+const movedAtOnce = 256
+
+// MoveVolumes moves volumes from one node to another. It skips what an earlier call has done.
+func MoveVolumes(ctx context.Context, s *core.Call, r *api.VolumeTransferRequest, send func(*api.TransferOutput) error) error {
+	switch {
+	case r.To == "" || r.Node == "" && len(r.References) == 0:
+		return warden.Errorf(warden.CodeInvalid, "moving volumes", "the request must name the new node, and volumes or their node")
+	case len(r.References) > movedAtOnce:
+		return errTooMany
+	}
+	return run(ctx, s, "move", r, send, (*job).move)
+}
+
+var errTooMany = warden.Errorf(warden.CodeTooLarge, "moving volumes", "at most %d volumes can move together", movedAtOnce)
+
+func (j *job) move() error {
+	v, all := j.Seen(), len(j.request.References) == 0
+	to, err := lookup.NodeOf(v, j.request.To)
+	if err != nil {
+		return err
+	}
+	from, names, err := j.sources(v, to)
+	if err == nil {
+		err = j.allow(v, to)
+	}
+	if err != nil {
+		return err
+	}
+	// An earlier call may have ended before it had deleted the old copies.
+	for _, o := range v.VolumesByNode(to.Id) {
+		for _, old := range v.VolumesByName(o.Name) {
+			if old.MovedTo == to.Id && (all && old.NodeId == from.Id || slices.Contains(j.request.References, o.Name)) {
+				j.dropCopy(v.Node(old.NodeId), o.Name)
+			}
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	if from.Zone != to.Zone {
+		return warden.Errorf(warden.CodeWrongZone, "moving volumes", "node %s is in zone %s, and node %s is in zone %s",
+			from.Hostname, from.Zone, to.Hostname, to.Zone)
+	}
+	// Check all groups first, so that a refusal stops no task.
+	slots := v.VolumeSlots(from)
+	var groups [][]string
+	for _, group := range together(names, slots) {
+		op := "moving volume " + report.Some(group)
+		if why := bound(to, group, slots); why != "" && all {
+			j.warn(fmt.Sprintf("volume %s stays on node %s: %s", report.Some(group), from.Hostname, why))
+			continue
+		} else if why != "" {
+			return warden.Errorf(warden.CodeNoFit, op, "%s", why)
+		}
+		if slices.ContainsFunc(group, func(name string) bool { return !slices.Contains(names, name) }) {
+			return warden.Hint(warden.Errorf(warden.CodeInvalid, op, "a task needs these volumes on one node"),
+				"name them all: "+strings.Join(group, " "))
+		}
+		if err := j.checkGroup(from, to, group, slots); err != nil {
+			return warden.Wrap(op, err)
+		}
+		groups = append(groups, group)
+	}
+	for i, group := range groups {
+		if i > 0 { // The earlier groups have used up room.
+			err = j.checkGroup(from, to, group, slots)
+		}
+		if err == nil {
+			err = j.moveGroup(from, to, group)
+		}
+		if err != nil {
+			return warden.Wrap("moving volume "+report.Some(group), err)
+		}
+	}
+	return nil
+}
+
+// sources returns the volumes that the request names and that are not on the node to yet. The node
+// from may be nil if there are none.
+func (j *job) sources(v *store.View, to *api.Node) (from *api.Node, names []string, err error) {
+	if j.request.Node != "" {
+		if from, err = lookup.NodeOf(v, j.request.Node); err != nil {
+			return nil, nil, err
+		} else if from.Id == to.Id {
+			return nil, nil, warden.Errorf(warden.CodeInvalid, "moving volumes", "the old and the new node are the same")
+		}
+	}
+	if len(j.request.References) == 0 {
+		for _, o := range v.VolumesByNode(from.Id) {
+			if o.Zone != from.Zone {
+				j.warn(fmt.Sprintf("volume %s stays on node %s: it has data of the node's former zone", o.Name, from.Hostname))
+			} else if !o.Removing {
+				names = append(names, o.Name)
+			}
+		}
+	}
+	for _, name := range j.request.References {
+		o, err := j.find(v, name)
+		there := v.Volume(to.Id, name)
+		switch {
+		case o.GetNodeId() == to.Id, warden.CodeOf(err) == warden.CodeNotFound && there != nil && !there.Removing:
+			j.warn(fmt.Sprintf("volume %s is on node %s already", warden.Clip(name), to.Hostname))
+		case err != nil:
+			return nil, nil, err
+		case from != nil && from.Id != o.NodeId:
+			return nil, nil, warden.Hint(warden.Errorf(warden.CodeInvalid, "moving volumes", "the volumes are on different nodes"),
+				"run the command once for each node")
+		default:
+			from, names = v.Node(o.NodeId), append(names, o.Name)
+		}
+	}
+	return from, names, nil
+}
+
+// together divides a node's volumes into the smallest groups that keep the volumes of each slot
+// together, and returns the groups that have one of the names. Pure.
+func together(names []string, slots map[string][]*api.Task) (groups [][]string) {
+	type slot struct {
+		service string
+		number  uint64
+	}
+	volumesOf := map[slot][]string{}
+	for _, name := range slices.Sorted(maps.Keys(slots)) {
+		for _, t := range slots[name] {
+			volumesOf[slot{t.ServiceId, t.Slot}] = append(volumesOf[slot{t.ServiceId, t.Slot}], name)
+		}
+	}
+	seen := map[string]bool{}
+	for _, name := range names {
+		var group []string
+		for next := []string{name}; len(next) > 0; next = next[1:] {
+			if !seen[next[0]] {
+				seen[next[0]], group = true, append(group, next[0])
+				for _, t := range slots[next[0]] {
+					next = append(next, volumesOf[slot{t.ServiceId, t.Slot}]...)
+				}
+			}
+		}
+		if group != nil {
+			groups = append(groups, group)
+		}
+	}
+	return groups
+}
+
+// bound returns why no task would use the volumes on the node to, or "". Pure.
+func bound(to *api.Node, group []string, slots map[string][]*api.Task) string {
+	for _, name := range group {
+		for _, t := range slots[name] {
+			if t.OnlyNode != "" {
+				return "the global service " + t.ServiceName + " has a volume of its own on each node"
+			} else if !t.On(to).HasVolume(name) {
+				return "service " + t.ServiceName + " names the volume after its node"
+			}
+		}
+	}
+	return ""
+}
+
+// checkGroup returns why the volumes cannot move, or why their tasks could not follow them.
+func (j *job) checkGroup(from, to *api.Node, group []string, slots map[string][]*api.Task) error {
+	v, fitting := j.Seen(), map[string]bool{}
+	if len(group) > movedAtOnce {
+		return errTooMany
+	}
+	for _, name := range group {
+		volume := v.Volume(from.Id, name)
+		if volume == nil {
+			return warden.Errorf(warden.CodeConflict, "", "volume %s was removed", name)
+		}
+		if err := j.allowVolume(v, from, volume); err != nil {
+			return err
+		}
+		if err := j.signed(v, to.Zone, name, to.GetDescription().GetHostname()); err != nil {
+			return err
+		}
+		if err := j.makeRoom(to, name); err != nil {
+			return err
+		}
+		for _, t := range slots[name] {
+			if s := v.Service(t.ServiceId); s != nil && !fitting[s.Id] {
+				if err := j.checkFit(v, s, to); err != nil {
+					return err
+				}
+				fitting[s.Id] = true
+			}
+		}
+		if err := checkStop(v, volume, to); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkFit returns why the node would not take another task of the service, apart from volumes.
+func (j *job) checkFit(v *store.View, s *api.Service, to *api.Node) error {
+	if j.Explain == nil {
+		return nil
+	}
+	states, err := j.NodeStates(j.ctx, v)
+	if err != nil {
+		return err
+	}
+	// With another ID, the answer is about a new task, and not about one that waits for its volume.
+	trial, known := api.Clone(s), browse.StatesByID(states)
+	trial.Id = warden.NewID()
+	trial.Spec.Task.Mounts = slices.DeleteFunc(trial.Spec.Task.Mounts,
+		func(m *api.Mount) bool { return m.Type == api.MountType_MOUNT_TYPE_VOLUME })
+	why := ""
+	for _, n := range j.Explain(v, func(id string) api.Liveness { return known[id].GetLiveness() }, trial) {
+		// An affinity may name a task that is about to move too.
+		if n.NodeId == to.Id && !n.Fits && n.ReasonClass != scheduler.ClassAffinity {
+			why = n.Reason
+		}
+	}
+	there := slices.DeleteFunc(v.TasksByNode(to.Id), func(t *api.Task) bool { return t.ServiceId != s.Id || !t.Holds() })
+	if most := int(s.Spec.Placement.GetReplicasMaxPerNode()); most > 0 && len(there) >= most {
+		why = "the service has reached its limit of tasks there"
+	}
+	if why == "" {
+		return nil
+	}
+	return warden.Hint(warden.Errorf(warden.CodeNoFit, "", "service %s cannot run on node %s: %s", s.Spec.Name, to.Hostname, why),
+		"choose another node, or change the service or the node first; a task waits for the move if its present node does not fit")
+}
+
+// makeRoom refuses if the node has a volume with the name. It deletes the old copy of a moved
+// volume.
+func (j *job) makeRoom(node *api.Node, name string) error {
+	v := j.Seen().Whole()
+	old := v.Volume(node.Id, name)
+	switch {
+	case old == nil:
+		return nil
+	case old.MovedTo == "" || old.Zone != node.Zone:
+		return warden.Hint(warden.Errorf(warden.CodeExists, "", "node %s has another volume %s", node.Hostname, name),
+			"choose another node, or remove that volume")
+	}
+	if err := j.allow(v, node); err != nil {
+		return err
+	}
+	if !j.dropCopy(node, name) {
+		return warden.Errorf(warden.CodeExists, "", "node %s still has an old copy of volume %s", node.Hostname, name)
+	}
+	return nil
+}
+
+// moveGroup copies the volumes, and then moves them all with one command.
+func (j *job) moveGroup(from, to *api.Node, group []string) error {
+	var held []*api.Volume
+	for _, name := range group {
+		volume := j.Seen().Volume(from.Id, name)
+		if volume == nil {
+			return warden.Errorf(warden.CodeConflict, "", "volume %s was removed", name)
+		}
+		held = append(held, volume, &api.Volume{NodeId: to.Id, Name: name})
+	}
+	if err := j.note(from, group, field("to_node", to.Id), field("to_hostname", to.Hostname)); err != nil {
+		return err
+	}
+	var receipts []*api.TransferOutput
+	err := j.holding(held, func(h *hold) error {
+		var ops []*api.Operation
+		for _, name := range group {
+			last, err := j.copy(from, to, j.Seen().Volume(from.Id, name))
+			if err != nil {
+				return warden.Hint(err, strings.TrimSuffix("nothing has moved; "+warden.HintOf(err), "; "))
+			}
+			op := holdStep(api.HoldVolume_FINISH, &api.Volume{NodeId: to.Id, Name: name}, &api.VolumeHold{Id: h.id})
+			op.GetHoldVolume().FromNodeId, last.Moved = from.Id, name
+			ops, receipts = append(ops, op), append(receipts, last)
+		}
+		return h.finish(ops)
+	})
+	if err != nil {
+		return err
+	}
+	for _, last := range receipts {
+		if err := j.send(last); err != nil {
+			return err
+		}
+	}
+	j.awaitTasks(to.Id, group...)
+	for _, name := range group {
+		j.dropCopy(from, name)
+	}
+	return context.Cause(j.ctx)
+}
+
+// copy passes a volume's archive from one node to the other, and returns the last receipt.
+func (j *job) copy(from, to *api.Node, volume *api.Volume) (*api.TransferOutput, error) {
+	receiver, err := j.open(to, &api.TransferStart{Volume: volume.GetName(), Labels: volume.GetLabels()})
+	if err != nil {
+		return nil, err
+	}
+	defer receiver.Close()
+	sender, err := j.open(from,
+		&api.TransferStart{Volume: volume.Name, Recipients: []string{receiver.Ready.Receipt.Recipient}, Offer: receiver.Ready.Statement})
+	if err != nil {
+		return nil, err
+	}
+	defer sender.Close()
+	if sender.Ready.Receipt.Blank {
+		if volume.ServiceName != "" && !volume.Fresh || volume.Confirmed {
+			return nil, warden.Errorf(warden.CodeNotFound, "", "the folder of volume %s is missing on node %s", volume.Name, from.Hostname)
+		}
+		return receipt(sender.Ready), nil
+	}
+	var stored *api.TransferOutput
+	var refused error
+	answered := make(chan struct{})
+	go func() { // ends with receiver
+		defer close(answered)
+		stored, refused = await(to, receiver, api.VolumeReceipt_STORED, nil)
+		sender.Close()
+	}()
+	errReceiver := errors.New("the receiver has ended the call")
+	sent, err := await(from, sender, api.VolumeReceipt_SENT, func(data []byte) error {
+		if j.copied.Add(uint64(len(data))); !receiver.Send(&api.TransferInput{Data: data}) {
+			return errReceiver
+		}
+		return nil
+	})
+	if n := sent.GetReceipt().GetDevices(); n > 0 {
+		err = warden.Hint(warden.Errorf(warden.CodeInvalid, "", "volume %s has %d device nodes, which would be lost", volume.Name, n),
+			"delete them, or back the volume up and restore it without them")
+	}
+	switch {
+	case err == nil:
+		receiver.Send(&api.TransferInput{End: true, Statement: sent.Statement})
+	case err != errReceiver && !errors.Is(err, context.Canceled):
+		return nil, err
+	}
+	<-answered
+	if refused == nil && err != nil {
+		return nil, onNode(to, warden.Errorf(warden.CodeInvalid, "", "the node claims to have stored an archive that it has not got"))
+	}
+	return stored, refused
+}
+
+// dropCopy deletes the old copy of a moved volume, and reports whether it is gone. Otherwise it
+// warns.
+func (j *job) dropCopy(node *api.Node, name string) bool {
+	v := j.Seen()
+	old := v.Volume(node.Id, name)
+	if old.GetMovedTo() == "" {
+		return old == nil
+	}
+	if guarded.FirstGuarded(v, node.Zone) == "" && j.Cluster.DeleteVolume(j.ctx, node.Id, name) == nil {
+		err := j.Submit(j.ctx, store.NamedCommand("remove volume", j.Actor, store.Delete(old)))
+		if (err == nil || warden.CodeOf(err) == warden.CodeNotFound) && j.CatchUp(j.ctx) == nil {
+			return true
+		}
+	}
+	j.warn(oldCopy(v, node, name))
+	return false
+}
+
+// oldCopy says how to remove what a move has left on a node.
+func oldCopy(v *store.View, node *api.Node, name string) string {
+	text := fmt.Sprintf("node %s still has the old copy of volume %s, which has moved: run ", node.GetHostname(), name)
+	remove := "--node " + shellword.Quote(volumes.NodeRef(v, node)) + " " + name + "`"
+	if guarded.FirstGuarded(v, node.GetZone()) != "" {
+		return text + "`wardenctl volume rm " + name + "` on that node, and then `wardenctl volume rm --force " + remove
+	}
+	return text + "`wardenctl volume rm " + remove
+}

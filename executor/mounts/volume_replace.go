@@ -1,0 +1,146 @@
+package mounts
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+	"warden/internal/durable"
+	"warden/taskspec"
+)
+
+const (
+	unusedFile = "unused" // exists from a replacement of the data until a task gets the volume
+	originFile = "origin" // has Stored.Origin
+)
+
+// Stored describes a volume on the node's disk.
+type Stored struct {
+	// Data is the folder that tasks mount. It is empty if the volume is missing, or has no data
+	// because no program has run with it yet.
+	Data string
+	// Unused is true if no task has had the data since Replacement.Commit.
+	Unused bool
+	// Origin names what has last replaced the data, in the words of the caller of Commit.
+	Origin string
+	// Maker names the service that has made the volume, on a guarded node; see admitService.
+	Maker string
+}
+
+// Look describes the volume m.Source. Errors: CodeInvalid if its data belongs to another zone or
+// cluster than m.
+func (n Node) Look(m taskspec.Mount) (s Stored, err error) {
+	path := filepath.Join(n.Volumes, m.Source)
+	if err := taskspec.CheckVolumeName(m.Source); err != nil || !n.Has(m.Source) {
+		return s, err
+	}
+	has := func(name string) bool {
+		_, err := os.Lstat(filepath.Join(path, name))
+		return err == nil
+	}
+	read := func(name string) string {
+		text, failed := os.ReadFile(filepath.Join(path, name))
+		if !errors.Is(failed, fs.ErrNotExist) {
+			err = cmp.Or(err, failed)
+		}
+		return string(text)
+	}
+	s = Stored{Data: filepath.Join(path, dataDir), Unused: has(unusedFile), Origin: read(originFile), Maker: read(serviceFile)}
+	if has(fillingFile) || has(newFile) && isEmpty(s.Data) {
+		s.Data = ""
+	}
+	if has(ownerFile) {
+		err = cmp.Or(err, admit(path, m))
+	}
+	return s, err
+}
+
+// markUsed ends Stored.Unused.
+func markUsed(path string) error {
+	if err := os.Remove(filepath.Join(path, unusedFile)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return durable.SyncDir(path)
+}
+
+// Replacement is a new folder beside a volume, which takes the volume's place in one step. After a
+// crash, Sweep deletes whichever of the two folders is not the volume.
+type Replacement struct {
+	// Data is an empty folder, which the caller fills.
+	Data string
+
+	mount      taskspec.Mount
+	temp, path string
+	volumes    *os.File // holds off Sweep
+}
+
+// Replace begins to replace or create the volume m.Source, for the zone and the cluster of m. The
+// caller must call Close.
+func (n Node) Replace(m taskspec.Mount) (r *Replacement, err error) {
+	if err := cmp.Or(taskspec.CheckVolumeName(m.Source), durable.MkdirPrivate(n.Volumes)); err != nil {
+		return nil, err
+	}
+	r = &Replacement{mount: m, path: filepath.Join(n.Volumes, m.Source)}
+	var all, one unix.Stat_t
+	if unix.Stat(n.Volumes, &all) == nil && unix.Stat(filepath.Join(r.path, dataDir), &one) == nil && all.Dev != one.Dev {
+		return nil, warden.Errorf(warden.CodeUnsupported, "", "%s is on a file system of its own, so it cannot be replaced in one step",
+			r.path)
+	}
+	if r.volumes, err = n.holdOffSweep(); err != nil {
+		return nil, err
+	}
+	if r.temp, err = os.MkdirTemp(n.Volumes, making); err == nil {
+		r.Data = filepath.Join(r.temp, dataDir)
+		err = errors.Join(os.Mkdir(r.Data, 0o755), os.Chmod(r.Data, 0o755))
+	}
+	if err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+// Commit syncs the new data, and puts it in the volume's place. No task may use the volume. origin
+// and maker become the fields of Stored.
+func (r *Replacement) Commit(ctx context.Context, origin, maker string) error {
+	labels, err := json.Marshal(r.mount.Labels)
+	if err != nil {
+		return err
+	}
+	files := map[string]string{labelsFile: string(labels), ownerFile: r.mount.Cluster + "/" + r.mount.Zone, unusedFile: "",
+		originFile: origin}
+	if maker != "" {
+		files[serviceFile] = maker
+	}
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(r.temp, name), []byte(text), 0o600); err != nil {
+			return err
+		}
+	}
+	// The descriptor is older than the first write, so syncfs reports each write that has failed.
+	if err := cmp.Or(os.NewSyscallError("syncfs", unix.Syncfs(int(r.volumes.Fd()))), ctx.Err()); err != nil {
+		return err
+	}
+	how := uint(unix.RENAME_NOREPLACE)
+	if lock, err := lockVolume(ctx, r.path); err == nil {
+		defer lock.Close()
+		how = unix.RENAME_EXCHANGE
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := unix.Renameat2(unix.AT_FDCWD, r.temp, unix.AT_FDCWD, r.path, how); err != nil {
+		return os.NewSyscallError("renameat2", err)
+	}
+	return r.volumes.Sync()
+}
+
+// Close deletes the old data after Commit, and otherwise the new data.
+func (r *Replacement) Close() error { return errors.Join(os.RemoveAll(r.temp), r.volumes.Close()) }

@@ -1,0 +1,326 @@
+package volumetar
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+)
+
+// pageBytes is the size of the smallest hole that Unpack makes.
+const pageBytes = 4096
+
+// Unpack reads from to its end, and creates the archive's files in dir. That folder must be empty,
+// and no other process may change it. Of two entries with one path, the later one counts. After an
+// error, dir has a part of the files.
+//
+// Errors: CodeCorrupt if the archive is cut, empty or malformed; CodeInvalid for a device node, and
+// for a path or a hard link that leaves dir or leads through a symbolic link; those of the disk,
+// of ctx and of from.
+func Unpack(ctx context.Context, dir string, from io.Reader) error {
+	root, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	u := &unpacker{open: []folder{{fd: root, path: "."}}, buffer: make([]byte, bufferBytes)}
+	defer func() {
+		for _, f := range u.open {
+			unix.Close(f.fd)
+		}
+	}()
+	source := &trailing{from: from}
+	archive := tar.NewReader(source)
+	for entries := 0; ; entries++ {
+		source.zeros, source.counts = 0, true
+		h, err := archive.Next()
+		source.counts = false
+		switch {
+		// archive/tar also accepts an archive that ends between two entries.
+		case err == io.EOF && source.zeros < 2*blockBytes:
+			return damaged(io.ErrUnexpectedEOF)
+		case err == io.EOF && entries == 0:
+			return warden.Errorf(warden.CodeCorrupt, "", "the archive has no entries")
+		case err == io.EOF:
+			return errors.Join(u.readEnd(from), u.leave(0))
+		case err != nil:
+			return damaged(err)
+		}
+		if err := u.create(ctx, h, archive); err != nil {
+			return warden.Wrap(fmt.Sprintf("unpacking %q", warden.Clip(h.Name)), err)
+		}
+	}
+}
+
+// damaged explains an error of the archive's reader. An error that has a code stays as it is.
+func damaged(err error) error {
+	if _, coded := errors.AsType[*warden.Error](err); coded {
+		return err
+	}
+	return warden.Errorf(warden.CodeCorrupt, "", "the archive is cut or damaged: %w", err)
+}
+
+// trailing counts the zeros at the end of what was read while counts was set.
+type trailing struct {
+	from   io.Reader
+	counts bool
+	zeros  int
+}
+
+func (t *trailing) Read(p []byte) (int, error) {
+	n, err := t.from.Read(p)
+	if t.counts {
+		rest := len(bytes.TrimRight(p[:n], "\x00"))
+		if rest > 0 {
+			t.zeros = 0
+		}
+		t.zeros += n - rest
+	}
+	return n, err
+}
+
+type unpacker struct {
+	open   []folder // the root, and the folders from there to the last entry
+	buffer []byte
+}
+
+// folder is an open folder. It gets its time and its default ACL when it is left, because new
+// files would change the time and inherit the ACL.
+type folder struct {
+	fd    int
+	path  string
+	times []unix.Timespec // nil if the archive has no entry for the folder
+	acl   string
+}
+
+// readEnd reads what follows the archive's end. An encrypted stream is verified only by that.
+func (u *unpacker) readEnd(from io.Reader) error {
+	for {
+		switch n, err := from.Read(u.buffer); {
+		case !bytes.Equal(u.buffer[:n], zeros[:n]):
+			return damaged(errors.New("data follows its end"))
+		case err == io.EOF:
+			return nil
+		case err != nil:
+			return damaged(err)
+		}
+	}
+}
+
+// local returns the clean form of a path in the archive. Errors: CodeInvalid, CodeTooLarge.
+func local(name string) (string, error) {
+	switch {
+	case len(strings.TrimSuffix(name, "/")) > pathMax:
+		return "", warden.Errorf(warden.CodeTooLarge, "", "the path has more than %d bytes", pathMax)
+	case !filepath.IsLocal(name) || slices.Contains(strings.Split(name, "/"), ".."):
+		return "", warden.Errorf(warden.CodeInvalid, "", "the path %q leads out of the volume", warden.Clip(name))
+	}
+	return path.Clean(name), nil
+}
+
+// openFolder opens a folder below parent, and follows no link.
+func openFolder(parent int, name string) (int, error) {
+	fd, err := unix.Openat2(parent, name,
+		&unix.OpenHow{Flags: unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS})
+	if errors.Is(err, unix.ELOOP) {
+		return fd, warden.Errorf(warden.CodeInvalid, "", "%q is or has a symbolic link, which could lead out of the volume",
+			warden.Clip(name))
+	}
+	return fd, err
+}
+
+// enter makes the folder with the clean path the last open one. It creates missing folders.
+func (u *unpacker) enter(dir string) (*folder, error) {
+	depth := len(u.open)
+	for depth > 1 && dir != u.open[depth-1].path && !strings.HasPrefix(dir, u.open[depth-1].path+"/") {
+		depth--
+	}
+	if err := u.leave(depth); err != nil {
+		return nil, err
+	}
+	for {
+		last := &u.open[len(u.open)-1]
+		if last.path == dir {
+			return last, nil
+		}
+		name, _, _ := strings.Cut(strings.TrimPrefix(dir, last.path+"/"), "/")
+		if err := unix.Mkdirat(last.fd, name, 0o755); err != nil && !errors.Is(err, unix.EEXIST) {
+			return nil, err
+		}
+		fd, err := openFolder(last.fd, name)
+		if err != nil {
+			return nil, err
+		}
+		u.open = append(u.open, folder{fd: fd, path: path.Join(last.path, name)})
+	}
+}
+
+// leave completes and closes open folders, until depth of them are left.
+func (u *unpacker) leave(depth int) (err error) {
+	for len(u.open) > depth && err == nil {
+		f := u.open[len(u.open)-1]
+		u.open = u.open[:len(u.open)-1]
+		if f.acl != "" {
+			err = unix.Fsetxattr(f.fd, defaultACL, []byte(f.acl), 0)
+		}
+		if f.times != nil && err == nil {
+			err = unix.UtimesNanoAt(f.fd, ".", f.times, 0)
+		}
+		unix.Close(f.fd)
+		err = warden.Wrap(fmt.Sprintf("completing the folder %q", warden.Clip(f.path)), err)
+	}
+	return err
+}
+
+// create creates the file of one entry.
+func (u *unpacker) create(ctx context.Context, h *tar.Header, content io.Reader) error {
+	if h.Typeflag == tar.TypeXGlobalHeader {
+		return nil
+	}
+	name, err := local(h.Name)
+	if err != nil {
+		return err
+	}
+	modified, err := unix.TimeToTimespec(h.ModTime)
+	if err != nil {
+		return err
+	}
+	times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, modified}
+	if h.Typeflag == tar.TypeDir {
+		f, err := u.enter(name)
+		if err != nil {
+			return err
+		}
+		f.times, f.acl = times, strings.Clone(h.PAXRecords[xattrPrefix+defaultACL])
+		return describe(f.fd, ".", h)
+	}
+	parent, err := u.enter(path.Dir(name))
+	if err != nil {
+		return err
+	}
+	base := path.Base(name)
+	if err = u.make(ctx, parent.fd, base, h, content); errors.Is(err, unix.EEXIST) {
+		if h.Typeflag == tar.TypeLink && path.Clean(h.Linkname) == name {
+			return nil
+		}
+		if err = unix.Unlinkat(parent.fd, base, 0); err == nil {
+			err = u.make(ctx, parent.fd, base, h, content)
+		}
+	}
+	if err != nil || h.Typeflag == tar.TypeLink {
+		return err
+	}
+	if err := describe(parent.fd, base, h); err != nil {
+		return err
+	}
+	return unix.UtimesNanoAt(parent.fd, base, times, unix.AT_SYMLINK_NOFOLLOW)
+}
+
+// make creates a file that is no folder. It fails with EEXIST if the name is taken.
+func (u *unpacker) make(ctx context.Context, parent int, name string, h *tar.Header, content io.Reader) error {
+	switch h.Typeflag {
+	case tar.TypeReg, tar.TypeGNUSparse:
+		fd, err := unix.Openat(parent, name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
+		if err != nil {
+			return err
+		}
+		f := os.NewFile(uintptr(fd), "the file")
+		return errors.Join(u.fill(ctx, f, h, content), f.Close())
+	case tar.TypeSymlink:
+		return unix.Symlinkat(h.Linkname, parent, name)
+	case tar.TypeFifo:
+		return unix.Mkfifoat(parent, name, 0o600)
+	case tar.TypeLink:
+		first, err := local(h.Linkname)
+		if err != nil {
+			return err
+		}
+		dir, err := openFolder(u.open[0].fd, path.Dir(first))
+		if err != nil {
+			return err
+		}
+		defer unix.Close(dir)
+		return unix.Linkat(dir, path.Base(first), parent, name, 0)
+	case tar.TypeChar, tar.TypeBlock:
+		return warden.Errorf(warden.CodeInvalid, "", "a volume takes no device nodes")
+	}
+	return warden.Errorf(warden.CodeInvalid, "", "the entry has the unknown type %q", h.Typeflag)
+}
+
+// fill writes the content of a regular file. archive/tar returns holes as zeros, so in a file that
+// had holes, each page of zeros becomes one.
+func (u *unpacker) fill(ctx context.Context, f *os.File, h *tar.Header, content io.Reader) error {
+	sparse := h.Typeflag == tar.TypeGNUSparse || h.PAXRecords["GNU.sparse.major"] != "" || h.PAXRecords["GNU.sparse.numblocks"] != ""
+	if sparse {
+		if err := f.Truncate(h.Size); err != nil {
+			return err
+		}
+	}
+	for at := int64(0); at < h.Size && ctx.Err() == nil; {
+		data := u.buffer[:min(h.Size-at, bufferBytes)]
+		if _, err := io.ReadFull(content, data); err != nil {
+			return damaged(err)
+		}
+		for len(data) > 0 {
+			n, hole := len(data), false
+			if sparse {
+				n, hole = run(data)
+			}
+			if !hole {
+				if _, err := f.WriteAt(data[:n], at); err != nil {
+					return err
+				}
+			}
+			data, at = data[n:], at+int64(n)
+		}
+	}
+	return ctx.Err()
+}
+
+// run returns the length of the first pages of data, which are either all zero or all not.
+func run(data []byte) (n int, zero bool) {
+	for page := range slices.Chunk(data, pageBytes) {
+		is := bytes.Equal(page, zeros[:len(page)])
+		if n > 0 && is != zero {
+			break
+		}
+		n, zero = n+len(page), is
+	}
+	return n, zero
+}
+
+// describe sets the owner, the mode and the extended attributes of a file, in this order, because a
+// new owner clears set-uid bits and capabilities.
+func describe(parent int, name string, h *tar.Header) error {
+	if min(h.Uid, h.Gid) < 0 || int64(max(h.Uid, h.Gid)) >= math.MaxUint32 {
+		return warden.Errorf(warden.CodeInvalid, "", "the owner %d:%d is out of range", h.Uid, h.Gid)
+	}
+	err := unix.Fchownat(parent, name, h.Uid, h.Gid, unix.AT_SYMLINK_NOFOLLOW)
+	if err == nil && h.Typeflag != tar.TypeSymlink {
+		err = unix.Fchmodat(parent, name, uint32(h.Mode&0o7777), 0)
+	}
+	if err != nil {
+		return err
+	}
+	for _, key := range slices.Sorted(maps.Keys(h.PAXRecords)) {
+		attribute, is := strings.CutPrefix(key, xattrPrefix)
+		if attribute = unescapeXattr.Replace(attribute); is && kept(attribute) && attribute != defaultACL {
+			if err := unix.Lsetxattr(pathOf(parent)+"/"+name, attribute, []byte(h.PAXRecords[key]), 0); err != nil {
+				return fmt.Errorf("setting the attribute %q: %w", warden.Clip(attribute), err)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,138 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+
+	"warden"
+	"warden/api"
+	"warden/taskspec"
+)
+
+// This file applies the steps of a volume's backup, restore or move. No task gets a volume that has
+// a hold. A move takes effect in one step, and only while both volumes still have the hold, so no
+// task has changed the data since it was copied.
+
+func errHeld(code warden.Code, v *api.Volume) error {
+	return warden.Errorf(code, "", "%s", v.GetHold().Text(v.GetName()))
+}
+
+func holdVolume(x *tx, h *api.HoldVolume) error {
+	id := VolumeID(h.GetNodeId(), h.GetName())
+	old := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, id))
+	if h.GetStep() == api.HoldVolume_TAKE {
+		return takeHold(x, old, h)
+	}
+	if !hasHold(old, h) {
+		if h.GetStep() == api.HoldVolume_RELEASE {
+			return nil
+		}
+		return warden.Errorf(warden.CodeConflict, "", "the managers have given up waiting, or the node of volume %s was removed",
+			warden.Clip(h.GetName()))
+	}
+	next := api.Shallow(old)
+	next.Hold = nil
+	var err error
+	switch step := h.GetStep(); {
+	case step == api.HoldVolume_RENEW:
+		next.Hold = api.Shallow(old.Hold)
+		next.Hold.Renewals++
+		x.mark(api.Kind_KIND_VOLUME, next)
+		return nil
+	case step == api.HoldVolume_RELEASE && old.Hold.Incoming:
+		x.remove(api.Kind_KIND_VOLUME, old)
+		return nil
+	case step == api.HoldVolume_RELEASE:
+	case step != api.HoldVolume_FINISH:
+		err = errUnknownOperation
+	case x.node(old.NodeId).GetZone() != old.Zone:
+		err = warden.Errorf(warden.CodeWrongZone, "", "the node has left zone %s", old.Zone)
+	case h.GetFromNodeId() != "":
+		err = moveVolume(x, next, h)
+	case !KeepsVolume(first[*api.Service](x.txn, api.Kind_KIND_SERVICE, byName, old.ServiceName), old, x.version()):
+		// Restored data ends a loss in the same way as a confirmed claim.
+		next.ServiceName, next.Slot = h.GetOwner().GetServiceName(), h.GetOwner().GetSlot()
+		if err = confirmVolume(x, x.node(old.NodeId), next); next.ServiceName == "" {
+			next.ServiceName, next.Slot = old.ServiceName, old.Slot
+		}
+	}
+	if err == nil {
+		x.store(api.Kind_KIND_VOLUME, old, next)
+	}
+	return err
+}
+
+func hasHold(v *api.Volume, h *api.HoldVolume) bool {
+	return v.GetHold() != nil && v.Hold.Id == h.GetHold().GetId()
+}
+
+// takeHold gives the hold to old, or to a new record if old is nil.
+func takeHold(x *tx, old *api.Volume, h *api.HoldVolume) error {
+	hold := &api.VolumeHold{Id: h.GetHold().GetId(), Purpose: warden.Clip(h.GetHold().GetPurpose()), By: warden.Clip(h.GetHold().GetBy())}
+	next := &api.Volume{Id: VolumeID(h.GetNodeId(), h.GetName()), NodeId: h.GetNodeId(), Name: h.GetName()}
+	switch err := checkID("the hold's ID", hold.Id); {
+	case err != nil:
+		return err
+	case old.GetHold() != nil:
+		return errHeld(warden.CodeInUse, old)
+	case old.GetRemoving():
+		return warden.Errorf(warden.CodeInUse, "", "volume %s is being removed", old.Name)
+	case (old == nil) != h.GetHold().GetIncoming():
+		return warden.Errorf(warden.CodeConflict, "", "volume %s was created or removed just now", warden.Clip(h.GetName()))
+	case old != nil:
+		next = api.Shallow(old)
+		next.Hold = hold
+		x.store(api.Kind_KIND_VOLUME, old, next)
+		return nil
+	}
+	node := x.node(next.NodeId)
+	if node == nil || x.find(api.Kind_KIND_TOMBSTONE, next.NodeId) != nil {
+		return warden.Errorf(warden.CodeNotFound, "", "there is no node %s", warden.Clip(next.NodeId))
+	}
+	if err := cmp.Or(taskspec.CheckVolumeName(next.Name), x.room(api.Kind_KIND_VOLUME, warden.VolumesMax)); err != nil {
+		return err
+	}
+	next.Zone, next.Hold, hold.Incoming = node.Zone, hold, true
+	x.store(api.Kind_KIND_VOLUME, nil, next)
+	return nil
+}
+
+// moveVolume makes to the successor of the volume on the node that h names.
+func moveVolume(x *tx, to *api.Volume, h *api.HoldVolume) error {
+	from := as[*api.Volume](x.find(api.Kind_KIND_VOLUME, VolumeID(h.GetFromNodeId(), to.Name)))
+	if !hasHold(from, h) || from.Hold.Incoming || from.Zone != to.Zone || from.Id == to.Id {
+		return warden.Errorf(warden.CodeConflict, "", "volume %s is no longer held on the node that had the data", to.Name)
+	}
+	if err := inUse(volumeUsers(x, from.Id)); err != nil {
+		return err
+	}
+	to.Labels, to.ServiceName, to.Slot, to.Fresh, to.Confirmed = from.Labels, from.ServiceName, from.Slot, from.Fresh, from.Confirmed
+	for _, t := range slotsOn(x.txn, x.node(from.NodeId), x.version())[to.Name] {
+		if !to.Shares(t.ServiceName, t.Slot) {
+			to.Sharers = append(to.Sharers, &api.VolumeSlot{ServiceName: t.ServiceName, Slot: t.Slot})
+		}
+	}
+	slices.SortFunc(to.Sharers, func(a, b *api.VolumeSlot) int {
+		return cmp.Or(cmp.Compare(a.ServiceName, b.ServiceName), cmp.Compare(a.Slot, b.Slot))
+	})
+	// A slot that has got its data back, and has not run since, follows the data too.
+	for _, s := range slices.Collect(every[*api.Service](x.txn, api.Kind_KIND_SERVICE)) {
+		for _, l := range s.LostVolumes {
+			if l.Name == to.Name && l.NodeId == from.NodeId && l.ReplacedOn == "" {
+				loss := api.Shallow(l)
+				loss.NodeId = to.NodeId
+				setLoss(x, &api.Task{ServiceId: s.Id, ServiceName: s.Spec.GetName(), Slot: l.Slot}, l.Name, loss)
+			}
+		}
+	}
+	x.store(api.Kind_KIND_VOLUME, from,
+		&api.Volume{Id: from.Id, Name: from.Name, NodeId: from.NodeId, Zone: from.Zone, Labels: from.Labels, Removing: true,
+			MovedTo: to.NodeId})
+	return nil
+}
+
+// VolumeSlots returns, by the name of each of the node's volumes, one task for each slot that uses
+// the volume or would return to it. The tasks are not stored.
+func (v *View) VolumeSlots(node *api.Node) map[string][]*api.Task {
+	return slotsOn(v.txn(), node, v.ApplyVersion())
+}
