@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"warden"
@@ -52,9 +53,11 @@ func readLogs(ctx context.Context, dir string, o executor.LogOptions, ended <-ch
 	if !o.Follow {
 		return nil
 	}
-	tick := time.NewTicker(followPeriod)
+	tick := time.NewTimer(followPeriod)
 	defer tick.Stop()
 	for {
+		// All followers poll at the same moments, so that the daemon wakes once for all of them.
+		tick.Reset(followPeriod - time.Duration(time.Now().UnixNano())%followPeriod)
 		over := false
 		select {
 		case <-ctx.Done():
@@ -229,13 +232,17 @@ func (r *logReader) drain(f func(executor.Line) error) error {
 	}
 }
 
+// logChunks holds the buffers of read. A node that forwards logs polls each of them all the time.
+var logChunks = sync.Pool{New: func() any { return new([64 << 10]byte) }}
+
 func (r *logReader) read(file *os.File, f func(executor.Line) error) error {
-	chunk := make([]byte, 64<<10)
+	chunk := logChunks.Get().(*[64 << 10]byte)
+	defer logChunks.Put(chunk)
 	for {
 		if err := r.ctx.Err(); err != nil {
 			return err
 		}
-		n, err := file.Read(chunk)
+		n, err := file.Read(chunk[:])
 		r.held = append(r.held, chunk[:n]...)
 		for {
 			text, rest, whole := bytes.Cut(r.held, []byte("\n"))
