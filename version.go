@@ -182,4 +182,6 @@ const (
 	AudiencesVersion = 13
 	// VolumeTransferVersion adds the backup, the restore and the move of a volume.
 	VolumeTransferVersion = 13
+	// CountsVersion counts the restarts and the memory kills of each service.
+	CountsVersion = 13
 )

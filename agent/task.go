@@ -430,6 +430,7 @@ func (t *task) setExit(state api.TaskState, message, problem string, exit execut
 	if state == api.TaskState_TASK_RUNNING {
 		t.status.Silent = t.listening.GetSilent()
 	}
+	t.status.OutOfMemory = exit.OutOfMemory && state == api.TaskState_TASK_FAILED
 	t.a.tell(t)
 	if state.Ended() {
 		t.a.wake()

@@ -844,6 +844,9 @@ type BrowseRequest struct {
 	Claims bool `protobuf:"varint,20,opt,name=claims,proto3" json:"claims,omitempty"`
 	// If true, the lines of a list of volumes have dependents.
 	Dependents bool `protobuf:"varint,21,opt,name=dependents,proto3" json:"dependents,omitempty"`
+	// If true, the lines of a list of services have readiness instead of rollout, which costs more.
+	// BrowseReply.outdated then means nothing.
+	Readiness bool `protobuf:"varint,55,opt,name=readiness,proto3" json:"readiness,omitempty"`
 	// Why the client looks the reference up.
 	Purpose       *Purpose `protobuf:"bytes,30,opt,name=purpose,proto3" json:"purpose,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -946,6 +949,13 @@ func (x *BrowseRequest) GetClaims() bool {
 func (x *BrowseRequest) GetDependents() bool {
 	if x != nil {
 		return x.Dependents
+	}
+	return false
+}
+
+func (x *BrowseRequest) GetReadiness() bool {
+	if x != nil {
+		return x.Readiness
 	}
 	return false
 }
@@ -1117,7 +1127,9 @@ type Line struct {
 	// For volumes, true if the volume has no record, and its node only claims to have it.
 	Claimed bool `protobuf:"varint,20,opt,name=claimed,proto3" json:"claimed,omitempty"`
 	// For volumes, the names of the services that lose their data if the node is removed.
-	Dependents    []string `protobuf:"bytes,21,rep,name=dependents,proto3" json:"dependents,omitempty"`
+	Dependents []string `protobuf:"bytes,21,rep,name=dependents,proto3" json:"dependents,omitempty"`
+	// Set for services if the request asks for it. Older managers never set it.
+	Readiness     *Readiness `protobuf:"bytes,55,opt,name=readiness,proto3" json:"readiness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1218,6 +1230,13 @@ func (x *Line) GetClaimed() bool {
 func (x *Line) GetDependents() []string {
 	if x != nil {
 		return x.Dependents
+	}
+	return nil
+}
+
+func (x *Line) GetReadiness() *Readiness {
+	if x != nil {
+		return x.Readiness
 	}
 	return nil
 }
@@ -7549,7 +7568,7 @@ var File_control_proto protoreflect.FileDescriptor
 const file_control_proto_rawDesc = "" +
 	"\n" +
 	"\rcontrol.proto\x12\twarden.v1\x1a\x10call_rules.proto\x1a\robjects.proto\x1a\frounds.proto\x1a\x12audit_export.proto\x1a\x12audit_search.proto\x1a\fbackup.proto\x1a\n" +
-	"exec.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
+	"exec.proto\x1a\x15volume_transfer.proto\x1a\vguard.proto\x1a\vusage.proto\x1a\x0eidentity.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\x0eoperator.proto\x1a\n" +
 	"node.proto\"\xc7\x01\n" +
 	"\vListRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x1e\n" +
@@ -7601,7 +7620,7 @@ const file_control_proto_rawDesc = "" +
 	"\bservices\x18\x06 \x03(\tR\bservices\x12\x14\n" +
 	"\x05tasks\x18\a \x01(\rR\x05tasks\x12\x1d\n" +
 	"\n" +
-	"down_nodes\x18\b \x03(\tR\tdownNodes\"\xdf\x02\n" +
+	"down_nodes\x18\b \x03(\tR\tdownNodes\"\xfd\x02\n" +
 	"\rBrowseRequest\x12#\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0f.warden.v1.KindR\x04kind\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12+\n" +
@@ -7614,7 +7633,8 @@ const file_control_proto_rawDesc = "" +
 	"\x06claims\x18\x14 \x01(\bR\x06claims\x12\x1e\n" +
 	"\n" +
 	"dependents\x18\x15 \x01(\bR\n" +
-	"dependents\x12,\n" +
+	"dependents\x12\x1c\n" +
+	"\treadiness\x187 \x01(\bR\treadiness\x12,\n" +
 	"\apurpose\x18\x1e \x01(\v2\x12.warden.v1.PurposeR\apurpose\"2\n" +
 	"\x06Filter\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
@@ -7624,7 +7644,7 @@ const file_control_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
 	"\boutdated\x18\x03 \x01(\bR\boutdated\x12\x1a\n" +
 	"\bwarnings\x18) \x03(\tR\bwarnings\x12\x14\n" +
-	"\x05whole\x18\x04 \x01(\bR\x05whole\"\x82\x03\n" +
+	"\x05whole\x18\x04 \x01(\bR\x05whole\"\xb6\x03\n" +
 	"\x04Line\x12)\n" +
 	"\x06object\x18\x01 \x01(\v2\x11.warden.v1.ObjectR\x06object\x12(\n" +
 	"\x04node\x18\x02 \x01(\v2\x14.warden.v1.NodeStateR\x04node\x12,\n" +
@@ -7637,7 +7657,8 @@ const file_control_proto_rawDesc = "" +
 	"\aclaimed\x18\x14 \x01(\bR\aclaimed\x12\x1e\n" +
 	"\n" +
 	"dependents\x18\x15 \x03(\tR\n" +
-	"dependentsB\n" +
+	"dependents\x122\n" +
+	"\treadiness\x187 \x01(\v2\x14.warden.v1.ReadinessR\treadinessB\n" +
 	"\n" +
 	"\b_current\"g\n" +
 	"\aRollout\x12\x14\n" +
@@ -8454,67 +8475,68 @@ var file_control_proto_goTypes = []any{
 	(Kind)(0),                         // 93: warden.v1.Kind
 	(*Object)(nil),                    // 94: warden.v1.Object
 	(*Renewal)(nil),                   // 95: warden.v1.Renewal
-	(*KeyProtection)(nil),             // 96: warden.v1.KeyProtection
-	(*IdentityState)(nil),             // 97: warden.v1.IdentityState
-	(*KeyShares)(nil),                 // 98: warden.v1.KeyShares
-	(PlacementStrategy)(0),            // 99: warden.v1.PlacementStrategy
-	(RootPlace)(0),                    // 100: warden.v1.RootPlace
-	(OnDeadline)(0),                   // 101: warden.v1.OnDeadline
-	(*RootChain)(nil),                 // 102: warden.v1.RootChain
-	(Role)(0),                         // 103: warden.v1.Role
-	(Availability)(0),                 // 104: warden.v1.Availability
-	(*Exposure)(nil),                  // 105: warden.v1.Exposure
-	(*HostPort)(nil),                  // 106: warden.v1.HostPort
-	(*TaskPolicy)(nil),                // 107: warden.v1.TaskPolicy
-	(Confinement)(0),                  // 108: warden.v1.Confinement
-	(*NetworkFinding)(nil),            // 109: warden.v1.NetworkFinding
-	(*ServiceSpec)(nil),               // 110: warden.v1.ServiceSpec
-	(*SecretRecipe)(nil),              // 111: warden.v1.SecretRecipe
-	(*RoundOptions)(nil),              // 112: warden.v1.RoundOptions
-	(*ResumeRequest)(nil),             // 113: warden.v1.ResumeRequest
-	(*ApproveKeyRequest)(nil),         // 114: warden.v1.ApproveKeyRequest
-	(*VolumeTransferRequest)(nil),     // 115: warden.v1.VolumeTransferRequest
-	(*RestoreVolumeInput)(nil),        // 116: warden.v1.RestoreVolumeInput
-	(*UsageRequest)(nil),              // 117: warden.v1.UsageRequest
-	(*ExecInput)(nil),                 // 118: warden.v1.ExecInput
-	(*SignalRequest)(nil),             // 119: warden.v1.SignalRequest
-	(*InviteOperatorRequest)(nil),     // 120: warden.v1.InviteOperatorRequest
-	(*UpdateOperatorRequest)(nil),     // 121: warden.v1.UpdateOperatorRequest
-	(*WhoAmIRequest)(nil),             // 122: warden.v1.WhoAmIRequest
-	(*RenewKeyRequest)(nil),           // 123: warden.v1.RenewKeyRequest
-	(*CreateOperatorRequest)(nil),     // 124: warden.v1.CreateOperatorRequest
-	(*ExportKeyRequest)(nil),          // 125: warden.v1.ExportKeyRequest
-	(*SearchAuditRequest)(nil),        // 126: warden.v1.SearchAuditRequest
-	(*ExportAuditRequest)(nil),        // 127: warden.v1.ExportAuditRequest
-	(*CheckAuditRequest)(nil),         // 128: warden.v1.CheckAuditRequest
-	(*AddBackupRecipientRequest)(nil), // 129: warden.v1.AddBackupRecipientRequest
-	(*BackupInput)(nil),               // 130: warden.v1.BackupInput
-	(*IdentityStatusRequest)(nil),     // 131: warden.v1.IdentityStatusRequest
-	(*RotateIdentityRequest)(nil),     // 132: warden.v1.RotateIdentityRequest
-	(*IssueIdentityRequest)(nil),      // 133: warden.v1.IssueIdentityRequest
-	(*PushCharterRequest)(nil),        // 134: warden.v1.PushCharterRequest
-	(*ReadCharterRequest)(nil),        // 135: warden.v1.ReadCharterRequest
-	(*VerifyZoneRequest)(nil),         // 136: warden.v1.VerifyZoneRequest
-	(*ResumeReply)(nil),               // 137: warden.v1.ResumeReply
-	(*ImagesReply)(nil),               // 138: warden.v1.ImagesReply
-	(*TransferOutput)(nil),            // 139: warden.v1.TransferOutput
-	(*LogChunk)(nil),                  // 140: warden.v1.LogChunk
-	(*NodeUsage)(nil),                 // 141: warden.v1.NodeUsage
-	(*ExecOutput)(nil),                // 142: warden.v1.ExecOutput
-	(*SignalReply)(nil),               // 143: warden.v1.SignalReply
-	(*InviteOperatorReply)(nil),       // 144: warden.v1.InviteOperatorReply
-	(*WhoAmIReply)(nil),               // 145: warden.v1.WhoAmIReply
-	(*RenewKeyReply)(nil),             // 146: warden.v1.RenewKeyReply
-	(*ExportKeyReply)(nil),            // 147: warden.v1.ExportKeyReply
-	(*SearchAuditReply)(nil),          // 148: warden.v1.SearchAuditReply
-	(*AuditLines)(nil),                // 149: warden.v1.AuditLines
-	(*CheckAuditReply)(nil),           // 150: warden.v1.CheckAuditReply
-	(*BackupOutput)(nil),              // 151: warden.v1.BackupOutput
-	(*IdentityStatusReply)(nil),       // 152: warden.v1.IdentityStatusReply
-	(*IssueIdentityReply)(nil),        // 153: warden.v1.IssueIdentityReply
-	(*CharterProgress)(nil),           // 154: warden.v1.CharterProgress
-	(*ReadCharterReply)(nil),          // 155: warden.v1.ReadCharterReply
-	(*VerifyZoneReply)(nil),           // 156: warden.v1.VerifyZoneReply
+	(*Readiness)(nil),                 // 96: warden.v1.Readiness
+	(*KeyProtection)(nil),             // 97: warden.v1.KeyProtection
+	(*IdentityState)(nil),             // 98: warden.v1.IdentityState
+	(*KeyShares)(nil),                 // 99: warden.v1.KeyShares
+	(PlacementStrategy)(0),            // 100: warden.v1.PlacementStrategy
+	(RootPlace)(0),                    // 101: warden.v1.RootPlace
+	(OnDeadline)(0),                   // 102: warden.v1.OnDeadline
+	(*RootChain)(nil),                 // 103: warden.v1.RootChain
+	(Role)(0),                         // 104: warden.v1.Role
+	(Availability)(0),                 // 105: warden.v1.Availability
+	(*Exposure)(nil),                  // 106: warden.v1.Exposure
+	(*HostPort)(nil),                  // 107: warden.v1.HostPort
+	(*TaskPolicy)(nil),                // 108: warden.v1.TaskPolicy
+	(Confinement)(0),                  // 109: warden.v1.Confinement
+	(*NetworkFinding)(nil),            // 110: warden.v1.NetworkFinding
+	(*ServiceSpec)(nil),               // 111: warden.v1.ServiceSpec
+	(*SecretRecipe)(nil),              // 112: warden.v1.SecretRecipe
+	(*RoundOptions)(nil),              // 113: warden.v1.RoundOptions
+	(*ResumeRequest)(nil),             // 114: warden.v1.ResumeRequest
+	(*ApproveKeyRequest)(nil),         // 115: warden.v1.ApproveKeyRequest
+	(*VolumeTransferRequest)(nil),     // 116: warden.v1.VolumeTransferRequest
+	(*RestoreVolumeInput)(nil),        // 117: warden.v1.RestoreVolumeInput
+	(*UsageRequest)(nil),              // 118: warden.v1.UsageRequest
+	(*ExecInput)(nil),                 // 119: warden.v1.ExecInput
+	(*SignalRequest)(nil),             // 120: warden.v1.SignalRequest
+	(*InviteOperatorRequest)(nil),     // 121: warden.v1.InviteOperatorRequest
+	(*UpdateOperatorRequest)(nil),     // 122: warden.v1.UpdateOperatorRequest
+	(*WhoAmIRequest)(nil),             // 123: warden.v1.WhoAmIRequest
+	(*RenewKeyRequest)(nil),           // 124: warden.v1.RenewKeyRequest
+	(*CreateOperatorRequest)(nil),     // 125: warden.v1.CreateOperatorRequest
+	(*ExportKeyRequest)(nil),          // 126: warden.v1.ExportKeyRequest
+	(*SearchAuditRequest)(nil),        // 127: warden.v1.SearchAuditRequest
+	(*ExportAuditRequest)(nil),        // 128: warden.v1.ExportAuditRequest
+	(*CheckAuditRequest)(nil),         // 129: warden.v1.CheckAuditRequest
+	(*AddBackupRecipientRequest)(nil), // 130: warden.v1.AddBackupRecipientRequest
+	(*BackupInput)(nil),               // 131: warden.v1.BackupInput
+	(*IdentityStatusRequest)(nil),     // 132: warden.v1.IdentityStatusRequest
+	(*RotateIdentityRequest)(nil),     // 133: warden.v1.RotateIdentityRequest
+	(*IssueIdentityRequest)(nil),      // 134: warden.v1.IssueIdentityRequest
+	(*PushCharterRequest)(nil),        // 135: warden.v1.PushCharterRequest
+	(*ReadCharterRequest)(nil),        // 136: warden.v1.ReadCharterRequest
+	(*VerifyZoneRequest)(nil),         // 137: warden.v1.VerifyZoneRequest
+	(*ResumeReply)(nil),               // 138: warden.v1.ResumeReply
+	(*ImagesReply)(nil),               // 139: warden.v1.ImagesReply
+	(*TransferOutput)(nil),            // 140: warden.v1.TransferOutput
+	(*LogChunk)(nil),                  // 141: warden.v1.LogChunk
+	(*NodeUsage)(nil),                 // 142: warden.v1.NodeUsage
+	(*ExecOutput)(nil),                // 143: warden.v1.ExecOutput
+	(*SignalReply)(nil),               // 144: warden.v1.SignalReply
+	(*InviteOperatorReply)(nil),       // 145: warden.v1.InviteOperatorReply
+	(*WhoAmIReply)(nil),               // 146: warden.v1.WhoAmIReply
+	(*RenewKeyReply)(nil),             // 147: warden.v1.RenewKeyReply
+	(*ExportKeyReply)(nil),            // 148: warden.v1.ExportKeyReply
+	(*SearchAuditReply)(nil),          // 149: warden.v1.SearchAuditReply
+	(*AuditLines)(nil),                // 150: warden.v1.AuditLines
+	(*CheckAuditReply)(nil),           // 151: warden.v1.CheckAuditReply
+	(*BackupOutput)(nil),              // 152: warden.v1.BackupOutput
+	(*IdentityStatusReply)(nil),       // 153: warden.v1.IdentityStatusReply
+	(*IssueIdentityReply)(nil),        // 154: warden.v1.IssueIdentityReply
+	(*CharterProgress)(nil),           // 155: warden.v1.CharterProgress
+	(*ReadCharterReply)(nil),          // 156: warden.v1.ReadCharterReply
+	(*VerifyZoneReply)(nil),           // 157: warden.v1.VerifyZoneReply
 }
 var file_control_proto_depIdxs = []int32{
 	93,  // 0: warden.v1.ListRequest.kind:type_name -> warden.v1.Kind
@@ -8533,241 +8555,242 @@ var file_control_proto_depIdxs = []int32{
 	16,  // 13: warden.v1.Line.rollout:type_name -> warden.v1.Rollout
 	17,  // 14: warden.v1.Line.users:type_name -> warden.v1.SecretUsers
 	95,  // 15: warden.v1.Line.renewal:type_name -> warden.v1.Renewal
-	0,   // 16: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
-	96,  // 17: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
-	2,   // 18: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
-	97,  // 19: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
-	1,   // 20: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
-	98,  // 21: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	99,  // 22: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
-	98,  // 23: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
-	100, // 24: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
-	101, // 25: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
-	102, // 26: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
-	103, // 27: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
-	104, // 28: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
-	86,  // 29: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
-	103, // 30: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
-	103, // 31: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
-	105, // 32: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
-	35,  // 33: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
-	106, // 34: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
-	107, // 35: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
-	106, // 36: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
-	106, // 37: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
-	108, // 38: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
-	87,  // 39: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
-	88,  // 40: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
-	41,  // 41: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
-	41,  // 42: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
-	109, // 43: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
-	110, // 44: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	110, // 45: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
-	110, // 46: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
-	50,  // 47: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
-	52,  // 48: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
-	38,  // 49: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
-	56,  // 50: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
-	56,  // 51: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
-	58,  // 52: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
-	58,  // 53: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
-	42,  // 54: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
-	43,  // 55: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
-	20,  // 56: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
-	54,  // 57: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
-	3,   // 58: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
-	55,  // 59: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
-	89,  // 60: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
-	111, // 61: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	111, // 62: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
-	112, // 63: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
-	90,  // 64: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
-	59,  // 65: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
-	91,  // 66: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
-	65,  // 67: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
-	18,  // 68: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
-	67,  // 69: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
-	73,  // 70: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
-	74,  // 71: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
-	76,  // 72: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
-	77,  // 73: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
-	69,  // 74: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
-	71,  // 75: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
-	70,  // 76: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
-	71,  // 77: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
-	68,  // 78: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
-	68,  // 79: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
-	75,  // 80: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
-	68,  // 81: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
-	68,  // 82: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
-	68,  // 83: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
-	69,  // 84: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
-	72,  // 85: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
-	78,  // 86: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
-	80,  // 87: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
-	92,  // 88: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
-	93,  // 89: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
-	93,  // 90: warden.v1.Event.kind:type_name -> warden.v1.Kind
-	83,  // 91: warden.v1.Event.changes:type_name -> warden.v1.EventChange
-	4,   // 92: warden.v1.Control.List:input_type -> warden.v1.ListRequest
-	12,  // 93: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
-	21,  // 94: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
-	22,  // 95: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
-	23,  // 96: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
-	24,  // 97: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
-	25,  // 98: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
-	26,  // 99: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
-	27,  // 100: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
-	28,  // 101: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
-	113, // 102: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
-	30,  // 103: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
-	20,  // 104: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
-	32,  // 105: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
-	20,  // 106: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
-	114, // 107: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
-	33,  // 108: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
-	36,  // 109: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
-	37,  // 110: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
-	20,  // 111: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
-	38,  // 112: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
-	20,  // 113: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
-	39,  // 114: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
-	42,  // 115: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
-	43,  // 116: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
-	44,  // 117: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
-	20,  // 118: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
-	20,  // 119: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
-	20,  // 120: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
-	46,  // 121: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
-	48,  // 122: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
-	51,  // 123: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
-	45,  // 124: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
-	56,  // 125: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
-	58,  // 126: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
-	20,  // 127: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
-	57,  // 128: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
-	56,  // 129: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
-	58,  // 130: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
-	20,  // 131: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
-	60,  // 132: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
-	60,  // 133: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
-	62,  // 134: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
-	20,  // 135: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
-	63,  // 136: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
-	115, // 137: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
-	116, // 138: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
-	115, // 139: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
-	64,  // 140: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
-	84,  // 141: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
-	79,  // 142: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
-	117, // 143: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
-	118, // 144: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
-	118, // 145: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
-	119, // 146: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
-	20,  // 147: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
-	81,  // 148: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
-	120, // 149: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
-	121, // 150: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
-	20,  // 151: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
-	122, // 152: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
-	123, // 153: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
-	124, // 154: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
-	125, // 155: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
-	126, // 156: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
-	127, // 157: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
-	128, // 158: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
-	6,   // 159: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
-	129, // 160: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
-	20,  // 161: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
-	130, // 162: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
-	131, // 163: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
-	132, // 164: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
-	133, // 165: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
-	134, // 166: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
-	135, // 167: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
-	136, // 168: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
-	8,   // 169: warden.v1.Control.List:output_type -> warden.v1.ListReply
-	14,  // 170: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
-	19,  // 171: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
-	19,  // 172: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
-	19,  // 173: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
-	19,  // 174: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 175: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
-	19,  // 176: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
-	19,  // 177: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
-	29,  // 178: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
-	137, // 179: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
-	31,  // 180: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
-	19,  // 181: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
-	19,  // 182: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
-	19,  // 183: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
-	19,  // 184: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
-	34,  // 185: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
-	19,  // 186: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
-	19,  // 187: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
-	19,  // 188: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
-	19,  // 189: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
-	19,  // 190: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
-	40,  // 191: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
-	19,  // 192: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
-	19,  // 193: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
-	19,  // 194: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
-	19,  // 195: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
-	19,  // 196: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
-	19,  // 197: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
-	47,  // 198: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
-	49,  // 199: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
-	53,  // 200: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
-	138, // 201: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
-	19,  // 202: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
-	59,  // 203: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
-	19,  // 204: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
-	19,  // 205: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
-	19,  // 206: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
-	59,  // 207: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
-	19,  // 208: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
-	61,  // 209: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
-	61,  // 210: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
-	19,  // 211: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
-	19,  // 212: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
-	19,  // 213: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
-	139, // 214: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
-	139, // 215: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
-	139, // 216: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
-	66,  // 217: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
-	85,  // 218: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
-	140, // 219: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
-	141, // 220: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
-	142, // 221: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
-	142, // 222: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
-	143, // 223: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
-	19,  // 224: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
-	82,  // 225: warden.v1.Control.Events:output_type -> warden.v1.Event
-	144, // 226: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
-	19,  // 227: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
-	19,  // 228: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
-	145, // 229: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
-	146, // 230: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
-	19,  // 231: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
-	147, // 232: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
-	148, // 233: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
-	149, // 234: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
-	150, // 235: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
-	7,   // 236: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
-	19,  // 237: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
-	19,  // 238: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
-	151, // 239: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
-	152, // 240: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
-	19,  // 241: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
-	153, // 242: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
-	154, // 243: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
-	155, // 244: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
-	156, // 245: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
-	169, // [169:246] is the sub-list for method output_type
-	92,  // [92:169] is the sub-list for method input_type
-	92,  // [92:92] is the sub-list for extension type_name
-	92,  // [92:92] is the sub-list for extension extendee
-	0,   // [0:92] is the sub-list for field type_name
+	96,  // 16: warden.v1.Line.readiness:type_name -> warden.v1.Readiness
+	0,   // 17: warden.v1.NodeState.liveness:type_name -> warden.v1.Liveness
+	97,  // 18: warden.v1.NodeState.protection:type_name -> warden.v1.KeyProtection
+	2,   // 19: warden.v1.NodeState.zone_step:type_name -> warden.v1.ZoneStep
+	98,  // 20: warden.v1.NodeState.identity:type_name -> warden.v1.IdentityState
+	1,   // 21: warden.v1.NodeState.absence:type_name -> warden.v1.Absence
+	99,  // 22: warden.v1.UpdateClusterRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	100, // 23: warden.v1.UpdateClusterRequest.placement_strategy:type_name -> warden.v1.PlacementStrategy
+	99,  // 24: warden.v1.RotateUnlockKeyRequest.unlock_shares:type_name -> warden.v1.KeyShares
+	101, // 25: warden.v1.RotateCARequest.place:type_name -> warden.v1.RootPlace
+	102, // 26: warden.v1.RotateCARequest.on_deadline:type_name -> warden.v1.OnDeadline
+	103, // 27: warden.v1.RotateCARequest.root_chain:type_name -> warden.v1.RootChain
+	104, // 28: warden.v1.CreateTokenRequest.role:type_name -> warden.v1.Role
+	105, // 29: warden.v1.UpdateNodeRequest.availability:type_name -> warden.v1.Availability
+	86,  // 30: warden.v1.UpdateNodeRequest.labels_add:type_name -> warden.v1.UpdateNodeRequest.LabelsAddEntry
+	104, // 31: warden.v1.UpdateNodeRequest.role:type_name -> warden.v1.Role
+	104, // 32: warden.v1.RemoveNodeReply.role:type_name -> warden.v1.Role
+	106, // 33: warden.v1.RemoveNodeReply.exposures:type_name -> warden.v1.Exposure
+	35,  // 34: warden.v1.RemoveNodeReply.credentials:type_name -> warden.v1.HostCredential
+	107, // 35: warden.v1.CreateZoneRequest.host_ports:type_name -> warden.v1.HostPort
+	108, // 36: warden.v1.CreateZoneRequest.task_policy:type_name -> warden.v1.TaskPolicy
+	107, // 37: warden.v1.UpdateZoneRequest.host_ports_remove:type_name -> warden.v1.HostPort
+	107, // 38: warden.v1.UpdateZoneRequest.host_ports_add:type_name -> warden.v1.HostPort
+	109, // 39: warden.v1.UpdateZoneRequest.confinement:type_name -> warden.v1.Confinement
+	87,  // 40: warden.v1.CreateNetworkRequest.labels:type_name -> warden.v1.CreateNetworkRequest.LabelsEntry
+	88,  // 41: warden.v1.CreateNetworkRequest.options:type_name -> warden.v1.CreateNetworkRequest.OptionsEntry
+	41,  // 42: warden.v1.DiagnoseNetworkReply.findings:type_name -> warden.v1.NodeFinding
+	41,  // 43: warden.v1.DiagnoseNetworkReply.notes:type_name -> warden.v1.NodeFinding
+	110, // 44: warden.v1.NodeFinding.finding:type_name -> warden.v1.NetworkFinding
+	111, // 45: warden.v1.CreateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	111, // 46: warden.v1.UpdateServiceRequest.spec:type_name -> warden.v1.ServiceSpec
+	111, // 47: warden.v1.ExplainPlacementRequest.spec:type_name -> warden.v1.ServiceSpec
+	50,  // 48: warden.v1.ExplainPlacementReply.nodes:type_name -> warden.v1.NodeVerdict
+	52,  // 49: warden.v1.CheckPlanRequest.steps:type_name -> warden.v1.PlanStep
+	38,  // 50: warden.v1.PlanStep.create_network:type_name -> warden.v1.CreateNetworkRequest
+	56,  // 51: warden.v1.PlanStep.create_secret:type_name -> warden.v1.CreateSecretRequest
+	56,  // 52: warden.v1.PlanStep.create_config:type_name -> warden.v1.CreateSecretRequest
+	58,  // 53: warden.v1.PlanStep.rotate_secret:type_name -> warden.v1.RotateSecretRequest
+	58,  // 54: warden.v1.PlanStep.rotate_config:type_name -> warden.v1.RotateSecretRequest
+	42,  // 55: warden.v1.PlanStep.create_service:type_name -> warden.v1.CreateServiceRequest
+	43,  // 56: warden.v1.PlanStep.update_service:type_name -> warden.v1.UpdateServiceRequest
+	20,  // 57: warden.v1.PlanStep.remove_service:type_name -> warden.v1.ReferenceRequest
+	54,  // 58: warden.v1.CheckPlanReply.verdicts:type_name -> warden.v1.StepVerdict
+	3,   // 59: warden.v1.StepVerdict.effect:type_name -> warden.v1.StepEffect
+	55,  // 60: warden.v1.StepVerdict.findings:type_name -> warden.v1.StepFinding
+	89,  // 61: warden.v1.CreateSecretRequest.labels:type_name -> warden.v1.CreateSecretRequest.LabelsEntry
+	112, // 62: warden.v1.CreateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	112, // 63: warden.v1.RotateSecretRequest.generate:type_name -> warden.v1.SecretRecipe
+	113, // 64: warden.v1.RotateSecretRequest.job:type_name -> warden.v1.RoundOptions
+	90,  // 65: warden.v1.UpdateSecretRequest.labels:type_name -> warden.v1.UpdateSecretRequest.LabelsEntry
+	59,  // 66: warden.v1.UpdateSecretReply.rotation:type_name -> warden.v1.RotateSecretReply
+	91,  // 67: warden.v1.CreateVolumeRequest.labels:type_name -> warden.v1.CreateVolumeRequest.LabelsEntry
+	65,  // 68: warden.v1.StatusReply.problems:type_name -> warden.v1.TaskProblem
+	18,  // 69: warden.v1.StatusReply.nodes:type_name -> warden.v1.NodeState
+	67,  // 70: warden.v1.StatusReply.facts:type_name -> warden.v1.Facts
+	73,  // 71: warden.v1.Facts.node:type_name -> warden.v1.NodeFacts
+	74,  // 72: warden.v1.Facts.manager:type_name -> warden.v1.ManagerFacts
+	76,  // 73: warden.v1.Facts.cluster:type_name -> warden.v1.ClusterFacts
+	77,  // 74: warden.v1.Facts.leader:type_name -> warden.v1.LeaderFacts
+	69,  // 75: warden.v1.NodeFacts.tasks:type_name -> warden.v1.TaskCount
+	71,  // 76: warden.v1.NodeFacts.installs:type_name -> warden.v1.RenewalCount
+	70,  // 77: warden.v1.ManagerFacts.refusals:type_name -> warden.v1.RefusalCount
+	71,  // 78: warden.v1.ManagerFacts.renewals:type_name -> warden.v1.RenewalCount
+	68,  // 79: warden.v1.ManagerFacts.dispatch:type_name -> warden.v1.Histogram
+	68,  // 80: warden.v1.ManagerFacts.rounds:type_name -> warden.v1.Histogram
+	75,  // 81: warden.v1.ManagerFacts.raft:type_name -> warden.v1.RaftFacts
+	68,  // 82: warden.v1.ManagerFacts.network_lag:type_name -> warden.v1.Histogram
+	68,  // 83: warden.v1.RaftFacts.append:type_name -> warden.v1.Histogram
+	68,  // 84: warden.v1.RaftFacts.commit:type_name -> warden.v1.Histogram
+	69,  // 85: warden.v1.ClusterFacts.tasks:type_name -> warden.v1.TaskCount
+	72,  // 86: warden.v1.ClusterFacts.unplaced:type_name -> warden.v1.ReasonCount
+	78,  // 87: warden.v1.LeaderFacts.managers:type_name -> warden.v1.ManagerLock
+	80,  // 88: warden.v1.ControlLogsRequest.resume:type_name -> warden.v1.LogsResume
+	92,  // 89: warden.v1.LogsResume.since_ns:type_name -> warden.v1.LogsResume.SinceNsEntry
+	93,  // 90: warden.v1.EventsRequest.kinds:type_name -> warden.v1.Kind
+	93,  // 91: warden.v1.Event.kind:type_name -> warden.v1.Kind
+	83,  // 92: warden.v1.Event.changes:type_name -> warden.v1.EventChange
+	4,   // 93: warden.v1.Control.List:input_type -> warden.v1.ListRequest
+	12,  // 94: warden.v1.Control.Browse:input_type -> warden.v1.BrowseRequest
+	21,  // 95: warden.v1.Control.UpdateCluster:input_type -> warden.v1.UpdateClusterRequest
+	22,  // 96: warden.v1.Control.RotateUnlockKey:input_type -> warden.v1.RotateUnlockKeyRequest
+	23,  // 97: warden.v1.Control.RotateDEK:input_type -> warden.v1.RotateDEKRequest
+	24,  // 98: warden.v1.Control.RotateIssuing:input_type -> warden.v1.RotateIssuingRequest
+	25,  // 99: warden.v1.Control.RequestIssuing:input_type -> warden.v1.RequestIssuingRequest
+	26,  // 100: warden.v1.Control.RotateCA:input_type -> warden.v1.RotateCARequest
+	27,  // 101: warden.v1.Control.RotateTunnelKeys:input_type -> warden.v1.RotateTunnelKeysRequest
+	28,  // 102: warden.v1.Control.ResetTime:input_type -> warden.v1.ResetTimeRequest
+	114, // 103: warden.v1.Control.Resume:input_type -> warden.v1.ResumeRequest
+	30,  // 104: warden.v1.Control.CreateToken:input_type -> warden.v1.CreateTokenRequest
+	20,  // 105: warden.v1.Control.RevokeToken:input_type -> warden.v1.ReferenceRequest
+	32,  // 106: warden.v1.Control.UpdateNode:input_type -> warden.v1.UpdateNodeRequest
+	20,  // 107: warden.v1.Control.ApproveNode:input_type -> warden.v1.ReferenceRequest
+	115, // 108: warden.v1.Control.ApproveKey:input_type -> warden.v1.ApproveKeyRequest
+	33,  // 109: warden.v1.Control.RemoveNode:input_type -> warden.v1.RemoveNodeRequest
+	36,  // 110: warden.v1.Control.CreateZone:input_type -> warden.v1.CreateZoneRequest
+	37,  // 111: warden.v1.Control.UpdateZone:input_type -> warden.v1.UpdateZoneRequest
+	20,  // 112: warden.v1.Control.RemoveZone:input_type -> warden.v1.ReferenceRequest
+	38,  // 113: warden.v1.Control.CreateNetwork:input_type -> warden.v1.CreateNetworkRequest
+	20,  // 114: warden.v1.Control.RemoveNetwork:input_type -> warden.v1.ReferenceRequest
+	39,  // 115: warden.v1.Control.DiagnoseNetwork:input_type -> warden.v1.DiagnoseNetworkRequest
+	42,  // 116: warden.v1.Control.CreateService:input_type -> warden.v1.CreateServiceRequest
+	43,  // 117: warden.v1.Control.UpdateService:input_type -> warden.v1.UpdateServiceRequest
+	44,  // 118: warden.v1.Control.ScaleService:input_type -> warden.v1.ScaleServiceRequest
+	20,  // 119: warden.v1.Control.RemoveService:input_type -> warden.v1.ReferenceRequest
+	20,  // 120: warden.v1.Control.RollBackService:input_type -> warden.v1.ReferenceRequest
+	20,  // 121: warden.v1.Control.RebalanceService:input_type -> warden.v1.ReferenceRequest
+	46,  // 122: warden.v1.Control.ResolveImage:input_type -> warden.v1.ResolveImageRequest
+	48,  // 123: warden.v1.Control.ExplainPlacement:input_type -> warden.v1.ExplainPlacementRequest
+	51,  // 124: warden.v1.Control.CheckPlan:input_type -> warden.v1.CheckPlanRequest
+	45,  // 125: warden.v1.Control.Images:input_type -> warden.v1.NodeImagesRequest
+	56,  // 126: warden.v1.Control.CreateSecret:input_type -> warden.v1.CreateSecretRequest
+	58,  // 127: warden.v1.Control.RotateSecret:input_type -> warden.v1.RotateSecretRequest
+	20,  // 128: warden.v1.Control.RemoveSecret:input_type -> warden.v1.ReferenceRequest
+	57,  // 129: warden.v1.Control.LogIn:input_type -> warden.v1.LogInRequest
+	56,  // 130: warden.v1.Control.CreateConfig:input_type -> warden.v1.CreateSecretRequest
+	58,  // 131: warden.v1.Control.RotateConfig:input_type -> warden.v1.RotateSecretRequest
+	20,  // 132: warden.v1.Control.RemoveConfig:input_type -> warden.v1.ReferenceRequest
+	60,  // 133: warden.v1.Control.UpdateSecret:input_type -> warden.v1.UpdateSecretRequest
+	60,  // 134: warden.v1.Control.UpdateConfig:input_type -> warden.v1.UpdateSecretRequest
+	62,  // 135: warden.v1.Control.CreateVolume:input_type -> warden.v1.CreateVolumeRequest
+	20,  // 136: warden.v1.Control.AcceptEmptyVolumes:input_type -> warden.v1.ReferenceRequest
+	63,  // 137: warden.v1.Control.RemoveVolume:input_type -> warden.v1.RemoveVolumeRequest
+	116, // 138: warden.v1.Control.BackUpVolume:input_type -> warden.v1.VolumeTransferRequest
+	117, // 139: warden.v1.Control.RestoreVolume:input_type -> warden.v1.RestoreVolumeInput
+	116, // 140: warden.v1.Control.MoveVolumes:input_type -> warden.v1.VolumeTransferRequest
+	64,  // 141: warden.v1.Control.Status:input_type -> warden.v1.StatusRequest
+	84,  // 142: warden.v1.Control.RevocationList:input_type -> warden.v1.RevocationListRequest
+	79,  // 143: warden.v1.Control.Logs:input_type -> warden.v1.ControlLogsRequest
+	118, // 144: warden.v1.Control.Usage:input_type -> warden.v1.UsageRequest
+	119, // 145: warden.v1.Control.Exec:input_type -> warden.v1.ExecInput
+	119, // 146: warden.v1.Control.Attach:input_type -> warden.v1.ExecInput
+	120, // 147: warden.v1.Control.SignalTask:input_type -> warden.v1.SignalRequest
+	20,  // 148: warden.v1.Control.RemoveTask:input_type -> warden.v1.ReferenceRequest
+	81,  // 149: warden.v1.Control.Events:input_type -> warden.v1.EventsRequest
+	121, // 150: warden.v1.Control.InviteOperator:input_type -> warden.v1.InviteOperatorRequest
+	122, // 151: warden.v1.Control.UpdateOperator:input_type -> warden.v1.UpdateOperatorRequest
+	20,  // 152: warden.v1.Control.RemoveOperator:input_type -> warden.v1.ReferenceRequest
+	123, // 153: warden.v1.Control.WhoAmI:input_type -> warden.v1.WhoAmIRequest
+	124, // 154: warden.v1.Control.RenewKey:input_type -> warden.v1.RenewKeyRequest
+	125, // 155: warden.v1.Control.CreateOperator:input_type -> warden.v1.CreateOperatorRequest
+	126, // 156: warden.v1.Control.ExportKey:input_type -> warden.v1.ExportKeyRequest
+	127, // 157: warden.v1.Control.SearchAudit:input_type -> warden.v1.SearchAuditRequest
+	128, // 158: warden.v1.Control.ExportAudit:input_type -> warden.v1.ExportAuditRequest
+	129, // 159: warden.v1.Control.CheckAudit:input_type -> warden.v1.CheckAuditRequest
+	6,   // 160: warden.v1.Control.ReportRefusal:input_type -> warden.v1.ReportRefusalRequest
+	130, // 161: warden.v1.Control.AddBackupRecipient:input_type -> warden.v1.AddBackupRecipientRequest
+	20,  // 162: warden.v1.Control.RemoveBackupRecipient:input_type -> warden.v1.ReferenceRequest
+	131, // 163: warden.v1.Control.CreateBackup:input_type -> warden.v1.BackupInput
+	132, // 164: warden.v1.Control.IdentityStatus:input_type -> warden.v1.IdentityStatusRequest
+	133, // 165: warden.v1.Control.RotateIdentity:input_type -> warden.v1.RotateIdentityRequest
+	134, // 166: warden.v1.Control.IssueIdentity:input_type -> warden.v1.IssueIdentityRequest
+	135, // 167: warden.v1.Control.PushCharter:input_type -> warden.v1.PushCharterRequest
+	136, // 168: warden.v1.Control.ReadCharter:input_type -> warden.v1.ReadCharterRequest
+	137, // 169: warden.v1.Control.VerifyZone:input_type -> warden.v1.VerifyZoneRequest
+	8,   // 170: warden.v1.Control.List:output_type -> warden.v1.ListReply
+	14,  // 171: warden.v1.Control.Browse:output_type -> warden.v1.BrowseReply
+	19,  // 172: warden.v1.Control.UpdateCluster:output_type -> warden.v1.ChangeReply
+	19,  // 173: warden.v1.Control.RotateUnlockKey:output_type -> warden.v1.ChangeReply
+	19,  // 174: warden.v1.Control.RotateDEK:output_type -> warden.v1.ChangeReply
+	19,  // 175: warden.v1.Control.RotateIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 176: warden.v1.Control.RequestIssuing:output_type -> warden.v1.ChangeReply
+	19,  // 177: warden.v1.Control.RotateCA:output_type -> warden.v1.ChangeReply
+	19,  // 178: warden.v1.Control.RotateTunnelKeys:output_type -> warden.v1.ChangeReply
+	29,  // 179: warden.v1.Control.ResetTime:output_type -> warden.v1.ResetTimeReply
+	138, // 180: warden.v1.Control.Resume:output_type -> warden.v1.ResumeReply
+	31,  // 181: warden.v1.Control.CreateToken:output_type -> warden.v1.CreateTokenReply
+	19,  // 182: warden.v1.Control.RevokeToken:output_type -> warden.v1.ChangeReply
+	19,  // 183: warden.v1.Control.UpdateNode:output_type -> warden.v1.ChangeReply
+	19,  // 184: warden.v1.Control.ApproveNode:output_type -> warden.v1.ChangeReply
+	19,  // 185: warden.v1.Control.ApproveKey:output_type -> warden.v1.ChangeReply
+	34,  // 186: warden.v1.Control.RemoveNode:output_type -> warden.v1.RemoveNodeReply
+	19,  // 187: warden.v1.Control.CreateZone:output_type -> warden.v1.ChangeReply
+	19,  // 188: warden.v1.Control.UpdateZone:output_type -> warden.v1.ChangeReply
+	19,  // 189: warden.v1.Control.RemoveZone:output_type -> warden.v1.ChangeReply
+	19,  // 190: warden.v1.Control.CreateNetwork:output_type -> warden.v1.ChangeReply
+	19,  // 191: warden.v1.Control.RemoveNetwork:output_type -> warden.v1.ChangeReply
+	40,  // 192: warden.v1.Control.DiagnoseNetwork:output_type -> warden.v1.DiagnoseNetworkReply
+	19,  // 193: warden.v1.Control.CreateService:output_type -> warden.v1.ChangeReply
+	19,  // 194: warden.v1.Control.UpdateService:output_type -> warden.v1.ChangeReply
+	19,  // 195: warden.v1.Control.ScaleService:output_type -> warden.v1.ChangeReply
+	19,  // 196: warden.v1.Control.RemoveService:output_type -> warden.v1.ChangeReply
+	19,  // 197: warden.v1.Control.RollBackService:output_type -> warden.v1.ChangeReply
+	19,  // 198: warden.v1.Control.RebalanceService:output_type -> warden.v1.ChangeReply
+	47,  // 199: warden.v1.Control.ResolveImage:output_type -> warden.v1.ResolveImageReply
+	49,  // 200: warden.v1.Control.ExplainPlacement:output_type -> warden.v1.ExplainPlacementReply
+	53,  // 201: warden.v1.Control.CheckPlan:output_type -> warden.v1.CheckPlanReply
+	139, // 202: warden.v1.Control.Images:output_type -> warden.v1.ImagesReply
+	19,  // 203: warden.v1.Control.CreateSecret:output_type -> warden.v1.ChangeReply
+	59,  // 204: warden.v1.Control.RotateSecret:output_type -> warden.v1.RotateSecretReply
+	19,  // 205: warden.v1.Control.RemoveSecret:output_type -> warden.v1.ChangeReply
+	19,  // 206: warden.v1.Control.LogIn:output_type -> warden.v1.ChangeReply
+	19,  // 207: warden.v1.Control.CreateConfig:output_type -> warden.v1.ChangeReply
+	59,  // 208: warden.v1.Control.RotateConfig:output_type -> warden.v1.RotateSecretReply
+	19,  // 209: warden.v1.Control.RemoveConfig:output_type -> warden.v1.ChangeReply
+	61,  // 210: warden.v1.Control.UpdateSecret:output_type -> warden.v1.UpdateSecretReply
+	61,  // 211: warden.v1.Control.UpdateConfig:output_type -> warden.v1.UpdateSecretReply
+	19,  // 212: warden.v1.Control.CreateVolume:output_type -> warden.v1.ChangeReply
+	19,  // 213: warden.v1.Control.AcceptEmptyVolumes:output_type -> warden.v1.ChangeReply
+	19,  // 214: warden.v1.Control.RemoveVolume:output_type -> warden.v1.ChangeReply
+	140, // 215: warden.v1.Control.BackUpVolume:output_type -> warden.v1.TransferOutput
+	140, // 216: warden.v1.Control.RestoreVolume:output_type -> warden.v1.TransferOutput
+	140, // 217: warden.v1.Control.MoveVolumes:output_type -> warden.v1.TransferOutput
+	66,  // 218: warden.v1.Control.Status:output_type -> warden.v1.StatusReply
+	85,  // 219: warden.v1.Control.RevocationList:output_type -> warden.v1.RevocationListPart
+	141, // 220: warden.v1.Control.Logs:output_type -> warden.v1.LogChunk
+	142, // 221: warden.v1.Control.Usage:output_type -> warden.v1.NodeUsage
+	143, // 222: warden.v1.Control.Exec:output_type -> warden.v1.ExecOutput
+	143, // 223: warden.v1.Control.Attach:output_type -> warden.v1.ExecOutput
+	144, // 224: warden.v1.Control.SignalTask:output_type -> warden.v1.SignalReply
+	19,  // 225: warden.v1.Control.RemoveTask:output_type -> warden.v1.ChangeReply
+	82,  // 226: warden.v1.Control.Events:output_type -> warden.v1.Event
+	145, // 227: warden.v1.Control.InviteOperator:output_type -> warden.v1.InviteOperatorReply
+	19,  // 228: warden.v1.Control.UpdateOperator:output_type -> warden.v1.ChangeReply
+	19,  // 229: warden.v1.Control.RemoveOperator:output_type -> warden.v1.ChangeReply
+	146, // 230: warden.v1.Control.WhoAmI:output_type -> warden.v1.WhoAmIReply
+	147, // 231: warden.v1.Control.RenewKey:output_type -> warden.v1.RenewKeyReply
+	19,  // 232: warden.v1.Control.CreateOperator:output_type -> warden.v1.ChangeReply
+	148, // 233: warden.v1.Control.ExportKey:output_type -> warden.v1.ExportKeyReply
+	149, // 234: warden.v1.Control.SearchAudit:output_type -> warden.v1.SearchAuditReply
+	150, // 235: warden.v1.Control.ExportAudit:output_type -> warden.v1.AuditLines
+	151, // 236: warden.v1.Control.CheckAudit:output_type -> warden.v1.CheckAuditReply
+	7,   // 237: warden.v1.Control.ReportRefusal:output_type -> warden.v1.ReportRefusalReply
+	19,  // 238: warden.v1.Control.AddBackupRecipient:output_type -> warden.v1.ChangeReply
+	19,  // 239: warden.v1.Control.RemoveBackupRecipient:output_type -> warden.v1.ChangeReply
+	152, // 240: warden.v1.Control.CreateBackup:output_type -> warden.v1.BackupOutput
+	153, // 241: warden.v1.Control.IdentityStatus:output_type -> warden.v1.IdentityStatusReply
+	19,  // 242: warden.v1.Control.RotateIdentity:output_type -> warden.v1.ChangeReply
+	154, // 243: warden.v1.Control.IssueIdentity:output_type -> warden.v1.IssueIdentityReply
+	155, // 244: warden.v1.Control.PushCharter:output_type -> warden.v1.CharterProgress
+	156, // 245: warden.v1.Control.ReadCharter:output_type -> warden.v1.ReadCharterReply
+	157, // 246: warden.v1.Control.VerifyZone:output_type -> warden.v1.VerifyZoneReply
+	170, // [170:247] is the sub-list for method output_type
+	93,  // [93:170] is the sub-list for method input_type
+	93,  // [93:93] is the sub-list for extension type_name
+	93,  // [93:93] is the sub-list for extension extendee
+	0,   // [0:93] is the sub-list for field type_name
 }
 
 func init() { file_control_proto_init() }
@@ -8785,6 +8808,7 @@ func file_control_proto_init() {
 	file_guard_proto_init()
 	file_usage_proto_init()
 	file_identity_proto_init()
+	file_metrics_proto_init()
 	file_restore_proto_init()
 	file_operator_proto_init()
 	file_node_proto_init()

@@ -6764,7 +6764,10 @@ type Service struct {
 	VolumesHeld bool `protobuf:"varint,21,opt,name=volumes_held,json=volumesHeld,proto3" json:"volumes_held,omitempty"`
 	// Present if the job has a schedule or makes secrets. Set by the store.
 	// Requires apply version 13.
-	Rounds        *Rounds `protobuf:"bytes,22,opt,name=rounds,proto3" json:"rounds,omitempty"`
+	Rounds *Rounds `protobuf:"bytes,22,opt,name=rounds,proto3" json:"rounds,omitempty"`
+	// Absent until there is something to count. Set by the store.
+	// Requires apply version 13.
+	Counts        *ServiceCounts `protobuf:"bytes,55,opt,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6886,6 +6889,13 @@ func (x *Service) GetVolumesHeld() bool {
 func (x *Service) GetRounds() *Rounds {
 	if x != nil {
 		return x.Rounds
+	}
+	return nil
+}
+
+func (x *Service) GetCounts() *ServiceCounts {
+	if x != nil {
+		return x.Counts
 	}
 	return nil
 }
@@ -7138,6 +7148,9 @@ type TaskStatus struct {
 	// One of the task's expected_volumes that the node does not have.
 	// Requires apply version 13.
 	MissingVolume string `protobuf:"bytes,20,opt,name=missing_volume,json=missingVolume,proto3" json:"missing_volume,omitempty"`
+	// True if the task has failed, and the kernel had killed one of its processes for lack of memory.
+	// Requires apply version 13.
+	OutOfMemory   bool `protobuf:"varint,55,opt,name=out_of_memory,json=outOfMemory,proto3" json:"out_of_memory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7254,6 +7267,13 @@ func (x *TaskStatus) GetMissingVolume() string {
 		return x.MissingVolume
 	}
 	return ""
+}
+
+func (x *TaskStatus) GetOutOfMemory() bool {
+	if x != nil {
+		return x.OutOfMemory
+	}
+	return false
 }
 
 type Task struct {
@@ -8863,7 +8883,7 @@ var File_objects_proto protoreflect.FileDescriptor
 
 const file_objects_proto_rawDesc = "" +
 	"\n" +
-	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\x1a\x14volume_records.proto\"t\n" +
+	"\robjects.proto\x12\twarden.v1\x1a\fbackup.proto\x1a\x0eidentity.proto\x1a\rmetrics.proto\x1a\rrestore.proto\x1a\frounds.proto\x1a\x11log_forward.proto\x1a\x14volume_records.proto\"t\n" +
 	"\x04Meta\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
@@ -9423,7 +9443,7 @@ const file_objects_proto_rawDesc = "" +
 	"affinities\x18\x03 \x03(\tR\n" +
 	"affinities\x12'\n" +
 	"\x0fanti_affinities\x18\x04 \x03(\tR\x0eantiAffinities\x128\n" +
-	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\x9a\x04\n" +
+	"\bstrategy\x18\x05 \x01(\x0e2\x1c.warden.v1.PlacementStrategyR\bstrategy\"\xcc\x04\n" +
 	"\aService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12*\n" +
@@ -9438,7 +9458,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06author\x18I \x01(\tR\x06author\x128\n" +
 	"\flost_volumes\x18\x14 \x03(\v2\x15.warden.v1.LostVolumeR\vlostVolumes\x12!\n" +
 	"\fvolumes_held\x18\x15 \x01(\bR\vvolumesHeld\x12)\n" +
-	"\x06rounds\x18\x16 \x01(\v2\x11.warden.v1.RoundsR\x06rounds\"D\n" +
+	"\x06rounds\x18\x16 \x01(\v2\x11.warden.v1.RoundsR\x06rounds\x120\n" +
+	"\x06counts\x187 \x01(\v2\x18.warden.v1.ServiceCountsR\x06counts\"D\n" +
 	"\tVirtualIP\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x18\n" +
@@ -9457,7 +9478,7 @@ const file_objects_proto_rawDesc = "" +
 	"\fPreviousSpec\x12*\n" +
 	"\x04spec\x18\x01 \x01(\v2\x16.warden.v1.ServiceSpecR\x04spec\x12!\n" +
 	"\fspec_version\x18\x02 \x01(\x04R\vspecVersion\x12'\n" +
-	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xa3\x03\n" +
+	"\x0fsecret_versions\x18\x03 \x03(\x04R\x0esecretVersions\"\xc7\x03\n" +
 	"\n" +
 	"TaskStatus\x12*\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x14.warden.v1.TaskStateR\x05state\x12\x18\n" +
@@ -9472,7 +9493,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06silent\x18\n" +
 	" \x03(\v2\x13.warden.v1.HostPortR\x06silent\x12-\n" +
 	"\aexposed\x18\v \x03(\v2\x13.warden.v1.HostPortR\aexposed\x12%\n" +
-	"\x0emissing_volume\x18\x14 \x01(\tR\rmissingVolume\"\xb8\a\n" +
+	"\x0emissing_volume\x18\x14 \x01(\tR\rmissingVolume\x12\"\n" +
+	"\rout_of_memory\x187 \x01(\bR\voutOfMemory\"\xb8\a\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\x04meta\x18\x02 \x01(\v2\x0f.warden.v1.MetaR\x04meta\x12\x1d\n" +
@@ -9894,8 +9916,9 @@ var file_objects_proto_goTypes = []any{
 	(*Making)(nil),            // 107: warden.v1.Making
 	(*Schedule)(nil),          // 108: warden.v1.Schedule
 	(*Rounds)(nil),            // 109: warden.v1.Rounds
-	(*VolumeHold)(nil),        // 110: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 111: warden.v1.VolumeSlot
+	(*ServiceCounts)(nil),     // 110: warden.v1.ServiceCounts
+	(*VolumeHold)(nil),        // 111: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 112: warden.v1.VolumeSlot
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -10003,53 +10026,54 @@ var file_objects_proto_depIdxs = []int32{
 	65,  // 102: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
 	83,  // 103: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
 	109, // 104: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	20,  // 105: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	67,  // 106: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 107: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 108: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	49,  // 109: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	49,  // 110: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	24,  // 111: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 112: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	74,  // 113: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	55,  // 114: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	53,  // 115: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	77,  // 116: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	76,  // 117: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	21,  // 118: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 119: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	99,  // 120: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	80,  // 121: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	79,  // 122: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 123: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	24,  // 124: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	23,  // 125: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 126: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	100, // 127: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	110, // 128: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	111, // 129: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	25,  // 130: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	41,  // 131: warden.v1.Object.node:type_name -> warden.v1.Node
-	43,  // 132: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	44,  // 133: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	52,  // 134: warden.v1.Object.token:type_name -> warden.v1.Token
-	70,  // 135: warden.v1.Object.service:type_name -> warden.v1.Service
-	75,  // 136: warden.v1.Object.task:type_name -> warden.v1.Task
-	78,  // 137: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	81,  // 138: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	82,  // 139: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	50,  // 140: warden.v1.Object.network:type_name -> warden.v1.Network
-	51,  // 141: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	78,  // 142: warden.v1.Object.config:type_name -> warden.v1.Secret
-	81,  // 143: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	85,  // 144: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 145: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	46,  // 146: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	147, // [147:147] is the sub-list for method output_type
-	147, // [147:147] is the sub-list for method input_type
-	147, // [147:147] is the sub-list for extension type_name
-	147, // [147:147] is the sub-list for extension extendee
-	0,   // [0:147] is the sub-list for field type_name
+	110, // 105: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	20,  // 106: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	67,  // 107: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 108: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 109: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	49,  // 110: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	49,  // 111: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 112: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 113: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	74,  // 114: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	55,  // 115: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	53,  // 116: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	77,  // 117: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	76,  // 118: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 119: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 120: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	99,  // 121: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	80,  // 122: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	79,  // 123: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 124: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	24,  // 125: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	23,  // 126: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 127: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	100, // 128: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	111, // 129: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	112, // 130: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	25,  // 131: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 132: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 133: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 134: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 135: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 136: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 137: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 138: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 139: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 140: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 141: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 142: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 143: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 144: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	85,  // 145: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 146: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 147: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	148, // [148:148] is the sub-list for method output_type
+	148, // [148:148] is the sub-list for method input_type
+	148, // [148:148] is the sub-list for extension type_name
+	148, // [148:148] is the sub-list for extension extendee
+	0,   // [0:148] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -10059,6 +10083,7 @@ func file_objects_proto_init() {
 	}
 	file_backup_proto_init()
 	file_identity_proto_init()
+	file_metrics_proto_init()
 	file_restore_proto_init()
 	file_rounds_proto_init()
 	file_log_forward_proto_init()

@@ -58,6 +58,7 @@ var attemptsByRoute = map[string][]attempt{
 	"GET /images/json":            namesNothing,
 	"GET /images/{id}/json":       {{"GET /images/hidden/json", ""}},
 	"POST /session":               namesNothing,
+	"GET /metrics":                namesNothing,
 
 	"GET /swarm":           namesNothing,
 	"GET /swarm/unlockkey": namesNothing,

@@ -32,7 +32,7 @@ type route struct {
 
 func routes() []route {
 	return slices.Concat(systemRoutes, swarmRoutes, nodeRoutes, eventRoutes, serviceRoutes, taskRoutes, fileRoutes, networkRoutes,
-		containerRoutes, runRoutes, streamRoutes, unsupportedRoutes)
+		containerRoutes, runRoutes, streamRoutes, metricRoutes, unsupportedRoutes)
 }
 
 // router matches requests with routes. Its ResponseWriter must be a *routeMatch.

@@ -8,7 +8,8 @@
 //
 // Invariants: the set of label values does not grow with use, so no label holds a task ID, the name
 // of a secret or service, or the address of a peer. Only the facts are shown, and they contain
-// nothing secret. Requests are bounded in size, time and number.
+// nothing secret. Requests are bounded in size, time and number. Package dockerapi serves the
+// metrics that carry names.
 package metrics
 
 import (

@@ -221,18 +221,28 @@ func TestHandler(t *testing.T) {
 	}
 }
 
-var row = regexp.MustCompile("(?m)^\\| `(warden_[a-z_]+)`(?:\\{([a-z_, ]+)\\})? \\|")
+var (
+	firstCell  = regexp.MustCompile(`(?m)^\| [^|]+`)
+	withLabels = regexp.MustCompile("`(warden_[a-z_]+)`(?:\\{([a-z_, ]+)\\})?")
+)
+
+// documented returns the labels of each metric in the tables of docs/reference/metrics.md: those of
+// this package, and those with names, for which package dockerapi has a test like TestDocumented.
+func documented(t *testing.T) (own, named map[string]string) {
+	rows := func(text string) map[string]string {
+		labels := map[string]string{}
+		for _, m := range withLabels.FindAllStringSubmatch(strings.Join(firstCell.FindAllString(text, -1), " "), -1) {
+			labels[m[1]] = m[2]
+		}
+		return labels
+	}
+	before, after, _ := strings.Cut(read(t, "../docs/reference/metrics.md"), "\n## Metrics without names")
+	return rows(after), rows(before)
+}
 
 // docs/reference/metrics.md has a row for each metric, with its labels, and no other.
 func TestDocumented(t *testing.T) {
-	b, err := os.ReadFile("../docs/reference/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	shown := map[string]string{}
-	for _, m := range row.FindAllStringSubmatch(string(b), -1) {
-		shown[m[1]] = m[2]
-	}
+	shown, _ := documented(t)
 	descs := make(chan *prometheus.Desc, 200)
 	metrics.NewCollector(full).Describe(descs)
 	close(descs)

@@ -650,7 +650,8 @@ func edit(t *api.Task) *api.Task {
 		AwaitClient:     t.GetAwaitClient(), OfRun: t.GetOfRun(), AbsentSinceNs: t.GetAbsentSinceNs(), Bypassed: t.GetBypassed(),
 		Status: &api.TaskStatus{State: s.GetState(), Message: s.GetMessage(), Error: s.GetError(), ExitCode: s.GetExitCode(),
 			TimeNs: s.GetTimeNs(), ReasonClass: s.GetReasonClass(), Ready: s.GetReady(), Refreshes: s.GetRefreshes(),
-			Health: s.GetHealth(), Silent: s.GetSilent(), Exposed: s.GetExposed(), MissingVolume: s.GetMissingVolume()},
+			Health: s.GetHealth(), Silent: s.GetSilent(), Exposed: s.GetExposed(), MissingVolume: s.GetMissingVolume(),
+			OutOfMemory: s.GetOutOfMemory()},
 	}
 	out.ProtoReflect().SetUnknown(t.ProtoReflect().GetUnknown())
 	out.Status.ProtoReflect().SetUnknown(s.ProtoReflect().GetUnknown())

@@ -30,7 +30,7 @@ Architecture: $ARCH
 Maintainer: ${MAINTAINER:-Warden <warden@localhost>}
 Installed-Size: $(find "$D/usr" -type f -printf '%s\n' | awk '{ s += int(($1+1023)/1024) } END { print s }')
 Depends: passwd$(test ! -e "$BIN/warden-kms" || echo ", libc6")
-Suggests: docker.io | docker-ce, tpm2-tools
+Suggests: docker.io | docker-ce, tpm2-tools, prometheus
 Section: admin
 Priority: optional
 Description: PKI and secrets orchestrator for a cluster of hosts

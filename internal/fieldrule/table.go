@@ -130,6 +130,10 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.LogForward.facility":
 		return Rule{words: Private | Signed, Since: 13}
+	case "warden.v1.ServiceCounts.restarts":
+		return Rule{words: Private | Uninspected, Since: 13}
+	case "warden.v1.ServiceCounts.memory_kills":
+		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.ManagerInfo.node_id":
 		return Rule{words: Obeyed}
 	case "warden.v1.ManagerInfo.address":
@@ -928,6 +932,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private, Since: 13}
 	case "warden.v1.Service.rounds":
 		return Rule{words: Public, Since: 13}
+	case "warden.v1.Service.counts":
+		return Rule{words: Private | Uninspected, Since: 13}
 	case "warden.v1.VirtualIP.network_id":
 		return Rule{words: Public}
 	case "warden.v1.VirtualIP.address":
@@ -970,6 +976,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Ignored, Since: 9}
 	case "warden.v1.TaskStatus.missing_volume":
 		return Rule{words: Private | Ignored, Since: 13}
+	case "warden.v1.TaskStatus.out_of_memory":
+		return Rule{words: Private | Ignored | Uninspected, Since: 13}
 	case "warden.v1.Task.id":
 		return Rule{words: Public | Obeyed}
 	case "warden.v1.Task.meta":

@@ -192,7 +192,7 @@ func withoutReports(r state.Record) proto.Message {
 		return n
 	case *api.Service:
 		s := api.Clone(r)
-		s.Nodes, s.UpdateStatus = 0, &api.UpdateStatus{State: r.GetUpdateStatus().GetState()}
+		s.Nodes, s.Counts, s.UpdateStatus = 0, nil, &api.UpdateStatus{State: r.GetUpdateStatus().GetState()}
 		return s
 	case *api.Exposure:
 		return &api.Exposure{Id: r.Id}

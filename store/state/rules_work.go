@@ -57,6 +57,7 @@ func ruleService(x *tx, old, next *api.Service) error {
 		return err
 	}
 	ruleServiceVolumes(x, old, next)
+	keepCounts(x, old, next)
 	if old == nil {
 		next.SpecVersion = 1
 		ruleUpdate(x, nil, next)
@@ -146,6 +147,9 @@ func ruleTask(x *tx, old, next *api.Task) error {
 			if err := networksOpen(x, next.GetSpec().GetNetwork().GetNetworks(), next.GetSpec().GetZone()); err != nil {
 				return err
 			}
+		}
+		if next.GetStartAfterNs() != 0 { // Only a restart has a delay.
+			count(x, next, func(c *api.ServiceCounts) { c.Restarts++ })
 		}
 	} else {
 		now, then := next.GetStatus().GetState(), old.GetStatus().GetState()
@@ -415,6 +419,9 @@ func reportTask(x *tx, r *api.ReportTask) {
 	noteRunningTime(x, old, next)
 	noteStateTime(x, old, next)
 	reportVolumes(x, old, next)
+	if state == api.TaskState_TASK_FAILED && next.Status.GetOutOfMemory() {
+		count(x, next, func(c *api.ServiceCounts) { c.MemoryKills++ })
+	}
 	if !proto.Equal(old.GetStatus(), next.GetStatus()) {
 		x.store(api.Kind_KIND_TASK, old, next)
 	}

@@ -29,7 +29,7 @@ func resetTime(ns int64, before ...*api.Operation) *api.Command {
 // waiting task keeps its delay.
 func TestResetTime(t *testing.T) {
 	w := newWorld(t)
-	right, untouched := w.now, w.s.View().Service(w.web.Id)
+	right := w.now
 	w.now += int64(year)
 	w.ok(put(w.s.View().Node(w.worker.Id), func(n *api.Node) { n.ApprovedNs = 1 }))
 	w.ok(store.Put(&api.Tombstone{Id: w.pci.Id, Hostname: "p1", Role: api.Role_ROLE_WORKER, Zone: "pci"}, 0), remove(w.s.View().Node(w.pci.Id)))
@@ -57,7 +57,7 @@ func TestResetTime(t *testing.T) {
 	if before.Write(&old); !bytes.Equal(old.Bytes(), frozen) {
 		t.Error("the reset changed an earlier view")
 	}
-	if v.Service(w.web.Id) != untouched {
+	if v.Service(w.web.Id) != before.Service(w.web.Id) {
 		t.Error("the reset wrote a record that has no time in the future")
 	}
 	w.now = right

@@ -93,6 +93,7 @@ func TestInstall(t *testing.T) {
 	command(t, "sh", "-c", "mkdir -p /run/dpkg/info /run/dpkg/updates && touch /run/dpkg/status")
 	dpkg(t, "-i", debs[0])
 	command(t, "test", "-x", "/usr/lib/warden/unlock-tpm2")
+	command(t, "test", "-r", "/usr/share/warden/monitoring/alerts.yml")
 	if got := command(t, "systemctl", "is-enabled", "warden"); got != "enabled\n" {
 		t.Errorf("the unit is %q, want enabled", got)
 	}

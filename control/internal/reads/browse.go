@@ -201,7 +201,7 @@ func (l *lister) next(v *store.View, first bool) (reply *api.BrowseReply, more b
 		}
 		reply.Lines = append(reply.Lines, line)
 	}
-	reply.Outdated = reply.Outdated || first && more && !l.r.GetWhole() && l.outdated(v)
+	reply.Outdated = reply.Outdated || first && more && !l.r.GetWhole() && !l.r.Readiness && l.outdated(v)
 	return reply, more
 }
 
@@ -432,11 +432,15 @@ func (p *page) look(r store.Record) *api.Line {
 	return line
 }
 
-// judge records in the line whether a task matches its service's spec, or how far a service's
-// rollout is. It reports whether the task or service is out of date.
+// judge records in the line whether a task matches its service's spec, or a service's rollout or
+// readiness. It reports whether the task or service is out of date.
 func (p *page) judge(line *api.Line) (outdated bool) {
 	switch o := line.Object.Of.(type) {
 	case *api.Object_Service:
+		if p.r.Readiness {
+			line.Readiness = api.ReadinessOf(o.Service, p.v.PresentByService(o.Service.Id), time.Now().UnixNano())
+			return false
+		}
 		line.Rollout = api.RolloutOf(o.Service, p.v.BySlot(o.Service.GetId(), 0), p.current, nil)
 		return line.Rollout.GetUpdated() < line.Rollout.GetTotal()
 	case *api.Object_Task:

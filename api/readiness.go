@@ -1,0 +1,20 @@
+package api
+
+// ReadinessOf counts the wanted and the ready tasks of the service at the time now. tasks must
+// include those of the service's tasks that have not been told to stop.
+//
+// A slot wants no task if its task has done its work, or if it pauses between two successful runs.
+// A slot that waits for a restart after a failure still wants its task. Pure.
+func ReadinessOf(s *Service, tasks []*Task, now int64) *Readiness {
+	var ready, idle uint64
+	for _, t := range tasks {
+		switch {
+		case t.GetDesiredState() != TaskState_TASK_RUNNING:
+		case t.Serves():
+			ready++
+		case s.Exited(t), Finished(s.GetSpec().GetTask(), t), t.GetRestarts() == 0 && t.GetStartAfterNs() > now:
+			idle++
+		}
+	}
+	return &Readiness{Wanted: s.Wanted() - min(idle, s.Wanted()), Ready: ready}
+}
