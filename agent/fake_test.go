@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"warden"
@@ -149,6 +150,8 @@ type fakeTask struct {
 
 	health chan executor.Health // results of health checks; nil unless the image is "checked"
 	known  executor.Health      // the latest result; guarded by e.mu
+
+	readings atomic.Uint64 // calls of Usage
 }
 
 func (t *fakeTask) end(x executor.Exit) {

@@ -453,6 +453,7 @@ func (t *task) spec(record *api.Task) (executor.Spec, error) {
 		return executor.Spec{}, err
 	}
 	spec := executor.Spec{TaskID: record.GetId(), ServiceName: record.GetServiceName(), Program: values.Program}
+	spec.ServiceID, spec.NodeID, spec.TaskName = record.GetServiceId(), t.a.cfg.NodeID, record.Facts().TaskName()
 	spec.StopGrace = graceOf(record)
 	if s.OwnNetwork() && spec.Container.NamesNode() {
 		if _, err := netip.ParseAddr(t.a.nodeAddress); err != nil {

@@ -12,7 +12,7 @@ import (
 	"warden/executor"
 )
 
-// sampler reads the usage of the node's tasks. However often managers ask, it reads at most twice
+// sampler reads the usage of the node's tasks. However often managers ask, it reads at most once
 // in an api.UsagePeriod. It does nothing while nobody asks.
 type sampler struct {
 	reading singleflight.Group // guards the fields below
@@ -24,7 +24,7 @@ type sampler struct {
 func (s *session) Usage(ctx context.Context, _ *api.NodeUsageRequest) (*api.NodeUsage, error) {
 	u := &s.a.usage
 	sample := u.reading.DoChan("", func() (any, error) { // ends when the kernel has answered
-		if now := time.Now(); now.Sub(u.at) >= api.UsagePeriod/2 {
+		if now := time.Now(); now.Sub(u.at) >= api.UsagePeriod {
 			u.last, u.at = s.a.readUsage(), now
 		}
 		return u.last, nil
@@ -47,7 +47,8 @@ func (a *Agent) readUsage() *api.NodeUsage {
 	}
 	a.mu.Unlock()
 	sample := &api.NodeUsage{ReadNs: time.Now().UnixNano()}
-	// A fixed order keeps the time between two readings of a task close to that between the samples.
+	// A fixed order keeps the time between two readings of a task close to that between the
+	// samples.
 	for _, id := range slices.Sorted(maps.Keys(metered)) {
 		if u, runs := metered[id].Usage(); runs {
 			sample.Tasks = append(sample.Tasks, &api.TaskUsage{

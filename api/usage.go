@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -46,4 +47,10 @@ func (n *NodeUsage) Rates(earlier *NodeUsage, taskID string) UsageRates {
 		Received:    rate(from.ReceivedBytes, to.ReceivedBytes, time.Second),
 		Sent:        rate(from.SentBytes, to.SentBytes, time.Second),
 	}
+}
+
+// Measured reports whether the task has any figure. A task has none if it has started or ended
+// around the time of the sample, or if its node gave no sample.
+func (t *TaskUsage) Measured() bool {
+	return t != nil && cmp.Or(t.CpuNanos, t.MemoryBytes, t.Processes, t.DiskReadBytes, t.ReceivedBytes) != nil
 }

@@ -33,7 +33,8 @@ type node struct {
 	evict    func(context.Context, *api.EvictRequest) error
 	identify func(*api.IdentifyRequest) *api.IdentifyReply
 	wipe     func(context.Context) error
-	charter  error // the answer to each call of Charter
+	usage    *api.NodeUsage // nil if the node is too old for the call
+	charter  error          // the answer to each call of Charter
 	network  func(grpc.BidiStreamingServer[api.NetworkSet, api.NetworkAck]) error
 }
 

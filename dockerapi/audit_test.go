@@ -146,6 +146,8 @@ var attemptsByRoute = map[string][]attempt{
 	"POST /exec/{id}/resize": namesNothing,
 	"GET /exec/{id}/json":    namesNothing,
 
+	"GET /containers/{id}/stats": onContainers("GET /containers/{id}/stats", "read usage"),
+
 	// The next routes are unsupported, whatever they name.
 	"GET /containers/{id}/archive": append(onContainers("GET /containers/{id}/archive", "exec"),
 		onHidden("HEAD /containers/hidden/hidden.1/archive?path=/", "exec", "service"), attempt{"GET /containers/own.1/archive", ""}),
@@ -153,7 +155,6 @@ var attemptsByRoute = map[string][]attempt{
 	"GET /containers/{id}/export":       onContainers("GET /containers/{id}/export", "exec"),
 	"GET /containers/{id}/changes":      onContainers("GET /containers/{id}/changes", "exec"),
 	"GET /containers/{id}/top":          onContainers("GET /containers/{id}/top", "exec"),
-	"GET /containers/{id}/stats":        onContainers("GET /containers/{id}/stats", "inspect"),
 	"GET /containers/{id}/attach/ws":    onContainers("GET /containers/{id}/attach/ws", "attach"),
 	"POST /containers/{id}/pause":       onContainers("POST /containers/{id}/pause", "signal task"),
 	"POST /containers/{id}/unpause":     onContainers("POST /containers/{id}/unpause", "signal task"),

@@ -25,6 +25,7 @@ var containerRoutes = []route{
 	{pattern: "GET /containers/json", handle: onEngine(listContainers)},
 	{pattern: "GET /containers/{id}/json", handle: onEngine(inspectContainer)},
 	{pattern: "GET /containers/{id}/logs", handle: onEngine(containerLogs), call: api.Control_Logs_FullMethodName},
+	{pattern: "GET /containers/{id}/stats", handle: onEngine(containerStats), call: api.Control_Usage_FullMethodName},
 	{pattern: "GET /images/json", handle: onEngine(listImages)},
 	{pattern: "GET /images/{id}/json", handle: onEngine(inspectImage)},
 	{pattern: "POST /session", handle: refuseSession},

@@ -43,6 +43,9 @@ type SecretFile struct {
 type Spec struct {
 	TaskID      string
 	ServiceName string
+	// ServiceID, NodeID and TaskName are only for a container's labels. TaskName is Swarm's name of
+	// the task, such as web.1.ID.
+	ServiceID, NodeID, TaskName string
 	taskspec.Program
 	Secrets []SecretFile
 	Configs []SecretFile    // read-only for the task; may be stored on disk

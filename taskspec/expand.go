@@ -60,7 +60,7 @@ func (f Facts) value(p piece) (text string, ok bool) {
 	case taskID:
 		return f.TaskID, true
 	case taskName:
-		return f.ServiceName + "." + f.slot() + "." + f.TaskID, true
+		return f.TaskName(), true
 	case taskSlot:
 		return f.slot(), true
 	case quoted:
@@ -68,6 +68,9 @@ func (f Facts) value(p piece) (text string, ok bool) {
 	}
 	return string(p.text), true
 }
+
+// TaskName returns the value of {{.Task.Name}}, which is Swarm's name of the task.
+func (f Facts) TaskName() string { return f.ServiceName + "." + f.slot() + "." + f.TaskID }
 
 // slot returns the value of {{.Task.Slot}}. As in Docker, it is the node's ID in a global service.
 func (f Facts) slot() string {

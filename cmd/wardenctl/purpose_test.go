@@ -52,6 +52,7 @@ var attemptsByCommand = map[string][]attempt{
 	"service rollback":  {onHidden("-d hidden", "roll back service", "service")},
 	"service rebalance": {onHidden("-d hidden", "rebalance service", "service")},
 	"service rm":        {onHidden("hidden", "remove service", "service")},
+	"service stats":     {onHidden("hidden", "read usage", "service"), onHidden(hiddenTask, "read usage", "task")},
 	"service logs":      {onHidden("hidden", "read logs", "service"), onHidden(hiddenTask, "read logs", "task")},
 	"service exec":      {onHidden("hidden id", "exec", "service"), onHidden("--node hidden own id", "exec", "node")},
 	"task exec":         {onHidden(hiddenTask+" id", "exec", "task"), onHidden("hidden.1 id", "exec", "service")},
@@ -89,6 +90,7 @@ var attemptsByCommand = map[string][]attempt{
 	"volume rm":            {onHidden("hidden", "remove volume", "volume"), onHidden("--node hidden other", "remove volume", "node")},
 
 	"node inspect": {onHidden("hidden", "inspect", "node")},
+	"node stats":   {onHidden("hidden", "read usage", "node")},
 	"node ps":      {onHidden("hidden", "inspect", "node")},
 	"node update":  {onHidden("--availability drain hidden", "update node", "node")},
 	"node promote": {onHidden("hidden", "update node", "node")},

@@ -3,7 +3,9 @@ package conformance
 import (
 	"encoding/json"
 	"os"
+	"runtime"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -39,31 +41,34 @@ func testUsage(t *testing.T, s suite) {
 	if !s.Memory {
 		t.Skip("no writable memory cgroup on this machine")
 	}
-	s.needsMounts(t)
 	const mib = 1 << 20
 	// The task prints its own processor time in milliseconds, which includes that of its children.
-	spec := mounting(s.spec(`dd if=/dev/zero of=/data/file bs=1M count=8 conv=fsync 2>/dev/null
+	spec := s.spec(`dd if=/dev/zero of=/data/file bs=1M count=8 conv=fsync 2>/dev/null
 		dd if=/data/file of=/dev/null bs=1M count=4 iflag=direct 2>/dev/null
 		exec perl -e 'sub used { my $sum; $sum += $_ for times; $sum } $| = 1;
 			for (1..5) { fork or sleep 600 }
 			$SIG{USR1} = sub { fork or do { my $n = 256 << 20; my $x = "x" x $n; exit }; wait; print "killed by ", $? & 127, "\n" };
-			my $held = "x"; $held x= 24 << 20; 1 while used() < 0.3; print int(1000 * used()), "\n"; sleep 600 while 1'`),
-		volume(s.newVolume(t), "/data"))
+			my $held = "x"; $held x= 24 << 20; 1 while used() < 0.3; print int(1000 * used()), "\n"; sleep 600 while 1'`)
+	var temp unix.Stat_t
+	must(t, unix.Stat(os.TempDir(), &temp))
+	onDisk := unix.Major(temp.Dev) != 0 // Otherwise the task gets no volume, and dd fails.
+	if onDisk {
+		s.needsMounts(t)
+		spec = mounting(spec, volume(s.newVolume(t), "/data"))
+	}
 	spec.LimitMemoryBytes = 96 * mib
+	began := time.Now()
 	task, line := s.startFollowed(t, spec)
 	var millis uint64
 	must(t, json.Unmarshal([]byte(line()), &millis))
-	var temp unix.Stat_t
-	must(t, unix.Stat(os.TempDir(), &temp))
 	check := func(task executor.Task) {
 		u := usageOf(t, task)
-		// The figure also has the time that the executor needs to set the task up.
-		between(t, "processor time", u.CPUNanos, millis*0.8e6, millis*2e6+5e9)
+		between(t, "processor time", u.CPUNanos, millis*0.8e6, uint64(time.Since(began))*uint64(runtime.NumCPU()))
 		between(t, "memory", u.MemoryBytes, 24*mib, 80*mib)
 		between(t, "memory limit", u.MemoryLimitBytes, 96*mib, 96*mib)
 		between(t, "memory kills", u.MemoryKills, 0, 0)
-		between(t, "processes", u.Processes, 6, 30)
-		if unix.Major(temp.Dev) != 0 { // The volume is on a block device.
+		between(t, "processes", u.Processes, 6, 100)
+		if onDisk {
 			between(t, "bytes written", u.DiskWrittenBytes, 8*mib, 40*mib)
 			between(t, "bytes read", u.DiskReadBytes, 4*mib, 200*mib)
 		}

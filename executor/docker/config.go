@@ -173,6 +173,7 @@ func (e *Executor) config(spec executor.Spec, img image, uid uint32, can facts) 
 		cfg.Labels = map[string]string{}
 	}
 	cfg.Labels[labelTask], cfg.Labels[labelService], cfg.Labels[labelState] = spec.TaskID, spec.ServiceName, e.mark
+	maps.Copy(cfg.Labels, swarmLabels(spec))
 	if uid != 0 {
 		cfg.User = fmt.Sprintf("%d:%d", uid, uid)
 		if !slices.ContainsFunc(append(slices.Clone(spec.Env), img.env...), func(v string) bool { return strings.HasPrefix(v, "HOME=") }) {

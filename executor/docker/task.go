@@ -177,6 +177,7 @@ func (t *task) watch() {
 				_ = conn.Read(host.Exited) // blocks in the runtime's poller, not in a thread
 			}
 		}
+		t.meter.Close()
 		close(t.over)
 		t.end(t.settle())
 		if t.pidfd != nil {

@@ -27,8 +27,8 @@ import (
 // the daemon kills the supervisor.
 const killSlack = 15 * time.Second
 
-// task implements executor.Task. All fields except exit and Holder are set before the task is
-// shared.
+// task implements executor.Task. All fields except exit, meter and Holder are set before the task
+// is shared.
 type task struct {
 	nextdir.Holder
 
@@ -111,6 +111,7 @@ func (t *task) end() {
 // finish deletes the writable layer of a task whose exit status is set, and wakes the callers of
 // Wait.
 func (t *task) finish() {
+	t.meter.Close()
 	deleteLayer(t.dir, t.e.logger)
 	close(t.done)
 }

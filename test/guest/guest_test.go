@@ -108,7 +108,7 @@ func TestSystemd(t *testing.T) {
 	run(t, dir, someTime, guest.Guest{Systemd: true, Jobs: []guest.Job{
 		tests("install", "guest.test", "^TestInstall$", sourceVar+"="+source),
 		tests("unit", "guest.test", "^TestUnit$"),
-		tests("limits", "process.test", "^TestConformanceHelper$/^(LogsByPath|LimitsVisible|MemoryLimit)$"),
+		tests("limits", "process.test", "^TestConformanceHelper$/^(LogsByPath|LimitsVisible|MemoryLimit|Usage|UsageNetwork)$"),
 		tests("remove", "guest.test", "^TestRemove$"),
 	}})
 }
@@ -141,7 +141,7 @@ func withImages(t *testing.T, dir string, job guest.Job) guest.Job {
 // releases have, and what draws ids or splits lines is slow on any kernel of this kind. Programs of
 // the host have no volumes with owners, and with the means of an old kernel they have no mounts.
 // The larger images find no room in a guest.
-const elsewhere = `^TestConformance$|^TestClaimIDs$|^TestCopySplits$|^TestConformance(Helper|OldKernel)$/^VolumeOwners$|^TestConformanceOldKernel$/^(Volumes|VolumeFill|BindMounts|Tmpfs|Identity|IdentityRenewals)$|` +
+const elsewhere = `^TestConformance$|^TestClaimIDs$|^TestCopySplits$|^TestConformance(Helper|OldKernel)$/^VolumeOwners$|^TestConformanceOldKernel$/^(Volumes|VolumeFill|BindMounts|Tmpfs|Identity|IdentityRenewals|Usage)$|` +
 	`^TestPrograms$/^(postgres|mariadb|rabbitmq)$`
 
 // TestAll runs the tests of the process executor on cgroup v2, with systemd and without: `make

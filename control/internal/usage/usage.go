@@ -31,9 +31,6 @@ const (
 // Usage streams one reply for each selected node. It answers from this manager's replica, and so
 // needs no leader. Errors: CodeInvalid; CodeNotFound; CodeAmbiguous; CodeUnsupported.
 func Usage(ctx context.Context, s *core.Call, r *api.UsageRequest, send func(*api.NodeUsage) error) error {
-	if s.NodeUsage == nil {
-		return warden.Errorf(warden.CodeUnsupported, op, "this manager cannot ask nodes")
-	}
 	if len(r.GetReferences())+len(r.GetNodes()) > lookup.ReferencesMax {
 		return warden.Errorf(warden.CodeInvalid, op, "a request may name at most %d services, tasks and nodes", lookup.ReferencesMax)
 	}
@@ -49,6 +46,9 @@ func Usage(ctx context.Context, s *core.Call, r *api.UsageRequest, send func(*ap
 	}
 	if err != nil {
 		return err
+	}
+	if s.NodeUsage == nil {
+		return warden.Errorf(warden.CodeUnsupported, op, "this manager cannot ask nodes")
 	}
 	var sending sync.Mutex
 	asking, ctx := errgroup.WithContext(ctx)
@@ -145,6 +145,11 @@ func choose(v *store.View, r *api.UsageRequest) (map[string]*api.NodeUsage, erro
 func tasksOf(v *store.View, references []string) ([]*api.Task, error) {
 	tasks, services := map[string]*api.Task{}, map[string]bool{}
 	for _, ref := range references {
+		// A service must not hide a task by taking its ID as a name.
+		if t := v.Task(ref); t != nil {
+			tasks[ref] = t
+			continue
+		}
 		id, err := v.Resolve(api.Kind_KIND_SERVICE, ref)
 		if err == nil {
 			services[id] = true

@@ -1,8 +1,8 @@
 // Package meter reads what a task uses from the files of its cgroup, v1 or v2, and from /proc. Both
-// executors use it. It keeps no file open and runs nothing between two readings.
+// executors use it. It runs nothing while nobody asks.
 //
 // A node reads all its tasks every few seconds while somebody watches, so each file counts: see
-// BenchmarkRead.
+// BenchmarkUsage in executor/process.
 package meter
 
 import (
@@ -10,15 +10,16 @@ import (
 	"cmp"
 	"strconv"
 	"sync"
-
-	"golang.org/x/sys/unix"
+	"time"
 
 	"warden/executor"
 	"warden/internal/cgroups"
 )
 
 const (
-	fileMax = 64 << 10 // bytes of one file; a longer file gives no figure
+	// openFor is how long a task's files stay open after a reading. It spans the pause between the
+	// readings for a command that watches.
+	openFor = 6 * time.Second
 	// walkMax is the highest number of processes whose own counters of disk traffic are added up.
 	walkMax = 256
 	// noLimit is below the number with which cgroup v1 says that there is no memory limit.
@@ -27,8 +28,12 @@ const (
 
 // Meter reads the figures of one task. The zero value is ready, and safe for concurrent use.
 type Meter struct {
-	once              sync.Once // sets the fields below
+	mu                sync.Mutex // guards all fields
+	located, closed   bool
 	cpu, memory, pids group
+	members           members
+	reader            reader
+	idle              *time.Timer // closes the open files
 }
 
 // group is the directory of a task in one hierarchy, or "" if the task has none there.
@@ -40,52 +45,53 @@ type group struct {
 // Read returns the task's figures. The first reading calls locate, which returns the task's cgroup
 // for each controller. netPID is a process in the task's own network namespace, or 0.
 func (m *Meter) Read(locate func() map[string]string, netPID int) (u executor.Usage) {
-	m.once.Do(func() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed {
+		return u
+	}
+	if !m.located {
 		dirs := locate()
 		of := func(dir string) group { return group{dir, cgroups.IsUnified(dir)} }
-		m.memory, m.pids = of(dirs["memory"]), of(dirs["pids"])
+		m.located, m.memory, m.pids = len(dirs) > 0, of(dirs["memory"]), of(dirs["pids"])
 		// Most v1 hosts mount cpuacct together with cpu. Every v2 cgroup counts processor time.
 		m.cpu = of(cmp.Or(dirs[cgroups.Accounting], dirs["cpu"], dirs["memory"], dirs["pids"]))
+	}
+	r := &m.reader
+	r.reading(func() {
+		r.cpu(m.cpu, &u)
+		r.memory(m.memory, &u)
+		u.Processes = number(r.file(m.pids.dir, "pids.current"))
+		r.disk(cmp.Or(m.pids, m.memory), &m.members, &u)
+		if netPID != 0 {
+			u.ReceivedBytes, u.SentBytes = traffic(r.file("/proc/"+strconv.Itoa(netPID), "net/dev"))
+		}
 	})
-	r := readers.Get().(*reader)
-	defer readers.Put(r)
-	r.cpu(m.cpu, &u)
-	r.memory(m.memory, &u)
-	u.Processes = number(r.file(m.pids.dir, "pids.current"))
-	r.disk(cmp.Or(m.pids, m.memory), &u)
-	if netPID != 0 {
-		u.ReceivedBytes, u.SentBytes = traffic(r.file("/proc/"+strconv.Itoa(netPID), "net/dev"))
+	if m.idle == nil {
+		m.idle = time.AfterFunc(openFor, m.rest)
+	} else {
+		m.idle.Reset(openFor)
 	}
 	return u
 }
 
-// reader is a buffer for one file at a time.
-type reader [fileMax]byte
+// rest closes the open files. The next reading opens them again.
+func (m *Meter) rest() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.reader.last.close()
+	m.members = members{} // Other processes may have these PIDs by the next reading.
+}
 
-var readers = sync.Pool{New: func() any { return new(reader) }}
-
-// file returns the content of a file, which is valid until the next call. It returns nil if the
-// file cannot be read. Package os would make twice as many system calls.
-func (r *reader) file(dir, name string) []byte {
-	if dir == "" {
-		return nil
+// Close ends the readings. Call it as soon as the task has ended, because an open file keeps the
+// task's network namespace alive.
+func (m *Meter) Close() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed = true; m.idle != nil {
+		m.idle.Stop()
 	}
-	fd, err := unix.Open(dir+"/"+name, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil
-	}
-	defer unix.Close(fd)
-	for size := 0; size < len(r); {
-		n, err := unix.Read(fd, r[size:])
-		if err != nil {
-			break
-		}
-		if n == 0 {
-			return r[:size]
-		}
-		size += n
-	}
-	return nil
+	m.reader.last.close()
 }
 
 func (r *reader) cpu(g group, u *executor.Usage) {
@@ -116,23 +122,48 @@ func (r *reader) memory(g group, u *executor.Usage) {
 // task's processes, which include those of the children that a process has reaped. The v1
 // controller blkio is of no use: it misses buffered writes, and current kernels count nothing in it
 // until somebody throttles the device.
-func (r *reader) disk(g group, u *executor.Usage) {
+func (r *reader) disk(g group, known *members, u *executor.Usage) {
 	if g.v2 {
 		if stat := r.file(g.dir, "io.stat"); stat != nil {
 			u.DiskReadBytes, u.DiskWrittenBytes = deviceBytes(stat)
 			return
 		}
 	}
-	pids := bytes.Fields(bytes.Clone(r.file(g.dir, "cgroup.procs")))
+	// Listing the processes is the most costly read. If none has exited and their number is the
+	// same, the last list still holds.
+	if u.Processes != nil && *u.Processes == known.count && r.sum(known.dirs, u) {
+		return
+	}
+	*known, u.DiskReadBytes, u.DiskWrittenBytes = members{}, nil, nil
+	pids := bytes.Fields(r.file(g.dir, "cgroup.procs"))
 	if len(pids) > walkMax {
 		return
 	}
-	var read, written uint64
 	for _, pid := range pids {
-		io := r.file("/proc/"+string(pid), "io") // nil if the process has just exited
+		known.dirs = append(known.dirs, "/proc/"+string(pid))
+	}
+	if r.sum(known.dirs, u); u.Processes != nil {
+		known.count = *u.Processes
+	}
+}
+
+// members holds the directories of a task's processes in /proc, and how many processes and threads
+// the task had when they were listed.
+type members struct {
+	dirs  []string
+	count uint64
+}
+
+// sum adds up the disk traffic of processes, and reports whether it could read all of them.
+func (r *reader) sum(dirs []string, u *executor.Usage) (all bool) {
+	var read, written uint64
+	found := 0
+	for _, dir := range dirs {
+		io := r.file(dir, "io")
 		if in, out := keyed(io, "read_bytes: "), keyed(io, "write_bytes: "); in != nil && out != nil {
-			read, written = read+*in, written+*out
+			read, written, found = read+*in, written+*out, found+1
 			u.DiskReadBytes, u.DiskWrittenBytes = &read, &written
 		}
 	}
+	return found > 0 && found == len(dirs)
 }

@@ -16,6 +16,7 @@ import (
 	"warden/cmd/wardenctl/internal/await"
 	"warden/cmd/wardenctl/internal/cli"
 	"warden/cmd/wardenctl/internal/opt"
+	"warden/cmd/wardenctl/internal/stats"
 	"warden/cmd/wardenctl/internal/tasks"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/dockerview"
@@ -23,7 +24,7 @@ import (
 
 func Command(c *cli.Run) *cobra.Command {
 	return opt.Group("node", "Manage nodes", "  wardenctl node ls\n  wardenctl node update --availability drain worker-1",
-		listCommand(c), inspectCommand(c), tasksCommand(c), updateCommand(c),
+		listCommand(c), inspectCommand(c), tasksCommand(c), stats.NodeCommand(c), updateCommand(c),
 		roleCommand(c, api.Role_ROLE_MANAGER), roleCommand(c, api.Role_ROLE_WORKER), approveCommand(c), removeCommand(c))
 }
 

@@ -19,6 +19,7 @@ import (
 	"warden/cmd/wardenctl/internal/opt"
 	"warden/cmd/wardenctl/internal/secrets"
 	"warden/cmd/wardenctl/internal/signing"
+	"warden/cmd/wardenctl/internal/stats"
 	"warden/cmd/wardenctl/internal/tasks"
 	"warden/cmd/wardenctl/internal/ui"
 	"warden/cmd/wardenctl/internal/volumes"
@@ -29,7 +30,8 @@ func Command(c *cli.Run) *cobra.Command {
 	return opt.Group("service", "Manage services",
 		"  wardenctl service create --name web --replicas 3 host python3 -m http.server\n  wardenctl service ps web",
 		createCommand(c), listCommand(c), tasksCommand(c), inspectCommand(c), updateCommand(c), rollbackCommand(c), rebalanceCommand(c),
-		scaleCommand(c), volumes.AcceptEmptyCommand(c), explainCommand(c), removeCommand(c), tasks.LogsCommand(c), tasks.ServiceExecCommand(c))
+		scaleCommand(c), volumes.AcceptEmptyCommand(c), explainCommand(c), removeCommand(c), tasks.LogsCommand(c), tasks.ServiceExecCommand(c),
+		stats.ServiceCommand(c))
 }
 
 func listCommand(c *cli.Run) *cobra.Command {

@@ -17,16 +17,21 @@ type Display struct {
 }
 
 // Rows returns how many lines there is room for.
-func (d *Display) Rows() int {
-	const most, least = 25, 5
+func (d *Display) Rows() int { return min(usualRows, d.Height()) }
+
+const usualRows = 25
+
+// Height is like Rows, for lines that may fill the whole terminal.
+func (d *Display) Height() int {
+	const least = 5
 	if d.Out == nil {
-		return most
+		return usualRows
 	}
 	_, height, err := term.GetSize(int(d.Out.Fd()))
 	if err != nil || height == 0 {
-		return most
+		return usualRows
 	}
-	return max(least, min(most, height-1))
+	return max(least, height-1)
 }
 
 // Show replaces the previously shown lines. It truncates lines at the terminal's width, because a
