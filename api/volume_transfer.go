@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// TransferChunkMax bounds the data in one message of a volume's transfer, in bytes.
-	TransferChunkMax = 256 << 10
+	// TransferChunkMax bounds the data in one message of a volume's transfer, in bytes. For a
+	// message above 32 KiB, gRPC clears a buffer of 1 MiB, so a message should nearly fill that.
+	TransferChunkMax = 1<<20 - 32<<10
 	// TransferSilence is how long a transfer waits for a peer that neither sends nor reads.
 	TransferSilence = time.Minute
 )
