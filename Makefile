@@ -305,7 +305,7 @@ guest: setup bin/test/warden ## the process executor on cgroup v2, with and with
 
 # `make vm`: the README's first screen and a long story of three nodes, on Debian's kernels 6.1 and
 # 6.12, with each rp_filter.
-vm: setup-vm bin/test/warden ## a long story on Debian's kernels 6.1 and 6.12
+vm: needs-kernels setup-vm bin/test/warden ## a long story on Debian's kernels 6.1 and 6.12
 	@test/vm/kernel.sh linux-image-6.12-amd64 bin/kernels/linux-image-6.12-amd64
 	@WARDEN_VM_LONG=1 WARDEN_TEST_BIN=$(CURDIR)/bin/test $(GO) test ./test/vm -run 'TestLong/$(RUN)' -count=1 -v -timeout 4h
 .PHONY: vm

@@ -118,11 +118,11 @@ var may = map[string]string{
 	"executor/refresh": ". executor executor/mounts taskspec tmpfsmount internal/durable internal/host internal/sensitive internal/thread",
 	"executor/process": ". executor internal/hosttasks executor/internal/etcfile executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/cgroups internal/drain " +
-		"executor/internal/meter " +
+		"executor/internal/netshare executor/internal/meter " +
 		"internal/sensitive internal/durable internal/netns internal/systemd internal/thread internal/host",
 	"executor/docker": ". executor executor/internal/etcfile executor/internal/gate executor/confine executor/health " +
 		"executor/internal/nextdir executor/internal/runner executor/mounts executor/refresh taskspec tmpfsmount internal/durable internal/netns " +
-		"executor/internal/meter internal/cgroups " +
+		"executor/internal/netshare executor/internal/meter internal/cgroups " +
 		"internal/sensitive internal/thread internal/cpulevel image internal/backoff internal/host internal/unixsocket",
 	"executor/conformance": ". executor taskspec internal/sensitive internal/cpulevel internal/unixsocket",
 	"image":                ". internal/backoff internal/cpulevel internal/durable internal/sensitive",
@@ -213,6 +213,8 @@ var may = map[string]string{
 	"executor/internal/meter":   "executor internal/cgroups",
 	"executor/internal/etcfile": "executor taskspec",
 	"executor/internal/gate":    ". executor executor/confine executor/health executor/internal/runner internal/hosttasks",
+
+	"executor/internal/netshare": ". executor executor/mounts taskspec internal/sensitive internal/thread",
 }
 
 // handlers is what every package of control's handlers may import.

@@ -216,6 +216,29 @@ func TestTheCharterOverrulesTheManager(t *testing.T) {
 	g.want(taskOf(named), "forbids")
 }
 
+func TestOnlyTheCharterAllowsAServer(t *testing.T) {
+	g := newGuarded(t)
+	g.Rules(func(r *api.CharterRules) { r.TaskPolicy = &api.TaskPolicy{ShareServers: []string{"nas", "other"}} })
+	spec := g.Spec("web", "true")
+	spec.Task.Mounts = []*api.Mount{{Type: api.MountType_MOUNT_TYPE_VOLUME, Target: "/data",
+		DriverOptions: map[string]string{"type": "nfs", "device": "nas:/data"}}}
+	g.Order(spec)
+	g.sendCharter()
+	g.want(taskOf(spec), "")
+
+	task := taskOf(spec)
+	task.Spec.Mounts[0].DriverOptions["device"] = "other:/data"
+	g.want(task, "order")
+
+	g.Rules(func(r *api.CharterRules) { r.TaskPolicy = nil })
+	g.sendCharter()
+	task = taskOf(spec)
+	g.must(g.send(&api.AssignmentSet{PutTasks: []*api.Task{task}, TaskPolicy: &api.TaskPolicy{ShareServers: []string{"nas"}}}))
+	if s := g.await(task, began); !strings.Contains(s.Error, "does not allow shares of the server nas") {
+		t.Errorf("the task has the status %v, want a refusal of the server", s)
+	}
+}
+
 // The node gets both entries at once, so no charter of the node lacks version 1.
 func TestATaskStopsWhenItsSecretIsCreatedAgain(t *testing.T) {
 	g := newGuarded(t)

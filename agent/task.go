@@ -199,6 +199,10 @@ func (t *task) begin(ctx context.Context) {
 	}
 }
 
+// shareTurn is how long a task with a network share counts among the tasks that start at once.
+// After that it may be waiting for a server, which must not keep other tasks from starting.
+const shareTurn = time.Second
+
 // start starts the task in the executor, and cancels the start if the task is told to stop. It
 // wipes its copies of the secrets before it returns. start calls yield before it waits for a
 // client, so that other tasks can start meanwhile.
@@ -226,6 +230,7 @@ func (t *task) start(life context.Context, yield func()) (executor.Task, error) 
 	spec.Container = policy.Values().Grant(spec.Container)
 	for i := range spec.Mounts {
 		m := &spec.Mounts[i]
+		*m = m.Effective()
 		m.Allowed, m.Cluster, m.Zone, m.Node = policy.GetBindMounts(), t.a.cfg.ClusterID, record.GetSpec().GetZone(), t.a.cfg.NodeID
 		if t.a.cfg.Guard != nil { // A charter names no cluster, so the volumes belong to none.
 			m.Cluster, m.Service, m.Literal = "guarded", record.ServiceName, m.Source == record.Spec.Mounts[i].Source
@@ -258,6 +263,9 @@ func (t *task) start(life context.Context, yield func()) (executor.Task, error) 
 	t.set(api.TaskState_TASK_STARTING, "starting", "")
 	ctx, cancel := t.untilStop(life)
 	defer cancel()
+	if slices.ContainsFunc(spec.Mounts, taskspec.Mount.IsShare) {
+		defer time.AfterFunc(shareTurn, yield).Stop()
+	}
 	return t.a.cfg.Executor.Start(ctx, spec)
 }
 
@@ -447,7 +455,7 @@ func (t *task) spec(record *api.Task) (executor.Spec, error) {
 	t.opened = nil
 	values, err := taskspec.Expand(s.Values(0), record.Facts())
 	if err == nil {
-		err = taskspec.CheckSecretEnv(values)
+		err = cmp.Or(taskspec.CheckSecretEnv(values), taskspec.CheckShares(values))
 	}
 	if err != nil {
 		return executor.Spec{}, err

@@ -3030,8 +3030,11 @@ type UpdateZoneRequest struct {
 	// See TaskPolicy.audiences. Removals are applied before audiences_add.
 	AudiencesRemove []string `protobuf:"bytes,32,rep,name=audiences_remove,json=audiencesRemove,proto3" json:"audiences_remove,omitempty"`
 	AudiencesAdd    []string `protobuf:"bytes,33,rep,name=audiences_add,json=audiencesAdd,proto3" json:"audiences_add,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// See TaskPolicy.share_servers. Removals are applied before share_servers_add.
+	ShareServersRemove []string `protobuf:"bytes,70,rep,name=share_servers_remove,json=shareServersRemove,proto3" json:"share_servers_remove,omitempty"`
+	ShareServersAdd    []string `protobuf:"bytes,71,rep,name=share_servers_add,json=shareServersAdd,proto3" json:"share_servers_add,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *UpdateZoneRequest) Reset() {
@@ -3228,6 +3231,20 @@ func (x *UpdateZoneRequest) GetAudiencesRemove() []string {
 func (x *UpdateZoneRequest) GetAudiencesAdd() []string {
 	if x != nil {
 		return x.AudiencesAdd
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetShareServersRemove() []string {
+	if x != nil {
+		return x.ShareServersRemove
+	}
+	return nil
+}
+
+func (x *UpdateZoneRequest) GetShareServersAdd() []string {
+	if x != nil {
+		return x.ShareServersAdd
 	}
 	return nil
 }
@@ -7818,7 +7835,7 @@ const file_control_proto_rawDesc = "" +
 	"\vtask_policy\x18\x04 \x01(\v2\x15.warden.v1.TaskPolicyR\n" +
 	"taskPolicy\x12(\n" +
 	"\x10offline_limit_ns\x18\x05 \x01(\x03R\x0eofflineLimitNs\x121\n" +
-	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"\x82\n" +
+	"\x15wait_for_lost_volumes\x18\x14 \x01(\bR\x12waitForLostVolumes\"\xe0\n" +
 	"\n" +
 	"\x11UpdateZoneRequest\x12\x1c\n" +
 	"\treference\x18\x01 \x01(\tR\treference\x129\n" +
@@ -7847,7 +7864,9 @@ const file_control_proto_rawDesc = "" +
 	"\x15wait_for_lost_volumes\x18\x1e \x01(\bH\x06R\x12waitForLostVolumes\x88\x01\x01\x125\n" +
 	"\x14secret_env_forbidden\x18\x1f \x01(\bH\aR\x12secretEnvForbidden\x88\x01\x01\x12)\n" +
 	"\x10audiences_remove\x18  \x03(\tR\x0faudiencesRemove\x12#\n" +
-	"\raudiences_add\x18! \x03(\tR\faudiencesAddB\x19\n" +
+	"\raudiences_add\x18! \x03(\tR\faudiencesAdd\x120\n" +
+	"\x14share_servers_remove\x18F \x03(\tR\x12shareServersRemove\x12*\n" +
+	"\x11share_servers_add\x18G \x03(\tR\x0fshareServersAddB\x19\n" +
 	"\x17_host_network_forbiddenB\x13\n" +
 	"\x11_offline_limit_nsB\x11\n" +
 	"\x0f_setuid_allowedB\x11\n" +

@@ -4346,7 +4346,10 @@ type TaskPolicy struct {
 	SecretEnvForbidden bool `protobuf:"varint,10,opt,name=secret_env_forbidden,json=secretEnvForbidden,proto3" json:"secret_env_forbidden,omitempty"`
 	// The audiences for which services may ask for tokens, sorted. A guarded zone has none.
 	// Requires apply version 13.
-	Audiences     []string `protobuf:"bytes,11,rep,name=audiences,proto3" json:"audiences,omitempty"`
+	Audiences []string `protobuf:"bytes,11,rep,name=audiences,proto3" json:"audiences,omitempty"`
+	// The host names and IP addresses of the servers whose shares tasks may mount, sorted.
+	// Requires apply version 13.
+	ShareServers  []string `protobuf:"bytes,70,rep,name=share_servers,json=shareServers,proto3" json:"share_servers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4468,6 +4471,13 @@ func (x *TaskPolicy) GetSecretEnvForbidden() bool {
 func (x *TaskPolicy) GetAudiences() []string {
 	if x != nil {
 		return x.Audiences
+	}
+	return nil
+}
+
+func (x *TaskPolicy) GetShareServers() []string {
+	if x != nil {
+		return x.ShareServers
 	}
 	return nil
 }
@@ -5671,6 +5681,11 @@ type Mount struct {
 	// If true, the file systems that are mounted below the source of a read-only bind mount stay
 	// writable.
 	WritableBelow bool `protobuf:"varint,12,opt,name=writable_below,json=writableBelow,proto3" json:"writable_below,omitempty"`
+	// The options of Docker's volume driver "local", as written: type, device and o, and Warden's
+	// password_secret. They make the volume a network share or a folder of the node, of which the
+	// cluster keeps no record. See taskspec.Share.
+	// Requires apply version 13.
+	DriverOptions map[string]string `protobuf:"bytes,70,rep,name=driver_options,json=driverOptions,proto3" json:"driver_options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5787,6 +5802,13 @@ func (x *Mount) GetWritableBelow() bool {
 		return x.WritableBelow
 	}
 	return false
+}
+
+func (x *Mount) GetDriverOptions() map[string]string {
+	if x != nil {
+		return x.DriverOptions
+	}
+	return nil
 }
 
 // Container describes the environment and the privileges of a task's program. An empty field takes
@@ -9182,7 +9204,7 @@ const file_objects_proto_rawDesc = "" +
 	"\atrouble\x18\x03 \x01(\tR\atrouble\x12\x18\n" +
 	"\arefusal\x18\x04 \x01(\tR\arefusal\x12\x1d\n" +
 	"\n" +
-	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\xf7\x03\n" +
+	"refused_ns\x18\x05 \x01(\x03R\trefusedNs\"\x9c\x04\n" +
 	"\n" +
 	"TaskPolicy\x128\n" +
 	"\vconfinement\x18\x01 \x01(\x0e2\x16.warden.v1.ConfinementR\vconfinement\x12%\n" +
@@ -9200,7 +9222,8 @@ const file_objects_proto_rawDesc = "" +
 	"logForward\x120\n" +
 	"\x14secret_env_forbidden\x18\n" +
 	" \x01(\bR\x12secretEnvForbidden\x12\x1c\n" +
-	"\taudiences\x18\v \x03(\tR\taudiences\"O\n" +
+	"\taudiences\x18\v \x03(\tR\taudiences\x12#\n" +
+	"\rshare_servers\x18F \x03(\tR\fshareServers\"O\n" +
 	"\bHostPort\x12/\n" +
 	"\bprotocol\x18\x01 \x01(\x0e2\x13.warden.v1.ProtocolR\bprotocol\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\rR\x04port\"\xcf\x03\n" +
@@ -9329,7 +9352,7 @@ const file_objects_proto_rawDesc = "" +
 	"timeout_ns\x18\x03 \x01(\x03R\ttimeoutNs\x12\x18\n" +
 	"\aretries\x18\x04 \x01(\rR\aretries\x12&\n" +
 	"\x0fstart_period_ns\x18\x05 \x01(\x03R\rstartPeriodNs\x12*\n" +
-	"\x11start_interval_ns\x18\x06 \x01(\x03R\x0fstartIntervalNs\"\xd9\x03\n" +
+	"\x11start_interval_ns\x18\x06 \x01(\x03R\x0fstartIntervalNs\"\xe7\x04\n" +
 	"\x05Mount\x12(\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x14.warden.v1.MountTypeR\x04type\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
@@ -9344,8 +9367,12 @@ const file_objects_proto_rawDesc = "" +
 	" \x01(\x03R\x0etmpfsSizeBytes\x12\x1d\n" +
 	"\n" +
 	"tmpfs_mode\x18\v \x01(\rR\ttmpfsMode\x12%\n" +
-	"\x0ewritable_below\x18\f \x01(\bR\rwritableBelow\x1a9\n" +
+	"\x0ewritable_below\x18\f \x01(\bR\rwritableBelow\x12J\n" +
+	"\x0edriver_options\x18F \x03(\v2#.warden.v1.Mount.DriverOptionsEntryR\rdriverOptions\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
+	"\x12DriverOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbe\x06\n" +
 	"\tContainer\x128\n" +
@@ -9804,7 +9831,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_objects_proto_goTypes = []any{
 	(Kind)(0),                 // 0: warden.v1.Kind
 	(Role)(0),                 // 1: warden.v1.Role
@@ -9902,23 +9929,24 @@ var file_objects_proto_goTypes = []any{
 	nil,                       // 93: warden.v1.TaskSpec.LabelsEntry
 	nil,                       // 94: warden.v1.TaskSpec.ServiceLabelsEntry
 	nil,                       // 95: warden.v1.Mount.LabelsEntry
-	nil,                       // 96: warden.v1.Container.SysctlsEntry
-	nil,                       // 97: warden.v1.ServiceSpec.LabelsEntry
-	nil,                       // 98: warden.v1.ServiceSpec.DockerFieldsEntry
-	nil,                       // 99: warden.v1.Secret.LabelsEntry
-	nil,                       // 100: warden.v1.Volume.LabelsEntry
-	(*BackupRecipient)(nil),   // 101: warden.v1.BackupRecipient
-	(*Restore)(nil),           // 102: warden.v1.Restore
-	(*WorkloadCA)(nil),        // 103: warden.v1.WorkloadCA
-	(*LogTrouble)(nil),        // 104: warden.v1.LogTrouble
-	(*LogForward)(nil),        // 105: warden.v1.LogForward
-	(*TaskIdentity)(nil),      // 106: warden.v1.TaskIdentity
-	(*Making)(nil),            // 107: warden.v1.Making
-	(*Schedule)(nil),          // 108: warden.v1.Schedule
-	(*Rounds)(nil),            // 109: warden.v1.Rounds
-	(*ServiceCounts)(nil),     // 110: warden.v1.ServiceCounts
-	(*VolumeHold)(nil),        // 111: warden.v1.VolumeHold
-	(*VolumeSlot)(nil),        // 112: warden.v1.VolumeSlot
+	nil,                       // 96: warden.v1.Mount.DriverOptionsEntry
+	nil,                       // 97: warden.v1.Container.SysctlsEntry
+	nil,                       // 98: warden.v1.ServiceSpec.LabelsEntry
+	nil,                       // 99: warden.v1.ServiceSpec.DockerFieldsEntry
+	nil,                       // 100: warden.v1.Secret.LabelsEntry
+	nil,                       // 101: warden.v1.Volume.LabelsEntry
+	(*BackupRecipient)(nil),   // 102: warden.v1.BackupRecipient
+	(*Restore)(nil),           // 103: warden.v1.Restore
+	(*WorkloadCA)(nil),        // 104: warden.v1.WorkloadCA
+	(*LogTrouble)(nil),        // 105: warden.v1.LogTrouble
+	(*LogForward)(nil),        // 106: warden.v1.LogForward
+	(*TaskIdentity)(nil),      // 107: warden.v1.TaskIdentity
+	(*Making)(nil),            // 108: warden.v1.Making
+	(*Schedule)(nil),          // 109: warden.v1.Schedule
+	(*Rounds)(nil),            // 110: warden.v1.Rounds
+	(*ServiceCounts)(nil),     // 111: warden.v1.ServiceCounts
+	(*VolumeHold)(nil),        // 112: warden.v1.VolumeHold
+	(*VolumeSlot)(nil),        // 113: warden.v1.VolumeSlot
 }
 var file_objects_proto_depIdxs = []int32{
 	24,  // 0: warden.v1.Cluster.meta:type_name -> warden.v1.Meta
@@ -9930,9 +9958,9 @@ var file_objects_proto_depIdxs = []int32{
 	33,  // 6: warden.v1.Cluster.root_rotation:type_name -> warden.v1.RootRotation
 	31,  // 7: warden.v1.Cluster.root_chain:type_name -> warden.v1.RootChain
 	27,  // 8: warden.v1.Cluster.audit_keys:type_name -> warden.v1.AuditKey
-	101, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
-	102, // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
-	103, // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
+	102, // 9: warden.v1.Cluster.backup_recipients:type_name -> warden.v1.BackupRecipient
+	103, // 10: warden.v1.Cluster.restore:type_name -> warden.v1.Restore
+	104, // 11: warden.v1.Cluster.workload_ca:type_name -> warden.v1.WorkloadCA
 	24,  // 12: warden.v1.Operator.meta:type_name -> warden.v1.Meta
 	29,  // 13: warden.v1.Operator.grants:type_name -> warden.v1.Grant
 	30,  // 14: warden.v1.Operator.keys:type_name -> warden.v1.OperatorKey
@@ -9943,7 +9971,7 @@ var file_objects_proto_depIdxs = []int32{
 	88,  // 19: warden.v1.NodeDescription.generic_resources:type_name -> warden.v1.NodeDescription.GenericResourcesEntry
 	47,  // 20: warden.v1.NodeDescription.guard:type_name -> warden.v1.GuardReport
 	35,  // 21: warden.v1.NodeDescription.short_disks:type_name -> warden.v1.ShortDisk
-	104, // 22: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
+	105, // 22: warden.v1.NodeDescription.log_troubles:type_name -> warden.v1.LogTrouble
 	84,  // 23: warden.v1.NodeDescription.volumes:type_name -> warden.v1.ClaimedVolume
 	38,  // 24: warden.v1.NetworkReport.keys:type_name -> warden.v1.TunnelKey
 	37,  // 25: warden.v1.NetworkReport.withheld:type_name -> warden.v1.WithheldPort
@@ -9988,92 +10016,93 @@ var file_objects_proto_depIdxs = []int32{
 	58,  // 64: warden.v1.TaskSpec.health:type_name -> warden.v1.HealthCheck
 	57,  // 65: warden.v1.TaskSpec.platforms:type_name -> warden.v1.ImagePlatforms
 	56,  // 66: warden.v1.TaskSpec.logs:type_name -> warden.v1.LogLimits
-	105, // 67: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
+	106, // 67: warden.v1.TaskSpec.log_forward:type_name -> warden.v1.LogForward
 	94,  // 68: warden.v1.TaskSpec.service_labels:type_name -> warden.v1.TaskSpec.ServiceLabelsEntry
-	106, // 69: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
-	107, // 70: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
+	107, // 69: warden.v1.TaskSpec.identity:type_name -> warden.v1.TaskIdentity
+	108, // 70: warden.v1.TaskSpec.makes:type_name -> warden.v1.Making
 	9,   // 71: warden.v1.Mount.type:type_name -> warden.v1.MountType
 	95,  // 72: warden.v1.Mount.labels:type_name -> warden.v1.Mount.LabelsEntry
-	10,  // 73: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
-	96,  // 74: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
-	61,  // 75: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
-	62,  // 76: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
-	12,  // 77: warden.v1.Container.init:type_name -> warden.v1.Init
-	11,  // 78: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
-	13,  // 79: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
-	64,  // 80: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
-	6,   // 81: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
-	14,  // 82: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
-	16,  // 83: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
-	17,  // 84: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
-	97,  // 85: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
-	55,  // 86: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
-	66,  // 87: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
-	65,  // 88: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
-	15,  // 89: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
-	66,  // 90: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
-	19,  // 91: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
-	69,  // 92: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
-	98,  // 93: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
-	68,  // 94: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
-	108, // 95: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
-	18,  // 96: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
-	24,  // 97: warden.v1.Service.meta:type_name -> warden.v1.Meta
-	67,  // 98: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
-	72,  // 99: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
-	73,  // 100: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
-	71,  // 101: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
-	65,  // 102: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
-	83,  // 103: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
-	109, // 104: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
-	110, // 105: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
-	20,  // 106: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
-	67,  // 107: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
-	21,  // 108: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
-	22,  // 109: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
-	49,  // 110: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
-	49,  // 111: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
-	24,  // 112: warden.v1.Task.meta:type_name -> warden.v1.Meta
-	21,  // 113: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
-	74,  // 114: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
-	55,  // 115: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
-	53,  // 116: warden.v1.Task.login:type_name -> warden.v1.SecretReference
-	77,  // 117: warden.v1.Task.states:type_name -> warden.v1.StateTime
-	76,  // 118: warden.v1.Task.node:type_name -> warden.v1.TaskNode
-	21,  // 119: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
-	24,  // 120: warden.v1.Secret.meta:type_name -> warden.v1.Meta
-	99,  // 121: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
-	80,  // 122: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
-	79,  // 123: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
-	24,  // 124: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
-	24,  // 125: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
-	23,  // 126: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
-	24,  // 127: warden.v1.Volume.meta:type_name -> warden.v1.Meta
-	100, // 128: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
-	111, // 129: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
-	112, // 130: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
-	25,  // 131: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
-	41,  // 132: warden.v1.Object.node:type_name -> warden.v1.Node
-	43,  // 133: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
-	44,  // 134: warden.v1.Object.zone:type_name -> warden.v1.Zone
-	52,  // 135: warden.v1.Object.token:type_name -> warden.v1.Token
-	70,  // 136: warden.v1.Object.service:type_name -> warden.v1.Service
-	75,  // 137: warden.v1.Object.task:type_name -> warden.v1.Task
-	78,  // 138: warden.v1.Object.secret:type_name -> warden.v1.Secret
-	81,  // 139: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
-	82,  // 140: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
-	50,  // 141: warden.v1.Object.network:type_name -> warden.v1.Network
-	51,  // 142: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
-	78,  // 143: warden.v1.Object.config:type_name -> warden.v1.Secret
-	81,  // 144: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
-	85,  // 145: warden.v1.Object.volume:type_name -> warden.v1.Volume
-	28,  // 146: warden.v1.Object.operator:type_name -> warden.v1.Operator
-	46,  // 147: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
-	148, // [148:148] is the sub-list for method output_type
-	148, // [148:148] is the sub-list for method input_type
-	148, // [148:148] is the sub-list for extension type_name
-	148, // [148:148] is the sub-list for extension extendee
-	0,   // [0:148] is the sub-list for field type_name
+	96,  // 73: warden.v1.Mount.driver_options:type_name -> warden.v1.Mount.DriverOptionsEntry
+	10,  // 74: warden.v1.Container.confinement:type_name -> warden.v1.Confinement
+	97,  // 75: warden.v1.Container.sysctls:type_name -> warden.v1.Container.SysctlsEntry
+	61,  // 76: warden.v1.Container.ulimits:type_name -> warden.v1.Ulimit
+	62,  // 77: warden.v1.Container.hosts:type_name -> warden.v1.HostEntry
+	12,  // 78: warden.v1.Container.init:type_name -> warden.v1.Init
+	11,  // 79: warden.v1.Container.stdin:type_name -> warden.v1.Stdin
+	13,  // 80: warden.v1.TaskNetwork.mode:type_name -> warden.v1.NetworkMode
+	64,  // 81: warden.v1.TaskNetwork.networks:type_name -> warden.v1.NetworkAttachment
+	6,   // 82: warden.v1.PortConfig.protocol:type_name -> warden.v1.Protocol
+	14,  // 83: warden.v1.PortConfig.mode:type_name -> warden.v1.PublishMode
+	16,  // 84: warden.v1.UpdatePolicy.failure_action:type_name -> warden.v1.FailureAction
+	17,  // 85: warden.v1.UpdatePolicy.order:type_name -> warden.v1.UpdateOrder
+	98,  // 86: warden.v1.ServiceSpec.labels:type_name -> warden.v1.ServiceSpec.LabelsEntry
+	55,  // 87: warden.v1.ServiceSpec.task:type_name -> warden.v1.TaskSpec
+	66,  // 88: warden.v1.ServiceSpec.update:type_name -> warden.v1.UpdatePolicy
+	65,  // 89: warden.v1.ServiceSpec.ports:type_name -> warden.v1.PortConfig
+	15,  // 90: warden.v1.ServiceSpec.endpoint_mode:type_name -> warden.v1.EndpointMode
+	66,  // 91: warden.v1.ServiceSpec.rollback:type_name -> warden.v1.UpdatePolicy
+	19,  // 92: warden.v1.ServiceSpec.mode:type_name -> warden.v1.ServiceMode
+	69,  // 93: warden.v1.ServiceSpec.placement:type_name -> warden.v1.Placement
+	99,  // 94: warden.v1.ServiceSpec.docker_fields:type_name -> warden.v1.ServiceSpec.DockerFieldsEntry
+	68,  // 95: warden.v1.ServiceSpec.run:type_name -> warden.v1.Run
+	109, // 96: warden.v1.ServiceSpec.schedule:type_name -> warden.v1.Schedule
+	18,  // 97: warden.v1.Placement.strategy:type_name -> warden.v1.PlacementStrategy
+	24,  // 98: warden.v1.Service.meta:type_name -> warden.v1.Meta
+	67,  // 99: warden.v1.Service.spec:type_name -> warden.v1.ServiceSpec
+	72,  // 100: warden.v1.Service.update_status:type_name -> warden.v1.UpdateStatus
+	73,  // 101: warden.v1.Service.previous:type_name -> warden.v1.PreviousSpec
+	71,  // 102: warden.v1.Service.virtual_ips:type_name -> warden.v1.VirtualIP
+	65,  // 103: warden.v1.Service.ports:type_name -> warden.v1.PortConfig
+	83,  // 104: warden.v1.Service.lost_volumes:type_name -> warden.v1.LostVolume
+	110, // 105: warden.v1.Service.rounds:type_name -> warden.v1.Rounds
+	111, // 106: warden.v1.Service.counts:type_name -> warden.v1.ServiceCounts
+	20,  // 107: warden.v1.UpdateStatus.state:type_name -> warden.v1.UpdateState
+	67,  // 108: warden.v1.PreviousSpec.spec:type_name -> warden.v1.ServiceSpec
+	21,  // 109: warden.v1.TaskStatus.state:type_name -> warden.v1.TaskState
+	22,  // 110: warden.v1.TaskStatus.health:type_name -> warden.v1.Health
+	49,  // 111: warden.v1.TaskStatus.silent:type_name -> warden.v1.HostPort
+	49,  // 112: warden.v1.TaskStatus.exposed:type_name -> warden.v1.HostPort
+	24,  // 113: warden.v1.Task.meta:type_name -> warden.v1.Meta
+	21,  // 114: warden.v1.Task.desired_state:type_name -> warden.v1.TaskState
+	74,  // 115: warden.v1.Task.status:type_name -> warden.v1.TaskStatus
+	55,  // 116: warden.v1.Task.spec:type_name -> warden.v1.TaskSpec
+	53,  // 117: warden.v1.Task.login:type_name -> warden.v1.SecretReference
+	77,  // 118: warden.v1.Task.states:type_name -> warden.v1.StateTime
+	76,  // 119: warden.v1.Task.node:type_name -> warden.v1.TaskNode
+	21,  // 120: warden.v1.StateTime.state:type_name -> warden.v1.TaskState
+	24,  // 121: warden.v1.Secret.meta:type_name -> warden.v1.Meta
+	100, // 122: warden.v1.Secret.labels:type_name -> warden.v1.Secret.LabelsEntry
+	80,  // 123: warden.v1.Secret.login:type_name -> warden.v1.RegistryLogin
+	79,  // 124: warden.v1.Secret.recipe:type_name -> warden.v1.SecretRecipe
+	24,  // 125: warden.v1.SecretVersion.meta:type_name -> warden.v1.Meta
+	24,  // 126: warden.v1.Exposure.meta:type_name -> warden.v1.Meta
+	23,  // 127: warden.v1.LostVolume.cause:type_name -> warden.v1.LossCause
+	24,  // 128: warden.v1.Volume.meta:type_name -> warden.v1.Meta
+	101, // 129: warden.v1.Volume.labels:type_name -> warden.v1.Volume.LabelsEntry
+	112, // 130: warden.v1.Volume.hold:type_name -> warden.v1.VolumeHold
+	113, // 131: warden.v1.Volume.sharers:type_name -> warden.v1.VolumeSlot
+	25,  // 132: warden.v1.Object.cluster:type_name -> warden.v1.Cluster
+	41,  // 133: warden.v1.Object.node:type_name -> warden.v1.Node
+	43,  // 134: warden.v1.Object.tombstone:type_name -> warden.v1.Tombstone
+	44,  // 135: warden.v1.Object.zone:type_name -> warden.v1.Zone
+	52,  // 136: warden.v1.Object.token:type_name -> warden.v1.Token
+	70,  // 137: warden.v1.Object.service:type_name -> warden.v1.Service
+	75,  // 138: warden.v1.Object.task:type_name -> warden.v1.Task
+	78,  // 139: warden.v1.Object.secret:type_name -> warden.v1.Secret
+	81,  // 140: warden.v1.Object.secret_version:type_name -> warden.v1.SecretVersion
+	82,  // 141: warden.v1.Object.exposure:type_name -> warden.v1.Exposure
+	50,  // 142: warden.v1.Object.network:type_name -> warden.v1.Network
+	51,  // 143: warden.v1.Object.address_block:type_name -> warden.v1.AddressBlock
+	78,  // 144: warden.v1.Object.config:type_name -> warden.v1.Secret
+	81,  // 145: warden.v1.Object.config_version:type_name -> warden.v1.SecretVersion
+	85,  // 146: warden.v1.Object.volume:type_name -> warden.v1.Volume
+	28,  // 147: warden.v1.Object.operator:type_name -> warden.v1.Operator
+	46,  // 148: warden.v1.Object.charter_item:type_name -> warden.v1.CharterItem
+	149, // [149:149] is the sub-list for method output_type
+	149, // [149:149] is the sub-list for method input_type
+	149, // [149:149] is the sub-list for extension type_name
+	149, // [149:149] is the sub-list for extension extendee
+	0,   // [0:149] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -10113,7 +10142,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      24,
-			NumMessages:   77,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -12,7 +12,8 @@ import (
 func (p *TaskPolicy) Values() taskspec.Policy {
 	return taskspec.Policy{NoSecretEnv: p.GetSecretEnvForbidden(),
 		Strict: p.GetConfinement() == Confinement_CONFINEMENT_STRICT, CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), Images: p.GetImages(), BindMounts: p.GetBindMounts(),
-		Setuid: p.GetSetuidAllowed(), ReadAPI: p.GetReadApi(), IdentityDNS: p.GetIdentityDns(), Audiences: p.GetAudiences()}
+		Setuid: p.GetSetuidAllowed(), ReadAPI: p.GetReadApi(), IdentityDNS: p.GetIdentityDns(), Audiences: p.GetAudiences(),
+		ShareServers: p.GetShareServers()}
 }
 
 // At returns the policy as managers and nodes of an apply version understand it. Before
@@ -25,6 +26,10 @@ func (p *TaskPolicy) At(applyVersion uint32) *TaskPolicy {
 	if applyVersion < warden.SecretEnvVersion && p.GetSecretEnvForbidden() {
 		p = Clone(p)
 		p.SecretEnvForbidden = false
+	}
+	if applyVersion < warden.NetworkSharesVersion && len(p.GetShareServers()) > 0 {
+		p = Clone(p)
+		p.ShareServers = nil
 	}
 	added := p.GetCapabilityAdd()
 	if applyVersion >= warden.PrivilegesVersion || slices.Contains(added, "SYS_CHROOT") || slices.Contains(added, "ALL") {

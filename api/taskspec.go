@@ -138,6 +138,7 @@ func (s *TaskSpec) mounts() (all []taskspec.Mount) {
 		all = append(all, taskspec.Mount{
 			Type: m.GetType().Word(), Source: m.GetSource(), Target: m.GetTarget(), ReadOnly: m.GetReadOnly(), Propagation: m.GetPropagation(), NonRecursive: m.GetNonRecursive(),
 			WritableBelow: m.GetWritableBelow(), NoCopy: m.GetNoCopy(), Subpath: m.GetSubpath(), Labels: m.GetLabels(), TmpfsBytes: m.GetTmpfsSizeBytes(), TmpfsMode: m.GetTmpfsMode(),
+			DriverOptions: m.GetDriverOptions(),
 		})
 	}
 	return all

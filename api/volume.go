@@ -31,7 +31,7 @@ func (t *Task) Volumes() iter.Seq2[string, map[string]string] {
 // node rejects the task. While the task has no node, the placeholders of the node stay in the name.
 func (t *Task) VolumeName(m *Mount) string {
 	switch {
-	case m.GetType() != MountType_MOUNT_TYPE_VOLUME || m.GetSource() == "":
+	case !m.keepsVolume():
 		return ""
 	// Managers of every version must give the same name to a source that all of them accept.
 	case !t.GetSpec().GetTemplates() || taskspec.CheckVolumeSource(m.GetSource()) == nil:
@@ -58,5 +58,25 @@ func (t *Task) HasVolume(name string) bool {
 
 // KeepsVolumes reports whether the spec mounts a named volume, which outlives its task.
 func (s *TaskSpec) KeepsVolumes() bool {
-	return slices.ContainsFunc(s.GetMounts(), func(m *Mount) bool { return m.GetType() == MountType_MOUNT_TYPE_VOLUME && m.GetSource() != "" })
+	return slices.ContainsFunc(s.GetMounts(), (*Mount).keepsVolume)
+}
+
+// keepsVolume reports whether m is a named volume that a node stores. The name of a volume with
+// driver options is only a label.
+func (m *Mount) keepsVolume() bool {
+	return m.GetType() == MountType_MOUNT_TYPE_VOLUME && m.GetSource() != "" && len(m.GetDriverOptions()) == 0
+}
+
+// MountedSources returns the paths of its node and the network shares that a task mounts.
+func (s *TaskSpec) MountedSources() (paths, shares []string) {
+	for _, m := range s.mounts() {
+		if m = m.Effective(); m.Type == taskspec.MountBind {
+			paths = append(paths, m.Source)
+		} else if m.IsShare() {
+			if share, err := m.Share(); err == nil {
+				shares = append(shares, share.String())
+			}
+		}
+	}
+	return paths, shares
 }

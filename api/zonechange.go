@@ -16,7 +16,7 @@ func (p *TaskPolicy) Normalized() (*TaskPolicy, error) {
 		LogDestinationsAdd: p.GetLogDestinations(), LogForward: new(p.GetLogForward()),
 		Confinement: p.GetConfinement(), CapabilityAdd: p.GetCapabilityAdd(), CapabilityDrop: p.GetCapabilityDrop(), ImagesAdd: p.GetImages(), BindMountsAdd: p.GetBindMounts(),
 		ExecForbidden: new(p.GetExecForbidden()), SetuidAllowed: new(p.GetSetuidAllowed()), ReadApi: new(p.GetReadApi()), IdentityDnsAdd: p.GetIdentityDns(),
-		AudiencesAdd: p.GetAudiences()})
+		AudiencesAdd: p.GetAudiences(), ShareServersAdd: p.GetShareServers()})
 }
 
 // Changed returns a zone's task policy after applying r, or nil if the result is the default
@@ -53,6 +53,7 @@ func (p *TaskPolicy) Changed(r *UpdateZoneRequest) (*TaskPolicy, error) {
 	if err := next.changeLogs(r); err != nil {
 		return nil, err
 	}
+	next.ShareServers = taskspec.ChangeShareServers(next.ShareServers, r.GetShareServersRemove(), r.GetShareServersAdd())
 	if r.ReadApi != nil {
 		next.ReadApi = *r.ReadApi
 	}

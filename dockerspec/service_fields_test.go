@@ -93,6 +93,7 @@ var samples = func() map[string]sample {
 	bind, volume, tmpfs := in("Mounts", `{"Type":"bind","Source":"/srv","Target":"/data","ReadOnly":true}`), in("Mounts", `{"Type":"volume","Source":"data","Target":"/data"}`), in("Mounts", `{"Type":"tmpfs","Target":"/data"}`)
 	const mount = "C.Mounts[]."
 	add(mapped, mount, volume, `Source="other"`, `Target="/other/"`, `ReadOnly=true`, `VolumeOptions.NoCopy=true`, `VolumeOptions.Labels={"a":"b"}`, `VolumeOptions.Subpath="a"`)
+	add(mapped, mount, volume, `VolumeOptions.DriverConfig.Options={"device":":/a","o":"addr=nas,soft","type":"nfs"}`)
 	add(mapped, mount, tmpfs, `Type="volume"`, `TmpfsOptions.SizeBytes=1000`, `TmpfsOptions.Mode=448`)
 	add(mapped, mount+"BindOptions.", bind, `Propagation="private"`, `NonRecursive=true`, `ReadOnlyNonRecursive=true`)
 	add(stored, mount, bind, `Consistency="cached"`, `BindOptions.CreateMountpoint=true`, `BindOptions.ReadOnlyForceRecursive=true`)

@@ -17,7 +17,7 @@ import (
 // localDriver is the name of Docker's driver for volumes that are folders of their node.
 const localDriver = "local"
 
-const useShare = "to use a network share, mount it on the nodes, and give the service a bind mount"
+const useShare = "to use a network share, give the driver local the options type (nfs or cifs), device and o"
 
 func (p *serviceParser) mounts(mounts []mount.Mount) {
 	if !p.fits(mountsPath, len(mounts), listMax) {
@@ -30,6 +30,7 @@ func (p *serviceParser) mounts(mounts []mount.Mount) {
 		m := p.mount(at, &mounts[i])
 		p.task.Mounts = append(p.task.Mounts, m)
 		sample := api.Shallow(m)
+		sample.DriverOptions = nil // volumeOptions has checked them
 		if m.Type == api.MountType_MOUNT_TYPE_VOLUME && strings.Contains(m.Source, "{{") {
 			var err error
 			sample.Source, err = p.sampleFacts().VolumeName(m.Source)
@@ -126,9 +127,14 @@ func (p *serviceParser) volumeOptions(at string, m *api.Mount, o *mount.VolumeOp
 	case d == nil:
 	case d.Name != "" && d.Name != localDriver:
 		p.refuse(at+".DriverConfig.Name", "there is no volume driver "+quote(d.Name)+", and a folder of the node in its place would lose the data", useShare)
-	case len(d.Options) > 0: // The options may hold a password.
-		p.refuse(at+".DriverConfig.Options", "volumes are folders of their node, and have no options", useShare)
 	default:
+		if len(d.Options) > 0 {
+			m.DriverOptions = maps.Clone(d.Options)
+			// The check of the whole service finds out whether the service has the secret.
+			sample := taskspec.Spec{Files: []taskspec.File{{Target: d.Options[taskspec.SecretOption]}}}
+			sample.Mounts = []taskspec.Mount{{Type: taskspec.MountVolume, Target: m.Target, DriverOptions: d.Options}}
+			p.report(at+".DriverConfig.Options", taskspec.CheckShares(sample))
+		}
 		p.store(storedMount(m.Target)+"VolumeOptions.DriverConfig.Name", d.Name)
 	}
 }
@@ -164,11 +170,15 @@ func (f serviceFormat) mounts(mounts []*api.Mount) (all []mount.Mount) {
 			}
 		case api.MountType_MOUNT_TYPE_VOLUME:
 			local := stored("VolumeOptions.DriverConfig.Name") != ""
-			if m.NoCopy || len(m.Labels) > 0 || m.Subpath != "" || local {
+			hasDriver := local || len(m.DriverOptions) > 0
+			if m.NoCopy || len(m.Labels) > 0 || m.Subpath != "" || hasDriver {
 				d.VolumeOptions = &mount.VolumeOptions{NoCopy: m.NoCopy, Labels: m.Labels, Subpath: m.Subpath}
 			}
+			if hasDriver {
+				d.VolumeOptions.DriverConfig = &mount.Driver{Options: m.DriverOptions}
+			}
 			if local {
-				d.VolumeOptions.DriverConfig = &mount.Driver{Name: localDriver}
+				d.VolumeOptions.DriverConfig.Name = localDriver
 			}
 		case api.MountType_MOUNT_TYPE_TMPFS:
 			noexec := stored("TmpfsOptions.Options") != ""

@@ -15,7 +15,11 @@ func mounts(all []*api.Mount) []Object {
 	for _, m := range all {
 		o := Object{{"Type", m.GetType().Word()}, {"Source", m.GetSource()}, {"Target", m.GetTarget()}, {"ReadOnly", m.GetReadOnly()}}
 		if m.GetType() == api.MountType_MOUNT_TYPE_VOLUME || m.GetSubpath() != "" || len(m.GetLabels()) > 0 {
-			o = append(o, Member{"VolumeOptions", Object{{"NoCopy", m.GetNoCopy()}, {"Labels", labelsOf(m.GetLabels())}, {"Subpath", m.GetSubpath()}}})
+			options := Object{{"NoCopy", m.GetNoCopy()}, {"Labels", labelsOf(m.GetLabels())}, {"Subpath", m.GetSubpath()}}
+			if len(m.GetDriverOptions()) > 0 {
+				options = append(options, Member{"DriverConfig", Object{{"Name", "local"}, {"Options", labelsOf(m.GetDriverOptions())}}})
+			}
+			o = append(o, Member{"VolumeOptions", options})
 		}
 		if m.GetType() == api.MountType_MOUNT_TYPE_BIND {
 			o = append(o, Member{"BindOptions", Object{{"Propagation", cmp.Or(m.GetPropagation(), "rprivate")}, {"NonRecursive", m.GetNonRecursive()},

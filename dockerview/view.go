@@ -34,6 +34,7 @@ func Zone(z *api.Zone) Object {
 	if len(policy.Audiences) > 0 {
 		view = append(view, Member{"Audiences", List(policy.Audiences)})
 	}
+	view = append(view, ifAny("ShareServers", policy.ShareServers)...)
 	view = append(view, ifAny("LogDestinations", z.GetTaskPolicy().GetLogDestinations())...)
 	if destination := z.GetTaskPolicy().GetLogForward(); destination != "" {
 		view = append(view, Member{"LogForward", destination})

@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"path"
 
 	"warden"
@@ -38,7 +39,8 @@ func (s Spec) Check() error {
 		}
 	}
 	configs := described(s.Configs)
-	if err := taskspec.CheckSecretEnv(taskspec.Spec{Program: s.Program, Files: described(s.Secrets), Configs: configs}); err != nil {
+	whole := taskspec.Spec{Program: s.Program, Files: described(s.Secrets), Configs: configs}
+	if err := cmp.Or(taskspec.CheckSecretEnv(whole), taskspec.CheckShares(whole)); err != nil {
 		return warden.Wrap(op, err)
 	}
 	if err := taskspec.Check(taskspec.Spec{Program: s.Program, Configs: configs}); err != nil {

@@ -27,7 +27,7 @@ func FuzzDockerService(f *testing.F) {
 			"Ulimits":[{"Name":"core"}],"Sysctls":{"net.a.b":"1"},"Healthcheck":{"Test":["CMD","a"]},"Privileges":{"NoNewPrivileges":true,"Seccomp":{"Mode":"default"}},
 			"Secrets":[{"SecretName":"s","File":{"Name":"/run/secrets/s","UID":"1","Mode":256}}],"Configs":[{"ConfigID":"c"}]}}}`,
 		`{"Name":"a","TaskTemplate":{"ContainerSpec":{"Image":"a","Mounts":[{"Source":"/a/","Target":"/a","ReadOnly":true,"BindOptions":{"ReadOnlyNonRecursive":true}},
-			{"Type":"volume","Source":"vv","Target":"/v/","Consistency":"cached","VolumeOptions":{"DriverConfig":{"Name":"local"}}},{"Type":"tmpfs","Target":"/t","TmpfsOptions":{"Options":[["noexec"]]}}]}}}`,
+			{"Type":"volume","Source":"vv","Target":"/v/","Consistency":"cached","VolumeOptions":{"DriverConfig":{"Name":"local","Options":{"type":"nfs","device":":/a","o":"addr=nas,soft"}}}},{"Type":"tmpfs","Target":"/t","TmpfsOptions":{"Options":[["noexec"]]}}]}}}`,
 		`{"Name":"a","TaskTemplate":{"ContainerSpec":{"Image":"a"},"Networks":[{"Target":"n","Aliases":["a","A"]}],"LogDriver":{"Name":"local","Options":{"max-size":"1m","tag":"t"}},
 			"RestartPolicy":{"Condition":"on-failure","Delay":5000000000},"Resources":{"Limits":{"Pids":-1},"Reservations":{"GenericResources":[{"DiscreteResourceSpec":{"Kind":"g","Value":1}}]}},
 			"Placement":{"Constraints":["Node.Role == Worker"],"Preferences":[{"Spread":{"SpreadDescriptor":"node.id"}}],"Platforms":[{"OS":"linux"},{"Architecture":"x86_64"}]}},

@@ -96,7 +96,8 @@ func parseSpec(zone, service string, encoded []byte) (*api.ServiceSpec, error) {
 	if err := cmp.Or(checkPlaceholders(spec.Task), taskspec.CheckEndpoint(spec.Endpoint())); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(taskspec.Check(spec.Task.Values(0)), taskspec.CheckSecretEnv(spec.Task.Values(0))); err != nil {
+	values := spec.Task.Values(0)
+	if err := cmp.Or(taskspec.Check(values), taskspec.CheckSecretEnv(values), taskspec.CheckShares(values)); err != nil {
 		return nil, err
 	}
 	return spec, nil

@@ -63,8 +63,8 @@ const (
 	DetachMounts Needs = 1 << (iota - 1) // build a mount that has no path on the host
 	// FollowCharter is the ability to check a task against the charter of a guarded zone.
 	FollowCharter Needs = 1 << (iota - 1)
-	// Renew is the ability to run makers, to forward logs, and to give a task tokens, or secrets as
-	// variables.
+	// Renew is the ability to run makers, to forward logs, and to give a task tokens, shares, or
+	// secrets as variables.
 	Renew Needs = 1 << (iota - 1)
 )
 
@@ -91,7 +91,7 @@ var needs = []struct {
 	{ForbidSetuid, "honour no-new-privileges: its warden is older", ClassAbility},
 	{Attach, "attach clients or publish all ports of an image: its warden is older", ClassAbility},
 	{Identify, "give tasks an identity: its warden is older", ClassAbility},
-	{Renew, "honour --log-driver, --makes, --audience or env= of a secret: its warden is older", ClassAbility},
+	{Renew, "honour --log-driver, --makes, --audience, volume-opt or env= of a secret: its warden is older", ClassAbility},
 	{DetachMounts, "give tasks an identity or /run/next: its kernel does not support detached mounts", ClassAbility},
 	{NewSettings, "apply all settings of the service: its warden is older", ClassAbility},
 }

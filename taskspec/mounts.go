@@ -25,6 +25,11 @@ type Mount struct {
 	TmpfsBytes    int64  // 0: as much as the task may have
 	TmpfsMode     uint32 // 0: 01777
 
+	// DriverOptions make a volume a network share or a folder of the node; see Effective and Share.
+	DriverOptions map[string]string
+	// FillsEmpty says that the source gets the image's files if it is an empty folder. Effective
+	// sets it.
+	FillsEmpty bool
 	// Allowed lists the paths that the task's zone lets tasks mount. The node fills it in for a
 	// bind mount. No symbolic link may lead outside these paths.
 	Allowed []string

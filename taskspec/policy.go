@@ -22,7 +22,9 @@ type Policy struct {
 	// BindMounts lists the paths on nodes that tasks may mount, including everything below them. An
 	// empty list allows none.
 	BindMounts []string
-	Setuid     bool // set-uid programs gain their privileges in tasks with ordinary confinement
+	// ShareServers lists the servers whose shares tasks may mount, as ShareServer spells them.
+	ShareServers []string
+	Setuid       bool // set-uid programs gain their privileges in tasks with ordinary confinement
 	// NoSecretEnv keeps secrets out of environment variables.
 	NoSecretEnv bool
 	// ReadAPI gives a task the read-only API for a mount of the engine's socket that BindMounts
@@ -77,6 +79,9 @@ func (p Policy) Valid() error {
 			return warden.Hint(invalid("%q is not an absolute path", warden.Clip(allowed)), "write the path that the nodes have, without a / at its end")
 		}
 	}
+	if err := checkShareServers(p.ShareServers); err != nil {
+		return err
+	}
 	if len(p.Images) > warden.ZoneImagesMax {
 		return tooLarge("%d patterns of images; the limit is %d", len(p.Images), warden.ZoneImagesMax)
 	}
@@ -112,15 +117,23 @@ func (p Policy) Check(zone string, s Program, had *Program) error {
 		return refuse("--cap-add "+strings.Join(lacks, " --cap-add "), also, "does not allow the capability %s", strings.Join(lacks, ", "))
 	}
 	for _, m := range s.Mounts {
-		had := had != nil && slices.ContainsFunc(had.Mounts, func(h Mount) bool { return h.Type == MountBind && h.Source == m.Source })
-		if m.Type != MountBind || had || p.GivesReadAPI(m) {
+		if m.IsShare() {
+			if err := p.checkShare(zone, m, had); err != nil {
+				return err
+			}
+		}
+		asked, m := m, m.Effective()
+		had := had != nil && slices.ContainsFunc(had.Mounts, func(h Mount) bool {
+			return h.Type == asked.Type && h.Effective().Type == MountBind && h.Effective().Source == m.Source
+		})
+		if m.Type != MountBind || had || p.GivesReadAPI(asked) {
 			continue
 		}
 		if paths := LacksPaths(m.Source, p.BindMounts, guarded); len(paths) > 0 {
 			err := refuse(shellword.Flags("--bind-mount-add", paths), "",
 				"does not allow tasks to mount %s of their nodes", strings.Join(paths, ", "))
 			if p.OffersReadAPI {
-				return offerReadAPI(err, zone, m, paths)
+				return offerReadAPI(err, zone, asked, paths)
 			}
 			return err
 		}

@@ -19,6 +19,7 @@ func (m Mount) IsEngineSocket() bool {
 
 // GivesEngine reports whether m mounts the engine's socket, and the zone allows that path.
 func (p Policy) GivesEngine(m Mount) bool {
+	m = m.Effective()
 	return m.IsEngineSocket() && len(LacksPaths(m.Source, p.BindMounts, guarded)) == 0
 }
 

@@ -181,6 +181,11 @@ func Check(s Spec) error {
 			return err
 		}
 	}
+	if p.ApplyVersion >= warden.NetworkSharesVersion {
+		if err := CheckShares(s); err != nil {
+			return err
+		}
+	}
 	if s.Templates && (s.Placement == nil || p.ApplyVersion >= warden.ProgramsVersion) {
 		s.Mounts = withSampleVolumes(s.Mounts)
 	}

@@ -70,7 +70,7 @@ func Run(t *testing.T, open func(t *testing.T) executor.Executor, h Host) {
 		{"SecretEnv", testSecretEnv}, {"SecretEnvRefusals", testSecretEnvRefusals},
 		{"Next", testNext}, {"NextRefusals", testNextRefusals}, {"NextLost", testNextLost},
 		{"Health", testHealth}, {"HealthFails", testHealthFails}, {"HealthLeavesNothing", testHealthLeavesNothing}, {"HealthAdopt", testHealthAdopt},
-		{"Volumes", testVolumes}, {"MountOverSecrets", testMountOverSecrets}, {"VolumeFill", testVolumeFill}, {"VolumeOwners", testVolumeOwners}, {"BindMounts", testBindMounts}, {"Socket", testSocket}, {"Tmpfs", testTmpfs}, {"Isolation", testIsolation}, {"SystemCalls", testSystemCalls},
+		{"Volumes", testVolumes}, {"MountOverSecrets", testMountOverSecrets}, {"VolumeFill", testVolumeFill}, {"EmptyFolder", testEmptyFolder}, {"VolumeOwners", testVolumeOwners}, {"BindMounts", testBindMounts}, {"Socket", testSocket}, {"Tmpfs", testTmpfs}, {"Isolation", testIsolation}, {"SystemCalls", testSystemCalls},
 		{"LimitsVisible", testLimitsVisible}, {"MemoryLimit", testMemoryLimit}, {"PidsLimit", testPidsLimit}, {"Adopt", testAdopt}, {"Remove", testRemove}, {"Many", testMany},
 		{"NetworkHost", testNetworkHost}, {"NetworkNone", testNetworkNone}, {"NetworkOwn", testNetworkOwn}, {"NetworkFails", testNetworkFails},
 		{"Usage", testUsage}, {"UsageNetwork", testUsageNetwork},

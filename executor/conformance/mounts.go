@@ -173,6 +173,32 @@ func testBindMounts(t *testing.T, s suite) {
 	}
 }
 
+// testEmptyFolder checks that a volume with the driver's option bind gets the image's files only if
+// its folder is empty, and only if the task itself may write there.
+func testEmptyFolder(t *testing.T, s suite) {
+	s.needsMounts(t)
+	found, err := filepath.Glob("/usr/lib/*/perl-base/File")
+	if err != nil || len(found) == 0 {
+		t.Skip("no perl-base")
+	}
+	dir := publicDir(t)
+	list := func(name string, mode os.FileMode) executor.Spec {
+		folder := filepath.Join(dir, name)
+		must(t, os.MkdirAll(folder, mode))
+		must(t, os.Chmod(folder, mode))
+		m := volume(name, found[0])
+		m.DriverOptions = map[string]string{"type": "none", "o": "bind", "device": folder}
+		m = m.Effective()
+		m.Allowed = []string{dir}
+		return mounting(s.spec("cd "+found[0]+"; ls Basename.pm 2>/dev/null && rm Basename.pm; true"), m)
+	}
+	s.want(t, list("open", 0o777), "Basename.pm\n")
+	s.want(t, list("open", 0o777), "")
+	if _, err := s.e.Start(t.Context(), list("closed", 0o755)); err == nil || !strings.Contains(err.Error(), "volume-nocopy") {
+		t.Errorf("Start(an empty folder that only root may write to) = %v, want a refusal that names volume-nocopy", err)
+	}
+}
+
 // testTmpfs checks that a tmpfs has the requested size and mode, and counts towards the task's
 // memory limit.
 func testTmpfs(t *testing.T, s suite) {

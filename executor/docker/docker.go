@@ -60,6 +60,7 @@ import (
 	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/internal/gate"
+	"warden/executor/internal/netshare"
 	"warden/executor/internal/nextdir"
 	"warden/executor/mounts"
 	"warden/executor/refresh"
@@ -134,7 +135,7 @@ func New(stateDir, self, host string, logger *slog.Logger, options ...Option) (*
 
 // Main runs this process as a gate or a runner and exits if args (os.Args) ask for that. Otherwise
 // it returns false. Call it first in main, and in TestMain of tests that start tasks.
-func Main(args []string) (handled bool) { return gate.Main(args) }
+func Main(args []string) (handled bool) { return gate.Main(args) || netshare.Main(args) }
 
 // Option configures the executor that New returns.
 type Option func(*Executor)
@@ -378,8 +379,13 @@ func (e *Executor) release(ctx context.Context, g *gateConn, t *task, id string,
 	if err := e.giveConfigs(g, spec); err != nil {
 		return err
 	}
+	shares, done, err := e.mountShares(ctx, g, spec)
+	if err != nil {
+		return err
+	}
+	defer done()
 	places := newTargets(spec)
-	if err := g.attach(spec, sources, places); err != nil {
+	if err := g.attach(spec, sources, shares, places); err != nil {
 		return err
 	}
 	if spec, plan, err = g.followLinks(spec, plan); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"warden"
 	"warden/executor"
+	"warden/executor/internal/netshare"
 	"warden/executor/mounts"
 	"warden/internal/thread"
 	"warden/taskspec"
@@ -113,8 +114,8 @@ func (m idMap) ranges() (all mounts.IDMap) {
 }
 
 // attach mounts the task's volumes, bind mounts and tmpfs mounts in the container. It then unlocks
-// the new volumes that it has filled.
-func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, places *mounts.Targets) error {
+// the new volumes that it has filled. shares is the link to the keeper of the network shares.
+func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, shares *os.File, places *mounts.Targets) error {
 	if len(spec.Mounts) == 0 {
 		return nil
 	}
@@ -137,7 +138,7 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, places *mo
 	}
 	isFile := map[string]bool{}
 	for _, s := range sources {
-		tree, err := s.Tree(ids)
+		tree, err := netshare.Tree(shares, s, ids)
 		if err != nil {
 			return err
 		}
@@ -155,6 +156,11 @@ func (g *gateConn) attach(spec executor.Spec, sources mounts.Sources, places *mo
 		}
 		isFile[s.Target] = !s.IsDir
 		steps[s.Target] = func() error {
+			if s.FillsEmpty {
+				if err := mounts.Seed(tree, s.Target, root[0], root[1], spec.Container.IsStrict()); err != nil {
+					return err
+				}
+			}
 			if err := mounts.Attach(tree, s.Mount, filling); err != nil {
 				return err
 			}

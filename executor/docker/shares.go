@@ -2,10 +2,46 @@ package docker
 
 import (
 	"context"
+	"os"
+	"slices"
 
+	"golang.org/x/sys/unix"
+
+	"warden"
 	"warden/executor"
+	"warden/executor/internal/netshare"
 	"warden/executor/mounts"
+	"warden/taskspec"
 )
+
+// mountShares mounts the task's network shares, and returns the link to their keeper, or nil. The
+// caller calls done when it has set up the container.
+//
+// The daemon makes mount points in shares, and may then wait for a server. If ctx ends meanwhile,
+// the gate is killed, which makes the keeper cancel that wait.
+func (e *Executor) mountShares(ctx context.Context, g *gateConn, spec executor.Spec) (link *os.File, done func(), err error) {
+	if !slices.ContainsFunc(spec.Mounts, taskspec.Mount.IsShare) {
+		return nil, func() {}, nil
+	}
+	ids, err := g.diskIDs()
+	if err != nil {
+		return nil, nil, warden.Recode(warden.CodeInternal, "mounting the task's shares", err)
+	}
+	if link, err = netshare.Mount(ctx, e.gate.self, spec, ids); err != nil {
+		return nil, nil, err
+	}
+	if err := netshare.Follow(link, g.pid); err != nil {
+		link.Close()
+		return nil, nil, err
+	}
+	pidfd := g.pidfd
+	stop := context.AfterFunc(ctx, func() {
+		if conn, err := pidfd.SyscallConn(); err == nil {
+			_ = conn.Control(func(fd uintptr) { _ = unix.PidfdSendSignal(int(fd), unix.SIGKILL, nil, 0) })
+		}
+	})
+	return link, func() { stop(); link.Close() }, nil
+}
 
 // takeUID returns the uid for a strict task whose image names no user. A task that mounts a network
 // share gets a uid of its service (see mounts.Shares), which is the uid that the process executor

@@ -11,7 +11,7 @@
 // other ids on the node. Id-mapped mounts (mount_setattr(2)) translate between the two. Where a
 // bind mount cannot, Shares gives all tasks of a service the same ids. The package does not know
 // about tasks themselves. A tmpfs has no source, so it skips the three steps and is mounted by
-// Memory.
+// Memory. A network share joins at the third step: package netshare makes its detached mount.
 //
 // Invariants:
 //   - Of the node's users, only root can enter a volume.
@@ -91,6 +91,8 @@ func (n Node) Open(ctx context.Context, all []taskspec.Mount, taskDir string) (o
 			err = s.openSocket()
 		case m.Type == taskspec.MountBind:
 			err = n.openPath(s)
+		case m.IsShare(): // package netshare opens it
+			s.IsDir = true
 		case m.Type != taskspec.MountVolume:
 			continue
 		case m.Source == "":
@@ -239,7 +241,7 @@ func (s *Source) mapIDs(fd int, deep uint, ids IDs) error {
 		return nil
 	case errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EOPNOTSUPP):
 		return warden.Hint(warden.Errorf(warden.CodeUnsupported, "", "the file system of the state directory cannot map the users of tasks: %w", err),
-			"put the state directory on ext4, XFS or Btrfs, with a recent kernel; give tasks a network share with type=bind")
+			"put the state directory on ext4, XFS or Btrfs, with a recent kernel; give tasks a network share with volume-opt")
 	}
 	return os.NewSyscallError("mount_setattr", err)
 }

@@ -187,6 +187,11 @@ func asOwner(dir int, add func() error) error {
 	if st.Uid == Nobody && !hasKnownOwner(dir) && add() == nil {
 		return nil
 	}
+	return asUser(int(st.Uid), int(st.Gid), add)
+}
+
+// asUser calls f with the rights that uid and gid have on files. The calling thread must be locked.
+func asUser(uid, gid int, f func() error) error {
 	// A change of ids resets whether the whole process may dump its memory (prctl(2)).
 	dumpable, err := unix.PrctlRetInt(unix.PR_GET_DUMPABLE, 0, 0, 0, 0)
 	if err != nil {
@@ -195,8 +200,8 @@ func asOwner(dir int, add func() error) error {
 	become := func(uid, gid int) error {
 		return errors.Join(unix.Setfsgid(gid), unix.Setfsuid(uid), unix.Prctl(unix.PR_SET_DUMPABLE, uintptr(dumpable&1), 0, 0, 0))
 	}
-	if err = become(int(st.Uid), int(st.Gid)); err == nil {
-		err = add()
+	if err = become(uid, gid); err == nil {
+		err = f()
 	}
 	return errors.Join(err, become(unix.Geteuid(), unix.Getegid()))
 }

@@ -15,7 +15,8 @@ import (
 	"warden/taskspec"
 )
 
-// A share is the source of a bind mount that the kernel cannot id-map, such as NFS, CIFS or FUSE.
+// A share is a volume on an NFS server, or the source of a bind mount that the kernel cannot
+// id-map, such as NFS, CIFS or FUSE. A volume on a CIFS server stores no ids, and does not count.
 // Files on a share get the ids that their task has on the node. If these ids were random as usual,
 // the next task could not read the files. A task with a share therefore gets the ids of its
 // service, which follow from the service's name and are the same on every node.
@@ -58,8 +59,19 @@ type claim struct {
 // task could write to a share and the ids of its service are taken; the error of ctx.
 func (s *Shares) Claim(ctx context.Context, service string, p taskspec.Program) (base uint32, release func(), err error) {
 	shares, err := s.Node.shares(ctx, p.Mounts)
-	if len(shares) == 0 {
+	if err != nil {
 		return 0, func() {}, err
+	}
+	for _, m := range p.Mounts {
+		if m.IsShare() {
+			if share, _ := m.Share(); share.Type == taskspec.ShareNFS {
+				m.Source = share.String()
+				shares = append(shares, m)
+			}
+		}
+	}
+	if len(shares) == 0 {
+		return 0, func() {}, nil
 	}
 	mine := &claim{serviceIDs(service), service}
 	release = func() {
@@ -69,7 +81,8 @@ func (s *Shares) Claim(ctx context.Context, service string, p taskspec.Program) 
 	}
 	holder := s.take(mine)
 	if holder == "" {
-		s.Logger.Info("a bind mount cannot map users, so the task has the ids of its service", "service", service, "source", shares[0].Source, "first_id", mine.base)
+		s.Logger.Info("a mount cannot map users, so the task has the ids of its service",
+			"service", service, "source", shares[0].Source, "first_id", mine.base)
 		return mine.base, release, nil
 	}
 	release()
@@ -77,7 +90,7 @@ func (s *Shares) Claim(ctx context.Context, service string, p taskspec.Program) 
 	// A task that cannot write loses no data, and the tasks of an older service have always
 	// started.
 	if i < 0 || p.Container.Edition < warden.EditionsVersion {
-		s.Logger.Warn("a bind mount cannot map users and the ids of the service are taken, so its tasks cannot read each other's private files",
+		s.Logger.Warn("a mount cannot map users and the ids of the service are taken, so its tasks cannot read each other's private files",
 			"service", service, "source", shares[0].Source, "taken_by", holder)
 		return 0, func() {}, nil
 	}

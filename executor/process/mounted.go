@@ -9,6 +9,7 @@ import (
 
 	"warden"
 	"warden/executor/confine"
+	"warden/executor/internal/netshare"
 	"warden/executor/mounts"
 	"warden/taskspec"
 )
@@ -35,8 +36,9 @@ func (j job) diskIDs(m taskspec.Mount) mounts.IDs {
 }
 
 // mountAll prepares the task's mounts. trees holds the detached mounts of the volumes and bind
-// mounts. Init inherits them as consecutive file descriptors, starting at first.
-func (s *supervisor) mountAll(first int) (sources mounts.Sources, trees []*os.File, all []mounted, err error) {
+// mounts. Init inherits them as consecutive file descriptors, starting at first. shares is the link
+// to the keeper of the network shares, or nil.
+func (s *supervisor) mountAll(first int, shares *os.File) (sources mounts.Sources, trees []*os.File, all []mounted, err error) {
 	if sources, err = s.job.Node.Open(context.Background(), s.job.Mounts, s.job.Dir); err != nil {
 		return nil, nil, nil, err
 	}
@@ -46,7 +48,7 @@ func (s *supervisor) mountAll(first int) (sources mounts.Sources, trees []*os.Fi
 		}
 	}
 	for _, source := range sources {
-		tree, err := source.Tree(s.job.diskIDs(source.Mount))
+		tree, err := netshare.Tree(shares, source, s.job.diskIDs(source.Mount))
 		if err != nil {
 			sources.Close()
 			closeAll(trees)
@@ -116,6 +118,15 @@ func (b *builder) ownFolder(dir string, fd int) {
 func (m mounted) attach(owner user, isStrict bool) error {
 	tree := os.NewFile(uintptr(m.FD), m.Target)
 	defer tree.Close()
+	if m.FillsEmpty {
+		writer := owner
+		if m.Type == taskspec.MountBind && !isStrict {
+			writer = user{} // Root can give the files their owners, which it cannot on a share.
+		}
+		if err := mounts.Seed(tree, m.Target, writer.UID, writer.GID, isStrict); err != nil {
+			return err
+		}
+	}
 	if !m.Fills {
 		if err := mounts.Attach(tree, m.Mount, nil); err != nil {
 			return err

@@ -67,6 +67,7 @@ import (
 	"warden/executor"
 	"warden/executor/confine"
 	"warden/executor/health"
+	"warden/executor/internal/netshare"
 	"warden/executor/internal/nextdir"
 	"warden/executor/internal/runner"
 	"warden/executor/mounts"
@@ -117,7 +118,7 @@ func Main(args []string) (handled bool) {
 	case checkVerb:
 		os.Exit(0)
 	}
-	return false
+	return netshare.Main(args)
 }
 
 // Executor runs tasks of one state directory. It implements executor.Executor.
@@ -281,6 +282,11 @@ func (e *Executor) Start(ctx context.Context, spec executor.Spec) (executor.Task
 		return nil, warden.Wrap("starting task "+spec.TaskID, err)
 	}
 	defer release()
+	if j.shares, err = netshare.Mount(ctx, e.self, spec, j.diskIDs(taskspec.Mount{})); err != nil {
+		return nil, warden.Wrap("starting task "+spec.TaskID, err)
+	}
+	defer j.shares.Close() // closing a nil file is harmless
+	j.HasShares = j.shares != nil
 	t, err := e.launch(ctx, j, spec)
 	if err != nil {
 		return nil, warden.Wrap("starting task "+spec.TaskID, err)
@@ -453,7 +459,8 @@ func (e *Executor) launch(ctx context.Context, j job, spec executor.Spec) (_ *ta
 		hold = lock
 	}
 	cmd := &exec.Cmd{Path: e.self, Args: []string{"warden", superviseVerb, j.TaskID}, Dir: "/", Env: []string{"GOMAXPROCS=1"}, Stderr: stderr,
-		ExtraFiles: []*os.File{jobR, reportW, lock, hold, checks, commands, identity.Mount, next}, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
+		ExtraFiles:  []*os.File{jobR, reportW, lock, hold, checks, commands, identity.Mount, next, j.shares},
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	err = cmd.Start()
 	jobR.Close()
 	reportW.Close()

@@ -20,6 +20,7 @@ import (
 	"warden"
 	"warden/executor"
 	"warden/executor/confine"
+	"warden/executor/internal/netshare"
 	"warden/executor/internal/runner"
 	"warden/internal/cgroups"
 	"warden/tmpfsmount"
@@ -35,6 +36,7 @@ const (
 	execFD     = 8  // the socket for commands
 	identityFD = 9  // the detached mount with the identity, if any
 	nextFD     = 10 // the detached mount for warden.NextDir, if any
+	sharesFD   = 11 // the link to the keeper of the network shares, if any
 )
 
 // drainTime is how long a supervisor keeps reading output after the task's processes have ended. It
@@ -49,7 +51,7 @@ func supervise() int {
 	signal.Notify(orders, unix.SIGTERM, scopeSignal)
 	_ = unix.Umask(0o077)
 	daemon := os.NewFile(reportFD, "report")
-	for _, fd := range []int{jobFD, reportFD, lockFD, holdFD, checksFD, execFD, identityFD, nextFD} {
+	for _, fd := range []int{jobFD, reportFD, lockFD, holdFD, checksFD, execFD, identityFD, nextFD, sharesFD} {
 		unix.CloseOnExec(fd)
 	}
 	if err := hide(); err != nil {
@@ -166,7 +168,12 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 		defer channel.Close()
 		defer passed.Close()
 	}
-	sources, trees, asked, err := s.mountAll(initExecFD + 1)
+	var shares *os.File
+	if s.job.HasShares {
+		shares = os.NewFile(sharesFD, "shares")
+		defer shares.Close()
+	}
+	sources, trees, asked, err := s.mountAll(initExecFD+1, shares)
 	if err != nil {
 		return err
 	}
@@ -198,7 +205,7 @@ func (s *supervisor) start(files []tmpfsmount.File) error {
 	if err != nil {
 		return warden.Recode(warden.CodeInternal, "starting the task's init", err)
 	}
-	if err := s.joinNetns(); err != nil {
+	if err := cmp.Or(netshare.Follow(shares, s.init.Process.Pid), s.joinNetns()); err != nil {
 		return err
 	}
 	// Raise init's oom_score_adj until the program has inherited it. The OOM killer then prefers

@@ -57,6 +57,9 @@ type job struct {
 	IdentityOwner *identityOwner // nil if the task has no identity
 	Makes         bool           // whether the task gets warden.NextDir
 
+	HasShares bool     // whether the task has network shares
+	shares    *os.File // the link to their keeper
+
 	hold      *os.File // keeps the image on the node while the supervisor has it open
 	FromImage bool     // whether the root is an image rather than the host's files
 	Layers    []string // the image's layer directories, lowest first

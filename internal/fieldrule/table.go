@@ -614,6 +614,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Signed, Since: 13}
 	case "warden.v1.TaskPolicy.audiences":
 		return Rule{words: Ignored, Since: 13}
+	case "warden.v1.TaskPolicy.share_servers":
+		return Rule{words: Signed, Since: 13}
 	case "warden.v1.HostPort.protocol":
 		return Rule{words: Signed}
 	case "warden.v1.HostPort.port":
@@ -778,6 +780,8 @@ func ruleOf(field string) Rule {
 		return Rule{words: Private | Signed}
 	case "warden.v1.Mount.writable_below":
 		return Rule{words: Private | Signed}
+	case "warden.v1.Mount.driver_options":
+		return Rule{words: Private | Signed, Since: 13}
 	case "warden.v1.Container.confinement":
 		return Rule{words: Public | Signed | Audited}
 	case "warden.v1.Container.read_only":

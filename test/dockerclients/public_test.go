@@ -36,7 +36,7 @@ var readers = regexp.MustCompile(`^(docker\.io/)?(traefik|prom/prometheus|\w+/vi
 
 // causes maps a row of the page to a refusal: the reason, and then the way out.
 var causes = map[string]*regexp.Regexp{
-	"a volume driver, or options of a volume": refusal(`there is no volume driver|volumes .* have no options`, `give the service a bind mount`),
+	"a volume driver, or options of a volume": refusal(`there is no volume driver|volume driver has no option`, `device and o|device, o`),
 	"a bind mount of the node's own folders":  refusal(`does not allow tasks to mount /`, `--bind-mount-add /`),
 	"the mount target `/sys`":                 refusal(`cannot have the target /sys`, `another target`),
 	"the mount propagation `rslave`":          refusal(`rslave is not supported`, `leave out the propagation`),

@@ -53,7 +53,7 @@ func TestLong(t *testing.T) {
 	}
 }
 
-// boot runs TestFirstScreen and TestThreeNodes in a guest that has these environment variables.
+// boot runs TestFirstScreen, TestThreeNodes and TestShares in a guest with these variables.
 func boot(t *testing.T, kernel string, env ...string) {
 	t.Helper()
 	testcluster.Root(t)
@@ -71,7 +71,7 @@ func boot(t *testing.T, kernel string, env ...string) {
 	build(t, "build", "-o", programs+"/echo", "warden/test/bed/echo")
 	env = append(env, "WARDEN_TEST_BIN="+testcluster.Bin(t), bed.EchoVar+"="+programs+"/echo")
 	const script = `uname -r
-		"$0"/readme.test -test.v -test.run '^TestFirstScreen$' && "$0"/story.test -test.v -test.run '^TestThreeNodes$'`
+		"$0"/readme.test -test.v -test.run '^TestFirstScreen$' && "$0"/story.test -test.v -test.run '^(TestThreeNodes|TestShares)$'`
 
 	ctx, cancel := context.WithTimeout(t.Context(), guestLimit)
 	defer cancel()
@@ -86,7 +86,7 @@ func boot(t *testing.T, kernel string, env ...string) {
 	if err != nil {
 		t.Fatalf("vm.sh = %v (time limit: %v)", err, ctx.Err())
 	}
-	for _, name := range []string{"TestFirstScreen", "TestThreeNodes"} {
+	for _, name := range []string{"TestFirstScreen", "TestThreeNodes", "TestShares"} {
 		if !strings.Contains(string(out), "--- PASS: "+name) {
 			t.Errorf("%s did not pass in the guest", name)
 		}

@@ -128,6 +128,9 @@ func grantWarnings(v *store.View, now, next []*api.Grant) (warnings []string) {
 		if len(p.GetBindMounts()) > 0 {
 			allowed = append(allowed, "bind-mount "+report.Some(p.GetBindMounts()))
 		}
+		if len(p.GetShareServers()) > 0 {
+			allowed = append(allowed, "mount the shares of "+report.Some(p.GetShareServers()))
+		}
 		if len(p.GetCapabilityAdd()) > 0 {
 			allowed = append(allowed, "add the capabilities "+report.Some(p.GetCapabilityAdd()))
 		}

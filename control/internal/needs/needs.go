@@ -34,6 +34,7 @@ var (
 	IdentityDNS = Feature{warden.IdentityVersion, "DNS names for identities become available when all managers are upgraded"}
 	Rounds      = Feature{warden.RoundsVersion, "older managers would ignore a schedule, and would run a job that makes secrets as an ordinary one"}
 	Audiences   = Feature{warden.AudiencesVersion, "tokens for tasks become available when all managers are upgraded"}
+	Shares      = Feature{warden.NetworkSharesVersion, "network shares become available when all managers are upgraded"}
 	LostVolumes = Feature{warden.LostVolumesVersion, "older managers do not keep track of lost volumes"}
 )
 

@@ -57,6 +57,7 @@ func CreateZone(ctx context.Context, s *core.Call, r *api.CreateZoneRequest) (*a
 			needs.ReadAPI.CheckIf(policy.GetReadApi(), op, version),
 			needs.IdentityDNS.CheckIf(len(policy.GetIdentityDns()) > 0, op, version),
 			needs.Audiences.CheckIf(len(policy.GetAudiences()) > 0, op, version),
+			needs.Shares.CheckIf(len(policy.GetShareServers()) > 0, op, version),
 			needs.Containers.CheckIf(policy != nil, op, version),
 			needs.Networks.CheckIf(z.HostNetworkForbidden || len(z.HostPorts) > 0, op, version),
 		)
@@ -102,6 +103,7 @@ func UpdateZone(ctx context.Context, s *core.Call, r *api.UpdateZoneRequest) (*a
 			needs.IdentityDNS.CheckIf(len(r.IdentityDnsAdd) > 0, op, version),
 			needs.LostVolumes.CheckIf(z.WaitForLostVolumes, op, version),
 			needs.Audiences.CheckIf(len(r.AudiencesAdd) > 0, op, version),
+			needs.Shares.CheckIf(len(r.ShareServersAdd) > 0, op, version),
 			warden.Wrap(op, z.CheckAudiences()),
 			needs.Offline.CheckIf(now.OfflineLimitNs != z.OfflineLimitNs, op, version),
 			warden.Wrap(op, api.CheckOfflineLimit(z.OfflineLimitNs)),

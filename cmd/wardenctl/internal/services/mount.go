@@ -31,6 +31,9 @@ const mountHelp = `
                                target
   volume-subpath=FOLDER        mount this folder of the volume, which has to exist
   volume-label=KEY=VALUE       label of a volume that is made (repeatable)
+  volume-opt=KEY=VALUE         makes the volume a network share: type=nfs|nfs4|cifs, device=SERVER:/PATH
+                               or //SERVER/SHARE, o=OPTIONS, and password_secret=TARGET of a --secret.
+                               Put a field with commas in double quotes: '"volume-opt=o=soft,vers=4"'
   bind-propagation=MODE        rprivate (default) or private: what the node mounts later does not
                                appear in the task
   bind-recursive=MODE          what is mounted below the source: enabled (default), disabled, or
@@ -38,6 +41,7 @@ const mountHelp = `
   tmpfs-size=BYTES             such as 64m; it counts towards the task's memory
   tmpfs-mode=MODE              octal (default 1777)
 An operator must allow bind mounts: wardenctl zone update --bind-mount-add /PATH ZONE
+and the servers of shares: wardenctl zone update --share-server-add SERVER ZONE
 
 The node replaces placeholders in --hostname, in the values of --env, and in a volume's name and a
 mount's target:
@@ -69,7 +73,7 @@ func parseMount(text string) (*api.Mount, error) {
 		if other := mountKeys[key]; other != "" {
 			key = other
 		}
-		if given[key] && key != "volume-label" {
+		if given[key] && key != "volume-label" && key != "volume-opt" {
 			return nil, fmt.Errorf("%s is given twice", warden.Clip(key))
 		}
 		given[key] = true
@@ -138,10 +142,17 @@ func setMountField(m *api.Mount, key, value string) (err error) {
 		m.Labels[name] = value
 	case "volume-driver":
 		if value != "local" && value != "" {
-			err = fmt.Errorf("there is no driver %q: volumes are folders of their node (local)", warden.Clip(value))
+			err = fmt.Errorf("there is no driver %q: volumes have the driver local, which also mounts NFS and CIFS", warden.Clip(value))
 		}
 	case "volume-opt":
-		err = errors.New("volumes are folders of their node, and have no options. To use a network share, mount it on the nodes, and use type=bind")
+		name, value, _ := strings.Cut(value, "=")
+		if _, twice := m.DriverOptions[name]; twice {
+			return fmt.Errorf("%s is given twice", warden.Clip(name))
+		}
+		if m.DriverOptions == nil {
+			m.DriverOptions = map[string]string{}
+		}
+		m.DriverOptions[name] = value
 	case "tmpfs-size":
 		m.TmpfsSizeBytes, err = opt.ZeroOr(parseMemory)(value)
 	case "tmpfs-mode":

@@ -30,6 +30,8 @@ func lostVolumeFlag(flags *pflag.FlagSet, wait **bool, more string) {
 	switchFlag(flags, wait, "lost-volume", "empty|wait", "wait", help)
 }
 
+const shareServerHelp = "allow tasks to mount the NFS and CIFS shares of `SERVER`, a host name or an IP address"
+
 // newZoneFlags are the flags that create and guard have in common.
 func newZoneFlags(flags *pflag.FlagSet, forbid *bool, ports *[]*api.HostPort, policy *api.TaskPolicy) {
 	opt.Var(flags, forbid, "host-network", "allow|forbid", "whether tasks can use the host network (default allow)",
@@ -42,6 +44,7 @@ func newZoneFlags(flags *pflag.FlagSet, forbid *bool, ports *[]*api.HostPort, po
 	flags.StringArrayVar(&policy.BindMounts, "bind-mount", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable; default none)")
 	newLogFlags(flags, policy)
+	flags.StringSliceVar(&policy.ShareServers, "share-server", nil, shareServerHelp+" (repeatable; default none)")
 	flags.StringArrayVar(&policy.Images, "image", nil,
 		"allow only `IMAGE` and others that are named so: a repository, REGISTRY/FOLDER/*, a digest, or host (repeatable; default any)")
 	flags.StringSliceVar(&policy.IdentityDns, "identity-dns", nil,

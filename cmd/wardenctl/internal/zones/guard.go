@@ -113,6 +113,9 @@ func (f *founding) run(ctx context.Context, d *cli.Daemon, args []string) error 
 	if err := d.NeedsIf(ctx, f.policy.SecretEnvForbidden, warden.SecretEnvVersion, "--secret-env"); err != nil {
 		return err
 	}
+	if err := d.NeedsIf(ctx, len(f.policy.ShareServers) > 0, warden.NetworkSharesVersion, "--share-server"); err != nil {
+		return err
+	}
 	const hint = "ask for that role. An admin can also run the command and name your key with --owner, but then becomes an owner " +
 		"and a deployer too, until you run `wardenctl zone update --owner-rm KEY --deployer-rm KEY ZONE`"
 	if err := signing.NeedsAdmin(ctx, d, "start a charter", hint); err != nil {

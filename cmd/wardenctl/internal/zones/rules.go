@@ -182,6 +182,8 @@ func checkNodesKnow(ctx context.Context, d *cli.Daemon, zone string, old, next *
 		rule, meanwhile = "--secret-env forbid", ". They give no task a secret as a variable until then"
 	case is.HasLogDestinations() && !was.HasLogDestinations():
 		rule = "a destination of logs"
+	case len(is.GetShareServers()) > 0 && len(was.GetShareServers()) == 0:
+		rule = "a server of shares"
 	default:
 		return nil
 	}

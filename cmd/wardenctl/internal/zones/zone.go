@@ -64,6 +64,7 @@ func createCommand(c *cli.Run) *cobra.Command {
 				{policy.ReadApi, warden.ReadAPIVersion, "--docker-api"},
 				{len(policy.IdentityDns) > 0, warden.IdentityVersion, "--identity-dns"},
 				{len(policy.Audiences) > 0, warden.AudiencesVersion, "--audience"},
+				{len(policy.ShareServers) > 0, warden.NetworkSharesVersion, "--share-server"},
 				{request.TaskPolicy != nil, warden.ContainersVersion, "a zone's choice of what may run there"},
 				{policy.SetuidAllowed, warden.PrivilegesVersion, "--setuid"},
 				{offline != 0, warden.OfflineVersion, "--offline-limit"},
@@ -122,6 +123,10 @@ Running tasks continue when the zone forbids what they have, but their services 
 		if err := d.NeedsIf(ctx, changesLogs(&request), warden.LogForwardVersion, logFlagsText); err != nil {
 			return err
 		}
+		servers := len(request.ShareServersAdd) + len(request.ShareServersRemove)
+		if err := d.NeedsIf(ctx, servers > 0, warden.NetworkSharesVersion, "--share-server-add or --share-server-rm"); err != nil {
+			return err
+		}
 		if proto.Size(&request) == 0 && rules.given() == "" {
 			return warden.Hint(warden.Errorf(warden.CodeUsage, "", "nothing to change"), "`wardenctl zone update --help` lists the flags")
 		}
@@ -162,6 +167,9 @@ Running tasks continue when the zone forbids what they have, but their services 
 	cmd.Flags().StringArrayVar(&request.BindMountsAdd, "bind-mount-add", nil,
 		"allow tasks to mount `PATH` of their nodes, and all below it (repeatable)")
 	cmd.Flags().StringArrayVar(&request.BindMountsRemove, "bind-mount-rm", nil, "remove `PATH` from those that tasks may mount (repeatable)")
+	cmd.Flags().StringSliceVar(&request.ShareServersAdd, "share-server-add", nil, shareServerHelp+" (repeatable)")
+	cmd.Flags().StringSliceVar(&request.ShareServersRemove, "share-server-rm", nil,
+		"remove `SERVER` from those whose shares new tasks may mount (repeatable)")
 	cmd.Flags().StringArrayVar(&request.ImagesAdd, "image-add", nil, "allow `IMAGE` and others that are named so; '*' allows any (repeatable)")
 	cmd.Flags().StringArrayVar(&request.ImagesRemove, "image-rm", nil, "remove `IMAGE` from the images that the zone allows (repeatable)")
 	rules.addFlags(cmd)

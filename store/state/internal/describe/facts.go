@@ -189,6 +189,7 @@ func (f *Facts) Zone(z *api.Zone, version uint32) {
 	f.Add("capability_drop", p.GetCapabilityDrop()...)
 	f.Add("images", p.GetImages()...)
 	f.Add("bind_mounts", p.GetBindMounts()...)
+	f.Add("share_servers", p.At(version).GetShareServers()...)
 	f.Flag("setuid_allowed", p.GetSetuidAllowed())
 	f.Flag("secret_env_forbidden", p.At(version).GetSecretEnvForbidden())
 	f.Flag("exec_forbidden", p.GetExecForbidden())
@@ -221,13 +222,9 @@ func (f *Facts) Service(s *api.Service) {
 	f.Flag("host_network", task.GetNetwork().GetMode() == api.NetworkMode_NETWORK_MODE_HOST)
 	f.Add("ports", Texts(s.GetPorts(), func(p *api.PortConfig) string { return portText(p.GetPublished(), p.GetProtocol()) })...)
 	f.Add("capability_add", task.GetContainer().GetCapabilityAdd()...)
-	var binds []string
-	for _, m := range task.GetMounts() {
-		if m.GetType() == api.MountType_MOUNT_TYPE_BIND {
-			binds = append(binds, m.GetSource())
-		}
-	}
+	binds, shares := task.MountedSources()
 	f.Add("bind_mounts", binds...)
+	f.Add("shares", shares...)
 	if status := s.GetUpdateStatus(); status != nil {
 		f.Add("update_state", status.GetState().Word())
 	}

@@ -1,0 +1,158 @@
+package netshare
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"warden/internal/chans"
+)
+
+// verb is the argument that makes a program a keeper.
+const verb = "internal-shares"
+
+// silenceMax is how long a server may be silent before the node gives up a mount, or the writes of
+// a task that is ending.
+const silenceMax = 10 * time.Second
+
+// Main runs the keeper and exits, if args ask for one.
+func Main(args []string) (handled bool) {
+	if len(args) < 2 || args[1] != verb {
+		return false
+	}
+	if keep(os.NewFile(3, "daemon")) != nil {
+		os.Exit(1)
+	}
+	os.Exit(0)
+	return true
+}
+
+// keep mounts the shares that the daemon asks for, and returns when the task has let go of them.
+func keep(link *os.File) error {
+	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
+		return err
+	}
+	var all []*mounted
+	for {
+		var r request
+		if err := receiveJSON(link, &r); err != nil {
+			return err
+		} else if r.Share == nil {
+			break
+		}
+		m, err := serve(link, r)
+		if err != nil {
+			return errors.Join(err, sendJSON(link, reply{Error: err.Error()}))
+		}
+		all = append(all, m)
+		if err := sendJSON(link, reply{}); err != nil {
+			return err
+		}
+	}
+	slices.SortFunc(all, func(a, b *mounted) int { return strings.Compare(a.target, b.target) })
+	for _, m := range all {
+		if err := errors.Join(send(link, []byte(m.target), m.tree), m.tree.Close()); err != nil {
+			return err
+		}
+	}
+	text, pidfd, err := receive(link, make([]byte, messageMax))
+	if err != nil { // the start has failed before anything used the shares
+		return err
+	}
+	for !exits(pidfd, time.Second) && !isEnding(string(text)) {
+	}
+	gone := make(chan struct{})
+	go func() { // ends when the task has ended, and the daemon no longer sets it up
+		defer close(gone)
+		for !exits(pidfd, time.Minute) {
+		}
+		_, _, _ = receive(link, make([]byte, 1))
+	}()
+	var releasing sync.WaitGroup
+	for _, m := range all {
+		releasing.Go(func() { m.release(gone) })
+	}
+	releasing.Wait()
+	return nil
+}
+
+// serve mounts the share of a request, with the password that follows the request.
+func serve(link *os.File, r request) (*mounted, error) {
+	var password []byte
+	if r.Share.Secret != "" {
+		buffer := make([]byte, passwordMax+1)
+		defer clear(buffer)
+		data, _, err := receive(link, buffer[:passwordMax])
+		if err != nil {
+			return nil, err
+		}
+		password = buffer[:len(data)+1] // with the zero that ends a C string
+	}
+	return mount(r, password)
+}
+
+// exits reports whether the process exits within the time.
+func exits(pidfd *os.File, within time.Duration) bool {
+	n, _ := unix.Poll([]unix.PollFd{{Fd: int32(pidfd.Fd()), Events: unix.POLLIN}}, int(within.Milliseconds()))
+	return n > 0
+}
+
+// isEnding reports whether every thread of the process is exiting or has been killed. The kernel
+// has no event for that state. See proc_pid_stat(5).
+func isEnding(pid string) bool {
+	const flagsField, pendingField, exiting, killed = 9, 31, 0x4, 1 << (unix.SIGKILL - 1)
+	ends := func(path string) bool {
+		stat, _ := os.ReadFile(path)
+		fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:])) // from field 3 on
+		if len(fields) <= pendingField-3 {
+			return true // the thread is gone
+		}
+		flags, _ := strconv.ParseUint(fields[flagsField-3], 10, 64)
+		pending, _ := strconv.ParseUint(fields[pendingField-3], 10, 64)
+		return flags&exiting != 0 || pending&killed != 0
+	}
+	if !ends(fmt.Sprintf("/proc/%s/task/%[1]s/stat", pid)) {
+		return false
+	}
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%s/task/*/stat", pid))
+	for _, path := range threads {
+		if !ends(path) {
+			return false
+		}
+	}
+	return true
+}
+
+// release returns when gone is closed and the share has no unwritten data. Whenever the server has
+// been silent for silenceMax, release cancels the calls that wait for it.
+func (m *mounted) release(gone <-chan struct{}) {
+	synced := make(chan struct{})
+	go func() { // ends when the server has answered, or the calls are cancelled
+		defer close(synced)
+		<-gone
+		m.sync()
+	}()
+	for !chans.IsClosed(synced) {
+		answered := make(chan struct{})
+		go func() { // ends when the server has answered, or the call is cancelled
+			if unix.Fstatfs(int(m.root.Fd()), new(unix.Statfs_t)) == nil {
+				time.Sleep(time.Second)
+				close(answered)
+			}
+		}()
+		select {
+		case <-synced:
+		case <-answered:
+		case <-time.After(silenceMax):
+			m.abort(synced)
+		}
+	}
+}

@@ -1,0 +1,141 @@
+package mounts
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"warden"
+)
+
+// Seed copies the files that the task has at target into the detached mount tree, if that is an
+// empty folder. Docker does so for a share, and for a volume that is a folder of the node. The
+// calling thread must be as for Point.
+//
+// Others use such a folder too. So Seed writes as uid and gid, and for a strict task without
+// capabilities. It replaces no file, and copies no set-uid bit. Where that user may not change
+// owners, the copies stay with the user. Errors: CodeInvalid.
+func Seed(tree *os.File, target string, uid, gid int, isStrict bool) error {
+	image, err := os.OpenRoot(target)
+	if err != nil { // The target is a file.
+		return nil
+	}
+	defer image.Close()
+	s := seeder{image: image, uid: uid, gid: gid, isStrict: isStrict}
+	if err = s.asWriter(func() error { return s.openIfEmpty(tree) }); err != nil || s.folder == nil {
+		return nil // A task that cannot list the folder may still use files in it.
+	}
+	defer s.folder.Close()
+	defer syscall.Umask(syscall.Umask(0))
+	if err := fs.WalkDir(image.FS(), ".", s.copy); err != nil {
+		return warden.Errorf(warden.CodeInvalid, "copying the image's files into the empty volume at "+warden.Clip(target),
+			"%w; let the task's user write there, or set volume-nocopy", err)
+	}
+	return nil
+}
+
+// seeder copies an image's folder for Seed.
+type seeder struct {
+	image, folder *os.Root
+	uid, gid      int
+	isStrict      bool
+}
+
+// asWriter calls f with the rights of the user. Becoming any other user than root takes away the
+// capabilities over files, but a program of the host is root in its namespace.
+func (s *seeder) asWriter(f func() error) error {
+	return asUser(s.uid, s.gid, func() error {
+		if !s.isStrict {
+			return f()
+		}
+		header := &unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+		var had [2]unix.CapUserData
+		if err := unix.Capget(header, &had[0]); err != nil {
+			return err
+		}
+		none := had
+		none[0].Effective, none[1].Effective = 0, 0
+		if err := unix.Capset(header, &none[0]); err != nil {
+			return err
+		}
+		return errors.Join(f(), unix.Capset(header, &had[0]))
+	})
+}
+
+func (s *seeder) openIfEmpty(tree *os.File) error {
+	// The task's /proc may not know the caller, so the path leads through the working directory.
+	if err := tree.Chdir(); err != nil {
+		return err
+	}
+	defer os.Chdir("/")
+	dir, err := os.Open(".")
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if _, err := dir.Readdirnames(1); !errors.Is(err, io.EOF) {
+		return err
+	}
+	s.folder, err = os.OpenRoot(".")
+	return err
+}
+
+// copy copies one entry. It reads with the caller's rights, and writes with those of the user.
+func (s *seeder) copy(path string, _ fs.DirEntry, err error) error {
+	if err != nil {
+		return err
+	}
+	info, err := s.image.Lstat(path)
+	if err != nil {
+		return err
+	}
+	owner, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
+		return fmt.Errorf("%s has no owner", path)
+	}
+	var create func() error
+	switch mode := info.Mode(); {
+	case path == "." && owner.Uid == 0: // The image may lack the folder, and then says nothing about it.
+		return nil
+	case path == ".":
+		create = func() error { return nil }
+	case mode.IsDir():
+		create = func() error { return s.folder.Mkdir(path, mode.Perm()|0o700) }
+	case mode&fs.ModeSymlink != 0:
+		link, err := s.image.Readlink(path)
+		if err != nil {
+			return err
+		}
+		create = func() error { return s.folder.Symlink(link, path) }
+	case mode.IsRegular():
+		in, err := s.image.Open(path)
+		if err != nil {
+			return err
+		}
+		defer in.Close()
+		create = func() error {
+			out, err := s.folder.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode.Perm())
+			if err != nil {
+				return err
+			}
+			_, err = io.Copy(out, in)
+			return errors.Join(err, out.Close())
+		}
+	default:
+		return nil
+	}
+	return s.asWriter(func() error {
+		err := create()
+		if errors.Is(err, fs.ErrExist) { // Another task was faster.
+			return nil
+		} else if err == nil {
+			_ = s.folder.Lchown(path, int(owner.Uid), int(owner.Gid))
+		}
+		return err
+	})
+}

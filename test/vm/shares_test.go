@@ -1,0 +1,218 @@
+package vm
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"warden/test/bed"
+	"warden/test/testcluster"
+)
+
+// password has the characters that a list of mount options would take apart.
+const password = "correct,horse=battery"
+
+// servers starts the kernel's NFS server and Samba. Both serve folders of the working directory.
+// The link in the share dfs is a referral to the share files.
+const servers = `set -e
+mkdir -m 777 nfs nfs/empty smb dfs samba
+modprobe -a nfsd nfsv3 nfsv4 cifs
+mount -t tmpfs run /run
+mkdir /run/rpcbind /run/samba
+mount -t tmpfs state /var/lib/nfs
+touch /var/lib/nfs/etab /var/lib/nfs/rmtab
+mount -t nfsd nfsd /proc/fs/nfsd
+rpcbind
+exportfs -o rw,no_subtree_check,fsid=0 "*:$PWD/nfs"
+rpc.mountd
+rpc.nfsd --grace-time 10 --lease-time 10 2
+ln -s "msdfs:$2\\files" dfs/link
+cat >smb.conf <<CONF
+[global]
+private dir = $PWD/samba
+state directory = $PWD/samba
+cache directory = $PWD/samba
+lock directory = $PWD/samba
+log file = $PWD/samba/log
+load printers = no
+smb ports = 445
+[files]
+path = $PWD/smb
+read only = no
+[dfs]
+path = $PWD/dfs
+msdfs root = yes
+CONF
+printf '%s\n' "$1" "$1" | smbpasswd -c smb.conf -s -a daemon
+smbd -s smb.conf
+`
+
+// nas is a cluster of two nodes beside a file server.
+type nas struct {
+	*story
+	m, w, server *bed.Host
+	dir          string   // the server's files
+	shell        []string // the image and the command that run a script
+}
+
+// TestShares mounts NFS and CIFS shares, moves a task with its share, and cuts the server off. The
+// long story repeats that on a Docker Engine.
+func TestShares(t *testing.T) {
+	if os.Getenv(rpFilterVar) == "" {
+		t.Skip("runs inside the guest of TestStockKernel")
+	}
+	t.Run("process", func(t *testing.T) { newNAS(t, "host", "/bin/sh", "-c").tell() })
+	if os.Getenv(longVar) != "" && os.Getenv(rpFilterVar) == "2" { // once for each kernel
+		t.Run("engine", func(t *testing.T) { newNAS(t, "busybox", "/busybox", "sh", "-c").tell() })
+	}
+}
+
+func newNAS(t *testing.T, shell ...string) *nas {
+	testcluster.Need(t, "rpc.nfsd", "smbd")
+	b := bed.New(t)
+	s := &nas{story: &story{t: t, bed: b}, server: b.Host("nas"), dir: filepath.Join(b.Dir, "served"), shell: shell}
+	if err := errors.Join(os.Mkdir(s.dir, 0o755), os.Chmod(b.Dir, 0o711)); err != nil {
+		t.Fatal(err)
+	}
+	s.run(s.server, "env", "--chdir", s.dir, "sh", "-c", "("+servers+") >log 2>&1 || { cat log; exit 1; }", "sh", password, s.server.IP)
+	t.Cleanup(func() { _, _ = s.server.Run("rpc.nfsd", "0") })
+	var options []bed.Option
+	if shell[0] != "host" {
+		bed.NeedEngine(t)
+		options = append(options, bed.WithEngine("--iptables=false", "--bridge=none"))
+	}
+	s.hosts = b.Hosts([]string{"m1", "w1"}, options...)
+	s.m, s.w = s.hosts[0], s.hosts[1]
+	b.Form(s.hosts[:1], s.hosts[1:])
+	s.m.Ctl("node", "update", "--availability", "active", s.m.Name)
+	for _, h := range s.hosts {
+		if options != nil {
+			h.Import(shell[0], "/bin/busybox")
+		}
+	}
+	s.m.Ctl("zone", "update", "--share-server-add", s.server.IP, "default")
+	if _, stderr, code := s.m.TryIn(password+"\n", "secret", "create", "smb", "-"); code != 0 {
+		t.Fatal(stderr)
+	}
+	return s
+}
+
+func (s *nas) tell() {
+	defer s.removeAll() // A host cannot end while it has a mount of a server that has ended.
+	s.moves()
+	s.logsIn()
+	s.hangs()
+}
+
+// nfs and cifs return the flag that mounts a share at /data.
+func (s *nas) nfs(path, options string) string {
+	return fmt.Sprintf(`--mount=source=data,target=/data,volume-opt=type=nfs,volume-opt=device=:%s,"volume-opt=o=addr=%s,%s"`,
+		path, s.server.IP, options)
+}
+
+func (s *nas) cifs(share string) string {
+	return `--mount=target=/data,volume-opt=type=cifs,volume-opt=password_secret=smb,"volume-opt=o=username=daemon,vers=3.0",` +
+		"volume-opt=device=//" + s.server.IP + "/" + share
+}
+
+// create creates a service whose task runs the script on the worker, and then idles.
+func (s *nas) create(name, script string, flags ...string) {
+	s.t.Helper()
+	args := []string{"service", "create", "--detach", "--name", name, "--constraint", "node.hostname==w1", "--restart-condition", "none",
+		"--stop-grace-period", "1s", "--network", "none", "--env", "NODE={{.Node.Hostname}}"}
+	s.m.Ctl(append(append(append(args, flags...), s.shell...), script+"; exec sleep 100000")...)
+}
+
+// await waits until the text that get returns has want in it, and fails if that takes too long.
+func (s *nas) await(want string, get func() string) {
+	s.t.Helper()
+	testcluster.Await(s.t, limit, func() error {
+		if got := get(); !strings.Contains(got, want) {
+			return fmt.Errorf("got %q, want %q in it; the tasks:\n%s", got, want, s.m.Ctl("node", "ps", "--no-trunc", "m1", "w1"))
+		}
+		return nil
+	})
+}
+
+func (s *nas) awaitFile(path, want string) {
+	s.t.Helper()
+	s.await(want, func() string { data, _ := os.ReadFile(filepath.Join(s.dir, path)); return string(data) })
+}
+
+func (s *nas) awaitTask(service, want string) {
+	s.t.Helper()
+	s.await(want, func() string { return s.m.Ctl("service", "ps", "--no-trunc", service) })
+}
+
+// moves has a task write a private file on one node, and its successor add to it on the other.
+func (s *nas) moves() {
+	s.create("mover", `umask 077; echo $NODE >>/data/visits`, s.nfs("/", "nfsvers=4.2"))
+	s.create("old", `grep ' /data ' /proc/mounts >/data/mounts`, s.nfs(s.dir+"/nfs", "nolock,soft,rw"))
+	s.create("missing", "true", s.nfs("/none", "vers=4.1"))
+	s.awaitFile("nfs/visits", "w1\n")
+	s.m.Ctl("service", "update", "--detach", "--constraint-rm", "node.hostname==w1", "--constraint-add", "node.hostname==m1", "mover")
+	s.awaitFile("nfs/visits", "w1\nm1\n")
+	s.awaitFile("nfs/mounts", "nfs rw,nosuid,nodev,relatime,vers=3")
+	s.awaitTask("missing", "the server has no such share")
+	if out := s.m.Ctl("volume", "ls", "--quiet"); strings.TrimSpace(out) != "" {
+		s.t.Errorf("volume ls = %q, want no volume", out)
+	}
+	if s.shell[0] == "host" { // Only this image has files to copy.
+		s.create("seeded", "true", strings.Replace(s.nfs("/empty", "vers=4.2"), "/data", "/usr/share/common-licenses", 1))
+		s.awaitFile("nfs/empty/GPL", "GENERAL PUBLIC LICENSE")
+	}
+}
+
+// logsIn mounts a share with a password. Another service gets in only once its secret is right.
+func (s *nas) logsIn() {
+	s.create("member", `cat /proc/mounts >/data/mounts`, s.cifs("files"), "--secret", "smb")
+	s.awaitFile("smb/mounts", " /data cifs rw,nosuid,nodev")
+	s.create("referred", "true", s.cifs("dfs/link"), "--secret", "smb")
+	s.m.TryIn("wrong", "secret", "create", "guess", "-")
+	s.create("rider", "echo in >/data/rider", s.cifs("files"), "--secret", "source=guess,target=smb")
+	s.awaitTask("rider", "check the user and the password")
+	s.m.TryIn(password, "secret", "rotate", "guess", "-")
+	s.awaitFile("smb/rider", "in")
+	s.awaitTask("referred", "/dfs/link at /data: operation not supported")
+	places := []string{s.dir + "/smb", filepath.Dir(s.w.Log), filepath.Dir(s.m.Log)}
+	if out, _ := s.w.Run(append([]string{"grep", "-rlsF", "--devices=skip", "--exclude-dir=engine", password}, places...)...); out != "" {
+		s.t.Errorf("these files have the password:\n%s", out)
+	}
+}
+
+// hangs cuts the server off while tasks write. Other tasks start, the daemon restarts, and all
+// tasks and mounts end before the server is back.
+func (s *nas) hangs() {
+	const write = `exec 3>/data/stream; echo open >/data/state; while :; do echo line >&3; sleep 1; done`
+	s.create("nfs-writer", write, s.nfs("/", "vers=4.2,hard"))
+	s.create("smb-writer", write, s.cifs("files"), "--secret", "smb")
+	s.awaitFile("nfs/state", "open")
+	s.awaitFile("smb/state", "open")
+	s.bed.Isolate(s.server)
+	s.create("late", "true", s.nfs("/", "vers=4.2"))
+	s.create("plain", "true")
+	s.awaitTask("plain", "Running")
+	s.awaitTask("late", "mounting "+s.server.IP+":/ at /data: ")
+	s.w.Stop()
+	s.w.Start()
+	s.removeAll()
+	s.bed.Heal()
+	s.awaitFile("nfs/visits", "w1\nm1\n")
+}
+
+// removeAll removes all services, and waits until no node has their processes or NFS mounts.
+func (s *nas) removeAll() {
+	if ids := strings.Fields(s.m.Ctl("service", "ls", "--quiet")); len(ids) > 0 {
+		s.m.Ctl(append([]string{"service", "rm"}, ids...)...)
+	}
+	for _, h := range s.hosts {
+		s.await("left:\nend", func() string {
+			return s.run(h, "sh", "-c", `echo left:
+				ps -eLo stat,wchan:30,args | grep -E '[i]nternal-(shares|supervise)|[s]leep|^D.* \[(sh|busybox)'
+				tail -n +2 /proc/net/nfsfs/volumes; echo end`)
+		})
+	}
+}
